@@ -50,7 +50,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce")
 
-_LOOK_S: Final = (0.05, 1.0)
+_POLL_S: Final = (0.05, 1.0)
 # How long to wait for a killed job to stop.
 END_S: Final = 30.0
 
@@ -97,6 +97,7 @@ class Known:
         return self._client.view(self.job_id)
 
     def tasks(self) -> Sequence[TaskView]:
+        """Return the status of every task, maps first."""
         return self._client.tasks(self.job_id)
 
     @property
@@ -105,6 +106,7 @@ class Known:
         return self.status().counters
 
     def kill(self, why: str = "killed by the user") -> None:
+        """Request that the job be killed, with `why` as the reason. Does not wait."""
         self._client.kill(self.job_id, why)
 
     def wait(
@@ -123,9 +125,9 @@ class Known:
             TimeoutError: The timeout expired. The job keeps running.
         """
         begun = time.monotonic()
-        pause = _LOOK_S[0]
+        pause = _POLL_S[0]
         while True:
-            view = self._look()
+            view = self._poll()
             if view is not None:
                 if told is not None:
                     told(view)
@@ -135,12 +137,12 @@ class Known:
             if left is not None and left <= 0:
                 raise TimeoutError(f"{self.job_id} did not finish within {timeout_s:g} s")
             time.sleep(pause if left is None else min(pause, left))
-            pause = min(pause * 1.3, _LOOK_S[1])
+            pause = min(pause * 1.3, _POLL_S[1])
         if view.state != "succeeded":
             raise failed(view, self.tasks())
         return view
 
-    def _look(self) -> JobView | None:
+    def _poll(self) -> JobView | None:
         try:
             return self.status()
         except Unavailable:
@@ -164,6 +166,7 @@ class Job(Known):
         self.resumed_by = client.resumed_by
 
     def close(self) -> None:
+        """Stop the local runner or embedded tracker. A job on a remote tracker keeps running."""
         self._client.close()
 
     def __enter__(self) -> Self:
@@ -244,17 +247,17 @@ def run(
         TimeoutError: The timeout expired.
     """
     target = Target(master=master, local=local, tracker=tracker, state=state)
-    with _submitted(asked, target) as job:
+    with _submit(asked, target) as job:
         try:
             return job.wait(timeout_s)
         except JobFailed:
             raise
         except BaseException:
-            _end(job)
+            _kill_and_wait(job)
             raise
 
 
-def _end(job: Job) -> None:
+def _kill_and_wait(job: Job) -> None:
     """Kill the job and wait up to `END_S` for its cleanup."""
     with suppress(MesosPyError, TimeoutError):
         job.kill("the client was interrupted")
@@ -274,10 +277,10 @@ def submit(
     Takes the same arguments as `run`, except `timeout_s`. The caller must close the handle.
     """
     target = Target(master=master, local=local, tracker=tracker, state=state)
-    return _submitted(asked, target)
+    return _submit(asked, target)
 
 
-def _submitted(asked: Asked, target: Target) -> Job:
+def _submit(asked: Asked, target: Target) -> Job:
     options = options_of(asked)
     for warning in options.warnings:
         log.warning("job setting not applied", why=warning)
@@ -290,7 +293,7 @@ def start(options: Options, programs: submission.Programs, target: Target) -> Jo
     output = files.absolute(options.output, options.conf, "-output")
     client = connect(target, output=output, job_id=job_id)
     try:
-        spec = submission.job_of(
+        spec = submission.build_spec(
             options,
             programs,
             job_id=job_id,
@@ -302,7 +305,7 @@ def start(options: Options, programs: submission.Programs, target: Target) -> Jo
             spec = submission.ship(spec, options.shipped)
             client.submit(spec)
         except BaseException:
-            submission.unship(spec)
+            submission.remove_staging(spec)
             raise
     except BaseException:
         client.close()
@@ -328,14 +331,19 @@ def options_of(asked: Asked) -> Options:
     )
     if partitioner not in ("hash", "key-field"):
         raise InvalidValue("partitioner", partitioner, "must be hash or key-field")
-    shipped = [streaming_options.given("files", os.fspath(each)) for each in asked.get("files", ())]
+    shipped = [
+        streaming_options.parse_shipped("files", os.fspath(each)) for each in asked.get("files", ())
+    ]
     shipped += [
-        streaming_options.given("archives", os.fspath(each), archive=True)
+        streaming_options.parse_shipped("archives", os.fspath(each), archive=True)
         for each in asked.get("archives", ())
     ]
     return Options(
         inputs=[
-            part for each in inputs for part in streaming_options.parts_of(os.fspath(each)) if part
+            part
+            for each in inputs
+            for part in streaming_options.split_paths(os.fspath(each))
+            if part
         ],
         output=os.fspath(asked["output"]),
         reduces=properties.REDUCES.of(conf),
@@ -356,7 +364,7 @@ def _conf_of(asked: Asked) -> tuple[dict[str, str], list[str]]:
         conf[properties.REDUCES.name] = str(asked["reduces"])
     if asked.get("name"):
         conf[properties.JOB_NAME.name] = asked["name"]
-    conf = properties.normalised(conf)
+    conf = properties.normalize(conf)
     if asked.get("reducer") is None:
         if properties.REDUCES.name in conf and properties.REDUCES.of(conf):
             raise InvalidValue("reduces", properties.REDUCES.of(conf), "needs a reducer")
@@ -393,10 +401,10 @@ def _program(argument: str, work: Work | None, shipped: set[str]) -> Program | N
     try:
         return Program(function=functions.packed(work))
     except InvalidValue as error:
-        raise InvalidValue(argument, error.value, error.reason + _culprits(work)) from error
+        raise InvalidValue(argument, error.value, error.reason + _unpicklable_hint(work)) from error
 
 
-def _culprits(function: Callable[..., Any]) -> str:
+def _unpicklable_hint(function: Callable[..., Any]) -> str:
     """Return a hint naming the unpicklable variables that a function captures.
 
     The error from cloudpickle gives only their type.
@@ -406,11 +414,11 @@ def _culprits(function: Callable[..., Any]) -> str:
     except TypeError:
         return ""
     named = {**used.globals, **used.nonlocals}
-    bad = [name for name, value in named.items() if not _can_be_sent(value)]
+    bad = [name for name, value in named.items() if not _is_picklable(value)]
     return f"; create {', '.join(sorted(bad))} inside the function" if bad else ""
 
 
-def _can_be_sent(value: object) -> bool:
+def _is_picklable(value: object) -> bool:
     import cloudpickle
 
     try:

@@ -85,14 +85,14 @@ def review(given: Mapping[str, str]) -> tuple[dict[str, str], list[str]]:
     kept = {}
     warnings: list[str] = []
     for name, text in given.items():
-        current = properties.OLD.get(name, name)
+        current = properties.DEPRECATED.get(name, name)
         if current not in properties.ALL:
             warnings += _check_unknown(name, text)
         elif reason := _unusable_tuning(current, text):
             warnings.append(f"{name}={text} is ignored: {reason}")
             continue
         kept[name] = text
-    conf = properties.normalised(kept)
+    conf = properties.normalize(kept)
     if conf.get(properties.RECORDS.name, "").lower() == properties.RAW:
         for each in _NOT_RAW:
             if each.name in conf:
@@ -128,7 +128,7 @@ def _unusable_tuning(name: str, text: str) -> str:
             # Imported late: `-help` should not load the file systems.
             from frameworks.mapreduce.data import codecs
 
-            codecs.named(name, text)
+            codecs.by_name(name, text)
         elif name in _TUNING and _HADOOP_VALUE.fullmatch(text.strip()):
             properties.ALL[name].parse(name, text)
     except InvalidValue as error:
@@ -142,7 +142,9 @@ def _check_unknown(name: str, text: str) -> Iterator[str]:
             raise InvalidValue(name, text, f"is not supported: {reason}")
     if name.rpartition(".")[0] in (properties.MAP_ENV.name, properties.REDUCE_ENV.name):
         return
-    near = difflib.get_close_matches(name, [*properties.ALL, *properties.OLD], n=1, cutoff=0.93)
+    near = difflib.get_close_matches(
+        name, [*properties.ALL, *properties.DEPRECATED], n=1, cutoff=0.93
+    )
     if near or name.startswith(_PREFIXES):
         # The value is left out because it may be a credential.
         hint = f"; did you mean {near[0]}?" if near else ""

@@ -20,7 +20,7 @@ from mesos_py.errors import InvalidValue
 T = TypeVar("T")
 
 # Bound the length, because int() rejects very long strings with its own error.
-_WHOLE: Final = re.compile(r"-?[0-9]{1,25}")
+_INTEGER: Final = re.compile(r"-?[0-9]{1,25}")
 # Hadoop users give Java's largest long for "unlimited".
 _LONG_MAX: Final = 2**63 - 1
 
@@ -35,36 +35,36 @@ def _flag(name: str, text: str) -> bool:
     return text.strip().lower() == "true"
 
 
-def _whole(least: int, most: int = 2**62) -> Callable[[str, str], int]:
+def _integer(minimum: int, maximum: int = 2**62) -> Callable[[str, str], int]:
     def parse(name: str, text: str) -> int:
-        if not _WHOLE.fullmatch(text.strip()) or not least <= int(text) <= most:
-            raise InvalidValue(name, text, f"must be an integer from {least} to {most}")
+        if not _INTEGER.fullmatch(text.strip()) or not minimum <= int(text) <= maximum:
+            raise InvalidValue(name, text, f"must be an integer from {minimum} to {maximum}")
         return int(text)
 
     return parse
 
 
-def _megabytes(most: int = 2**62) -> Callable[[str, str], int]:
+def _megabytes(maximum: int = 2**62) -> Callable[[str, str], int]:
     def parse(name: str, text: str) -> int:
         try:
             size = math.ceil(parse_megabytes(text))
         except ValueError:
             size = 0
-        if not 1 <= size <= most:
-            raise InvalidValue(name, text, f"must be from 1 to {most} MB, such as 512 or 2GB")
+        if not 1 <= size <= maximum:
+            raise InvalidValue(name, text, f"must be from 1 to {maximum} MB, such as 512 or 2GB")
         return size
 
     return parse
 
 
-def _amount(least: float, most: float) -> Callable[[str, str], float]:
+def _number(minimum: float, maximum: float) -> Callable[[str, str], float]:
     def parse(name: str, text: str) -> float:
         try:
             value = float(text)
         except ValueError:
             value = float("nan")
-        if not least <= value <= most:
-            raise InvalidValue(name, text, f"must be a number from {least:g} to {most:g}")
+        if not minimum <= value <= maximum:
+            raise InvalidValue(name, text, f"must be a number from {minimum:g} to {maximum:g}")
         return value
 
     return parse
@@ -82,7 +82,7 @@ def _one_of(*words: str) -> Callable[[str, str], str]:
 
 
 ALL: Final[dict[str, Property[Any]]] = {}
-OLD: Final[dict[str, str]] = {}
+DEPRECATED: Final[dict[str, str]] = {}
 
 
 def _declare(
@@ -91,7 +91,7 @@ def _declare(
     kind: Kind[T] = Kind(name, "VALUE", help, partial(parse, name), str, ())
     found = Property(name, kind, default, help, old=old)
     ALL[name] = found
-    OLD.update(dict.fromkeys(old, name))
+    DEPRECATED.update(dict.fromkeys(old, name))
     return found
 
 
@@ -108,35 +108,35 @@ PRIORITY = _declare(
 # Bounded because a map's segment index must fit in a 1 MB status update.
 REDUCES = _declare(
     "mapreduce.job.reduces",
-    _whole(0, 30_000),
+    _integer(0, 30_000),
     1,
     "Number of reduces; 0 for a map-only job.",
     "mapred.reduce.tasks",
 )
 MAPS_HINT = _declare(
     "mapreduce.job.maps",
-    _whole(1, 1_000_000),
+    _integer(1, 1_000_000),
     1,
     "Minimum number of maps, if the input can be split that far.",
     "mapred.map.tasks",
 )
 SLOWSTART = _declare(
     "mapreduce.job.reduce.slowstart.completedmaps",
-    _amount(0, 1),
+    _number(0, 1),
     1.0,
     "Fraction of maps that must finish before reduces start.",
     "mapred.reduce.slowstart.completed.maps",
 )
 MAX_MAP_FAILURES_PERCENT = _declare(
     "mapreduce.map.failures.maxpercent",
-    _whole(0, 100),
+    _integer(0, 100),
     0,
     "Percentage of maps that may fail without failing the job.",
     "mapred.max.map.failures.percent",
 )
 FAILURES_PER_AGENT = _declare(
     "mapreduce.job.maxtaskfailures.per.tracker",
-    _whole(1),
+    _integer(1),
     3,
     "Number of failed attempts after which the job temporarily excludes an agent.",
     "mapred.max.tracker.failures",
@@ -158,18 +158,18 @@ REDUCE_MEMORY_MB = _declare(
     "Memory per reduce, in MB.",
     "mapred.job.reduce.memory.mb",
 )
-MAP_CPUS = _declare("mapreduce.map.cpu.vcores", _amount(0.01, 1024), 1.0, "CPUs per map.")
-REDUCE_CPUS = _declare("mapreduce.reduce.cpu.vcores", _amount(0.01, 1024), 1.0, "CPUs per reduce.")
+MAP_CPUS = _declare("mapreduce.map.cpu.vcores", _number(0.01, 1024), 1.0, "CPUs per map.")
+REDUCE_CPUS = _declare("mapreduce.reduce.cpu.vcores", _number(0.01, 1024), 1.0, "CPUs per reduce.")
 MAP_ATTEMPTS = _declare(
     "mapreduce.map.maxattempts",
-    _whole(1, 1000),
+    _integer(1, 1000),
     4,
     "Number of failed attempts of one map that fails the job.",
     "mapred.map.max.attempts",
 )
 REDUCE_ATTEMPTS = _declare(
     "mapreduce.reduce.maxattempts",
-    _whole(1, 1000),
+    _integer(1, 1000),
     4,
     "Number of failed attempts of one reduce that fails the job.",
     "mapred.reduce.max.attempts",
@@ -190,7 +190,7 @@ REDUCE_SPECULATIVE = _declare(
 )
 TIMEOUT_MS = _declare(
     "mapreduce.task.timeout",
-    _whole(0, _LONG_MAX),
+    _integer(0, _LONG_MAX),
     600_000,
     "Milliseconds without input, output or reports before an attempt fails; 0 disables.",
     "mapred.task.timeout",
@@ -204,14 +204,14 @@ SORT_MB = _declare(
 )
 PARALLEL_COPIES = _declare(
     "mapreduce.reduce.shuffle.parallelcopies",
-    _whole(1, 100),
+    _integer(1, 100),
     5,
     "Number of map outputs that a reduce fetches concurrently.",
     "mapred.reduce.parallel.copies",
 )
 SHUFFLE_TIMEOUT_MS = _declare(
     "mapreduce.reduce.shuffle.read.timeout",
-    _whole(1, 86_400_000),
+    _integer(1, 86_400_000),
     30_000,
     "Connect and read timeout for fetching map output, in milliseconds.",
     "mapred.shuffle.read.timeout",
@@ -232,21 +232,21 @@ REDUCE_ENV = _declare(
 
 SPLIT_MIN = _declare(
     "mapreduce.input.fileinputformat.split.minsize",
-    _whole(0, _LONG_MAX),
+    _integer(0, _LONG_MAX),
     1,
     "Minimum split size in bytes.",
     "mapred.min.split.size",
 )
 SPLIT_MAX = _declare(
     "mapreduce.input.fileinputformat.split.maxsize",
-    _whole(1, _LONG_MAX),
+    _integer(1, _LONG_MAX),
     64 * 1024 * 1024,
     "Maximum split size in bytes.",
     "mapred.max.split.size",
 )
 LINES_PER_MAP = _declare(
     "mapreduce.input.lineinputformat.linespermap",
-    _whole(1),
+    _integer(1),
     1,
     "With NLineInputFormat: number of lines per map.",
     "mapred.line.input.format.linespermap",
@@ -321,9 +321,9 @@ OUTPUT_CODEC = _declare(
     "Output codec: gzip, bzip2, zstd, deflate or the Hadoop class name.",
     "mapred.output.compression.codec",
 )
-OUTPUT_PATIENCE_S = _declare(
+OUTPUT_TIMEOUT_S = _declare(
     "mesos.output.patience",
-    _amount(0, 30 * 24 * 3600),
+    _number(0, 30 * 24 * 3600),
     600.0,
     "Seconds to retry a failing output commit before the job fails.",
 )
@@ -348,13 +348,13 @@ MAP_SEPARATOR = _declare(
     "stream.map.output.field.separator", _text, "\t", "Field separator in mapper output."
 )
 MAP_KEY_FIELDS = _declare(
-    "stream.num.map.output.key.fields", _whole(1), 1, "Number of key fields in mapper output."
+    "stream.num.map.output.key.fields", _integer(1), 1, "Number of key fields in mapper output."
 )
 REDUCE_SEPARATOR = _declare(
     "stream.reduce.output.field.separator", _text, "\t", "Field separator in reducer output."
 )
 REDUCE_KEY_FIELDS = _declare(
-    "stream.num.reduce.output.key.fields", _whole(1), 1, "Number of key fields in reducer output."
+    "stream.num.reduce.output.key.fields", _integer(1), 1, "Number of key fields in reducer output."
 )
 REDUCE_INPUT_SEPARATOR = _declare(
     "stream.reduce.input.field.separator",
@@ -386,7 +386,7 @@ PARTITION_FIELDS = _declare(
 )
 PARTITION_KEY_FIELDS = _declare(
     "num.key.fields.for.partition",
-    _whole(0, 1000),
+    _integer(0, 1000),
     0,
     "The same as mapreduce.partition.keypartitioner.options=-k1,N; 0: not set.",
 )
@@ -434,13 +434,13 @@ EXIT_IS_FAILURE = _declare(
 
 WAIT_HOST_S = _declare(
     "mesos.locality.wait.host",
-    _amount(0, 3600),
+    _number(0, 3600),
     1.0,
     "Seconds to wait for a host that stores a map's input.",
 )
 WAIT_RACK_S = _declare(
     "mesos.locality.wait.rack",
-    _amount(0, 3600),
+    _number(0, 3600),
     1.0,
     "Further seconds to wait for a host in the same rack.",
 )
@@ -452,14 +452,14 @@ LOCATIONS = _declare(
 )
 
 
-def normalised(given: Mapping[str, str]) -> dict[str, str]:
+def normalize(given: Mapping[str, str]) -> dict[str, str]:
     """Validate properties and return them under their current names.
 
     Raises InvalidValue for an invalid value, or for aliases with conflicting values.
     """
     found: dict[str, str] = {}
     for name, text in given.items():
-        present = OLD.get(name, name)
+        present = DEPRECATED.get(name, name)
         if found.setdefault(present, text) != text:
             raise InvalidValue(name, text, f"contradicts {present}={found[present]}")
     for name, text in found.items():

@@ -54,8 +54,8 @@ _TABLE: Final = str.maketrans(_ESCAPES)
 _JSON: Final = "\\="
 _BYTES: Final = "\\:"
 _PICKLE: Final = "\\*"
-_FOR_READERS: Final = json.JSONEncoder(ensure_ascii=False)
-_FOR_FUNCTIONS: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
+_OUTPUT_JSON: Final = json.JSONEncoder(ensure_ascii=False)
+_COMPACT_JSON: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 _KEY_TYPES: Final = "str, bytes, int, float, bool, None, or a tuple of these"
 
 
@@ -121,7 +121,7 @@ def encoded_key(key: Key) -> bytes:
         return _coded_text(key, "key")
     if type(key) is bytes:
         return _text_bytes(_BYTES + _escaped(_as_text(key)), "key")
-    return _text_bytes(_JSON + _json(_stable(key, key)), "key")
+    return _text_bytes(_JSON + _json(_canonical_key(key, key)), "key")
 
 
 def decoded_key(data: bytes) -> Key:
@@ -154,25 +154,25 @@ def decoded_value(data: bytes) -> Value:
 def text_line(key: Key, value: Value) -> bytes:
     """Format a record as a newline-terminated line of plain text. Raises InvalidValue."""
     if key is None:
-        return _shown_value(value) + b"\n"
+        return _format_value(value) + b"\n"
     if value is None:
-        return _shown_key(key) + b"\n"
-    return _shown_key(key) + b"\t" + _shown_value(value) + b"\n"
+        return _format_key(key) + b"\n"
+    return _format_key(key) + b"\t" + _format_value(value) + b"\n"
 
 
-def _shown_key(key: Key) -> bytes:
-    return _shown(key if type(key) in (str, bytes) else _stable(key, key), "key").replace(
+def _format_key(key: Key) -> bytes:
+    return _format(key if type(key) in (str, bytes) else _canonical_key(key, key), "key").replace(
         b"\t", b"\\t"
     )
 
 
-def _shown_value(value: Value) -> bytes:
+def _format_value(value: Value) -> bytes:
     if value is None:
         return b""
-    return _shown(value, "value")
+    return _format(value, "value")
 
 
-def _shown(value: object, what: str) -> bytes:
+def _format(value: object, what: str) -> bytes:
     if type(value) is str:
         data = _text_bytes(value, what)
     elif type(value) is bytes:
@@ -181,7 +181,7 @@ def _shown(value: object, what: str) -> bytes:
         return b"%d" % value
     else:
         try:
-            data = _text_bytes(_FOR_READERS.encode(_visible(value)), what)
+            data = _text_bytes(_OUTPUT_JSON.encode(_to_display(value)), what)
         except TypeError:
             raise InvalidValue(
                 what, value, f"a {_class(value)} cannot be written as text"
@@ -189,15 +189,15 @@ def _shown(value: object, what: str) -> bytes:
     return data.replace(b"\n", b"\\n") if b"\n" in data else data
 
 
-def _visible(value: object) -> object:
+def _to_display(value: object) -> object:
     """Convert a value for plain JSON output: tuples to lists and bytes to strings."""
     if type(value) is bytes:
         return _as_text(value)
     if isinstance(value, tuple | list):
-        return [_visible(part) for part in value]
+        return [_to_display(part) for part in value]
     if isinstance(value, dict):
         return {
-            name if isinstance(name, str) else str(name): _visible(part)
+            name if isinstance(name, str) else str(name): _to_display(part)
             for name, part in value.items()
         }
     return value
@@ -210,7 +210,7 @@ class _NotPlain(Exception):
     """Exception raised for a value that cannot round-trip through JSON."""
 
 
-def _stable(key: Key, whole: Key) -> object:
+def _canonical_key(key: Key, whole: Key) -> object:
     """Convert a key to a JSON-compatible form that is identical for equal keys."""
     kind = type(key)
     if kind is str or key is None:
@@ -226,7 +226,7 @@ def _stable(key: Key, whole: Key) -> object:
     if kind is bytes:
         return {"b": base64.b64encode(key).decode()}
     if kind is tuple:
-        return [_stable(part, whole) for part in key]
+        return [_canonical_key(part, whole) for part in key]
     raise InvalidValue("key", whole, f"is or contains a {_class(key)}; a key must be {_KEY_TYPES}")
 
 
@@ -259,7 +259,7 @@ def _from_plain(value: Any) -> Value:
 
 
 def _json(value: object) -> str:
-    return _FOR_FUNCTIONS.encode(value)
+    return _COMPACT_JSON.encode(value)
 
 
 def _decoded(data: bytes, what: str) -> Any:

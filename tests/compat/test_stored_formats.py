@@ -34,7 +34,7 @@ from frameworks.mapreduce.model.codec import decode, from_worker, to_worker
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Segment, Work
 from frameworks.mapreduce.tracker.state.journal import Journal
-from frameworks.mapreduce.tracker.state.store import Store, lines_of
+from frameworks.mapreduce.tracker.state.store import Store, decode_entries
 from frameworks.rdd import SparkContext, StorageLevel
 from frameworks.rdd.api.checkpoints import read as read_checkpoint
 from frameworks.rdd.compute.hashing import portable_hash
@@ -169,8 +169,8 @@ def test_mapreduce_journal(stored):
         for line in path.read_text().splitlines()[1:-1]
     ]
     assert len({record["type"] for record in written}) == 14
-    _, entries = Journal.take_over(Store(str(stored / "mapreduce/state")).place, "third")
-    assert_retains(lines_of(entries), written)
+    _, entries = Journal.take_over(Store(str(stored / "mapreduce/state")).directory, "third")
+    assert_retains(decode_entries(entries), written)
 
 
 def test_mapreduce_state_files(stored):
@@ -319,7 +319,7 @@ _READERS: dict[str, Any] = {
     "mapreduce/state/framework.json": lambda path: Store(str(path.parent)).framework_id(),
     "mapreduce/state/trackers/000002.json": lambda path: Store(str(path.parents[1])).tracker(2),
     "mapreduce/state/journal/000002/00000002": lambda path: Journal.take_over(
-        Store(str(path.parents[2])).place, "third"
+        Store(str(path.parents[2])).directory, "third"
     ),
     f"mapreduce/state/history/{JOB_ID}.json": lambda path: Store(str(path.parents[1])).summary(
         JOB_ID
@@ -368,7 +368,7 @@ def test_an_invalid_version_is_refused(version):
 def test_new_files_record_their_version(tmp_path):
     store = Store(str(tmp_path))
     store.framework_id()
-    Journal.take_over(store.place, "first")
+    Journal.take_over(store.directory, "first")
     read_wrapper_state(tmp_path / "wrapper.json").save()
     for name in ("framework.json", "journal/000001/00000000", "wrapper.json"):
         assert json.JSONDecoder().raw_decode((tmp_path / name).read_text())[0]["format"] == 1

@@ -17,17 +17,17 @@ if TYPE_CHECKING:
 
 _LINE_EVERY_S: Final = 5.0
 _TROUBLE_EVERY_S: Final = 60.0
-_NOTE_STYLE: Final = "mapreduce: "
+_PREFIX: Final = "mapreduce: "
 
 
-def chosen(*, quiet: bool, now_s: Callable[[], float]) -> Display:
+def choose_display(*, quiet: bool, now_s: Callable[[], float]) -> Display:
     """Return the display to use, based on `quiet` and whether stderr is a terminal."""
     if quiet:
-        return Quiet()
-    return Bars(now_s) if sys.stderr.isatty() else Lines(now_s)
+        return QuietDisplay()
+    return BarDisplay(now_s) if sys.stderr.isatty() else LineDisplay(now_s)
 
 
-class Quiet(Display):
+class QuietDisplay(Display):
     """A display that prints only warnings and failures."""
 
     def begin(self, job_id: str) -> None:
@@ -37,7 +37,7 @@ class Quiet(Display):
         """Ignore progress updates."""
 
     def note(self, text: str) -> None:
-        click.echo(f"{_NOTE_STYLE}{text}", err=True)
+        click.echo(f"{_PREFIX}{text}", err=True)
 
     def end(self, view: JobView, tasks: Sequence[TaskView]) -> None:
         if view.state == "failed":
@@ -46,16 +46,16 @@ class Quiet(Display):
             _show([f"{view.job_id} was killed: {view.why}"])
 
 
-class Lines(Quiet):
+class LineDisplay(QuietDisplay):
     """A display that prints a rate-limited line when progress changes."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
         self._now_s = now_s
-        self._said = ""
-        self._said_at = 0.0
+        self._last = ""
+        self._last_at = 0.0
         self._waiting_for = ""
         self._failed: set[str] = set()
-        self._trouble = _TroubleNotes(self.note, now_s)
+        self._trouble = _OutputErrorReporter(self.note, now_s)
 
     def begin(self, job_id: str) -> None:
         self.note(f"submitted {job_id}")
@@ -68,10 +68,10 @@ class Lines(Quiet):
         if view.waiting_for not in ("", "room", self._waiting_for):
             self.note(f"waiting: {view.waiting_for}")
         self._waiting_for = view.waiting_for
-        words = progress_words(view)
-        if words != self._said and self._now_s() - self._said_at >= _LINE_EVERY_S:
-            self._said, self._said_at = words, self._now_s()
-            self.note(words)
+        label = format_progress(view)
+        if label != self._last and self._now_s() - self._last_at >= _LINE_EVERY_S:
+            self._last, self._last_at = label, self._now_s()
+            self.note(label)
 
     def end(self, view: JobView, tasks: Sequence[TaskView]) -> None:
         for text in new_failures(tasks, self._failed):
@@ -80,27 +80,27 @@ class Lines(Quiet):
         _show(end_lines(view))
 
 
-class _TroubleNotes:
+class _OutputErrorReporter:
     """A reporter that prints each output error once and repeats it while it persists."""
 
     def __init__(self, note: Callable[[str], None], now_s: Callable[[], float]) -> None:
         self._note = note
         self._now_s = now_s
-        self._said = ("", "")
-        self._said_at = 0.0
+        self._last = ("", "")
+        self._last_at = 0.0
 
     def update(self, view: JobView) -> None:
         trouble = view.trouble
         if trouble is None:
             return
         now_s = self._now_s()
-        news = (trouble.what, trouble.why)
-        if news != self._said or now_s - self._said_at >= _TROUBLE_EVERY_S:
-            self._said, self._said_at = news, now_s
-            self._note(f"output {view.output}: {report.trouble_words(trouble, now_s)}")
+        current = (trouble.what, trouble.why)
+        if current != self._last or now_s - self._last_at >= _TROUBLE_EVERY_S:
+            self._last, self._last_at = current, now_s
+            self._note(f"output {view.output}: {report.format_trouble(trouble, now_s)}")
 
 
-class Bars(Quiet):
+class BarDisplay(QuietDisplay):
     """A display with progress bars for maps and reduces, and messages above them."""
 
     def __init__(self, now_s: Callable[[], float]) -> None:
@@ -120,7 +120,7 @@ class Bars(Quiet):
         self._rates: dict[str, Rate] = {}
         self._bars: dict[str, TaskID] = {}
         self._failed: set[str] = set()
-        self._trouble = _TroubleNotes(self.note, now_s)
+        self._trouble = _OutputErrorReporter(self.note, now_s)
 
     def begin(self, job_id: str) -> None:
         self._progress.start()
@@ -132,8 +132,8 @@ class Bars(Quiet):
         for name, phase in (("map", view.maps), ("reduce", view.reduces)):
             if phase.total:
                 rate = self._rates.setdefault(name, Rate(_RECORDS[name]))
-                words = bar_words(view, phase, rate.told(view, self._now_s()))
-                self._bar(name).update(completed=phase.progress * 100, words=words)
+                label = format_bar_label(view, phase, rate.format(view, self._now_s()))
+                self._bar(name).update(completed=phase.progress * 100, words=label)
 
     def _bar(self, name: str) -> _Bar:
         if name not in self._bars:
@@ -141,7 +141,7 @@ class Bars(Quiet):
         return _Bar(self._progress, self._bars[name])
 
     def note(self, text: str) -> None:
-        self._progress.console.print(f"{_NOTE_STYLE}{text}", markup=False, highlight=False)
+        self._progress.console.print(f"{_PREFIX}{text}", markup=False, highlight=False)
 
     def end(self, view: JobView, tasks: Sequence[TaskView]) -> None:
         self._progress.stop()
@@ -169,12 +169,12 @@ def new_failures(tasks: Sequence[TaskView], seen: set[str]) -> list[str]:
     return lines
 
 
-def progress_words(view: JobView) -> str:
+def format_progress(view: JobView) -> str:
     """Format map and reduce progress on one line."""
     parts = []
     for name, phase in (("map", view.maps), ("reduce", view.reduces)):
         if phase.total:
-            done = f"{report.percent(phase.progress)}% ({report.phase_words(phase)})"
+            done = f"{report.percent(phase.progress)}% ({report.format_phase(phase)})"
             parts.append(f"{name} {done}")
     return "; ".join(parts) or "planning"
 
@@ -186,7 +186,7 @@ class Rate:
         self._counter = counter
         self._begun_s = 0.0
 
-    def told(self, view: JobView, now_s: float) -> str:
+    def format(self, view: JobView, now_s: float) -> str:
         """Return the rate, such as "1,200 records/s", or "" if it is not known yet."""
         count = view.counters.get(_TASKS, {}).get(self._counter, 0)
         if not count:
@@ -196,9 +196,9 @@ class Rate:
         return f"{count / seconds:,.0f} records/s" if seconds >= 0.5 else ""
 
 
-def bar_words(view: JobView, phase: PhaseView, rate: str = "") -> str:
+def format_bar_label(view: JobView, phase: PhaseView, rate: str = "") -> str:
     """Format the task counts, rate and remaining time shown next to a progress bar."""
-    parts = [report.phase_words(phase)]
+    parts = [report.format_phase(phase)]
     if rate and phase.running:
         parts.append(rate)
     if phase.eta_s is not None and phase.done < phase.total:
@@ -211,7 +211,7 @@ def bar_words(view: JobView, phase: PhaseView, rate: str = "") -> str:
 def end_lines(view: JobView) -> list[str]:
     """Format the outcome and counters of a finished job."""
     took = max(0.0, view.ended_s - view.submitted_s)
-    lines = [f"{_NOTE_STYLE}{view.job_id} {_ENDINGS[view.state]} after {_duration(took)}"]
+    lines = [f"{_PREFIX}{view.job_id} {_OUTCOMES[view.state]} after {_duration(took)}"]
     rate = _rate(view, took)
     if rate:
         lines[0] += f" ({rate})"
@@ -221,7 +221,7 @@ def end_lines(view: JobView) -> list[str]:
     return [*lines, *(["Counters:", *counters] if counters else [])]
 
 
-_ENDINGS: Final = {"succeeded": "succeeded", "failed": "failed", "killed": "was killed"}
+_OUTCOMES: Final = {"succeeded": "succeeded", "failed": "failed", "killed": "was killed"}
 _RECORDS: Final = {"map": "MAP_INPUT_RECORDS", "reduce": "REDUCE_INPUT_RECORDS"}
 _TASKS: Final = "org.apache.hadoop.mapreduce.TaskCounter"
 

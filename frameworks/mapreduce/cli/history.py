@@ -40,6 +40,6 @@ def command(state: str, count: int, as_json: bool, job: str | None) -> None:
         return
     view, tasks = store.summary(job).view, store.tasks(job)
     if as_json:
-        show_json([{**rows.job_json(view), "tasks": [rows.plain(task) for task in tasks]}])
+        show_json([{**rows.job_json(view), "tasks": [rows.to_builtins(task) for task in tasks]}])
     else:
         show_job(view, tasks, now_s, 100)

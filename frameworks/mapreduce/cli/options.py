@@ -36,7 +36,7 @@ state_option: Final = click.option(
 json_option: Final = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 
 
-def where_options(function: F) -> F:
+def target_options(function: F) -> F:
     """Add --local, --master, --tracker, --state and --role to a command."""
     decorators = (
         click.option(

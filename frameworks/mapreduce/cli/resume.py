@@ -29,12 +29,12 @@ def command(state: str, master: str | None, role: str, quiet: bool, job: str | N
     adopted. Exit codes are the same as for `run`.
     """
     from frameworks.mapreduce import api
-    from frameworks.mapreduce.cli.display import chosen
+    from frameworks.mapreduce.cli.display import choose_display
     from frameworks.mapreduce.client import DEFAULT_MASTER, Target
     from frameworks.mapreduce.client.base import has_ended
-    from frameworks.mapreduce.client.embedded import OwnClient, check_master
+    from frameworks.mapreduce.client.embedded import EmbeddedClient, check_master
     from frameworks.mapreduce.client.watch import interrupts, watch
-    from frameworks.mapreduce.tracker.state.directory import is_beside
+    from frameworks.mapreduce.tracker.state.directory import is_temporary_state
     from mesos_py.cli.options import naming_the_default
     from mesos_py.errors import NotFound
     from mesos_py.telemetry import logs
@@ -43,14 +43,21 @@ def command(state: str, master: str | None, role: str, quiet: bool, job: str | N
     target = Target(master=master or DEFAULT_MASTER, state=state, role=role)
     with naming_the_default(master):
         check_master(master or DEFAULT_MASTER)
-    with interrupts() as asked, OwnClient(target, state, temporary=is_beside(state)) as client:
+    with (
+        interrupts() as signals,
+        EmbeddedClient(target, state, temporary=is_temporary_state(state)) as client,
+    ):
         views = [client.view(job)] if job else [v for v in client.views() if not has_ended(v)]
         if not views:
             raise NotFound("job", job or "", "the state directory has no unfinished jobs")
         ends = []
         for view in views:
-            end = watch(api.Known(client, view.job_id), chosen(quiet=quiet, now_s=time.time), asked)
+            end = watch(
+                api.Known(client, view.job_id),
+                choose_display(quiet=quiet, now_s=time.time),
+                signals,
+            )
             ends.append(end)
-            if asked.numbers:
-                return 128 + asked.numbers[0]
+            if signals.numbers:
+                return 128 + signals.numbers[0]
     return 0 if all(end is not None and end.state == "succeeded" for end in ends) else 1

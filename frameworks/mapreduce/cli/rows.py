@@ -39,9 +39,9 @@ def job_row(view: JobView, now_s: float) -> Row:
     """Build the table row for a job."""
     why = view.why if view.state in ("failed", "killed", "stopping") else view.waiting_for
     if view.trouble is not None:
-        why = f"output: {report.trouble_words(view.trouble, now_s)}"
+        why = f"output: {report.format_trouble(view.trouble, now_s)}"
     return {
-        **plain(view),
+        **to_builtins(view),
         "map_words": f"{view.maps.done}/{view.maps.total}",
         "reduce_words": f"{view.reduces.done}/{view.reduces.total}",
         "age": age(view.submitted_s, now_s),
@@ -51,10 +51,10 @@ def job_row(view: JobView, now_s: float) -> Row:
 
 def job_json(view: JobView) -> Row:
     """Build the `--json` object for a job."""
-    return plain(view)
+    return to_builtins(view)
 
 
-def plain(record: msgspec.Struct) -> dict[str, Any]:
+def to_builtins(record: msgspec.Struct) -> dict[str, Any]:
     """Convert a struct to JSON-compatible builtins."""
     found: dict[str, Any] = msgspec.to_builtins(record)
     return found
@@ -62,7 +62,7 @@ def plain(record: msgspec.Struct) -> dict[str, Any]:
 
 def task_row(task: TaskView, now_s: float) -> Row:
     """Build the table row for a task from its most relevant attempt."""
-    shown = best(task.attempts)
+    shown = best_attempt(task.attempts)
     return {
         "task": f"{task.kind} {task.number}",
         "state": task.state,
@@ -71,11 +71,11 @@ def task_row(task: TaskView, now_s: float) -> Row:
         "attempts": len(task.attempts),
         "done": f"{report.percent(1.0 if task.state == 'done' else _progress(shown))}%",
         "time": _time(shown, now_s),
-        "note": note(task),
+        "note": task_note(task),
     }
 
 
-def best(attempts: Sequence[AttemptView]) -> AttemptView | None:
+def best_attempt(attempts: Sequence[AttemptView]) -> AttemptView | None:
     """Return the successful attempt, else the most advanced running one, else the latest."""
     for states in (("done", "committing"), ("running", "launched")):
         found = [each for each in attempts if each.state in states]
@@ -84,9 +84,9 @@ def best(attempts: Sequence[AttemptView]) -> AttemptView | None:
     return attempts[-1] if attempts else None
 
 
-def note(task: TaskView) -> str:
+def task_note(task: TaskView) -> str:
     """Return the task's latest failure or status message on one line."""
-    shown = best(task.attempts)
+    shown = best_attempt(task.attempts)
     failed = [each for each in task.attempts if each.failure is not None]
     if failed and failed[-1].failure is not None and task.state != "done":
         return report.one_line(failed[-1].failure.message)
@@ -105,7 +105,7 @@ def _time(attempt: AttemptView | None, now_s: float) -> str:
     return f"{max(0.0, (attempt.ended_s or now_s) - attempt.started_s):.1f}s"
 
 
-def when(at_s: float) -> str:
+def format_time(at_s: float) -> str:
     """Format a Unix timestamp in local time, or return "" for 0."""
     if not at_s:
         return ""

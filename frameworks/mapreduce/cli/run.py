@@ -8,13 +8,13 @@ from typing import Any, Final
 
 import click
 
-from frameworks.mapreduce.cli.options import target_of, where_options
+from frameworks.mapreduce.cli.options import target_of, target_options
 from frameworks.mapreduce.client import MASTER_VARIABLE, streaming_options
-from frameworks.mapreduce.client.streaming_options import HelpWanted
+from frameworks.mapreduce.client.streaming_options import HelpRequested
 from mesos_py.errors import InvalidValue
 
 # mesos-py options that take a value. Other "--" arguments may be Hadoop options.
-_OURS: Final = ("--local", "--master", "--tracker", "--state", "--role")
+_VALUE_OPTIONS: Final = ("--local", "--master", "--tracker", "--state", "--role")
 _FLAGS: Final = ("--quiet", "--help")
 
 
@@ -22,8 +22,8 @@ class _Command(click.Command):
     """A command that hides Hadoop options from click, which would read -help as -h -e -l -p."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        ours, hadoops = parted(args)
-        ctx.meta["hadoop"] = hadoops
+        ours, hadoop_args = split_args(args)
+        ctx.meta["hadoop"] = hadoop_args
         return super().parse_args(ctx, ours)
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
@@ -31,26 +31,26 @@ class _Command(click.Command):
         formatter.write("\nProperties for -D: see -info.\n")
 
 
-def parted(args: list[str]) -> tuple[list[str], list[str]]:
+def split_args(args: list[str]) -> tuple[list[str], list[str]]:
     """Split interleaved arguments into mesos-py options and Hadoop options."""
     ours: list[str] = []
-    hadoops: list[str] = []
+    hadoop_args: list[str] = []
     rest = list(args)
     while rest:
-        word = rest.pop(0)
-        name, equals, _ = word.partition("=")
-        if name in _FLAGS or word == "-h":
-            ours.append(word)
-        elif name in _OURS:
-            ours.append(word)
+        arg = rest.pop(0)
+        name, equals, _ = arg.partition("=")
+        if name in _FLAGS or arg == "-h":
+            ours.append(arg)
+        elif name in _VALUE_OPTIONS:
+            ours.append(arg)
             if not equals and rest:
                 ours.append(rest.pop(0))
         else:
-            hadoops.append(word)
-            option = streaming_options.OPTIONS.get(word) or streaming_options.OPTIONS.get(word[1:])
+            hadoop_args.append(arg)
+            option = streaming_options.OPTIONS.get(arg) or streaming_options.OPTIONS.get(arg[1:])
             if option is not None and option.value and rest:
-                hadoops.append(rest.pop(0))
-    return ours, hadoops
+                hadoop_args.append(rest.pop(0))
+    return ours, hadoop_args
 
 
 @click.command(
@@ -58,7 +58,7 @@ def parted(args: list[str]) -> tuple[list[str], list[str]]:
     short_help="Run a job and wait for it.",
     options_metavar="[OPTIONS] -input PATH -output PATH -mapper COMMAND [-reducer COMMAND] ...",
 )
-@where_options
+@target_options
 @click.option("--quiet", is_flag=True, help="Print only warnings and failures.")
 @click.pass_context
 def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
@@ -69,11 +69,11 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
     """
     try:
         options = streaming_options.parse(ctx.meta["hadoop"])
-    except HelpWanted as wanted:
+    except HelpRequested as wanted:
         click.echo(str(wanted))
         return 0
     from frameworks.mapreduce import api
-    from frameworks.mapreduce.cli.display import chosen
+    from frameworks.mapreduce.cli.display import choose_display
     from frameworks.mapreduce.client import submission
     from frameworks.mapreduce.client.watch import interrupts, watch
     from mesos_py.cli.options import naming_the_default
@@ -89,15 +89,15 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
             "-background", "", "needs --tracker: the job would stop when this process exits"
         )
     programs = submission.commands(options)
-    display = chosen(quiet=quiet, now_s=time.time)
-    with interrupts() as asked:
+    display = choose_display(quiet=quiet, now_s=time.time)
+    with interrupts() as signals:
         with naming_the_default(given), api.start(options, programs, target) as job:
             if options.background:
                 click.echo(job.job_id)
                 return 0
             if job.resumed_by and not quiet:
                 display.note(f"if this process dies, resume with: {job.resumed_by}")
-            view = watch(job, display, asked)
-    if asked.numbers and (view is None or view.state != "succeeded"):
-        return 128 + asked.numbers[0]
+            view = watch(job, display, signals)
+    if signals.numbers and (view is None or view.state != "succeeded"):
+        return 128 + signals.numbers[0]
     return 0 if view is not None and view.state == "succeeded" else 1

@@ -31,7 +31,7 @@ def command(tracker: str | None, every: bool, as_json: bool, job: str) -> int:
         view = client.view(job)
         tasks = client.tasks(job)
     if as_json:
-        show_json([{**rows.job_json(view), "tasks": [rows.plain(task) for task in tasks]}])
+        show_json([{**rows.job_json(view), "tasks": [rows.to_builtins(task) for task in tasks]}])
     else:
         show_job(view, tasks, time.time(), None if every else 100)
     return 1 if view.state in ("failed", "killed") else 0
@@ -42,7 +42,7 @@ def show_job(
 ) -> None:
     """Print a job summary and task table to stdout."""
     from frameworks.mapreduce.cli import rows
-    from frameworks.mapreduce.cli.display import progress_words
+    from frameworks.mapreduce.cli.display import format_progress
     from frameworks.mapreduce.client import report
     from mesos_py.cli.output import show
 
@@ -51,37 +51,37 @@ def show_job(
             click.echo(line)
         click.echo("")
     click.echo(f"{view.job_id}  {view.name}  ({view.user}, priority {view.priority})")
-    facts = [
+    state = [
         ("state", view.state + (f": {view.why}" if view.why and view.state != "failed" else "")),
-        ("progress", progress_words(view)),
+        ("progress", format_progress(view)),
         ("waiting", view.waiting_for),
-        ("trouble", report.trouble_words(view.trouble, now_s) if view.trouble else ""),
+        ("trouble", report.format_trouble(view.trouble, now_s) if view.trouble else ""),
         ("excluded", ", ".join(view.excluded)),
-        ("submitted", rows.when(view.submitted_s)),
-        ("ended", rows.when(view.ended_s)),
-        ("locality", locality_words(view)),
+        ("submitted", rows.format_time(view.submitted_s)),
+        ("ended", rows.format_time(view.ended_s)),
+        ("locality", format_locality(view)),
         ("output", view.output),
     ]
-    for name, text in facts:
+    for name, text in state:
         if text:
             click.echo(f"  {name + ':':<11}{text}")
     for line in report.counter_lines(view.counters):
         click.echo(line)
     if tasks:
         click.echo("")
-    shown = list(tasks) if limit is None else of_note(tasks)[:limit]
+    shown = list(tasks) if limit is None else sort_by_state(tasks)[:limit]
     show([rows.task_row(task, now_s) for task in shown], rows.TASK_COLUMNS, as_json=False, empty="")
     if len(shown) < len(tasks):
         click.echo(f"({len(tasks) - len(shown)} more tasks: --all shows them)")
 
 
-def of_note(tasks: Sequence[TaskView]) -> list[TaskView]:
+def sort_by_state(tasks: Sequence[TaskView]) -> list[TaskView]:
     """Sort tasks by state: failed, running, waiting, then done."""
     order = {"failed": 0, "running": 1, "committing": 1, "waiting": 2, "done": 3}
     return sorted(tasks, key=lambda task: order[task.state])
 
 
-def locality_words(view: JobView) -> str:
+def format_locality(view: JobView) -> str:
     """Summarize the data locality of the map attempts."""
     maps = view.maps
     known = maps.on_host + maps.on_rack + maps.elsewhere

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
 from typing import Final
 
 from frameworks.mapreduce.client.base import Client
@@ -44,12 +43,12 @@ def connect(target: Target, *, output: str = "", job_id: str = "") -> Client:
 
         return LocalClient(chosen.local)
     if chosen.tracker is not None:
-        from frameworks.mapreduce.client.remote import ServedClient
+        from frameworks.mapreduce.client.remote import RemoteClient
 
-        return ServedClient(chosen.tracker)
-    from frameworks.mapreduce.client.embedded import OwnClient, check_master
-    from frameworks.mapreduce.tracker.state.directory import beside
+        return RemoteClient(chosen.tracker)
+    from frameworks.mapreduce.client.embedded import EmbeddedClient, check_master
+    from frameworks.mapreduce.tracker.state.directory import temporary_state_url
 
     check_master(chosen.master or DEFAULT_MASTER)
-    state = chosen.state or beside(output, job_id)
-    return OwnClient(chosen, state, temporary=not chosen.state)
+    state = chosen.state or temporary_state_url(output, job_id)
+    return EmbeddedClient(chosen, state, temporary=not chosen.state)

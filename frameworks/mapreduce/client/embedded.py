@@ -28,11 +28,11 @@ CONNECT_S: Final = 10.0
 # Covers an election and reading the journal.
 ACTIVE_S: Final = ELECTION_TIMEOUT_S + 60.0
 # How long to wait on close for agents to delete the files of finished jobs.
-REST_S: Final = 5.0
+CLEANUP_WAIT_S: Final = 5.0
 _ALL: Final = 1_000_000
 
 
-class OwnClient(Client):
+class EmbeddedClient(Client):
     """A client that owns an in-process tracker.
 
     `state` is the URL of the state directory. If `temporary` is true, the directory is removed once
@@ -50,7 +50,7 @@ class OwnClient(Client):
             connect_s=CONNECT_S,
         )
         self._tracker = Tracker(options)
-        self.state = self._tracker.store.place.url
+        self.state = self._tracker.store.directory.url
         self.resumed_by = f"mesos-py mapreduce resume --state {shlex.quote(self.state)}"
         self._closed = False
         resuming = self._tracker.store.has_jobs()
@@ -75,24 +75,24 @@ class OwnClient(Client):
         return self._tracker.staging(job_id)
 
     def submit(self, spec: JobSpec) -> None:
-        self._ask(lambda: self._tracker.submit(spec))
+        self._call(lambda: self._tracker.submit(spec))
 
     def view(self, job_id: str) -> JobView:
-        return self._ask(lambda: self._tracker.view(job_id))
+        return self._call(lambda: self._tracker.view(job_id))
 
     def views(self) -> list[JobView]:
-        return self._ask(self._tracker.views)
+        return self._call(self._tracker.views)
 
     def tasks(self, job_id: str) -> Sequence[TaskView]:
-        return self._ask(lambda: self._tracker.tasks(job_id, limit=_ALL))
+        return self._call(lambda: self._tracker.tasks(job_id, limit=_ALL))
 
     def kill(self, job_id: str, why: str) -> None:
-        self._ask(lambda: self._tracker.kill(job_id, why))
+        self._call(lambda: self._tracker.kill(job_id, why))
 
-    def _ask(self, question: Callable[[], T]) -> T:
+    def _call(self, call: Callable[[], T]) -> T:
         """Call the tracker, turning Unavailable into a permanent error if it has stopped."""
         try:
-            return question()
+            return call()
         except Unavailable as error:
             try:
                 ended = self._tracker.join(0)
@@ -108,12 +108,12 @@ class OwnClient(Client):
         if self._closed:
             return
         self._closed = True
-        over = self._is_over()
-        self._tracker.stop(end=True, rest_s=REST_S if over else 0.0)
-        if over:
+        finished = self._all_finished()
+        self._tracker.stop(end=True, rest_s=CLEANUP_WAIT_S if finished else 0.0)
+        if finished:
             self._remove_state()
 
-    def _is_over(self) -> bool:
+    def _all_finished(self) -> bool:
         """Return whether all jobs are known to have finished."""
         try:
             return all(has_ended(view) for view in self._tracker.views(0))
@@ -133,7 +133,9 @@ class OwnClient(Client):
                 fs.rm(path, recursive=True)
         except Exception as error:
             log.warning(
-                "failed to remove state directory", state=self.state, error=files.why(error)
+                "failed to remove state directory",
+                state=self.state,
+                error=files.describe_error(error),
             )
 
 

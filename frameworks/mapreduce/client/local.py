@@ -14,15 +14,15 @@ import cloudpickle  # noqa: F401
 
 from frameworks.mapreduce.client import submission
 from frameworks.mapreduce.client.base import Client
-from frameworks.mapreduce.client.local_status import Book
+from frameworks.mapreduce.client.local_status import LocalStatus
 from frameworks.mapreduce.core.views import JobView, TaskView
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.worker.local import (
     AttemptEnded,
     LocalEvent,
     LocalOutcome,
-    Moved,
     Planned,
+    Progressed,
     Started,
     run_local,
 )
@@ -81,67 +81,67 @@ class _Run:
     def __init__(self, spec: JobSpec, parallel: int) -> None:
         self._spec = spec
         self._parallel = parallel
-        self._book = Book(spec)
+        self._status = LocalStatus(spec)
         self._lock = threading.Lock()
         self._accepted = threading.Event()
-        self._refused: BaseException | None = None
-        self._why_stop = ""
-        self._thread = threading.Thread(target=self._go, name=spec.job_id, daemon=True)
+        self._submit_error: BaseException | None = None
+        self._kill_reason = ""
+        self._thread = threading.Thread(target=self._main, name=spec.job_id, daemon=True)
 
     def start(self) -> None:
         """Start the job and wait until it is planned, re-raising any planning error."""
         self._thread.start()
         self._accepted.wait()
-        if self._refused is not None:
+        if self._submit_error is not None:
             self._thread.join()
-            raise self._refused
+            raise self._submit_error
 
     def view(self) -> JobView:
         with self._lock:
-            return self._book.view()
+            return self._status.view()
 
     def tasks(self) -> list[TaskView]:
         with self._lock:
-            return self._book.tasks()
+            return self._status.tasks()
 
     def kill(self, why: str) -> None:
-        if not self._why_stop:
-            self._why_stop = why
+        if not self._kill_reason:
+            self._kill_reason = why
 
     def join(self) -> None:
         self._thread.join()
 
-    def _go(self) -> None:
+    def _main(self) -> None:
         try:
-            self._ended(run_local(self._spec, self._parallel, self._told))
+            self._ended(run_local(self._spec, self._parallel, self._on_event))
         except _Stop:
             self._finish_killed()
         except BaseException as error:
-            self._broken(error)
+            self._on_error(error)
         finally:
-            submission.unship(self._spec)
+            submission.remove_staging(self._spec)
             self._accepted.set()
 
-    def _told(self, event: LocalEvent) -> None:
+    def _on_event(self, event: LocalEvent) -> None:
         now_s = time.time()
         with self._lock:
             match event:
                 case Planned():
-                    self._book.planned(event.maps, event.reduces)
+                    self._status.planned(event.maps, event.reduces)
                 case Started():
-                    self._book.started(event.attempt, now_s)
-                case Moved():
-                    self._book.moved(event.attempt, event.running)
+                    self._status.started(event.attempt, now_s)
+                case Progressed():
+                    self._status.moved(event.attempt, event.running)
                 case AttemptEnded():
-                    self._book.ended(event.attempt, event.outcome, now_s)
+                    self._status.ended(event.attempt, event.outcome, now_s)
         self._accepted.set()
-        if self._why_stop:
+        if self._kill_reason:
             raise _Stop
 
     def _ended(self, outcome: LocalOutcome) -> None:
         cause = None if outcome.failure is None else (outcome.attempt, outcome.failure)
         with self._lock:
-            self._book.finished(
+            self._status.finished(
                 "failed" if cause else "succeeded",
                 time.time(),
                 counters=outcome.counters,
@@ -150,14 +150,14 @@ class _Run:
 
     def _finish_killed(self) -> None:
         with self._lock:
-            self._book.finished("killed", time.time(), why=self._why_stop)
+            self._status.finished("killed", time.time(), why=self._kill_reason)
 
-    def _broken(self, error: BaseException) -> None:
+    def _on_error(self, error: BaseException) -> None:
         if not self._accepted.is_set():
-            self._refused = error
+            self._submit_error = error
             return
         why = (
             error.message if isinstance(error, MesosPyError) else f"{type(error).__name__}: {error}"
         )
         with self._lock:
-            self._book.finished("failed", time.time(), why=why)
+            self._status.finished("failed", time.time(), why=why)

@@ -18,10 +18,10 @@ from frameworks.mapreduce.core.views import (
 )
 from frameworks.mapreduce.model.ids import Kind, parse_attempt, task_id
 from frameworks.mapreduce.model.job import JobSpec
-from frameworks.mapreduce.model.messages import Running
+from frameworks.mapreduce.model.messages import AttemptReport
 from frameworks.mapreduce.model.work import Counters, Failure, MapDone, ReduceDone
 
-HERE: Final = "localhost"
+LOCAL_HOST: Final = "localhost"
 _KINDS: Final[tuple[Kind, Kind]] = ("map", "reduce")
 
 
@@ -31,7 +31,7 @@ class _Attempt:
     started_s: float
     state: AttemptState = "running"
     ended_s: float = 0.0
-    running: Running = field(default_factory=lambda: Running(progress=0.0))
+    running: AttemptReport = field(default_factory=lambda: AttemptReport(progress=0.0))
     failure: Failure | None = None
     why: str = ""
 
@@ -60,7 +60,7 @@ class _Task:
         )
 
 
-class Book:
+class LocalStatus:
     """The status of a local job, updated from runner events. Not thread-safe."""
 
     def __init__(self, spec: JobSpec) -> None:
@@ -85,10 +85,10 @@ class Book:
         if name is None:
             return
         self._started_s = self._started_s or now_s
-        made = self._attempts[attempt] = _Attempt(attempt, now_s)
-        self._tasks[name.kind].setdefault(name.task, _Task(name.task)).attempts.append(made)
+        created = self._attempts[attempt] = _Attempt(attempt, now_s)
+        self._tasks[name.kind].setdefault(name.task, _Task(name.task)).attempts.append(created)
 
-    def moved(self, attempt: str, running: Running) -> None:
+    def moved(self, attempt: str, running: AttemptReport) -> None:
         if attempt in self._attempts:
             self._attempts[attempt].running = running
 
@@ -106,7 +106,7 @@ class Book:
             found.state = "killed"
         else:
             found.state = "done"
-            self._done = summed(self._done, outcome.counters)
+            self._done = sum_counters(self._done, outcome.counters)
 
     def finished(
         self,
@@ -150,7 +150,7 @@ class Book:
             why=self._why,
             failure=failure,
             failed_attempt=attempt,
-            failed_host=HERE if attempt else "",
+            failed_host=LOCAL_HOST if attempt else "",
             counters=self._counters(),
         )
 
@@ -165,7 +165,7 @@ class Book:
         if not self._ended_s:
             for each in self._attempts.values():
                 if each.state == "running":
-                    found = summed(found, each.running.counters)
+                    found = sum_counters(found, each.running.counters)
         return found
 
     def _phase(self, kind: Kind) -> PhaseView:
@@ -202,7 +202,7 @@ def _attempt_view(each: _Attempt) -> AttemptView:
     return AttemptView(
         attempt=each.name,
         agent_id="",
-        hostname=HERE,
+        hostname=LOCAL_HOST,
         worker_id="",
         locality="",
         state=each.state,
@@ -218,7 +218,7 @@ def _attempt_view(each: _Attempt) -> AttemptView:
     )
 
 
-def summed(one: Counters, other: Counters) -> Counters:
+def sum_counters(one: Counters, other: Counters) -> Counters:
     """Return the sum of two sets of counters."""
     found = {group: dict(counts) for group, counts in one.items()}
     for group, counts in other.items():

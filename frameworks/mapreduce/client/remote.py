@@ -18,12 +18,12 @@ from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
 
 T = TypeVar("T", bound=msgspec.Struct)
 
-ANSWER_S: Final = 30.0
+REQUEST_TIMEOUT_S: Final = 30.0
 _PAGE: Final = 1000
 _ENDED: Final = 1000
 
 
-class ServedClient(Client):
+class RemoteClient(Client):
     """A client for one tracker URL, or a comma-separated list of active and standby trackers."""
 
     def __init__(self, urls: str) -> None:
@@ -35,47 +35,47 @@ class ServedClient(Client):
     def staging(self, job_id: str) -> str:
         if self._state is None:
             # Active and standby trackers share one state directory.
-            self._state = self._ask("GET", "/v1/tracker", wire.TrackerInfo).state
+            self._state = self._call("GET", "/v1/tracker", wire.TrackerInfo).state
         return f"{self._state.rstrip('/')}/jobs/{job_id}"
 
     def submit(self, spec: JobSpec) -> None:
-        self._ask("POST", "/v1/jobs", wire.Accepted, codec.encode(spec))
+        self._call("POST", "/v1/jobs", wire.Accepted, codec.encode(spec))
 
     def view(self, job_id: str) -> JobView:
-        return self._ask("GET", f"/v1/jobs/{quote(job_id, safe='')}", wire.Watched).view
+        return self._call("GET", f"/v1/jobs/{quote(job_id, safe='')}", wire.VersionedJob).view
 
     def views(self) -> list[JobView]:
-        return list(self._ask("GET", f"/v1/jobs?ended={_ENDED}", wire.Jobs).jobs)
+        return list(self._call("GET", f"/v1/jobs?ended={_ENDED}", wire.Jobs).jobs)
 
     def tasks(self, job_id: str) -> Sequence[TaskView]:
         found: list[TaskView] = []
         while True:
             query = urlencode({"since": len(found), "limit": _PAGE})
             path = f"/v1/jobs/{quote(job_id, safe='')}/tasks?{query}"
-            page = self._ask("GET", path, wire.Tasks)
+            page = self._call("GET", path, wire.Tasks)
             found += page.tasks
             if not page.more or not page.tasks:
                 return found
 
     def kill(self, job_id: str, why: str) -> None:
         path = f"/v1/jobs/{quote(job_id, safe='')}/kill"
-        self._exchange_any("POST", path, codec.encode(wire.Kill(why)))
+        self._request_any("POST", path, codec.encode(wire.Kill(why)))
 
     def close(self) -> None:
         """Do nothing, because connections last for only one request."""
 
     # ---- HTTP ------------------------------------------------------------------------------
 
-    def _ask(self, method: str, path: str, kind: type[T], body: bytes = b"") -> T:
-        host, data = self._exchange_any(method, path, body)
+    def _call(self, method: str, path: str, kind: type[T], body: bytes = b"") -> T:
+        host, data = self._request_any(method, path, body)
         return codec.decode(kind, data, f"response from the tracker at {host}")
 
-    def _exchange_any(self, method: str, path: str, body: bytes = b"") -> tuple[str, bytes]:
+    def _request_any(self, method: str, path: str, body: bytes = b"") -> tuple[str, bytes]:
         """Try each tracker in turn, and prefer the one that responds for later requests."""
         last: Unavailable | None = None
         for host in list(self._hosts):
             try:
-                data = _exchange(host, method, path, body)
+                data = _request(host, method, path, body)
             except Unavailable as error:
                 last = error
                 continue
@@ -97,14 +97,14 @@ def _host_of(url: str) -> str:
     return parts.netloc
 
 
-def _exchange(host: str, method: str, path: str, body: bytes) -> bytes:
+def _request(host: str, method: str, path: str, body: bytes) -> bytes:
     """Send a request and return the response body. Raises Unavailable or the tracker's error."""
-    connection = http.client.HTTPConnection(host, timeout=ANSWER_S)
+    connection = http.client.HTTPConnection(host, timeout=REQUEST_TIMEOUT_S)
     headers = {"Content-Type": "application/json"} if body else {}
     try:
         connection.request(method, path, body=body or None, headers=headers)
-        answer = connection.getresponse()
-        status, data = answer.status, answer.read()
+        response = connection.getresponse()
+        status, data = response.status, response.read()
     except (OSError, http.client.HTTPException) as error:
         raise Unavailable(f"cannot reach the tracker at {host}: {error}") from error
     finally:
@@ -116,7 +116,7 @@ def _exchange(host: str, method: str, path: str, body: bytes) -> bytes:
 
 def _error(host: str, status: int, data: bytes) -> MesosPyError:
     try:
-        return wire.raised(msgspec.json.decode(data, type=wire.Error))
+        return wire.to_exception(msgspec.json.decode(data, type=wire.Error))
     except msgspec.MsgspecError:
         text = f"the tracker at {host} returned HTTP {status}"
         return Unavailable(text) if status >= 500 else MesosPyError(text)

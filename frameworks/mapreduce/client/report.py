@@ -10,7 +10,7 @@ from frameworks.mapreduce.core.views import AttemptView, JobView, PhaseView, Tas
 from frameworks.mapreduce.model.work import Counters
 
 # Maximum number of killed attempts listed by id.
-_NAMED: Final = 8
+_MAX_LISTED: Final = 8
 
 
 def failure_lines(view: JobView, tasks: Iterable[TaskView]) -> list[str]:
@@ -31,15 +31,15 @@ def failure_lines(view: JobView, tasks: Iterable[TaskView]) -> list[str]:
     ):
         if text:
             lines.append(f"  {word + ':':<9}{text}")
-    stopped = stopped_because(view, tasks)
+    stopped = killed_by_failure(view, tasks)
     if stopped:
-        shown = ", ".join(each.attempt for each in stopped[:_NAMED])
-        more = f" and {len(stopped) - _NAMED} more" if len(stopped) > _NAMED else ""
+        shown = ", ".join(each.attempt for each in stopped[:_MAX_LISTED])
+        more = f" and {len(stopped) - _MAX_LISTED} more" if len(stopped) > _MAX_LISTED else ""
         lines.append(f"  killed as a result: {shown}{more}")
     return lines
 
 
-def stopped_because(view: JobView, tasks: Iterable[TaskView]) -> list[AttemptView]:
+def killed_by_failure(view: JobView, tasks: Iterable[TaskView]) -> list[AttemptView]:
     """Return the attempts that were killed because the job had already failed."""
     return [
         attempt
@@ -83,22 +83,22 @@ def one_line(text: str) -> str:
     return " ".join(text.splitlines()) if not text.isprintable() else text
 
 
-def trouble_words(trouble: Trouble, now_s: float) -> str:
+def format_trouble(trouble: Trouble, now_s: float) -> str:
     """Format an output error and its retry schedule on one line."""
     tries = plural(trouble.tries, "try").replace("trys", "tries")
-    facts = [f"{tries} since {clock(trouble.since_s)}"]
-    facts.append(f"next in {max(0.0, trouble.next_s - now_s):.0f} s")
+    state = [f"{tries} since {format_clock(trouble.since_s)}"]
+    state.append(f"next in {max(0.0, trouble.next_s - now_s):.0f} s")
     if trouble.until_s:
-        facts.append(f"giving up at {clock(trouble.until_s)}")
-    return one_line(f"{trouble.what} failed: {trouble.why} ({', '.join(facts)})")
+        state.append(f"giving up at {format_clock(trouble.until_s)}")
+    return one_line(f"{trouble.what} failed: {trouble.why} ({', '.join(state)})")
 
 
-def clock(at_s: float) -> str:
+def format_clock(at_s: float) -> str:
     """Format a Unix timestamp as the local time of day."""
     return f"{datetime.datetime.fromtimestamp(at_s).astimezone():%H:%M:%S}"
 
 
-def phase_words(phase: PhaseView) -> str:
+def format_phase(phase: PhaseView) -> str:
     """Format task counts, such as "12 of 40 done, 4 running, 1 attempt failed"."""
     parts = [f"{phase.done} of {phase.total} done"]
     if phase.running:

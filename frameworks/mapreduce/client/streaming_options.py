@@ -33,7 +33,7 @@ _BUILT_IN: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class Given:
+class FileToShip:
     """A file or archive to ship from `source` to `name` in the tasks' working directory.
 
     `option` is the command-line option to cite in error messages.
@@ -59,7 +59,7 @@ class Options:
     input_format: str = "text"
     output_format: str = "text"
     lazy_output: bool = False
-    shipped: list[Given] = field(default_factory=list)
+    shipped: list[FileToShip] = field(default_factory=list)
     env: dict[str, str] = field(default_factory=dict)
     conf: dict[str, str] = field(default_factory=dict)
     verbose: bool = False
@@ -134,16 +134,16 @@ _INPUT_FORMATS: Final = {
 _OUTPUT_FORMATS: Final = {"TextOutputFormat": "text"}
 
 
-class HelpWanted(Exception):
+class HelpRequested(Exception):
     """Exception that carries the help text when -help or -info is given."""
 
 
-def parse(words: Sequence[str]) -> Options:
+def parse(argv: Sequence[str]) -> Options:
     """Parse streaming arguments. Raises InvalidValue or HelpRequested."""
-    reader = _Reader()
-    rest = list(words)
+    reader = _Parser()
+    rest = list(argv)
     while rest:
-        name, value = _next(rest)
+        name, value = _pop_option(rest)
         reader.take(name, value)
         # The shell may have expanded a glob.
         while name in ("-input", "-file") and rest and not rest[0].startswith("-"):
@@ -161,49 +161,49 @@ def usage(*, with_properties: bool = False) -> str:
         lines += ["", "Properties (-D NAME=VALUE):"]
         for known in properties.ALL.values():
             default = known.default if known.default != "" else "(none)"
-            lines.append(f"  {known.name}  [default: {_shown(default)}]")
+            lines.append(f"  {known.name}  [default: {_format_default(default)}]")
             lines.append(f"      {known.help}")
     return "\n".join(lines)
 
 
-def _shown(value: object) -> str:
+def _format_default(value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     return repr(value) if value == "\t" else str(value)
 
 
-def _next(rest: list[str]) -> tuple[str, str]:
+def _pop_option(rest: list[str]) -> tuple[str, str]:
     """Pop the next option and its value. Raises InvalidValue."""
-    word = rest.pop(0)
+    arg = rest.pop(0)
     # Java-style -Dname=value in a single argument.
-    if word.startswith("-D") and len(word) > 2 and "=" in word:
-        return "-D", word[2:]
-    name = _single_dash(word)
+    if arg.startswith("-D") and len(arg) > 2 and "=" in arg:
+        return "-D", arg[2:]
+    name = _single_dash(arg)
     if name in REFUSED:
         takes, why = REFUSED[name]
-        raise InvalidValue(word, rest[0] if takes and rest else "", why)
+        raise InvalidValue(arg, rest[0] if takes and rest else "", why)
     option = Option(name, "VALUE", "") if name in IGNORED else OPTIONS.get(_ALIASES.get(name, name))
     if option is None:
-        raise _unknown(word)
+        raise _unknown(arg)
     if not option.value:
         return option.name, ""
     if not rest:
-        raise InvalidValue(word, "", f"needs a value: {option.value}")
+        raise InvalidValue(arg, "", f"needs a value: {option.value}")
     return option.name, rest.pop(0)
 
 
-def _single_dash(word: str) -> str:
-    return word[1:] if word.startswith("--") else word
+def _single_dash(arg: str) -> str:
+    return arg[1:] if arg.startswith("--") else arg
 
 
-def _unknown(word: str) -> InvalidValue:
-    if not word.startswith("-"):
-        return InvalidValue("options", word, "is an unexpected argument")
-    near = difflib.get_close_matches(word, [*OPTIONS, *REFUSED, *IGNORED], n=1, cutoff=0.0)
-    return InvalidValue("options", word, f"is not a known option; did you mean {near[0]}?")
+def _unknown(arg: str) -> InvalidValue:
+    if not arg.startswith("-"):
+        return InvalidValue("options", arg, "is an unexpected argument")
+    near = difflib.get_close_matches(arg, [*OPTIONS, *REFUSED, *IGNORED], n=1, cutoff=0.0)
+    return InvalidValue("options", arg, f"is not a known option; did you mean {near[0]}?")
 
 
-class _Reader:
+class _Parser:
     """A parser that accumulates options and validates them together in `finish`."""
 
     def __init__(self) -> None:
@@ -248,7 +248,7 @@ class _Reader:
         }
 
     def _input(self, name: str, value: str) -> None:
-        found = [path for path in parts_of(value) if path]
+        found = [path for path in split_paths(value) if path]
         if not found:
             raise InvalidValue(name, value, "must not be empty")
         self._options.inputs += found
@@ -271,17 +271,17 @@ class _Reader:
 
     def _file(self, name: str, value: str) -> None:
         # As in Hadoop, -file treats "#" as part of the path.
-        self._ship(Given(name, value, _base_name(value)))
+        self._ship(FileToShip(name, value, _base_name(value)))
 
     def _files(self, name: str, value: str) -> None:
         for item in value.split(","):
             if item:
-                self._ship(given(name, item, archive=name == "-archives"))
+                self._ship(parse_shipped(name, item, archive=name == "-archives"))
 
     def _cached(self, name: str, value: str) -> None:
-        self._ship(given(name, value, archive=name == "-cacheArchive"))
+        self._ship(parse_shipped(name, value, archive=name == "-cacheArchive"))
 
-    def _ship(self, item: Given) -> None:
+    def _ship(self, item: FileToShip) -> None:
         self._options.shipped = check_names([*self._options.shipped, item])
 
     def _number(self, name: str, value: str) -> None:
@@ -293,9 +293,9 @@ class _Reader:
 
     def _format(self, name: str, value: str) -> None:
         if name == "-inputformat":
-            self._options.input_format = _short(name, value, _INPUT_FORMATS)
+            self._options.input_format = _lookup_class(name, value, _INPUT_FORMATS)
         else:
-            self._options.output_format = _short(name, value, _OUTPUT_FORMATS)
+            self._options.output_format = _lookup_class(name, value, _OUTPUT_FORMATS)
 
     def _variable(self, name: str, value: str) -> None:
         key, equals, text = value.partition("=")
@@ -309,12 +309,12 @@ class _Reader:
             raise InvalidValue(name, value, "must be NAME=VALUE")
         # The last value wins, whether it uses the current or a deprecated name.
         key = key.strip()
-        present = properties.OLD.get(key, key)
+        present = properties.DEPRECATED.get(key, key)
         self._conf[present] = text
 
     def _conf_file(self, name: str, value: str) -> None:
         for key, text in read_properties(name, value).items():
-            self._file_conf[properties.OLD.get(key, key)] = text
+            self._file_conf[properties.DEPRECATED.get(key, key)] = text
 
     def _file_system(self, name: str, value: str) -> None:
         self._conf[properties.DEFAULT_FS.name] = "file:///" if value == "local" else value
@@ -334,7 +334,7 @@ class _Reader:
         setattr(self._options, _FLAGS.get(name, name[1:]), True)
 
     def _help(self, name: str, value: str) -> None:
-        raise HelpWanted(usage(with_properties=name == "-info"))
+        raise HelpRequested(usage(with_properties=name == "-info"))
 
     def finish(self) -> Options:
         """Validate and return the collected options. Raises InvalidValue."""
@@ -356,20 +356,20 @@ class _Reader:
             options.conf, options.partitioner, options.input_format
         )
         _check_raw(options)
-        _settle_reduces(options)
+        _resolve_reducer(options)
         if options.mapper == _IDENTITY_MAPPER:
             _use_identity_mapper(options)
         return options
 
 
-def take_generic_options(words: list[str]) -> dict[str, str]:
+def take_generic_options(argv: list[str]) -> dict[str, str]:
     """Remove leading -D, -conf, -fs and -jt options and return their properties.
 
     Raises InvalidValue.
     """
-    reader = _Reader()
-    while words and (words[0].startswith("-D") or words[0] in ("-conf", "-fs", "-jt")):
-        name, value = _next(words)
+    reader = _Parser()
+    while argv and (argv[0].startswith("-D") or argv[0] in ("-conf", "-fs", "-jt")):
+        name, value = _pop_option(argv)
         if name == "-jt":
             name, value = "-D", f"yarn.resourcemanager.address={value}"
         reader.take(name, value)
@@ -379,9 +379,9 @@ def take_generic_options(words: list[str]) -> dict[str, str]:
 def chosen_partitioner(conf: Mapping[str, str], option: str | None = None) -> str:
     """Return the partitioner that -partitioner or the property names.  Raises InvalidValue."""
     if option is not None:
-        return _short("-partitioner", option, _PARTITIONERS)
+        return _lookup_class("-partitioner", option, _PARTITIONERS)
     text = properties.PARTITIONER.of(conf)
-    return _short(properties.PARTITIONER.name, text, _PARTITIONERS) if text else "hash"
+    return _lookup_class(properties.PARTITIONER.name, text, _PARTITIONERS) if text else "hash"
 
 
 def _check_raw(options: Options) -> None:
@@ -397,7 +397,7 @@ def _check_raw(options: Options) -> None:
             raise InvalidValue(name, value, properties.NOT_WITH_RAW)
 
 
-def _settle_reduces(options: Options) -> None:
+def _resolve_reducer(options: Options) -> None:
     name = properties.REDUCER_CLASS.name
     default = options.conf.pop(name, "")
     if default and options.reducer is not None:
@@ -444,7 +444,7 @@ def _use_identity_mapper(options: Options) -> None:
     options.mapper = IDENTITY
 
 
-def given(option: str, text: str, *, archive: bool = False) -> Given:
+def parse_shipped(option: str, text: str, *, archive: bool = False) -> FileToShip:
     """Parse `PATH#NAME`. The name defaults to the path's base name."""
     source, mark, name = text.partition("#")
     if not source:
@@ -453,12 +453,12 @@ def given(option: str, text: str, *, archive: bool = False) -> Given:
         raise InvalidValue(
             option, text, "the name after # must be non-empty and contain no slashes"
         )
-    return Given(option, source, name if mark else _base_name(source), archive)
+    return FileToShip(option, source, name if mark else _base_name(source), archive)
 
 
-def check_names(shipped: Sequence[Given]) -> list[Given]:
+def check_names(shipped: Sequence[FileToShip]) -> list[FileToShip]:
     """Drop duplicate files. Raises InvalidValue if different files share a name."""
-    kept: dict[str, Given] = {}
+    kept: dict[str, FileToShip] = {}
     for item in shipped:
         if not item.name or item.name in (".", ".."):
             raise InvalidValue(item.option, item.source, "has no usable file name")
@@ -473,7 +473,7 @@ def check_names(shipped: Sequence[Given]) -> list[Given]:
     return list(kept.values())
 
 
-def parts_of(text: str) -> list[str]:
+def split_paths(text: str) -> list[str]:
     """Split a path list at unescaped commas outside braces: `a,b{c,d}` gives `a` and `b{c,d}`."""
     parts, depth, begin, escaped = [], 0, 0, False
     for index, char in enumerate(text):
@@ -494,7 +494,7 @@ def _base_name(path: str) -> str:
     return path.rstrip("/").rpartition("/")[2]
 
 
-def _short(name: str, text: str, known: Mapping[str, str]) -> str:
+def _lookup_class(name: str, text: str, known: Mapping[str, str]) -> str:
     """Look up a Java class by its qualified or simple name. Raises InvalidValue."""
     short = text.rpartition(".")[2]
     found = known.get(short)
@@ -503,5 +503,5 @@ def _short(name: str, text: str, known: Mapping[str, str]) -> str:
     return found
 
 
-def _alternatives(words: Iterable[str]) -> str:
-    return " or ".join(words)
+def _alternatives(argv: Iterable[str]) -> str:
+    return " or ".join(argv)

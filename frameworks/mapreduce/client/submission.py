@@ -19,7 +19,7 @@ from typing import Any, Final
 import msgspec
 
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce.client.streaming_options import Given, Options
+from frameworks.mapreduce.client.streaming_options import FileToShip, Options
 from frameworks.mapreduce.data import files, formats
 from frameworks.mapreduce.data.parts import output_codec
 from frameworks.mapreduce.data.shuffle.partitions import Partitioner
@@ -60,18 +60,18 @@ def command(option: str, text: str, shipped: Set[str]) -> Program:
     is not in `shipped`.
     """
     try:
-        words = shlex.split(text)
+        argv = shlex.split(text)
     except ValueError as error:
         raise InvalidValue(option, text, f"is not a valid command line: {error}") from None
-    if not words or not PurePosixPath(words[0]).parts:
+    if not argv or not PurePosixPath(argv[0]).parts:
         raise InvalidValue(option, text, "must not be empty")
-    path = PurePosixPath(words[0])
-    here = "/" in words[0] or shutil.which(words[0]) is None
+    path = PurePosixPath(argv[0])
+    here = "/" in argv[0] or shutil.which(argv[0]) is None
     if here and not path.is_absolute() and path.parts[0] not in shipped and Path(path).is_file():
         raise InvalidValue(
             option,
             text,
-            f"is a local file that tasks will not have: ship it (-file {shlex.quote(words[0])}) "
+            f"is a local file that tasks will not have: ship it (-file {shlex.quote(argv[0])}) "
             f"and run it as {path.name}",
         )
     return Program(command=text)
@@ -83,7 +83,7 @@ def new_job_id(now_s: float | None = None) -> str:
     return ids.job_id(f"{time.strftime('%Y%m%d%H%M%S', at)}{secrets.randbelow(10**6):06}", 1)
 
 
-def job_of(
+def build_spec(
     options: Options,
     programs: Programs,
     *,
@@ -136,36 +136,36 @@ def job_of(
 def _default_name(options: Options, programs: Programs) -> str:
     if not programs.mapper.command:
         return "mapreduce"
-    words = shlex.split(programs.mapper.command)
+    argv = shlex.split(programs.mapper.command)
     shipped = {each.name for each in options.shipped}
     # Name `python3 wc.py --mapper` after wc.py.
-    named = next((word for word in words if word in shipped), words[0])
+    named = next((word for word in argv if word in shipped), argv[0])
     return PurePosixPath(named).name or "mapreduce"
 
 
 # ---- Shipping ------------------------------------------------------------------------------
 
 
-def ship(spec: JobSpec, given: Sequence[Given]) -> JobSpec:
+def ship(spec: JobSpec, given: Sequence[FileToShip]) -> JobSpec:
     """Copy files to `spec.staging` and return the spec updated with their URLs.
 
     Safe to retry. Raises NotFound, InvalidValue or, for file system errors, MesosPyError.
     """
     if not given:
         return spec
-    shipped = tuple(_shipped(each, spec, number) for number, each in enumerate(given))
+    shipped = tuple(_ship_file(each, spec, number) for number, each in enumerate(given))
     return msgspec.structs.replace(spec, shipped=shipped)
 
 
-def unship(spec: JobSpec) -> None:
+def remove_staging(spec: JobSpec) -> None:
     """Remove the staging directory of a rejected or finished job."""
     fs, path = files.resolve(spec.staging, spec.conf, "staging")
     if fs.exists(path):
         fs.rm(path, recursive=True)
 
 
-def _shipped(each: Given, spec: JobSpec, number: int) -> Shipped:
-    source, kind = _found(each, spec.conf)
+def _ship_file(each: FileToShip, spec: JobSpec, number: int) -> Shipped:
+    source, kind = _resolve_source(each, spec.conf)
     directory = kind == "directory"
     if directory and each.archive:
         raise InvalidValue(each.option, each.source, "is a directory, not an archive")
@@ -184,18 +184,19 @@ def _shipped(each: Given, spec: JobSpec, number: int) -> Shipped:
             raise
         except Exception as error:
             raise MesosPyError(
-                f"{each.option}: {each.source}: cannot be shipped to {url}: {files.why(error)}"
+                f"{each.option}: {each.source}: cannot be shipped to {url}: "
+                f"{files.describe_error(error)}"
             ) from error
     return Shipped(url=url, name=each.name, archive=archive, executable=not archive)
 
 
-def _found(each: Given, conf: Mapping[str, str]) -> tuple[tuple[Any, str], str]:
+def _resolve_source(each: FileToShip, conf: Mapping[str, str]) -> tuple[tuple[Any, str], str]:
     fs, path = files.resolve(each.source, conf, each.option)
     try:
         entry = files.entry(fs, path)
     except Exception as error:
         raise MesosPyError(
-            f"{each.option}: {each.source}: cannot be read: {files.why(error)}"
+            f"{each.option}: {each.source}: cannot be read: {files.describe_error(error)}"
         ) from error
     if entry is None:
         raise NotFound(f"file of {each.option}", each.source, "does not exist")
@@ -214,7 +215,7 @@ def _copy(source: tuple[Any, str], url: str, conf: Mapping[str, str], *, directo
     fs.makedirs(fs._parent(path), exist_ok=True)
     with fs.open(path, "wb") as target:
         if directory:
-            _pack(*source, target)
+            _write_tar(*source, target)
             return
         with source[0].open(source[1], "rb") as file:
             for chunk in _chunks(file):
@@ -226,7 +227,7 @@ def _chunks(file: Any) -> Iterator[bytes]:
         yield chunk
 
 
-def _pack(fs: Any, path: str, target: Any) -> None:
+def _write_tar(fs: Any, path: str, target: Any) -> None:
     """Write a directory's contents to `target` as a tar archive."""
     root = path.rstrip("/")
     with tarfile.open(fileobj=target, mode="w|") as tar:

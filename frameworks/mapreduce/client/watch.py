@@ -16,12 +16,12 @@ from frameworks.mapreduce.core.views import JobView, TaskView
 from mesos_py.errors import MesosPyError, Unavailable
 
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-_LOOK_S: Final = (0.05, 0.5)
+_POLL_S: Final = (0.05, 0.5)
 # How long to wait for a killed job to stop.
 _KILL_S: Final = 30.0
 
 
-class Watched(Protocol):
+class JobHandle(Protocol):
     """The subset of `api.Job` that `watch` uses."""
 
     @property
@@ -59,17 +59,17 @@ class Interrupts:
 
     def __init__(self) -> None:
         self.numbers: list[int] = []
-        self._told = threading.Event()
+        self._wakeup = threading.Event()
 
-    def asked(self, number: int, frame: FrameType | None) -> None:
+    def handle(self, number: int, frame: FrameType | None) -> None:
         """Record a signal and wake up `wait`."""
         self.numbers.append(number)
-        self._told.set()
+        self._wakeup.set()
 
     def wait(self, seconds: float) -> None:
         """Sleep for `seconds` or until a signal arrives."""
-        self._told.wait(seconds)
-        self._told.clear()
+        self._wakeup.wait(seconds)
+        self._wakeup.clear()
 
 
 @contextmanager
@@ -81,33 +81,33 @@ def interrupts() -> Iterator[Interrupts]:
         for number in map(int, SIGNALS):
             # Keep ignoring signals that were ignored at start-up, as under nohup.
             if signal.getsignal(number) is not signal.SIG_IGN:
-                before[number] = signal.signal(number, found.asked)
+                before[number] = signal.signal(number, found.handle)
         yield found
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
 
 
-def watch(job: Watched, display: Display, asked: Interrupts) -> JobView | None:
+def watch(job: JobHandle, display: Display, signals: Interrupts) -> JobView | None:
     """Show progress until the job finishes and return its final status.
 
     The first signal kills the job. A second one stops waiting and returns None. Display errors,
     such as a closed terminal, do not affect the job.
     """
-    watcher = _Watcher(job, _Unread(display))
-    pause = _LOOK_S[0]
+    watcher = _Watcher(job, _SafeDisplay(display))
+    pause = _POLL_S[0]
     while True:
-        view = watcher.look()
+        view = watcher.poll()
         if view is not None and has_ended(view):
             watcher.end(view)
             return view
-        if asked.numbers and not watcher.end_is_asked(asked.numbers):
+        if signals.numbers and not watcher.handle_interrupt(signals.numbers):
             return None
-        asked.wait(pause)
-        pause = min(pause * 1.3, _LOOK_S[1])
+        signals.wait(pause)
+        pause = min(pause * 1.3, _POLL_S[1])
 
 
-class _Unread(Display):
+class _SafeDisplay(Display):
     """A display wrapper that ignores write errors."""
 
     def __init__(self, display: Display) -> None:
@@ -131,29 +131,29 @@ class _Unread(Display):
 
 
 class _Watcher:
-    def __init__(self, job: Watched, display: Display) -> None:
+    def __init__(self, job: JobHandle, display: Display) -> None:
         self._job = job
         self._display = display
         display.begin(job.job_id)
         self._failures = 0
-        self._away = False
+        self._unavailable = False
         self._killed_at: float | None = None
         self._kill_sent = False
 
-    def look(self) -> JobView | None:
+    def poll(self) -> JobView | None:
         """Fetch and show the job's status. Return None if the tracker is unavailable."""
         try:
             view = self._job.status()
             failures = view.maps.attempts_failed + view.reduces.attempts_failed
             tasks = self._job.tasks() if failures > self._failures else ()
         except Unavailable as error:
-            if not self._away:
+            if not self._unavailable:
                 self._display.note(f"the tracker is unavailable, retrying: {error.message}")
-            self._away = True
+            self._unavailable = True
             return None
-        if self._away:
+        if self._unavailable:
             self._display.note("the tracker is available again")
-        self._away = False
+        self._unavailable = False
         self._failures = failures
         self._display.update(view, tasks)
         return view
@@ -161,7 +161,7 @@ class _Watcher:
     def end(self, view: JobView) -> None:
         self._display.end(view, self._job.tasks())
 
-    def end_is_asked(self, numbers: Sequence[int]) -> bool:
+    def handle_interrupt(self, numbers: Sequence[int]) -> bool:
         """Kill the job after a signal and return whether to keep waiting for it."""
         name = signal.Signals(numbers[0]).name
         if self._killed_at is None:

@@ -9,7 +9,7 @@ from functools import singledispatch
 
 from frameworks.common.exclusion import ExclusionList
 from frameworks.mapreduce.core.cluster import Cluster
-from frameworks.mapreduce.core.job_options import rules_of
+from frameworks.mapreduce.core.job_options import parse_job_options
 from frameworks.mapreduce.core.jobs import Job, Phase
 from frameworks.mapreduce.core.journal import (
     AttemptEnded,
@@ -33,10 +33,10 @@ from frameworks.mapreduce.model.work import Counters, Failure
 from mesos_py.errors import InvalidValue
 
 # A reduce's fetch failures count only after this multiple of its attempt limit.
-FETCH_PATIENCE = 3
+FETCH_FAILURE_FACTOR = 3
 
 
-class Facts:
+class JournaledState:
     """The state that can be rebuilt from the journal.
 
     `jobs` holds all jobs by id, in submission order. `current` holds unfinished jobs by number.
@@ -51,31 +51,31 @@ class Facts:
         self.submitted = 0
 
 
-def apply(facts: Facts, record: Record) -> None:
+def apply(state: JournaledState, record: Record) -> None:
     """Apply a record to the state. Raises InvalidValue if it contradicts earlier records."""
-    _apply(record, facts)
+    _apply(record, state)
 
 
 @singledispatch
-def _apply(record: Record, facts: Facts) -> None:
+def _apply(record: Record, state: JournaledState) -> None:
     raise InvalidValue("journal", type(record).__name__, "is not a known record type")
 
 
 @_apply.register
-def _(record: Submitted, facts: Facts) -> None:
+def _(record: Submitted, state: JournaledState) -> None:
     spec = record.spec
-    if spec.job_id in facts.jobs:
+    if spec.job_id in state.jobs:
         raise InvalidValue("journal.submitted", spec.job_id, "was submitted twice")
-    rules = rules_of(spec.conf, len(record.splits))
-    facts.submitted += 1
-    job = Job(facts.submitted, spec, record.splits, rules, facts.options.exclude_s)
+    rules = parse_job_options(spec.conf, len(record.splits))
+    state.submitted += 1
+    job = Job(state.submitted, spec, record.splits, rules, state.options.exclude_s)
     job.submitted_s = record.at_s
-    facts.jobs[spec.job_id] = facts.current[job.number] = job
+    state.jobs[spec.job_id] = state.current[job.number] = job
 
 
 @_apply.register
-def _(record: Launched, facts: Facts) -> None:
-    job, phase, task, name = _named(facts, record.attempt)
+def _(record: Launched, state: JournaledState) -> None:
+    job, phase, task, name = _lookup(state, record.attempt)
     attempt = Attempt(record.attempt, job.job_id, name.kind, name.task, name.attempt, record.at_s)
     attempt.agent_id = record.agent_id
     attempt.hostname = record.hostname
@@ -88,42 +88,42 @@ def _(record: Launched, facts: Facts) -> None:
     phase.waiting.take(name.task)
     phase.live[attempt.name] = attempt
     phase.launched += 1
-    phase.twin_count += record.twin
+    phase.speculative_count += record.twin
     if phase.hosts(name.task):
         phase.levels[record.level] += 1
     job.held_milli += phase.rules.needs.scalars["cpus"]
     job.agents.add(record.agent_id)
     if job.state == "waiting":
         job.state, job.started_s = "running", record.at_s
-    worker = facts.cluster.has_worker(
+    worker = state.cluster.register_worker(
         record.agent_id, record.hostname, record.worker_id, record.at_s
     )
     if not worker.running:
         # Idle workers send no heartbeats, so the timeout starts now.
-        worker.heard_s = record.at_s
+        worker.last_message_s = record.at_s
     worker.running.add(attempt.name)
     worker.jobs.add(job.job_id)
 
 
 @_apply.register
-def _(record: AttemptEnded, facts: Facts) -> None:
-    job, phase, task, name = _named(facts, record.attempt)
-    attempt = _end(facts, job, phase, task, name, record.at_s)
+def _(record: AttemptEnded, state: JournaledState) -> None:
+    job, phase, task, name = _lookup(state, record.attempt)
+    attempt = _end_attempt(state, job, phase, task, name, record.at_s)
     attempt.state = record.how
     attempt.why = record.why
     attempt.failure = record.failure
     phase.ended[record.how] += 1
     if record.how == "failed" and record.failure is not None:
-        _failed(facts, job, phase, task, attempt, record.failure)
+        _count_failure(state, job, phase, task, attempt, record.failure)
     else:
         task.attempts.ended(name.attempt, record.how)
-    _settle_task(job, phase, task)
+    _requeue_or_fail(job, phase, task)
 
 
 @_apply.register
-def _(record: MapOutputKept, facts: Facts) -> None:
-    job, phase, task, name = _named(facts, record.attempt)
-    attempt = _end(facts, job, phase, task, name, record.at_s)
+def _(record: MapOutputKept, state: JournaledState) -> None:
+    job, phase, task, name = _lookup(state, record.attempt)
+    attempt = _end_attempt(state, job, phase, task, name, record.at_s)
     attempt.state = "done"
     attempt.progress = 1.0
     task.attempts.ended(name.attempt, None)
@@ -139,9 +139,9 @@ def _(record: MapOutputKept, facts: Facts) -> None:
 
 
 @_apply.register
-def _(record: OutputsLost, facts: Facts) -> None:
+def _(record: OutputsLost, state: JournaledState) -> None:
     for lost in record.attempts:
-        job, phase, task, name = _named(facts, lost)
+        job, phase, task, name = _lookup(state, lost)
         if not phase.commits.void(name.task, name.attempt):
             continue
         phase.lost_outputs += 1
@@ -161,9 +161,9 @@ def _(record: OutputsLost, facts: Facts) -> None:
 
 
 @_apply.register
-def _(record: CommitChosen, facts: Facts) -> None:
-    job, phase, task, name = _named(facts, record.attempt)
-    attempt = _end(facts, job, phase, task, name, record.at_s)
+def _(record: CommitChosen, state: JournaledState) -> None:
+    job, phase, task, name = _lookup(state, record.attempt)
+    attempt = _end_attempt(state, job, phase, task, name, record.at_s)
     attempt.state = "committing"
     attempt.progress = 1.0
     task.attempts.ended(name.attempt, None)
@@ -178,8 +178,8 @@ def _(record: CommitChosen, facts: Facts) -> None:
 
 
 @_apply.register
-def _(record: Committed, facts: Facts) -> None:
-    _job, phase, task, name = _named(facts, record.attempt)
+def _(record: Committed, state: JournaledState) -> None:
+    _job, phase, task, name = _lookup(state, record.attempt)
     phase.commits.confirm(name.task, name.attempt)
     task.state = "done"
     attempt = task.attempt(name.attempt)
@@ -188,8 +188,8 @@ def _(record: Committed, facts: Facts) -> None:
 
 
 @_apply.register
-def _(record: CommitFailed, facts: Facts) -> None:
-    job, phase, task, name = _named(facts, record.attempt)
+def _(record: CommitFailed, state: JournaledState) -> None:
+    job, phase, task, name = _lookup(state, record.attempt)
     attempt = task.attempt(name.attempt)
     if attempt is None or not phase.commits.void(name.task, name.attempt):
         raise InvalidValue("journal.commit_failed", record.attempt, "has no pending commit")
@@ -198,13 +198,13 @@ def _(record: CommitFailed, facts: Facts) -> None:
     phase.ended["failed"] += 1
     task.attempts.seen(name.attempt, attempt.agent_id)
     task.failed_s = record.at_s
-    _failed(facts, job, phase, task, attempt, record.failure)
-    _settle_task(job, phase, task)
+    _count_failure(state, job, phase, task, attempt, record.failure)
+    _requeue_or_fail(job, phase, task)
 
 
 @_apply.register
-def _(record: Stopping, facts: Facts) -> None:
-    job = _job(facts, record.job_id)
+def _(record: Stopping, state: JournaledState) -> None:
+    job = _job(state, record.job_id)
     if not job.active:
         raise InvalidValue("journal.stopping", record.job_id, "was already stopped")
     job.state = "stopping"
@@ -214,68 +214,68 @@ def _(record: Stopping, facts: Facts) -> None:
     job.missing.clear()
     for phase in job.phases():
         phase.waiting.clear()
-        phase.twins.clear()
+        phase.stragglers.clear()
 
 
 @_apply.register
-def _(record: OutputFailed, facts: Facts) -> None:
-    job = _job(facts, record.job_id)
+def _(record: OutputFailed, state: JournaledState) -> None:
+    job = _job(state, record.job_id)
     job.outcome = "failed"
     job.why, job.failure = record.failure.message, record.failure
 
 
 @_apply.register
-def _(record: JobEnded, facts: Facts) -> None:
-    job = _job(facts, record.job_id)
+def _(record: JobEnded, state: JournaledState) -> None:
+    job = _job(state, record.job_id)
     job.state = job.outcome
     job.ended_s = record.at_s
     job.outputs.clear()
     job.troubles.clear()
-    facts.current.pop(job.number, None)
-    for worker in facts.cluster.workers():
+    state.current.pop(job.number, None)
+    for worker in state.cluster.workers():
         if job.job_id in worker.jobs:
             worker.jobs.discard(job.job_id)
-            worker.forget(job.job_id, record.at_s)
+            worker.schedule_purge(job.job_id, record.at_s)
 
 
 @_apply.register
-def _(record: WorkerGone, facts: Facts) -> None:
-    facts.cluster.worker_gone(record.agent_id, record.worker_id)
+def _(record: WorkerGone, state: JournaledState) -> None:
+    state.cluster.worker_gone(record.agent_id, record.worker_id)
 
 
 # --- Helpers -------------------------------------------------------------------------------------
 
 
-def _job(facts: Facts, job_id: str) -> Job:
-    job = facts.jobs.get(job_id)
+def _job(state: JournaledState, job_id: str) -> Job:
+    job = state.jobs.get(job_id)
     if job is None:
         raise InvalidValue("journal.job", job_id, "was not submitted")
     return job
 
 
-def _named(facts: Facts, attempt: str) -> tuple[Job, Phase, Task, AttemptName]:
+def _lookup(state: JournaledState, attempt: str) -> tuple[Job, Phase, Task, AttemptName]:
     name = parse_attempt(attempt)
     if name is None:
         raise InvalidValue("journal.attempt", attempt, "is not a valid attempt id")
-    job = _job(facts, name.job_id)
+    job = _job(state, name.job_id)
     phase = job.phase(name.kind)
     if name.task >= phase.total:
         raise InvalidValue("journal.attempt", attempt, f"the job has only {phase.total} such tasks")
     return job, phase, phase.task(name.task), name
 
 
-def _end(
-    facts: Facts, job: Job, phase: Phase, task: Task, name: AttemptName, at_s: float
+def _end_attempt(
+    state: JournaledState, job: Job, phase: Phase, task: Task, name: AttemptName, at_s: float
 ) -> Attempt:
     attempt = phase.live.pop(str(name), None)
     if attempt is None:
         raise InvalidValue("journal.attempt", str(name), "is not running")
     attempt.ended_s = at_s
     attempt.counters = {}
-    if name.task in phase.twins:
-        phase.twins.remove(name.task)
+    if name.task in phase.stragglers:
+        phase.stragglers.remove(name.task)
     job.held_milli -= phase.rules.needs.scalars["cpus"]
-    worker = facts.cluster.worker_of(attempt.agent_id)
+    worker = state.cluster.worker_of(attempt.agent_id)
     if worker is not None and attempt.name in worker.running:
         worker.running.discard(attempt.name)
         if not worker.running:
@@ -283,24 +283,24 @@ def _end(
     return attempt
 
 
-def _failed(
-    facts: Facts, job: Job, phase: Phase, task: Task, attempt: Attempt, failure: Failure
+def _count_failure(
+    state: JournaledState, job: Job, phase: Phase, task: Task, attempt: Attempt, failure: Failure
 ) -> None:
     """Count a failure against the task and, depending on its cause, the agent."""
     fetch = failure.blame == "fetch"
     task.fetch_failures += fetch
-    patient = fetch and task.fetch_failures < FETCH_PATIENCE * phase.rules.limit
-    task.attempts.ended(attempt.number, "failed", counts=not patient)
+    tolerated = fetch and task.fetch_failures < FETCH_FAILURE_FACTOR * phase.rules.limit
+    task.attempts.ended(attempt.number, "failed", counts=not tolerated)
     task.failed_s = attempt.ended_s
     if failure.missing:
-        job.lacking.setdefault(failure.missing, {})[attempt.agent_id] = attempt.hostname
+        job.missing_programs.setdefault(failure.missing, {})[attempt.agent_id] = attempt.hostname
     if failure.blame in ("place", "program", "fetch"):
         job.blame.failed(attempt.agent_id, attempt.ended_s)
     if failure.blame == "place":
-        facts.blame.failed(attempt.agent_id, attempt.ended_s)
+        state.blame.failed(attempt.agent_id, attempt.ended_s)
 
 
-def _settle_task(job: Job, phase: Phase, task: Task) -> None:
+def _requeue_or_fail(job: Job, phase: Phase, task: Task) -> None:
     """Requeue or fail a task after an attempt ends without a result."""
     number = task.number
     if phase.commits.chosen(number) is not None:
@@ -311,7 +311,7 @@ def _settle_task(job: Job, phase: Phase, task: Task) -> None:
             phase.failed += 1
             phase.waiting.take(number)
             if phase.kind == "map" and job.spec.reduces:
-                job.outputs.add_nothing(number)
+                job.outputs.add_empty(number)
         return
     if task.attempts.running:
         task.state = "running"
@@ -322,14 +322,14 @@ def _settle_task(job: Job, phase: Phase, task: Task) -> None:
     if phase.kind == "map" and job.spec.reduces and not job.outputs_needed:
         job.missing.add(number)
     elif task.attempts.failed_on:
-        phase.waiting.add_again(number)
+        phase.waiting.add_retry(number)
     else:
         phase.waiting.add(number, first=True)
     if phase.kind == "reduce":
-        _needed_again(job)
+        _requeue_missing_maps(job)
 
 
-def _needed_again(job: Job) -> None:
+def _requeue_missing_maps(job: Job) -> None:
     for number in sorted(job.missing):
         job.maps.waiting.add(number, first=True)
     job.missing.clear()

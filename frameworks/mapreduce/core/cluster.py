@@ -14,7 +14,7 @@ RECENT_S: Final = 60.0
 
 
 @dataclass(slots=True)
-class Forgetting:
+class PendingPurge:
     """Retry state of a request for a worker to delete a job's files."""
 
     tries: int = 0
@@ -31,15 +31,15 @@ class Worker:
 
     worker_id: str
     agent_id: str
-    sure: bool = True
+    confirmed: bool = True
     running: set[str] = field(default_factory=set)
     idle_since_s: float = 0.0
-    heard_s: float = 0.0
+    last_message_s: float = 0.0
     jobs: set[str] = field(default_factory=set)
-    forgetting: dict[str, Forgetting] = field(default_factory=dict)
+    pending_purges: dict[str, PendingPurge] = field(default_factory=dict)
 
-    def forget(self, job_id: str, at_s: float) -> None:
-        self.forgetting[job_id] = Forgetting(next_s=at_s)
+    def schedule_purge(self, job_id: str, at_s: float) -> None:
+        self.pending_purges[job_id] = PendingPurge(next_s=at_s)
 
 
 @dataclass(slots=True)
@@ -104,14 +104,14 @@ class Cluster:
     def next_worker_id(self, prefix: str) -> str:
         return f"{prefix}-{self._numbers + 1}"
 
-    def has_worker(self, agent_id: str, hostname: str, worker_id: str, at_s: float) -> Worker:
+    def register_worker(self, agent_id: str, hostname: str, worker_id: str, at_s: float) -> Worker:
         """Register a running or launching worker, replacing any with a different id."""
         agent = self.agent(agent_id, hostname)
         number = worker_id.rpartition("-")[2]
         if number.isdigit():
             self._numbers = max(self._numbers, int(number))
         if agent.worker is None or agent.worker.worker_id != worker_id:
-            agent.worker = Worker(worker_id, agent_id, idle_since_s=at_s, heard_s=at_s)
+            agent.worker = Worker(worker_id, agent_id, idle_since_s=at_s, last_message_s=at_s)
         return agent.worker
 
     def worker_gone(self, agent_id: str, worker_id: str) -> None:

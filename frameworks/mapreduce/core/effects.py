@@ -18,7 +18,7 @@ Outcome = Literal["succeeded", "failed", "killed"]
 
 
 @dataclass(frozen=True, slots=True)
-class Room:
+class AgentOffer:
     """A resource offer, reduced to the fields that the core uses.
 
     `rack` comes from the agent's attributes and may be empty. `max_task_s` is the offer's
@@ -76,7 +76,7 @@ class Killed:
     why: str
 
 
-End = Finished | Failed | Lost | Preempted | Killed
+AttemptOutcome = Finished | Failed | Lost | Preempted | Killed
 
 
 # --- Effects -------------------------------------------------------------------------------------
@@ -113,12 +113,12 @@ class Decline:
 
 
 @dataclass(frozen=True, slots=True)
-class AskOffers:
+class ReviveOffers:
     """Effect that revives offers because new tasks are pending."""
 
 
 @dataclass(frozen=True, slots=True)
-class StopOffers:
+class SuppressOffers:
     """Effect that suppresses offers because no tasks are pending."""
 
 
@@ -183,11 +183,11 @@ class FinishJob:
     failure: Failure | None
 
 
-AnyOrder = (
+Effect = (
     Launch
     | Decline
-    | AskOffers
-    | StopOffers
+    | ReviveOffers
+    | SuppressOffers
     | KillAttempt
     | Send
     | ReleaseWorker

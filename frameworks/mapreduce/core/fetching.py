@@ -12,45 +12,47 @@ from frameworks.mapreduce.core.journal import OutputsLost
 from frameworks.mapreduce.core.state import State
 from frameworks.mapreduce.core.tasks import Attempt
 from frameworks.mapreduce.model.ids import parse_attempt
-from frameworks.mapreduce.model.messages import Maps, WantMaps
+from frameworks.mapreduce.model.messages import GetMapOutputs, MapOutputs
 from frameworks.mapreduce.model.work import Failure
 
 # After this many fetch failures that no other agent confirms, the reporting agent is at fault.
-ALONE: Final = 3
+MAX_UNCONFIRMED_REPORTS: Final = 3
 
 
-def wanted(state: State, attempt: Attempt, message: WantMaps) -> None:
+def on_output_request(state: State, attempt: Attempt, message: GetMapOutputs) -> None:
     """Handle a reduce's poll for map output locations.
 
     Reply now if there are new outputs, otherwise when all maps are done.
     """
     attempt.wants = max(0, message.since)
-    _answer(state, state.jobs[attempt.job_id], attempt)
+    _reply(state, state.jobs[attempt.job_id], attempt)
 
 
-def answer_waiting(state: State, job: Job) -> None:
+def reply_to_waiting(state: State, job: Job) -> None:
     """Reply to waiting reduces once all maps are done, saving them another poll."""
     if job.maps.settled:
         for attempt in job.reduces.live.values():
             if attempt.wants is not None:
-                _answer(state, job, attempt)
+                _reply(state, job, attempt)
 
 
-def _answer(state: State, job: Job, attempt: Attempt) -> None:
+def _reply(state: State, job: Job, attempt: Attempt) -> None:
     since = attempt.wants
     if since is None:
         return
     outputs = job.outputs.since(since, attempt.task)
     if outputs:
         attempt.wants = None
-        message = Maps(attempt.name, since, outputs)
-        state.order(Send(attempt.agent_id, attempt.worker_id, message))
+        message = MapOutputs(attempt.name, since, outputs)
+        state.emit(Send(attempt.agent_id, attempt.worker_id, message))
 
 
 # ---- Lost outputs --------------------------------------------------------------------------
 
 
-def lost(state: State, job: Job, reduce: Attempt, names: Iterable[str], why: str) -> bool:
+def on_fetch_failure(
+    state: State, job: Job, reduce: Attempt, names: Iterable[str], why: str
+) -> bool:
     """Handle a fetch failure report and return whether the reduce itself is at fault.
 
     A map is rerun if two agents report it, or if the reporter is the only agent running the job's
@@ -72,14 +74,14 @@ def lost(state: State, job: Job, reduce: Attempt, names: Iterable[str], why: str
             agreed.append(name)
             alone = len(reports) == 1
             job.maps.tasks[parsed.task].last_fetch_agent = reduce.agent_id if alone else ""
-        elif again or reports[reduce.agent_id] >= ALONE:
+        elif again or reports[reduce.agent_id] >= MAX_UNCONFIRMED_REPORTS:
             at_fault = True
     if agreed:
-        lose(state, job, agreed, why, fetch=True)
+        mark_outputs_lost(state, job, agreed, why, fetch=True)
     return at_fault
 
 
-def lose(state: State, job: Job, names: list[str], why: str, fetch: bool) -> None:
+def mark_outputs_lost(state: State, job: Job, names: list[str], why: str, fetch: bool) -> None:
     """Mark map outputs as lost, so that the maps rerun if a reduce still needs them."""
     state.write(OutputsLost(tuple(names), why, fetch, state.now_s))
     state.revive = True

@@ -23,11 +23,11 @@ def stop(
     if not job.active:
         return
     state.write(Stopping(job.job_id, outcome, why, failure, attempt, state.now_s))
-    kill_rest(state, job)
+    kill_attempts(state, job)
     finish(state, job)
 
 
-def because(job: Job) -> str:
+def stop_reason(job: Job) -> str:
     """Return the reason to report for attempts killed when the job stops."""
     if job.outcome == "succeeded":
         return "not needed: the job is done"
@@ -36,12 +36,12 @@ def because(job: Job) -> str:
     return f"stopped because {job.failed_attempt or 'the job'} has failed"
 
 
-def kill_rest(state: State, job: Job) -> None:
+def kill_attempts(state: State, job: Job) -> None:
     for attempt in list(job.live()):
-        state.kill(attempt, because(job))
+        state.kill(attempt, stop_reason(job))
 
 
-def fail_for(state: State, job: Job, attempt: Attempt, failure: Failure) -> None:
+def fail_job(state: State, job: Job, attempt: Attempt, failure: Failure) -> None:
     stop(state, job, "failed", failure.message, failure, attempt.name)
 
 
@@ -62,7 +62,7 @@ def finish(state: State, job: Job) -> None:
         return
     job.state = "finishing"
     assert job.outcome in ("succeeded", "failed", "killed")
-    state.order(FinishJob(job.job_id, job.outcome, job.failure))
+    state.emit(FinishJob(job.job_id, job.outcome, job.failure))
 
 
 def output_failed(state: State, job_id: str, trouble: Trouble) -> None:

@@ -10,7 +10,7 @@ from mesos_py.resources import Resources
 
 
 @dataclass(frozen=True, slots=True)
-class PhaseRules:
+class PhaseOptions:
     """Scheduling options for a job's maps or reduces.
 
     A task fails after `limit` failed attempts. Up to `tolerated` tasks may fail without failing the
@@ -26,24 +26,24 @@ class PhaseRules:
 
 
 @dataclass(frozen=True, slots=True)
-class JobRules:
+class JobOptions:
     """A job's scheduling options. Reduces start after `start_reduces_at` maps are done."""
 
     priority: str
-    maps: PhaseRules
-    reduces: PhaseRules
+    maps: PhaseOptions
+    reduces: PhaseOptions
     start_reduces_at: int
     failures_per_agent: int
     wait_host_s: float
     wait_rack_s: float
 
 
-def rules_of(conf: Mapping[str, str], maps: int) -> JobRules:
+def parse_job_options(conf: Mapping[str, str], maps: int) -> JobOptions:
     """Parse the scheduling options of a job with `maps` map tasks. Raises InvalidValue."""
-    conf = props.normalised(conf)
+    conf = props.normalize(conf)
     percent = props.MAX_MAP_FAILURES_PERCENT.of(conf)
     slowstart = props.SLOWSTART.of(conf)
-    return JobRules(
+    return JobOptions(
         priority=props.PRIORITY.of(conf),
         maps=_phase(
             props.MAP_CPUS.of(conf),
@@ -66,6 +66,6 @@ def rules_of(conf: Mapping[str, str], maps: int) -> JobRules:
     )
 
 
-def _phase(cpus: float, mem_mb: int, limit: int, tolerated: int, speculative: bool) -> PhaseRules:
+def _phase(cpus: float, mem_mb: int, limit: int, tolerated: int, speculative: bool) -> PhaseOptions:
     needs = Resources.of(cpus=cpus, mem=mem_mb)
-    return PhaseRules(needs, mem_mb, cpus, limit, tolerated, speculative)
+    return PhaseOptions(needs, mem_mb, cpus, limit, tolerated, speculative)

@@ -9,9 +9,9 @@ from typing import Final
 from frameworks.common.commits import Commits
 from frameworks.common.delay import Delay
 from frameworks.common.exclusion import ExclusionList
-from frameworks.mapreduce.core.job_options import JobRules, PhaseRules
+from frameworks.mapreduce.core.job_options import JobOptions, PhaseOptions
 from frameworks.mapreduce.core.outputs import Outputs
-from frameworks.mapreduce.core.pending import Waiting
+from frameworks.mapreduce.core.pending import PendingTasks
 from frameworks.mapreduce.core.tasks import Attempt, Task
 from frameworks.mapreduce.core.views import JobState, Trouble
 from frameworks.mapreduce.model.ids import Kind
@@ -19,7 +19,7 @@ from frameworks.mapreduce.model.job import JobSpec, Split
 from frameworks.mapreduce.model.work import Counters, Failure
 
 # Number of recent task durations kept for estimates.
-_TIMES: Final = 1000
+_MAX_DURATIONS: Final = 1000
 
 
 class Phase:
@@ -32,24 +32,26 @@ class Phase:
         blocked_since_s: When the phase, next in line with nothing running, first failed to launch.
     """
 
-    def __init__(self, kind: Kind, total: int, rules: PhaseRules, splits: Sequence[Split]) -> None:
+    def __init__(
+        self, kind: Kind, total: int, rules: PhaseOptions, splits: Sequence[Split]
+    ) -> None:
         self.kind: Kind = kind
         self.total = total
         self.rules = rules
         self.splits = splits
         self.tasks: dict[int, Task] = {}
-        self.waiting = Waiting(total, self.hosts)
+        self.waiting = PendingTasks(total, self.hosts)
         self.commits = Commits()
         self.failed = 0
         self.live: dict[str, Attempt] = {}
-        self.durations: deque[tuple[str, float]] = deque(maxlen=_TIMES)
-        self.twins: list[int] = []
+        self.durations: deque[tuple[str, float]] = deque(maxlen=_MAX_DURATIONS)
+        self.stragglers: list[int] = []
         self.slow_agents: set[str] = set()
-        self.cramped_s: float | None = None
+        self.blocked_since_s: float | None = None
         self.ended = {"failed": 0, "lost": 0, "preempted": 0, "killed": 0}
         self.levels = {"host": 0, "rack": 0, "any": 0}
         self.launched = 0
-        self.twin_count = 0
+        self.speculative_count = 0
         self.lost_outputs = 0
         for number in range(total):
             self.waiting.add(number)
@@ -86,7 +88,12 @@ class Job:
     """
 
     def __init__(
-        self, number: int, spec: JobSpec, splits: Sequence[Split], rules: JobRules, window_s: float
+        self,
+        number: int,
+        spec: JobSpec,
+        splits: Sequence[Split],
+        rules: JobOptions,
+        window_s: float,
     ) -> None:
         self.number = number
         self.job_id = spec.job_id
@@ -107,8 +114,8 @@ class Job:
         self.failure: Failure | None = None
         self.failed_attempt = ""
         self.why = ""
-        self.why_not = ""
-        self.lacking: dict[str, dict[str, str]] = {}
+        self.wait_reason = ""
+        self.missing_programs: dict[str, dict[str, str]] = {}
         self.troubles: dict[str, Trouble] = {}
         self.starved_since_s: float | None = None
         self.counters: dict[str, dict[str, int]] = {}

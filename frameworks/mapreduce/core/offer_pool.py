@@ -7,20 +7,20 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from frameworks.mapreduce.core.cluster import Agent
-from frameworks.mapreduce.core.effects import Decline, Launch, Room, Start
+from frameworks.mapreduce.core.effects import AgentOffer, Decline, Launch, Start
 from frameworks.mapreduce.core.jobs import Phase
 from frameworks.mapreduce.core.state import State
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
-_LEAST_REFUSAL_S: Final = 0.05
+_MIN_REFUSE_S: Final = 0.05
 # Minimum number of task durations needed before using a time-limited offer.
-_KNOWN_TIMES: Final = 3
-_SAFE: Final = 1.5
+_MIN_SAMPLES: Final = 3
+_SAFETY_FACTOR: Final = 1.5
 
 
 @dataclass(slots=True)
-class Place:
+class OfferPool:
     """The combined offers of one agent.
 
     `available` is the amount left for tasks, after subtracting a new worker's resources if one is
@@ -29,78 +29,80 @@ class Place:
 
     agent: Agent
     offer_ids: tuple[str, ...]
-    room: Resources
+    available: Resources
     max_task_s: float | None
     refuse_s: float
     starts: list[Start] = field(default_factory=list)
 
-    def later(self, seconds: float) -> None:
+    def reoffer_within(self, seconds: float) -> None:
         """Shorten the offer filter so that the remainder is offered again within `seconds`."""
-        self.refuse_s = max(_LEAST_REFUSAL_S, min(self.refuse_s, seconds))
+        self.refuse_s = max(_MIN_REFUSE_S, min(self.refuse_s, seconds))
 
     def fits(self, phase: Phase) -> bool:
-        if not self.room.contains(phase.rules.needs):
+        if not self.available.contains(phase.rules.needs):
             return False
         if self.max_task_s is None:
             return True
         times = [took_s for _agent, took_s in phase.durations]
-        return len(times) >= _KNOWN_TIMES and _SAFE * max(times) <= self.max_task_s
+        return len(times) >= _MIN_SAMPLES and _SAFETY_FACTOR * max(times) <= self.max_task_s
 
 
-def places_of(state: State, rooms: Sequence[Room]) -> list[Place]:
+def pool_offers(state: State, offers: Sequence[AgentOffer]) -> list[OfferPool]:
     """Pool offers by agent, keeping each time-limited offer separate."""
-    usual: dict[str, list[Room]] = {}
-    short: list[Room] = []
+    usual: dict[str, list[AgentOffer]] = {}
+    short: list[AgentOffer] = []
     seen: set[str] = set()
-    for room in rooms:
-        if room.offer_id not in seen:
-            seen.add(room.offer_id)
-            if room.max_task_s is None:
-                usual.setdefault(room.agent_id, []).append(room)
+    for offer in offers:
+        if offer.offer_id not in seen:
+            seen.add(offer.offer_id)
+            if offer.max_task_s is None:
+                usual.setdefault(offer.agent_id, []).append(offer)
             else:
-                short.append(room)
-    return [_place(state, mine) for mine in [*usual.values(), *([room] for room in short)]]
+                short.append(offer)
+    return [
+        _make_pool(state, matching) for matching in [*usual.values(), *([offer] for offer in short)]
+    ]
 
 
-def _place(state: State, rooms: Sequence[Room]) -> Place:
-    first = rooms[0]
+def _make_pool(state: State, offers: Sequence[AgentOffer]) -> OfferPool:
+    first = offers[0]
     offered = first.resources
-    for room in rooms[1:]:
-        offered += room.resources
+    for offer in offers[1:]:
+        offered += offer.resources
     agent = state.cluster.seen(first.agent_id, first.hostname, first.rack, offered, state.now_s)
-    ids = tuple(room.offer_id for room in rooms)
-    made = Place(agent, ids, offered, first.max_task_s, state.options.refuse_s)
-    if agent.worker is None or not agent.worker.sure:
+    ids = tuple(offer.offer_id for offer in offers)
+    pool = OfferPool(agent, ids, offered, first.max_task_s, state.options.refuse_s)
+    if agent.worker is None or not agent.worker.confirmed:
         needs = state.options.worker_needs
-        made.room = offered - needs if offered.contains(needs) else EMPTY
-    return made
+        pool.available = offered - needs if offered.contains(needs) else EMPTY
+    return pool
 
 
-def may_have_worker(state: State, place: Place) -> bool:
+def may_have_worker(state: State, pool: OfferPool) -> bool:
     """Return whether the agent has a worker or may start one."""
-    if place.agent.worker is not None:
+    if pool.agent.worker is not None:
         return True
-    most = state.options.max_workers
+    maximum = state.options.max_workers
     # Workers are long-lived, so they cannot start on a time-limited offer.
-    return place.max_task_s is None and (most is None or state.cluster.worker_count() < most)
+    return pool.max_task_s is None and (maximum is None or state.cluster.worker_count() < maximum)
 
 
-def most_left(places: Iterable[Place]) -> Resources:
+def max_available(pools: Iterable[OfferPool]) -> Resources:
     """Return the largest remaining amount of each resource across the pools."""
-    most: dict[str, int] = {}
-    for place in places:
-        for name, milli in place.room.scalars.items():
-            most[name] = max(milli, most.get(name, 0))
-    return Resources(most)
+    maximum: dict[str, int] = {}
+    for pool in pools:
+        for name, milli in pool.available.scalars.items():
+            maximum[name] = max(milli, maximum.get(name, 0))
+    return Resources(maximum)
 
 
-def answer(state: State, place: Place) -> None:
+def accept_or_decline(state: State, pool: OfferPool) -> None:
     state.declined = True
-    if not place.starts:
-        for offer_id in place.offer_ids:
-            state.order(Decline(offer_id, place.refuse_s))
+    if not pool.starts:
+        for offer_id in pool.offer_ids:
+            state.emit(Decline(offer_id, pool.refuse_s))
         return
-    assert place.agent.worker is not None
-    worker_id = place.agent.worker.worker_id
-    starts = tuple(place.starts)
-    state.order(Launch(place.offer_ids, place.agent.agent_id, worker_id, starts, place.refuse_s))
+    assert pool.agent.worker is not None
+    worker_id = pool.agent.worker.worker_id
+    starts = tuple(pool.starts)
+    state.emit(Launch(pool.offer_ids, pool.agent.agent_id, worker_id, starts, pool.refuse_s))

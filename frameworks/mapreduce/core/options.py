@@ -51,10 +51,10 @@ class Options:
     hold_after_s: float = 30.0
     hold_s: float = 120.0
     stop_s: float = 15.0
-    silence_s: float = 300.0
+    heartbeat_timeout_s: float = 300.0
     speculate_s: float = 1.0
-    twin_share: float = 0.1
-    twin_after_s: float = 5.0
+    speculative_share: float = 0.1
+    speculate_after_s: float = 5.0
 
     def __post_init__(self) -> None:
         if self.order not in ("fair", "fifo", "priority"):

@@ -14,7 +14,7 @@ from frameworks.mapreduce.model.messages import MapOutput
 from frameworks.mapreduce.model.work import MapDone, Segment
 
 # Entries per message, well below the message size limit.
-MOST_IN_ONE: Final = 2000
+MAX_PER_MESSAGE: Final = 2000
 _FIELDS: Final = 4
 
 
@@ -44,37 +44,39 @@ class Outputs:
     def __init__(self, partitions: int) -> None:
         self._partitions = partitions
         self._list: list[Output] = []
-        self._kept: dict[int, Output] = {}
+        self._current: dict[int, Output] = {}
         self.reports: dict[str, dict[str, int]] = {}
 
     def add(self, map: int, attempt: str, agent_id: str, done: MapDone) -> None:
         numbers = array("q")
         for segment in done.segments:
             numbers.extend((segment.offset, segment.length, segment.raw, segment.crc))
-        self._keep(Output(map, attempt, agent_id, done.url, done.path, numbers))
+        self._append(Output(map, attempt, agent_id, done.url, done.path, numbers))
 
-    def add_nothing(self, map: int) -> None:
+    def add_empty(self, map: int) -> None:
         """Register empty output for a tolerated map failure, so that reduces do not wait."""
-        self._keep(Output(map, "", "", "", "", array("q", bytes(8 * _FIELDS * self._partitions))))
+        self._append(Output(map, "", "", "", "", array("q", bytes(8 * _FIELDS * self._partitions))))
 
     def lose(self, map: int) -> None:
-        lost = self._kept.pop(map, None)
+        lost = self._current.pop(map, None)
         if lost is not None:
             self.reports.pop(lost.attempt, None)
 
     def attempt_of(self, map: int) -> str | None:
-        found = self._kept.get(map)
+        found = self._current.get(map)
         return None if found is None else found.attempt
 
     def on_agent(self, agent_id: str) -> list[Output]:
-        return [output for output in self._kept.values() if output.agent_id == agent_id]
+        return [output for output in self._current.values() if output.agent_id == agent_id]
 
     def agents(self) -> set[str]:
-        return {output.agent_id for output in self._kept.values()}
+        return {output.agent_id for output in self._current.values()}
 
     def since(self, entry: int, partition: int) -> tuple[MapOutput, ...]:
         """Return up to one message's worth of a partition's outputs, starting at `entry`."""
-        return tuple(output.part(partition) for output in self._list[entry : entry + MOST_IN_ONE])
+        return tuple(
+            output.part(partition) for output in self._list[entry : entry + MAX_PER_MESSAGE]
+        )
 
     def report(self, attempt: str, agent_id: str) -> dict[str, int]:
         """Count a fetch failure and return the attempt's failure counts by reporting agent."""
@@ -84,9 +86,9 @@ class Outputs:
 
     def clear(self) -> None:
         self._list.clear()
-        self._kept.clear()
+        self._current.clear()
         self.reports.clear()
 
-    def _keep(self, output: Output) -> None:
+    def _append(self, output: Output) -> None:
         self._list.append(output)
-        self._kept[output.map] = output
+        self._current[output.map] = output

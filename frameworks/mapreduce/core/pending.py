@@ -13,10 +13,10 @@ from typing import Final
 from frameworks.common.delay import LEVELS, Level
 
 # Maximum number of retried tasks considered per offer.
-_LOOK: Final = 64
+_MAX_RETRIES_CHECKED: Final = 64
 
 
-class Waiting:
+class PendingTasks:
     """A set of pending task numbers. `hosts(task)` names the hosts or agents with its input."""
 
     def __init__(self, count: int, hosts: Callable[[int], Sequence[str]]) -> None:
@@ -27,7 +27,7 @@ class Waiting:
         self._anywhere: deque[int] = deque()
         self._by_host: dict[str, deque[int]] = {}
         # Retries go first, but avoid the agents on which they failed.
-        self._again: dict[int, None] = {}
+        self._retries: dict[int, None] = {}
 
     def add(self, task: int, first: bool = False) -> None:
         """Queue a task, at the front if `first`, unless it is already pending."""
@@ -44,19 +44,19 @@ class Waiting:
             else:
                 queue.append(task)
 
-    def add_again(self, task: int) -> None:
+    def add_retry(self, task: int) -> None:
         """Queue a failed task for retry, unless it is already pending."""
         if not self._waits[task]:
             self._waits[task] = 1
             self.count += 1
-            self._again[task] = None
+            self._retries[task] = None
 
     def take(self, task: int) -> None:
         """Remove a task if it is pending."""
         if self._waits[task]:
             self._waits[task] = 0
             self.count -= 1
-            self._again.pop(task, None)
+            self._retries.pop(task, None)
 
     def drain(self) -> list[int]:
         """Remove and return all pending tasks."""
@@ -70,30 +70,30 @@ class Waiting:
         self._all.clear()
         self._anywhere.clear()
         self._by_host.clear()
-        self._again.clear()
+        self._retries.clear()
 
-    def again(self, fits: Callable[[int], bool]) -> int | None:
+    def find_retry(self, fits: Callable[[int], bool]) -> int | None:
         """Return a task awaiting retry that `fits` accepts, or None."""
-        for task in list(self._again)[:_LOOK]:
+        for task in list(self._retries)[:_MAX_RETRIES_CHECKED]:
             if fits(task):
                 return task
         return None
 
-    def choosy(self) -> bool:
+    def only_retries(self) -> bool:
         """Return whether tasks are pending and all of them are retries."""
-        return 0 < self.count == len(self._again)
+        return 0 < self.count == len(self._retries)
 
     @property
-    def only_near(self) -> bool:
+    def all_prefer_locality(self) -> bool:
         """Whether every pending task has a locality preference. Retries have none."""
-        return not self._again and self._head(self._anywhere) is None
+        return not self._retries and self._head(self._anywhere) is None
 
     def hosts_among(self, agent_of: Mapping[str, str]) -> set[str]:
         """Return the agents that hold task input, given a map from host name to agent id."""
-        mine = self._by_host
-        if len(mine) < len(agent_of):
-            return {agent_of[name] for name in mine if name in agent_of}
-        return {agent_id for name, agent_id in agent_of.items() if name in mine}
+        matching = self._by_host
+        if len(matching) < len(agent_of):
+            return {agent_of[name] for name in matching if name in agent_of}
+        return {agent_id for name, agent_id in agent_of.items() if name in matching}
 
     def find(
         self, names: Iterable[str], rack: Set[str], allowed: Level
@@ -112,7 +112,7 @@ class Waiting:
             return task, "any"
         farthest = LEVELS.index(allowed)
         if farthest >= 1 and rack:
-            for name in self._of(rack):
+            for name in self._rack_hosts(rack):
                 task = self._head(self._by_host.get(name))
                 if task is not None:
                     return task, "rack"
@@ -122,16 +122,16 @@ class Waiting:
                 return task, "any"
         return None
 
-    def _of(self, rack: Set[str]) -> list[str]:
+    def _rack_hosts(self, rack: Set[str]) -> list[str]:
         """Return the rack's hosts that hold input, sorted for determinism."""
-        mine = self._by_host
-        if len(mine) < len(rack):
-            return sorted(name for name in mine if name in rack)
-        return sorted(name for name in rack if name in mine)
+        matching = self._by_host
+        if len(matching) < len(rack):
+            return sorted(name for name in matching if name in rack)
+        return sorted(name for name in rack if name in matching)
 
     def _head(self, queue: deque[int] | None) -> int | None:
         while queue:
-            if self._waits[queue[0]] and queue[0] not in self._again:
+            if self._waits[queue[0]] and queue[0] not in self._retries:
                 return queue[0]
             queue.popleft()
         return None

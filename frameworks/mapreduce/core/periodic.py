@@ -13,13 +13,13 @@ from frameworks.mapreduce.core.journal import WorkerGone
 from frameworks.mapreduce.core.placement import is_excluded
 from frameworks.mapreduce.core.state import State
 from frameworks.mapreduce.core.tasks import Attempt
-from frameworks.mapreduce.model.messages import Forget
+from frameworks.mapreduce.model.messages import PurgeJob
 
 # Tick interval while there are jobs or workers.
-EVERY_S: Final = 1.0
+TICK_S: Final = 1.0
 # Retry limit and interval for job cleanup requests to a worker.
-_FORGET_TRIES: Final = 10
-_FORGET_EVERY_S: Final = 2.0
+_PURGE_TRIES: Final = 10
+_PURGE_INTERVAL_S: Final = 2.0
 # Drop agents that have no worker and have made no offer for this long.
 _FORGET_AGENT_S: Final = 60 * RECENT_S
 
@@ -28,42 +28,42 @@ def tick(state: State) -> float | None:
     for job in list(state.current.values()):
         job_completion.finish(state, job)
         if job.active:
-            _make_room(state, job)
-    if state.linked and state.now_s - state.speculated_s >= state.options.speculate_s:
+            _preempt_reduces(state, job)
+    if state.connected and state.now_s - state.speculated_s >= state.options.speculate_s:
         state.speculated_s = state.now_s
         for job in state.current.values():
             if job.active:
                 _speculate(state, job)
     _expire(state)
     for worker in list(state.cluster.workers()):
-        _watch_worker(state, worker)
+        _check_worker(state, worker)
     if state.current or state.cluster.worker_count():
-        return state.now_s + EVERY_S
+        return state.now_s + TICK_S
     return None
 
 
 # --- Speculation ---------------------------------------------------------------------------------
 
 
-def begin_anew(state: State) -> None:
+def reset_stall_timers(state: State) -> None:
     """Restart stall timers, so that time disconnected from the master does not count."""
     state.speculated_s = state.now_s
     for job in state.current.values():
         for attempt in job.live():
-            attempt.moved_s = state.now_s
+            attempt.progressed_s = state.now_s
 
 
 def _speculate(state: State, job: Job) -> None:
     for phase in job.phases():
-        before = phase.twins
+        before = phase.stragglers
         if phase is job.reduces and not job.maps.settled:
             # Reduces are waiting for maps, so a speculative attempt would be no faster.
             for attempt in phase.live.values():
-                attempt.moved_s = state.now_s
-            phase.twins = []
+                attempt.progressed_s = state.now_s
+            phase.stragglers = []
         else:
-            phase.twins = _stragglers(state, phase)
-        if not set(phase.twins).issubset(before):
+            phase.stragglers = _stragglers(state, phase)
+        if not set(phase.stragglers).issubset(before):
             state.revive = True
 
 
@@ -71,42 +71,45 @@ def _stragglers(state: State, phase: Phase) -> list[int]:
     if not phase.rules.speculative or phase.waiting.count or not phase.live:
         return []
     alone: list[speculation.AttemptProgress] = []
-    twins = 0
+    speculative = 0
     for attempt in phase.live.values():
         if len(phase.tasks[attempt.task].attempts.running) > 1:
-            twins += attempt.twin
-        elif not attempt.kill_why and attempt.started_s:
+            speculative += attempt.twin
+        elif not attempt.kill_reason and attempt.started_s:
             now_s, progress = state.now_s, attempt.progress
             ran_s, still_s = attempt.ran_s(now_s), attempt.still_s(now_s)
             alone.append(speculation.AttemptProgress(attempt.task, progress, ran_s, still_s))
-    most = speculation.max_speculative(len(phase.live) - twins, state.options.twin_share) - twins
-    if most <= 0:
+    maximum = (
+        speculation.max_speculative(len(phase.live) - speculative, state.options.speculative_share)
+        - speculative
+    )
+    if maximum <= 0:
         return []
     times = [took_s for _agent, took_s in phase.durations]
     phase.slow_agents = speculation.slow_agents(phase.durations)
-    return speculation.stragglers(alone, times, state.options.twin_after_s)[:most]
+    return speculation.stragglers(alone, times, state.options.speculate_after_s)[:maximum]
 
 
 # --- Reduce preemption ---------------------------------------------------------------------------
 
 
-def _make_room(state: State, job: Job) -> None:
+def _preempt_reduces(state: State, job: Job) -> None:
     """Kill reduces that starve the maps they depend on. This does not count as a failure."""
-    reduces = [attempt for attempt in job.reduces.live.values() if not attempt.kill_why]
+    reduces = [attempt for attempt in job.reduces.live.values() if not attempt.kill_reason]
     if not job.maps.waiting.count or job.maps.live or not reduces:
         job.starved_since_s = None
         return
     if job.starved_since_s is None:
         job.starved_since_s = state.now_s
     rules = job.rules
-    patience_s = state.options.preempt_s + rules.wait_host_s + rules.wait_rack_s
-    if state.now_s - job.starved_since_s >= patience_s:
+    timeout_s = state.options.preempt_s + rules.wait_host_s + rules.wait_rack_s
+    if state.now_s - job.starved_since_s >= timeout_s:
         job.starved_since_s = None
-        for attempt in _who_gives_way(state, job, reduces):
+        for attempt in _choose_victims(state, job, reduces):
             state.kill(attempt, "preempted to free resources for pending maps")
 
 
-def _who_gives_way(state: State, job: Job, reduces: list[Attempt]) -> list[Attempt]:
+def _choose_victims(state: State, job: Job, reduces: list[Attempt]) -> list[Attempt]:
     """Choose the newest reduces on one agent that free enough resources for a map."""
     useful = [one for one in reduces if not is_excluded(state, job, one.agent_id)] or reduces
     needs, freed = job.rules.maps.needs.scalars, job.rules.reduces.needs.scalars
@@ -114,7 +117,7 @@ def _who_gives_way(state: State, job: Job, reduces: list[Attempt]) -> list[Attem
     by_agent: dict[str, list[Attempt]] = {}
     for attempt in sorted(useful, key=lambda one: (-one.launched_s, one.name)):
         by_agent.setdefault(attempt.agent_id, []).append(attempt)
-    enough = [mine for mine in by_agent.values() if len(mine) >= count]
+    enough = [matching for matching in by_agent.values() if len(matching) >= count]
     # If no agent has enough reduces, its free resources may cover the difference.
     chosen = enough[0] if enough else max(by_agent.values(), key=len)
     return chosen[:count]
@@ -124,43 +127,43 @@ def _who_gives_way(state: State, job: Job, reduces: list[Attempt]) -> list[Attem
 
 
 def _expire(state: State) -> None:
-    over = state.blame.expire(state.now_s)
+    expired = state.blame.expire(state.now_s)
     for job in state.current.values():
-        over = job.blame.expire(state.now_s) or over
-    state.revive = state.revive or over
+        expired = job.blame.expire(state.now_s) or expired
+    state.revive = state.revive or expired
     for agent in list(state.cluster.agents.values()):
         if agent.worker is None and state.now_s - agent.seen_s > _FORGET_AGENT_S:
             state.cluster.drop(agent.agent_id)
 
 
-def _watch_worker(state: State, worker: Worker) -> None:
-    _remind(state, worker)
+def _check_worker(state: State, worker: Worker) -> None:
+    _send_purges(state, worker)
     now_s, options = state.now_s, state.options
     if worker.running:
-        if state.linked and now_s - worker.heard_s > options.silence_s:
-            why = f"no heartbeat for {options.silence_s:g} s"
+        if state.connected and now_s - worker.last_message_s > options.heartbeat_timeout_s:
+            why = f"no heartbeat for {options.heartbeat_timeout_s:g} s"
             worker_loss.worker_lost(state, worker.agent_id, worker.worker_id, why)
-            state.order(ReleaseWorker(worker.agent_id, worker.worker_id))
+            state.emit(ReleaseWorker(worker.agent_id, worker.worker_id))
         return
     idle = now_s - worker.idle_since_s >= options.idle_s
-    if idle and not worker.forgetting and not _is_needed(state, worker):
+    if idle and not worker.pending_purges and not _is_needed(state, worker):
         state.write(WorkerGone(worker.agent_id, worker.worker_id, now_s))
-        state.order(ReleaseWorker(worker.agent_id, worker.worker_id))
+        state.emit(ReleaseWorker(worker.agent_id, worker.worker_id))
         # `max_workers` may now allow a worker on another agent.
         state.revive = True
 
 
-def _remind(state: State, worker: Worker) -> None:
+def _send_purges(state: State, worker: Worker) -> None:
     """Send or retry the worker's due job cleanup requests."""
-    for job_id, forgetting in list(worker.forgetting.items()):
-        if state.now_s < forgetting.next_s:
+    for job_id, purge in list(worker.pending_purges.items()):
+        if state.now_s < purge.next_s:
             continue
-        if forgetting.tries == _FORGET_TRIES:
-            del worker.forgetting[job_id]
+        if purge.tries == _PURGE_TRIES:
+            del worker.pending_purges[job_id]
             continue
-        forgetting.tries += 1
-        forgetting.next_s = state.now_s + _FORGET_EVERY_S
-        state.order(Send(worker.agent_id, worker.worker_id, Forget(job_id)))
+        purge.tries += 1
+        purge.next_s = state.now_s + _PURGE_INTERVAL_S
+        state.emit(Send(worker.agent_id, worker.worker_id, PurgeJob(job_id)))
 
 
 def _is_needed(state: State, worker: Worker) -> bool:
@@ -169,8 +172,8 @@ def _is_needed(state: State, worker: Worker) -> bool:
     The agent can serve and delete them too, so unconfirmed workers are not kept, nor is any worker
     at the `max_workers` limit.
     """
-    most = state.options.max_workers
-    if not worker.sure or (most is not None and state.cluster.worker_count() >= most):
+    maximum = state.options.max_workers
+    if not worker.confirmed or (maximum is not None and state.cluster.worker_count() >= maximum):
         return False
     for job_id in worker.jobs:
         job = state.jobs.get(job_id)

@@ -8,15 +8,15 @@ from typing import Final
 from frameworks.common.delay import Level
 from frameworks.common.fairness import JobQueue
 from frameworks.mapreduce.core import agent_hold
-from frameworks.mapreduce.core.effects import Room, Start
+from frameworks.mapreduce.core.effects import AgentOffer, Start
 from frameworks.mapreduce.core.jobs import Job, Phase
 from frameworks.mapreduce.core.journal import Launched
 from frameworks.mapreduce.core.offer_pool import (
-    Place,
-    answer,
+    OfferPool,
+    accept_or_decline,
+    max_available,
     may_have_worker,
-    most_left,
-    places_of,
+    pool_offers,
 )
 from frameworks.mapreduce.core.pending import level_of
 from frameworks.mapreduce.core.state import State
@@ -26,21 +26,21 @@ from frameworks.mapreduce.model.work import Work
 from mesos_py.resources import Resources
 
 # How long a retry waits for an agent on which the task has not failed.
-ELSEWHERE_S: Final = 10.0
+RETRY_AVOID_S: Final = 10.0
 
 
-def place(state: State, rooms: Sequence[Room]) -> None:
+def place(state: State, offers: Sequence[AgentOffer]) -> None:
     """Place attempts on the offers, emitting exactly one Launch or Decline for each offer."""
-    places = places_of(state, rooms)
+    pools = pool_offers(state, offers)
     _lift_exclusions(state)
-    Round(state, places).run()
-    for found in places:
-        answer(state, found)
+    Round(state, pools).run()
+    for found in pools:
+        accept_or_decline(state, found)
 
 
 def has_work(job: Job) -> bool:
     """Return whether the job has an attempt to launch now."""
-    return _has_ready(job) or _has_early(job) or _has_twins(job)
+    return _has_ready(job) or _has_early(job) or _has_stragglers(job)
 
 
 def _has_ready(job: Job) -> bool:
@@ -55,8 +55,8 @@ def _has_early(job: Job) -> bool:
     return job.active and job.reduces_may_start() and not job.maps.settled
 
 
-def _has_twins(job: Job) -> bool:
-    return job.active and bool(job.maps.twins or job.reduces.twins)
+def _has_stragglers(job: Job) -> bool:
+    return job.active and bool(job.maps.stragglers or job.reduces.stragglers)
 
 
 class Round:
@@ -68,97 +68,97 @@ class Round:
         min_needs: The smallest task requirement. A pool with less is full.
     """
 
-    def __init__(self, state: State, places: list[Place]) -> None:
+    def __init__(self, state: State, pools: list[OfferPool]) -> None:
         self.state = state
-        self.places = places
+        self.pools = pools
         self.ready = JobQueue(state.options.order)
         self.early = JobQueue(state.options.order)
-        self.twins = JobQueue(state.options.order)
-        self.near: dict[int, set[str]] = {}
-        self.least = _least(job for job in state.current.values() if has_work(job))
-        agent_of = {name: one.agent.agent_id for one in places for name in one.agent.names}
+        self.stragglers = JobQueue(state.options.order)
+        self.local_agents: dict[int, set[str]] = {}
+        self.min_needs = _min_needs(job for job in state.current.values() if has_work(job))
+        agent_of = {name: one.agent.agent_id for one in pools for name in one.agent.names}
         for job in state.current.values():
-            self._join(job)
+            self._requeue(job)
             if has_work(job):
-                job.why_not = ""
+                job.wait_reason = ""
             if job.number in self.ready and job.maps.waiting.count:
-                self._narrow(job, agent_of)
-        agent_hold.choose(state, places, self.ready)
+                self._restrict_to_local(job, agent_of)
+        agent_hold.choose(state, pools, self.ready)
 
     def run(self) -> None:
         """Launch one attempt per agent per pass, to spread attempts across agents."""
-        open_places = self.places
-        while open_places and (self.ready or self.early or self.twins):
-            open_places = [place for place in open_places if self._fill(place)]
+        open_pools = self.pools
+        while open_pools and (self.ready or self.early or self.stragglers):
+            open_pools = [pool for pool in open_pools if self._fill(pool)]
         self._count_skips()
 
-    def _join(self, job: Job) -> None:
-        for turns, has in (
+    def _requeue(self, job: Job) -> None:
+        for queue, has in (
             (self.ready, _has_ready),
             (self.early, _has_early),
-            (self.twins, _has_twins),
+            (self.stragglers, _has_stragglers),
         ):
-            if job.number in turns:
-                turns.remove(job.number)
+            if job.number in queue:
+                queue.remove(job.number)
             if has(job):
-                turns.add(job.number, job.rules.priority, job.held_milli)
+                queue.add(job.number, job.rules.priority, job.held_milli)
 
-    def _narrow(self, job: Job, agent_of: dict[str, str]) -> None:
+    def _restrict_to_local(self, job: Job, agent_of: dict[str, str]) -> None:
         waiting = job.maps.waiting
-        if waiting.only_near and job.delay.allowed(self.state.now_s) == "host":
-            self.near[job.number] = waiting.hosts_among(agent_of)
+        if waiting.all_prefer_locality and job.delay.allowed(self.state.now_s) == "host":
+            self.local_agents[job.number] = waiting.hosts_among(agent_of)
 
     def _count_skips(self) -> None:
         """Start the delay-scheduling timer of jobs that skipped an offer for locality."""
-        if not self.near:
+        if not self.local_agents:
             return
-        left = most_left(self.places)
+        left = max_available(self.pools)
         soonest_s = self.state.options.refuse_s
-        for number in self.near:
+        for number in self.local_agents:
             job = self.state.current[number]
             if job.maps.waiting.count and left.contains(job.maps.rules.needs):
                 soonest_s = min(soonest_s, job.delay.skipped(self.state.now_s))
-                job.why_not = job.why_not or "a host that has the input"
-        for one in self.places:
-            one.later(soonest_s)
+                job.wait_reason = job.wait_reason or "a host that has the input"
+        for one in self.pools:
+            one.reoffer_within(soonest_s)
 
     # --- Placing one attempt ---------------------------------------------------------------------
 
-    def _fill(self, place: Place) -> bool:
+    def _fill(self, pool: OfferPool) -> bool:
         """Launch one attempt on the agent and return whether any fitted.
 
         Across all jobs, ready tasks come first, then slow-start reduces, then speculative attempts.
         """
-        if not place.room.contains(self.least) or not may_have_worker(self.state, place):
+        if not pool.available.contains(self.min_needs) or not may_have_worker(self.state, pool):
             return False
-        for turns, start in (
+        for queue, start in (
             (self.ready, self._ready),
             (self.early, self._reduce),
-            (self.twins, self._twin),
+            (self.stragglers, self._speculate),
         ):
-            for number in turns:
-                near = self.near.get(number) if turns is self.ready else None
-                if near is not None and place.agent.agent_id not in near:
+            for number in queue:
+                near = self.local_agents.get(number) if queue is self.ready else None
+                if near is not None and pool.agent.agent_id not in near:
                     continue
                 job = self.state.current[number]
-                if agent_hold.is_kept(self.state, place, job) or self._excluded(job, place):
+                if agent_hold.is_held_for_other(self.state, pool, job) or self._excluded(job, pool):
                     continue
-                if start(place, job):
-                    self._join(job)
+                if start(pool, job):
+                    self._requeue(job)
                     return True
         return False
 
-    def _ready(self, place: Place, job: Job) -> bool:
-        return self._map(place, job) if job.maps.waiting.count else self._reduce(place, job)
+    def _ready(self, pool: OfferPool, job: Job) -> bool:
+        return self._map(pool, job) if job.maps.waiting.count else self._reduce(pool, job)
 
-    def _map(self, place: Place, job: Job) -> bool:
+    def _map(self, pool: OfferPool, job: Job) -> bool:
         phase, now_s = job.maps, self.state.now_s
-        if not place.fits(phase):
+        if not pool.fits(phase):
             return False
-        agent, waiting, cluster = place.agent, phase.waiting, self.state.cluster
-        task = waiting.again(lambda number: self._may_try(place, phase, number))
+        agent, waiting, cluster = pool.agent, phase.waiting, self.state.cluster
+        task = waiting.find_retry(lambda number: self._may_try(pool, phase, number))
         if task is not None:
-            self._start(place, job, phase, task, self._level(place, phase, task))
+            self._start(pool, job, phase, task, self._level(pool, phase, task))
             return True
         racks = bool(agent.rack)
         allowed = job.delay.allowed(now_s, racks)
@@ -167,52 +167,52 @@ class Round:
         if found is not None:
             if phase.hosts(found[0]):
                 job.delay.launched(found[1])
-            self._start(place, job, phase, *found)
+            self._start(pool, job, phase, *found)
             return True
-        if waiting.choosy():
-            self._elsewhere_first(place, job)
+        if waiting.only_retries():
+            self._defer_retry(pool, job)
         else:
-            place.later(job.delay.skipped(now_s, racks))
-            job.why_not = "a host that has the input"
+            pool.reoffer_within(job.delay.skipped(now_s, racks))
+            job.wait_reason = "a host that has the input"
         return False
 
-    def _reduce(self, place: Place, job: Job) -> bool:
+    def _reduce(self, pool: OfferPool, job: Job) -> bool:
         phase = job.reduces
-        if not place.fits(phase):
+        if not pool.fits(phase):
             return False
-        task = phase.waiting.again(lambda number: self._may_try(place, phase, number))
+        task = phase.waiting.find_retry(lambda number: self._may_try(pool, phase, number))
         if task is None:
             found = phase.waiting.find((), set(), "any")
             if found is None:
-                self._elsewhere_first(place, job)
+                self._defer_retry(pool, job)
                 return False
             task = found[0]
-        self._start(place, job, phase, task, "any")
+        self._start(pool, job, phase, task, "any")
         return True
 
-    def _twin(self, place: Place, job: Job) -> bool:
-        agent_id = place.agent.agent_id
+    def _speculate(self, pool: OfferPool, job: Job) -> bool:
+        agent_id = pool.agent.agent_id
         for phase in job.phases():
-            if agent_id in phase.slow_agents or not phase.twins or not place.fits(phase):
+            if agent_id in phase.slow_agents or not phase.stragglers or not pool.fits(phase):
                 continue
-            for number in phase.twins:
+            for number in phase.stragglers:
                 attempts = phase.tasks[number].attempts
                 if agent_id not in attempts.running.values() and agent_id not in attempts.failed_on:
-                    phase.twins.remove(number)
-                    level = self._level(place, phase, number)
-                    self._start(place, job, phase, number, level, twin=True)
+                    phase.stragglers.remove(number)
+                    level = self._level(pool, phase, number)
+                    self._start(pool, job, phase, number, level, twin=True)
                     return True
         return False
 
-    def _level(self, place: Place, phase: Phase, task: int) -> Level:
-        agent, racks = place.agent, self.state.cluster.rack_of_host
+    def _level(self, pool: OfferPool, phase: Phase, task: int) -> Level:
+        agent, racks = pool.agent, self.state.cluster.rack_of_host
         return level_of(phase.hosts(task), agent.names, agent.rack, racks)
 
     def _start(
-        self, place: Place, job: Job, phase: Phase, task: int, level: Level, twin: bool = False
+        self, pool: OfferPool, job: Job, phase: Phase, task: int, level: Level, twin: bool = False
     ) -> None:
-        state, agent, rules = self.state, place.agent, phase.rules
-        place.room -= rules.needs
+        state, agent, rules = self.state, pool.agent, phase.rules
+        pool.available -= rules.needs
         agent_hold.started(state, job, phase)
         worker = agent.worker
         if worker is None:
@@ -225,7 +225,7 @@ class Round:
             Launched(name, agent.agent_id, agent.hostname, worker_id, level, twin, state.now_s)
         )
         assert agent.worker is not None
-        agent.worker.sure = True
+        agent.worker.confirmed = True
         work = Work(
             attempt=name,
             job_url=f"{job.spec.staging.rstrip('/')}/job.json",
@@ -235,38 +235,38 @@ class Round:
             mem_mb=rules.mem_mb,
             cpus=rules.cpus,
         )
-        place.starts.append(Start(name, work, rules.needs))
+        pool.starts.append(Start(name, work, rules.needs))
 
     # --- Placement constraints -------------------------------------------------------------------
 
-    def _excluded(self, job: Job, place: Place) -> bool:
-        if not is_excluded(self.state, job, place.agent.agent_id):
+    def _excluded(self, job: Job, pool: OfferPool) -> bool:
+        if not is_excluded(self.state, job, pool.agent.agent_id):
             return False
-        job.why_not = f"too many failures on {place.agent.hostname}"
+        job.wait_reason = f"too many failures on {pool.agent.hostname}"
         return True
 
-    def _may_try(self, place: Place, phase: Phase, number: int) -> bool:
+    def _may_try(self, pool: OfferPool, phase: Phase, number: int) -> bool:
         """Return whether to retry a task on this agent, preferring those where it has not
         failed.
         """
         task = phase.tasks[number]
         failed_on, now_s = task.attempts.failed_on, self.state.now_s
-        if place.agent.agent_id not in failed_on or now_s - task.failed_s >= ELSEWHERE_S:
+        if pool.agent.agent_id not in failed_on or now_s - task.failed_s >= RETRY_AVOID_S:
             return True
         return failed_on.issuperset(self.state.cluster.usable(now_s))
 
-    def _elsewhere_first(self, place: Place, job: Job) -> None:
-        place.later(1.0)
-        job.why_not = "another agent to retry failed tasks on"
+    def _defer_retry(self, pool: OfferPool, job: Job) -> None:
+        pool.reoffer_within(1.0)
+        job.wait_reason = "another agent to retry failed tasks on"
 
 
-def _least(jobs: Iterable[Job]) -> Resources:
-    least: dict[str, int] = {}
+def _min_needs(jobs: Iterable[Job]) -> Resources:
+    minimum: dict[str, int] = {}
     for job in jobs:
         for phase in job.phases():
             for name, milli in phase.rules.needs.scalars.items():
-                least[name] = min(milli, least.get(name, milli))
-    return Resources(least)
+                minimum[name] = min(milli, minimum.get(name, milli))
+    return Resources(minimum)
 
 
 def part_url(state: State, spec: JobSpec, kind: Kind, attempt: str, task: int) -> str:

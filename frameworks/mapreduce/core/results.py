@@ -7,8 +7,8 @@ import msgspec
 from frameworks.common.attempts import EndReason
 from frameworks.mapreduce.core import fetching, job_completion
 from frameworks.mapreduce.core.effects import (
+    AttemptOutcome,
     Commit,
-    End,
     Failed,
     Finished,
     KillAttempt,
@@ -30,38 +30,38 @@ from frameworks.mapreduce.model.ids import AttemptName, Kind, parse_attempt
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 
 # Grace period for messages still in flight when their attempt ends.
-_CROSSED_S = 10.0
+_LATE_MESSAGE_S = 10.0
 # Fail the job once this many agents lack its program and none is known to have it.
-MISSING_ON = 3
-_NAMED = 10
+MAX_AGENTS_MISSING = 3
+_MAX_LISTED = 10
 
 
 def started(state: State, name: str) -> None:
     attempt = state.attempt(name)
     if attempt is None:
-        refuse(state, name)
+        kill_unknown(state, name)
         return
     if not attempt.started_s:
         attempt.started_s = state.now_s
         attempt.state = "running"
-    heard(state, attempt)
+    confirm_worker(state, attempt)
 
 
-def heard(state: State, attempt: Attempt) -> None:
+def confirm_worker(state: State, attempt: Attempt) -> None:
     worker = state.cluster.worker_of(attempt.agent_id)
     if worker is not None and worker.worker_id == attempt.worker_id:
-        worker.heard_s = state.now_s
-        worker.sure = True
+        worker.last_message_s = state.now_s
+        worker.confirmed = True
 
 
-def _doubt(state: State, attempt: Attempt) -> None:
+def _unconfirm_worker(state: State, attempt: Attempt) -> None:
     """Mark a worker as unconfirmed, since an attempt that never started suggests it has exited."""
     worker = state.cluster.worker_of(attempt.agent_id)
     if worker is not None and worker.worker_id == attempt.worker_id:
-        worker.sure = False
+        worker.confirmed = False
 
 
-def refuse(state: State, name: str) -> None:
+def kill_unknown(state: State, name: str) -> None:
     """Kill an unknown or ended attempt that reports activity, allowing for late messages."""
     parsed = parse_attempt(name)
     if parsed is None:
@@ -69,30 +69,34 @@ def refuse(state: State, name: str) -> None:
     job = state.jobs.get(parsed.job_id)
     task = None if job is None else job.phase(parsed.kind).tasks.get(parsed.task)
     attempt = None if task is None else task.attempt(parsed.attempt)
-    if attempt is None or state.now_s - attempt.ended_s > _CROSSED_S or attempt.state == "lost":
-        state.order(KillAttempt(name))
+    if (
+        attempt is None
+        or state.now_s - attempt.ended_s > _LATE_MESSAGE_S
+        or attempt.state == "lost"
+    ):
+        state.emit(KillAttempt(name))
 
 
 # --- Terminal updates ----------------------------------------------------------------------------
 
 
-def ended(state: State, name: str, end: End) -> None:
+def ended(state: State, name: str, end: AttemptOutcome) -> None:
     attempt = state.attempt(name)
     if attempt is None:
         for worker in state.cluster.workers():
             worker.running.discard(name)
         return
-    place = isinstance(end, Failed) and end.failure.blame == "place"
-    if place and not attempt.started_s:
-        _doubt(state, attempt)
+    pool = isinstance(end, Failed) and end.failure.blame == "place"
+    if pool and not attempt.started_s:
+        _unconfirm_worker(state, attempt)
     else:
-        heard(state, attempt)
+        confirm_worker(state, attempt)
     job = state.jobs[attempt.job_id]
     phase = job.phase(attempt.kind)
     if isinstance(end, Finished):
         _finished(state, job, phase, attempt, end.done)
-    elif attempt.kill_why:
-        _without_result(state, attempt, "killed", attempt.kill_why, None)
+    elif attempt.kill_reason:
+        _end_without_result(state, attempt, "killed", attempt.kill_reason, None)
     elif isinstance(end, Failed):
         failed(state, attempt, end.failure)
     else:
@@ -103,7 +107,7 @@ def ended(state: State, name: str, end: End) -> None:
             if isinstance(end, Preempted)
             else "killed"
         )
-        _without_result(state, attempt, how, end.why, None)
+        _end_without_result(state, attempt, how, end.why, None)
     job_completion.advance(state, job)
 
 
@@ -112,31 +116,33 @@ def _finished(
 ) -> None:
     first = phase.commits.chosen(attempt.task)
     if not job.active:
-        _without_result(state, attempt, "killed", attempt.kill_why or "the job has ended", None)
+        _end_without_result(
+            state, attempt, "killed", attempt.kill_reason or "the job has ended", None
+        )
     elif first is not None or phase.tasks[attempt.task].state == "failed":
         why = "another attempt finished first" if first is not None else "the task has failed"
-        _without_result(state, attempt, "killed", attempt.kill_why or why, None)
-    elif (wrong := _contradiction(job, attempt, done)) is not None:
-        failed(state, attempt, Failure(blame="place", message=wrong))
+        _end_without_result(state, attempt, "killed", attempt.kill_reason or why, None)
+    elif (error := _validate_result(job, attempt, done)) is not None:
+        failed(state, attempt, Failure(blame="place", message=error))
     elif isinstance(done, MapDone) and job.spec.reduces:
-        could = job.reduces_may_start()
+        could_start = job.reduces_may_start()
         state.write(MapOutputKept(attempt.name, done, state.now_s))
-        state.revive = state.revive or job.reduces_may_start() != could
-        _kill_twins(state, phase, attempt)
-        fetching.answer_waiting(state, job)
+        state.revive = state.revive or job.reduces_may_start() != could_start
+        _kill_other_attempts(state, phase, attempt)
+        fetching.reply_to_waiting(state, job)
     else:
         state.write(CommitChosen(attempt.name, done.part, done.counters, state.now_s))
-        _kill_twins(state, phase, attempt)
+        _kill_other_attempts(state, phase, attempt)
         if attempt.kind == "reduce" and not job.outputs_needed:
             for other in job.maps.live.values():
                 state.kill(other, "not needed: all reduces are done")
         if done.part < 0:
             state.write(Committed(attempt.name, state.now_s))
         else:
-            order_commit(state, job, attempt.kind, attempt.task, attempt.name)
+            emit_commit(state, job, attempt.kind, attempt.task, attempt.name)
 
 
-def _contradiction(job: Job, attempt: Attempt, done: MapDone | ReduceDone) -> str | None:
+def _validate_result(job: Job, attempt: Attempt, done: MapDone | ReduceDone) -> str | None:
     """Return an error message if a worker's result is inconsistent with the job, else None."""
     expected = MapDone if attempt.kind == "map" else ReduceDone
     if not isinstance(done, expected):
@@ -148,7 +154,7 @@ def _contradiction(job: Job, attempt: Attempt, done: MapDone | ReduceDone) -> st
     return None
 
 
-def _kill_twins(state: State, phase: Phase, attempt: Attempt) -> None:
+def _kill_other_attempts(state: State, phase: Phase, attempt: Attempt) -> None:
     for other in phase.tasks[attempt.task].running():
         state.kill(other, f"{attempt.name} finished first")
 
@@ -158,52 +164,56 @@ def failed(state: State, attempt: Attempt, failure: Failure) -> None:
     job = state.jobs[attempt.job_id]
     phase = job.phase(attempt.kind)
     if not job.active:
-        _without_result(state, attempt, "killed", job_completion.because(job), None)
+        _end_without_result(state, attempt, "killed", job_completion.stop_reason(job), None)
         return
-    _without_result(state, attempt, "failed", failure.message, failure)
-    _judge(state, job, phase, attempt, failure)
+    _end_without_result(state, attempt, "failed", failure.message, failure)
+    _check_failure_limits(state, job, phase, attempt, failure)
     if failure.blame == "fetch":
-        fetching.lost(state, job, attempt, failure.lost, failure.message)
+        fetching.on_fetch_failure(state, job, attempt, failure.lost, failure.message)
 
 
-def _judge(state: State, job: Job, phase: Phase, attempt: Attempt, failure: Failure) -> None:
+def _check_failure_limits(
+    state: State, job: Job, phase: Phase, attempt: Attempt, failure: Failure
+) -> None:
     task = phase.tasks[attempt.task]
     if failure.blame == "job":
-        job_completion.fail_for(state, job, attempt, failure)
-    elif failure.missing and _is_nowhere(state, job, phase, attempt, failure.missing):
-        hosts = sorted(job.lacking[failure.missing].values())
-        more = f" and {len(hosts) - _NAMED} more" if len(hosts) > _NAMED else ""
-        where = f" (on {', '.join(hosts[:_NAMED])}{more})"
-        wrong = msgspec.structs.replace(failure, blame="job", message=failure.message + where)
-        job_completion.fail_for(state, job, attempt, wrong)
+        job_completion.fail_job(state, job, attempt, failure)
+    elif failure.missing and _is_missing_everywhere(state, job, phase, attempt, failure.missing):
+        hosts = sorted(job.missing_programs[failure.missing].values())
+        more = f" and {len(hosts) - _MAX_LISTED} more" if len(hosts) > _MAX_LISTED else ""
+        where = f" (on {', '.join(hosts[:_MAX_LISTED])}{more})"
+        error = msgspec.structs.replace(failure, blame="job", message=failure.message + where)
+        job_completion.fail_job(state, job, attempt, error)
     elif task.state == "failed":
         if phase.failed > phase.rules.tolerated:
-            job_completion.fail_for(state, job, attempt, failure)
+            job_completion.fail_job(state, job, attempt, failure)
             return
         for other in task.running():
             state.kill(other, "the task reached its attempt limit")
-        fetching.answer_waiting(state, job)
+        fetching.reply_to_waiting(state, job)
 
 
-def _is_nowhere(state: State, job: Job, phase: Phase, attempt: Attempt, program: str) -> bool:
+def _is_missing_everywhere(
+    state: State, job: Job, phase: Phase, attempt: Attempt, program: str
+) -> bool:
     """Return whether to stop looking for an agent that has the program.
 
     The search ends when all known agents, or `MAX_AGENTS_MISSING` of them, lack it and no attempt
     has succeeded or is running elsewhere.
     """
-    lacking = job.lacking.get(program, {})
+    lacking = job.missing_programs.get(program, {})
     if phase.commits.chosen_count or any(
         other.agent_id not in lacking for other in phase.live.values()
     ):
         return False
-    if len(lacking) >= MISSING_ON:
+    if len(lacking) >= MAX_AGENTS_MISSING:
         return True
     # After a restart, other agents are unknown until offers arrive.
     knows = attempt.launched_s > state.restored_s
     return knows and lacking.keys() >= set(state.cluster.usable(state.now_s))
 
 
-def _without_result(
+def _end_without_result(
     state: State, attempt: Attempt, how: EndReason, why: str, failure: Failure | None
 ) -> None:
     state.write(AttemptEnded(attempt.name, how, why, failure, state.now_s))
@@ -213,9 +223,9 @@ def _without_result(
 # ---- Output --------------------------------------------------------------------------------
 
 
-def order_commit(state: State, job: Job, kind: Kind, task: int, attempt: str) -> None:
+def emit_commit(state: State, job: Job, kind: Kind, task: int, attempt: str) -> None:
     url = part_url(state, job.spec, kind, attempt, task)
-    state.order(Commit(job.job_id, kind, task, attempt, url))
+    state.emit(Commit(job.job_id, kind, task, attempt, url))
 
 
 def _committing(state: State, job_id: str, kind: Kind, task: int) -> tuple[Job, Attempt] | None:
@@ -246,7 +256,7 @@ def commit_failed(state: State, job_id: str, kind: Kind, task: int, why: str) ->
     failure = Failure(blame="place", message=f"cannot commit task output: {why}")
     state.write(CommitFailed(attempt.name, failure, state.now_s))
     state.revive = True
-    _judge(state, job, job.phase(kind), attempt, failure)
+    _check_failure_limits(state, job, job.phase(kind), attempt, failure)
     job_completion.advance(state, job)
 
 
@@ -259,18 +269,18 @@ def resume(state: State, job: Job) -> None:
         for phase in job.phases():
             _resume(state, job, phase)
     else:
-        job_completion.kill_rest(state, job)
+        job_completion.kill_attempts(state, job)
     job_completion.advance(state, job)
 
 
 def _resume(state: State, job: Job, phase: Phase) -> None:
     for task, number in phase.commits.unconfirmed():
         name = AttemptName(job.job_id, phase.kind, task, number)
-        order_commit(state, job, phase.kind, task, str(name))
+        emit_commit(state, job, phase.kind, task, str(name))
     for attempt in list(phase.live.values()):
         if phase.tasks[attempt.task].state != "running":
             state.kill(attempt, "another attempt finished first")
     for found in phase.tasks.values():
         for attempt in found.history:
             if attempt.failure is not None and job.active:
-                _judge(state, job, phase, attempt, attempt.failure)
+                _check_failure_limits(state, job, phase, attempt, attempt.failure)

@@ -20,8 +20,14 @@ from frameworks.mapreduce.core import (
     worker_loss,
     worker_messages,
 )
-from frameworks.mapreduce.core.effects import AnyOrder, AskOffers, End, Room, StopOffers
-from frameworks.mapreduce.core.job_options import rules_of
+from frameworks.mapreduce.core.effects import (
+    AgentOffer,
+    AttemptOutcome,
+    Effect,
+    ReviveOffers,
+    SuppressOffers,
+)
+from frameworks.mapreduce.core.job_options import parse_job_options
 from frameworks.mapreduce.core.journal import Record, Submitted
 from frameworks.mapreduce.core.options import Options
 from frameworks.mapreduce.core.state import State
@@ -35,7 +41,7 @@ from mesos_py.resources.vector import EMPTY
 
 
 @dataclass(frozen=True, slots=True)
-class Waiting:
+class Demand:
     """A job's unmet demand: `count` tasks that each need `resources`.
 
     While no worker is running, `resources` includes a worker's own needs.
@@ -47,7 +53,9 @@ class Waiting:
     resources: Resources
 
 
-class Brain:
+class SchedulerCore:
+    """The scheduler of all of a tracker's jobs, which turns events into effects."""
+
     def __init__(self, options: Options) -> None:
         self._state = State(options)
 
@@ -60,25 +68,25 @@ class Brain:
         InvalidValue for invalid properties.
         """
         state = self._state
-        state.at(now_s)
+        state.advance_clock(now_s)
         checked_job_id("job_id", spec.job_id)
         if spec.job_id in state.jobs:
             raise AlreadyExists(f"job {spec.job_id} already exists", job_id=spec.job_id)
         if spec.reduces < 0:
             raise InvalidValue("reduces", spec.reduces, "must be 0 or more")
-        rules_of(spec.conf, len(splits))
+        parse_job_options(spec.conf, len(splits))
         state.write(Submitted(spec, tuple(splits), state.now_s))
         state.revive = True
         job_completion.advance(state, state.jobs[spec.job_id])
 
     def kill(self, job_id: str, why: str, now_s: float) -> None:
         """Kill a job unless its outcome is already decided. Raises NotFound."""
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         job_completion.stop(self._state, self._state.job(job_id), "killed", why)
 
     def finished(self, job_id: str, now_s: float) -> None:
         """Record that FinishJob completed. Repeats and unknown jobs are ignored."""
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         job_completion.finished(self._state, job_id)
 
     def drop(self, job_id: str) -> None:
@@ -90,29 +98,29 @@ class Brain:
 
     # --- Cluster events --------------------------------------------------------------------------
 
-    def offers(self, rooms: Sequence[Room], now_s: float) -> None:
+    def offers(self, offers: Sequence[AgentOffer], now_s: float) -> None:
         """Accept or decline each offer immediately, so that rescinds need no handling."""
-        self._state.at(now_s)
-        placement.place(self._state, rooms)
+        self._state.advance_clock(now_s)
+        placement.place(self._state, offers)
 
     def started(self, attempt: str, now_s: float) -> None:
         """Handle TASK_RUNNING, killing the attempt if it is unknown."""
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         results.started(self._state, attempt)
 
-    def ended(self, attempt: str, end: End, now_s: float) -> None:
+    def ended(self, attempt: str, end: AttemptOutcome, now_s: float) -> None:
         """Handle a terminal status update. Ended and unknown attempts are ignored."""
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         results.ended(self._state, attempt, end)
 
-    def said(self, agent_id: str, message: FromWorker, now_s: float) -> None:
+    def on_message(self, agent_id: str, message: FromWorker, now_s: float) -> None:
         """Handle a worker message, killing any unknown attempt that it mentions."""
-        self._state.at(now_s)
-        worker_messages.said(self._state, agent_id, message)
+        self._state.advance_clock(now_s)
+        worker_messages.handle(self._state, agent_id, message)
 
     def agent_lost(self, agent_id: str, now_s: float) -> None:
         """Handle the loss of an agent with its worker, attempts and map outputs."""
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         worker_loss.agent_lost(self._state, agent_id)
 
     def worker_lost(self, agent_id: str, worker_id: str, why: str, now_s: float) -> None:
@@ -120,7 +128,7 @@ class Brain:
 
         The agent still serves the worker's map outputs.
         """
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         worker_loss.worker_lost(self._state, agent_id, worker_id, why)
 
     def link(self, up: bool, now_s: float) -> None:
@@ -128,17 +136,17 @@ class Brain:
 
         Heartbeat timeouts and speculation are suspended while it is not.
         """
-        self._state.at(now_s)
-        self._state.linked = up
+        self._state.advance_clock(now_s)
+        self._state.connected = up
         for worker in self._state.cluster.workers():
-            worker.heard_s = self._state.now_s
-        periodic.begin_anew(self._state)
+            worker.last_message_s = self._state.now_s
+        periodic.reset_stall_timers(self._state)
 
     # ---- Output ----------------------------------------------------------------------------
 
     def committed(self, job_id: str, kind: Kind, task: int, now_s: float) -> None:
         """Record that a part file was committed. Ignored if no commit is pending."""
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         results.committed(self._state, job_id, kind, task)
 
     def commit_failed(self, job_id: str, kind: Kind, task: int, why: str, now_s: float) -> None:
@@ -146,10 +154,10 @@ class Brain:
 
         The tracker retries transient file system errors instead of reporting them here.
         """
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         results.commit_failed(self._state, job_id, kind, task, why)
 
-    def troubled(self, job_id: str, what: str, trouble: Trouble | None) -> None:
+    def set_trouble(self, job_id: str, what: str, trouble: Trouble | None) -> None:
         """Set the error shown for the output operation `what`, or clear it with None."""
         job = self._state.jobs.get(job_id)
         if job is None:
@@ -164,7 +172,7 @@ class Brain:
 
         The job fails, unless it was already failed or killed.
         """
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         job_completion.output_failed(self._state, job_id, trouble)
 
     # ---- Time ------------------------------------------------------------------------------
@@ -174,26 +182,26 @@ class Brain:
 
         Call this again after every other event.
         """
-        self._state.at(now_s)
+        self._state.advance_clock(now_s)
         return periodic.tick(self._state)
 
     # --- Queries ---------------------------------------------------------------------------------
 
-    def take_orders(self) -> list[AnyOrder]:
+    def take_effects(self) -> list[Effect]:
         """Remove and return the pending effects in execution order."""
-        self._settle()
+        self._update_offer_demand()
         return self._state.take()
 
     def wants_offers(self) -> bool:
         """Return whether offers are wanted, as of the last `take_effects`."""
-        return self._state.asked
+        return self._state.offers_wanted
 
-    def waiting(self) -> list[Waiting]:
+    def waiting(self) -> list[Demand]:
         """Return the demand of tasks that are waiting for resources, for `state_waiting`."""
         state = self._state
         extra = EMPTY if any(state.cluster.workers()) else state.options.worker_needs
         return [
-            Waiting(job.job_id, phase.kind, phase.waiting.count, phase.rules.needs + extra)
+            Demand(job.job_id, phase.kind, phase.waiting.count, phase.rules.needs + extra)
             for job in state.current.values()
             if placement.has_work(job)
             for phase in job.phases()
@@ -243,23 +251,23 @@ class Brain:
         # Merge the per-job journals by time.
         for record in sorted(records, key=lambda record: record.at_s):
             apply_records.apply(state, record)
-            state.at(record.at_s)
-        state.restored_s = state.at(now_s)
+            state.advance_clock(record.at_s)
+        state.restored_s = state.advance_clock(now_s)
         for worker in state.cluster.workers():
-            worker.sure = False
-            worker.heard_s = state.now_s
+            worker.confirmed = False
+            worker.last_message_s = state.now_s
         for job in list(state.jobs.values()):
             results.resume(state, job)
         state.revive = True
 
-    def _settle(self) -> None:
+    def _update_offer_demand(self) -> None:
         """Revive or suppress offers as needed. This scans every job, so it runs once per batch."""
         state = self._state
         wants = any(placement.has_work(job) for job in state.current.values())
-        if wants and (not state.asked or (state.revive and state.declined)):
-            state.order(AskOffers())
-            state.asked, state.declined = True, False
-        elif state.asked and not wants:
-            state.order(StopOffers())
-            state.asked = False
+        if wants and (not state.offers_wanted or (state.revive and state.declined)):
+            state.emit(ReviveOffers())
+            state.offers_wanted, state.declined = True, False
+        elif state.offers_wanted and not wants:
+            state.emit(SuppressOffers())
+            state.offers_wanted = False
         state.revive = False

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from frameworks.common.exclusion import ExclusionList
 from frameworks.mapreduce.core import apply_records
 from frameworks.mapreduce.core.cluster import Cluster
-from frameworks.mapreduce.core.effects import AnyOrder, Journal, KillAttempt
+from frameworks.mapreduce.core.effects import Effect, Journal, KillAttempt
 from frameworks.mapreduce.core.jobs import Job
 from frameworks.mapreduce.core.journal import Record
 from frameworks.mapreduce.core.options import Options
@@ -25,7 +25,7 @@ class Hold:
     since_s: float
 
 
-class State(apply_records.Facts):
+class State(apply_records.JournaledState):
     """The journaled state plus transient scheduling state.
 
     Attributes:
@@ -41,16 +41,16 @@ class State(apply_records.Facts):
         )
         self.now_s = 0.0
         self.restored_s = 0.0
-        self._orders: list[AnyOrder] = []
+        self._effects: list[Effect] = []
         self._records: list[Record] = []
         self.revive = False
         self.declined = False
-        self.asked = False
-        self.linked = True
+        self.offers_wanted = False
+        self.connected = True
         self.speculated_s = 0.0
         self.hold: Hold | None = None
 
-    def at(self, now_s: float) -> float:
+    def advance_clock(self, now_s: float) -> float:
         """Advance the clock to `now_s`, never backwards, and return the current time."""
         self.now_s = max(self.now_s, now_s)
         return self.now_s
@@ -60,25 +60,25 @@ class State(apply_records.Facts):
         apply_records.apply(self, record)
         self._records.append(record)
 
-    def order(self, order: AnyOrder) -> None:
+    def emit(self, effect: Effect) -> None:
         self._flush()
-        self._orders.append(order)
+        self._effects.append(effect)
 
-    def take(self) -> list[AnyOrder]:
+    def take(self) -> list[Effect]:
         self._flush()
-        orders, self._orders = self._orders, []
-        return orders
+        effects, self._effects = self._effects, []
+        return effects
 
     def _flush(self) -> None:
         if self._records:
-            self._orders.append(Journal(tuple(self._records)))
+            self._effects.append(Journal(tuple(self._records)))
             self._records = []
 
     def kill(self, attempt: Attempt, why: str) -> None:
         """Request that an attempt be killed, keeping the first reason given."""
-        if not attempt.kill_why:
-            attempt.kill_why = why
-            self.order(KillAttempt(attempt.name))
+        if not attempt.kill_reason:
+            attempt.kill_reason = why
+            self.emit(KillAttempt(attempt.name))
 
     def job(self, job_id: str) -> Job:
         """Return the job with this id. Raises NotFound."""

@@ -28,15 +28,15 @@ class Attempt:
         "failure",
         "hostname",
         "job_id",
-        "kill_why",
+        "kill_reason",
         "kind",
         "launched_s",
         "level",
-        "moved_s",
         "name",
         "number",
         "phase",
         "progress",
+        "progressed_s",
         "started_s",
         "state",
         "status",
@@ -57,7 +57,7 @@ class Attempt:
         self.number = number
         self.launched_s = at_s
         self.started_s = 0.0
-        self.moved_s = 0.0
+        self.progressed_s = 0.0
         self.ended_s = 0.0
         self.agent_id = ""
         self.hostname = ""
@@ -70,7 +70,7 @@ class Attempt:
         self.status = ""
         self.counters: Counters = {}
         self.wants: int | None = None
-        self.kill_why = ""
+        self.kill_reason = ""
         self.why = ""
         self.failure: Failure | None = None
 
@@ -79,7 +79,7 @@ class Attempt:
 
     def still_s(self, now_s: float) -> float:
         """Return the seconds since the attempt last made progress."""
-        return min(self.ran_s(now_s), now_s - self.moved_s)
+        return min(self.ran_s(now_s), now_s - self.progressed_s)
 
 
 class Task:

@@ -80,10 +80,10 @@ def _waiting_for(state: State, job: Job, offered: Set[Resources]) -> str:
                 shown = milli_text(largest)
                 return f"needs {milli_text(wanted)}{unit}, largest offer seen {shown}{unit}"
         return f"needs {needs}, which no single offer has covered"
-    most = state.options.max_workers
-    if not job.why_not and most is not None and state.cluster.worker_count() >= most:
-        return f"resources on the {most} agents allowed by --max-workers"
-    return job.why_not or "room"
+    maximum = state.options.max_workers
+    if not job.wait_reason and maximum is not None and state.cluster.worker_count() >= maximum:
+        return f"resources on the {maximum} agents allowed by --max-workers"
+    return job.wait_reason or "room"
 
 
 def _phase_view(state: State, job: Job, phase: Phase) -> PhaseView:
@@ -103,7 +103,7 @@ def _phase_view(state: State, job: Job, phase: Phase) -> PhaseView:
         attempts_failed=ended["failed"],
         attempts_lost=ended["lost"],
         attempts_killed=ended["killed"] + ended["preempted"],
-        twins=phase.twin_count,
+        twins=phase.speculative_count,
         on_host=phase.levels["host"],
         on_rack=phase.levels["rack"],
         elsewhere=phase.levels["any"],
@@ -226,7 +226,7 @@ def _attempt_view(phase: Phase, attempt: Attempt) -> AttemptView:
         progress=attempt.progress,
         phase=attempt.phase,
         status=attempt.status,
-        why=attempt.why or attempt.kill_why,
+        why=attempt.why or attempt.kill_reason,
         failure=attempt.failure,
     )
 

@@ -15,15 +15,15 @@ def agent_lost(state: State, agent_id: str) -> None:
     """Mark an agent's attempts and map outputs as lost, and drop the agent."""
     why = f"agent {state.cluster.hostname(agent_id)} was lost"
     for job in list(state.jobs.values()):
-        mine = [attempt for attempt in job.live() if attempt.agent_id == agent_id]
-        for attempt in mine:
-            how: EndReason = "killed" if attempt.kill_why else "lost"
+        matching = [attempt for attempt in job.live() if attempt.agent_id == agent_id]
+        for attempt in matching:
+            how: EndReason = "killed" if attempt.kill_reason else "lost"
             state.write(AttemptEnded(attempt.name, how, why, None, state.now_s))
             state.revive = True
         gone = [output.attempt for output in job.outputs.on_agent(agent_id)] if job.active else []
         if gone:
-            fetching.lose(state, job, gone, why, fetch=False)
-        if mine or gone:
+            fetching.mark_outputs_lost(state, job, gone, why, fetch=False)
+        if matching or gone:
             job_completion.advance(state, job)
     worker = state.cluster.worker_of(agent_id)
     if worker is not None:
@@ -36,14 +36,14 @@ def worker_lost(state: State, agent_id: str, worker_id: str, why: str) -> None:
     worker = state.cluster.worker_of(agent_id)
     if worker is None or worker.worker_id != worker_id:
         return
-    mine = attempts_of(state, worker)
+    matching = attempts_of(state, worker)
     state.write(WorkerGone(agent_id, worker_id, state.now_s))
-    for attempt in mine:
+    for attempt in matching:
         job = state.jobs[attempt.job_id]
         if state.attempt(attempt.name) is not attempt:
             continue
-        if attempt.kill_why:
-            ended = AttemptEnded(attempt.name, "killed", attempt.kill_why, None, state.now_s)
+        if attempt.kill_reason:
+            ended = AttemptEnded(attempt.name, "killed", attempt.kill_reason, None, state.now_s)
             state.write(ended)
         else:
             failure = Failure(blame="place", message=f"the worker exited: {why}")

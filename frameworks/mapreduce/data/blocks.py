@@ -37,7 +37,7 @@ class Lines:
     def of(cls, *blocks: bytes) -> Lines:
         """Concatenate and index blocks. Raises InvalidValue if one lacks its final newline."""
         for block in blocks:
-            whole(block)
+            check_terminated(block)
         padded = b"".join([*blocks, bytes(WORD)])
         ends = positions(memoryview(padded)[:-WORD], b"\n")
         starts = np.empty_like(ends)
@@ -59,14 +59,14 @@ def cost(size: int, lines: int) -> int:
     return 2 * size + 72 * lines
 
 
-def whole(block: bytes) -> bytes:
+def check_terminated(block: bytes) -> bytes:
     """Return the block, or raise InvalidValue if it lacks its final newline."""
     if block and block[-1] != NEWLINE:
         raise InvalidValue("block", block[-80:], "its last line has no newline")
     return block
 
 
-def lines_in(block: bytes) -> int:
+def count_lines(block: bytes) -> int:
     """Count newlines, faster than `bytes.count`."""
     return int(np.count_nonzero(np.frombuffer(block, np.uint8) == NEWLINE))
 

@@ -27,11 +27,11 @@ class Compressor(Protocol):
     def flush(self) -> bytes: ...
 
 
-class Member(ABC):
+class Decompressor(ABC):
     """An incremental decompressor for one gzip member, bzip2 stream or zstd frame."""
 
     @abstractmethod
-    def take(self, data: bytes) -> bytes:
+    def decompress(self, data: bytes) -> bytes:
         """Decompress part of `data`. An empty result means that more input is needed."""
 
     @property
@@ -40,7 +40,7 @@ class Member(ABC):
 
     @property
     @abstractmethod
-    def left(self) -> bytes:
+    def unconsumed(self) -> bytes:
         """The unconsumed input: data to pass in again or, at the end, the trailing bytes."""
 
     @property
@@ -49,11 +49,11 @@ class Member(ABC):
         return False
 
 
-class _Gzip(Member):
+class _Gzip(Decompressor):
     def __init__(self, wbits: int = 31) -> None:
         self._inner = zlib.decompressobj(wbits)
 
-    def take(self, data: bytes) -> bytes:
+    def decompress(self, data: bytes) -> bytes:
         return self._inner.decompress(data, BLOCK)
 
     @property
@@ -61,15 +61,15 @@ class _Gzip(Member):
         return self._inner.eof
 
     @property
-    def left(self) -> bytes:
+    def unconsumed(self) -> bytes:
         return self._inner.unused_data if self._inner.eof else self._inner.unconsumed_tail
 
 
-class _Bzip2(Member):
+class _Bzip2(Decompressor):
     def __init__(self) -> None:
         self._inner = bz2.BZ2Decompressor()
 
-    def take(self, data: bytes) -> bytes:
+    def decompress(self, data: bytes) -> bytes:
         return self._inner.decompress(data, BLOCK)
 
     @property
@@ -77,7 +77,7 @@ class _Bzip2(Member):
         return self._inner.eof
 
     @property
-    def left(self) -> bytes:
+    def unconsumed(self) -> bytes:
         return self._inner.unused_data if self._inner.eof else b""
 
     @property
@@ -85,29 +85,29 @@ class _Bzip2(Member):
         return not self._inner.eof and not self._inner.needs_input
 
 
-class _Zstd(Member):
+class _Zstd(Decompressor):
     # zstd has no output limit, and 4 bytes can expand to 128 KiB. Feed small steps, and grow them
     # only while the output stays small.
-    LEAST: Final = 64
-    MOST: Final = 4096
+    MIN_STEP: Final = 64
+    MAX_STEP: Final = 4096
 
     def __init__(self) -> None:
         # Allow the largest window, to read files written with --long.
         self._inner: Any = zstandard.ZstdDecompressor(max_window_size=2**31).decompressobj()
-        self._step = self.LEAST
-        self._left = b""
+        self._step = self.MIN_STEP
+        self._unconsumed = b""
 
-    def take(self, data: bytes) -> bytes:
+    def decompress(self, data: bytes) -> bytes:
         parts: list[bytes] = []
         size = at = 0
         while at < len(data) and size < BLOCK and not self._inner.eof:
             found = self._inner.decompress(data[at : at + self._step])
             at += self._step
             much = len(found) > BLOCK // 2
-            self._step = self.LEAST if much else min(self._step * 2, self.MOST)
+            self._step = self.MIN_STEP if much else min(self._step * 2, self.MAX_STEP)
             parts.append(found)
             size += len(found)
-        self._left = (self._inner.unused_data if self._inner.eof else b"") + data[at:]
+        self._unconsumed = (self._inner.unused_data if self._inner.eof else b"") + data[at:]
         return b"".join(parts)
 
     @property
@@ -115,8 +115,8 @@ class _Zstd(Member):
         return bool(self._inner.eof)
 
     @property
-    def left(self) -> bytes:
-        return self._left
+    def unconsumed(self) -> bytes:
+        return self._unconsumed
 
 
 class Codec(ABC):
@@ -130,20 +130,20 @@ class Codec(ABC):
         """Return a deterministic compressor, which stores no timestamps or file names."""
 
     @abstractmethod
-    def member(self) -> Member: ...
+    def decompressor(self) -> Decompressor: ...
 
-    def pack(self, data: bytes) -> bytes:
+    def compress(self, data: bytes) -> bytes:
         """Compress `data` in one call."""
-        packer = self.compressor()
-        return packer.compress(data) + packer.flush()
+        compressor = self.compressor()
+        return compressor.compress(data) + compressor.flush()
 
-    def unpack(self, chunks: Iterable[bytes], url: str) -> Iterator[bytes]:
+    def decompress(self, chunks: Iterable[bytes], url: str) -> Iterator[bytes]:
         """Yield non-empty decompressed blocks of up to about 1 MB.
 
         Concatenated members and trailing zero padding are accepted. Raises Unreadable for corrupt
         or truncated data.
         """
-        member: Member | None = None
+        member: Decompressor | None = None
         at = 0
         for chunk in chunks:
             data = chunk
@@ -152,13 +152,13 @@ class Codec(ABC):
                     if not (data.lstrip(b"\0") if at else data):
                         at += len(data)
                         break
-                    member = self.member()
+                    member = self.decompressor()
                 try:
-                    found = member.take(data)
+                    found = member.decompress(data)
                 except (zlib.error, OSError, EOFError, zstandard.ZstdError) as error:
                     raise Unreadable(url, f"is not valid {self.name} data: {error}", at) from None
-                at += len(data) - len(member.left)
-                data = member.left
+                at += len(data) - len(member.unconsumed)
+                data = member.unconsumed
                 if member.ended:
                     member = None
                 if found:
@@ -174,7 +174,7 @@ class Gzip(Codec):
     def compressor(self) -> Compressor:
         return zlib.compressobj(6, zlib.DEFLATED, 31)
 
-    def member(self) -> Member:
+    def decompressor(self) -> Decompressor:
         return _Gzip()
 
 
@@ -185,7 +185,7 @@ class Bzip2(Codec):
     def compressor(self) -> Compressor:
         return bz2.BZ2Compressor()
 
-    def member(self) -> Member:
+    def decompressor(self) -> Decompressor:
         return _Bzip2()
 
 
@@ -196,7 +196,7 @@ class Zstd(Codec):
     def compressor(self) -> Compressor:
         return zstandard.ZstdCompressor(write_checksum=True).compressobj()
 
-    def member(self) -> Member:
+    def decompressor(self) -> Decompressor:
         return _Zstd()
 
 
@@ -209,14 +209,14 @@ class Deflate(Codec):
     def compressor(self) -> Compressor:
         return zlib.compressobj()
 
-    def member(self) -> Member:
+    def decompressor(self) -> Decompressor:
         return _Gzip(zlib.MAX_WBITS)
 
 
 ALL: Final[tuple[Codec, ...]] = (Gzip(), Bzip2(), Zstd(), Deflate())
 
 # Unsupported compression formats, which must not be read as text.
-UNKNOWN: Final = (".lz4", ".lzo", ".lzo_deflate", ".lzma", ".snappy", ".xz")
+UNSUPPORTED: Final = (".lz4", ".lzo", ".lzo_deflate", ".lzma", ".snappy", ".xz")
 
 _NAMES: Final = {
     **{codec.name: codec for codec in ALL},
@@ -233,7 +233,7 @@ _NAMES: Final = {
 }
 
 
-def named(field: str, text: str) -> Codec:
+def by_name(field: str, text: str) -> Codec:
     """Look up a codec by name or Hadoop class. Raises InvalidValue naming `field`."""
     found = _NAMES.get(text.strip().lower())
     if found is None:
@@ -246,7 +246,7 @@ def named(field: str, text: str) -> Codec:
 
 def by_extension(url: str) -> Codec | None:
     """Return a file's codec, or None if uncompressed. Raises InvalidValue if unsupported."""
-    if url.endswith(UNKNOWN):
+    if url.endswith(UNSUPPORTED):
         known = ", ".join(codec.extension for codec in ALL)
         raise InvalidValue(
             "input", url, f"uses an unsupported compression format (supported: {known})"

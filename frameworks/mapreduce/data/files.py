@@ -98,7 +98,7 @@ def absolute(url: str, conf: Mapping[str, str], field: str = "url") -> str:
         return "file://" + _local(url, field)
     rest = url[len(scheme) + 1 :]
     if scheme == "hdfs" and (not rest.startswith("//") or rest[2:3] in ("", "/")):
-        return _beneath_default(url, rest, conf, field)
+        return _under_default_fs(url, rest, conf, field)
     if "::" in rest:
         raise InvalidValue(field, url, "chains of file systems (::) are not supported")
     return f"{scheme}:{rest}"
@@ -127,7 +127,7 @@ def _local(url: str, field: str) -> str:
     return posixpath.normpath("/" + str(Path(path).absolute()).lstrip("/"))
 
 
-def _beneath_default(url: str, path: str, conf: Mapping[str, str], field: str) -> str:
+def _under_default_fs(url: str, path: str, conf: Mapping[str, str], field: str) -> str:
     # A mapped path must not escape the root.
     if ".." in path.split("/"):
         raise InvalidValue(field, url, "must not contain ..")
@@ -162,7 +162,9 @@ def resolve(url: str, conf: Mapping[str, str], field: str = "url") -> tuple[File
         raise InvalidValue(field, url, f"{scheme}: cannot be used: {error}{hint}") from None
     except Exception as error:
         # Each fsspec backend has its own exception types.
-        raise InvalidValue(field, url, f"{scheme}: cannot be used: {why(error)}") from error
+        raise InvalidValue(
+            field, url, f"{scheme}: cannot be used: {describe_error(error)}"
+        ) from error
     return fs, path
 
 
@@ -203,7 +205,7 @@ def is_http(fs: FileSystem) -> bool:
     return "http" in fs.protocol
 
 
-def why(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Format an error from any file system on one line."""
     if isinstance(error, MesosPyError):
         return error.message
@@ -228,7 +230,7 @@ def reading(url: str) -> Iterator[None]:
     except MesosPyError:
         raise
     except Exception as error:
-        raise Unreadable(url, why(error)) from error
+        raise Unreadable(url, describe_error(error)) from error
 
 
 # --- Listing -------------------------------------------------------------------------------------
@@ -249,7 +251,7 @@ def listing(fs: FileSystem, path: str) -> list[Entry]:
     if is_local(fs):
         found = list(_scan(path))
     elif is_http(fs):
-        found = list(_served(fs, path))
+        found = list(_list_http(fs, path))
     else:
         own = path.rstrip("/")
         # An object store may list the directory's own marker object.
@@ -269,7 +271,7 @@ def _scan(path: str) -> Iterator[Entry]:
                     yield Entry(one.path, "other", 0)
 
 
-def _served(fs: FileSystem, url: str) -> Iterator[Entry]:
+def _list_http(fs: FileSystem, url: str) -> Iterator[Entry]:
     # Parse an agent's sandbox listing (docs/tasks/sandboxes.md).
     try:
         found = msgspec.json.decode(fs.cat_file(url), type=_Directory)
@@ -281,14 +283,14 @@ def _served(fs: FileSystem, url: str) -> Iterator[Entry]:
         yield Entry(f"{url.rstrip('/')}/{quote(one.name)}", _kind(one.kind), one.size)
 
 
-class _Served(msgspec.Struct):
+class _HttpEntry(msgspec.Struct):
     name: str
     kind: str
     size: int
 
 
 class _Directory(msgspec.Struct):
-    entries: list[_Served]
+    entries: list[_HttpEntry]
     more: bool = False
 
 
@@ -366,6 +368,6 @@ def _is_store(fs: FileSystem) -> bool:
     return not OBJECT_STORES.isdisjoint(names)
 
 
-def writes_whole(fs: FileSystem) -> bool:
+def has_atomic_writes(fs: FileSystem) -> bool:
     """Return whether files on `fs` become visible only once complete."""
     return _is_store(fs)

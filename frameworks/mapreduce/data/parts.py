@@ -23,7 +23,7 @@ def output_codec(conf: Mapping[str, str]) -> Codec | None:
     if not properties.COMPRESS_OUTPUT.of(conf):
         return None
     name = properties.OUTPUT_CODEC
-    return codecs.named(name.name, name.of(conf))
+    return codecs.by_name(name.name, name.of(conf))
 
 
 def part_name(number: int, codec: Codec | None) -> str:
@@ -42,20 +42,20 @@ class PartWriter:
     def __init__(self, url: str, codec: Codec | None, *, conf: Mapping[str, str]) -> None:
         fs, path = files.resolve(url, conf, "output")
         self._out: _Out = _Local(path) if files.is_local(fs) else _Remote(fs, path)
-        self._packer = codec.compressor() if codec is not None else None
+        self._compressor = codec.compressor() if codec is not None else None
         self._size = 0
         self._done = False
 
     def write(self, block: bytes) -> None:
         """Append data, compressing it if a codec is set."""
-        self._put(self._packer.compress(block) if self._packer else block)
+        self._put(self._compressor.compress(block) if self._compressor else block)
 
     def commit(self) -> int:
         """Durably publish the file and return its stored size in bytes."""
         if self._done:
             raise InternalError("part file was already committed or aborted")
-        if self._packer is not None:
-            self._put(self._packer.flush())
+        if self._compressor is not None:
+            self._put(self._compressor.flush())
         self._out.finish()
         self._done = True
         return self._size
@@ -92,7 +92,7 @@ class _Out(ABC):
     def drop(self) -> None: ...
 
 
-def _interim(path: str) -> str:
+def _temporary_path(path: str) -> str:
     """Return a temporary sibling path that input listings treat as hidden."""
     directory, _, name = path.rpartition("/")
     return f"{directory}/_{name}.{uuid.uuid4().hex[:12]}"
@@ -101,9 +101,9 @@ def _interim(path: str) -> str:
 class _Local(_Out):
     def __init__(self, path: str) -> None:
         self._path = Path(path)
-        self._interim = Path(_interim(path))
+        self._temporary = Path(_temporary_path(path))
         self._path.parent.mkdir(parents=True, exist_ok=True)
-        self._file = self._interim.open("xb", buffering=_BUFFER)
+        self._file = self._temporary.open("xb", buffering=_BUFFER)
 
     def write(self, data: bytes) -> None:
         self._file.write(data)
@@ -112,12 +112,12 @@ class _Local(_Out):
         self._file.flush()
         os.fsync(self._file.fileno())
         self._file.close()
-        self._interim.replace(self._path)
+        self._temporary.replace(self._path)
         files.sync_directory(self._path.parent)
 
     def drop(self) -> None:
         # Unlink first: close flushes the buffer, which fails on a full disk.
-        self._interim.unlink(missing_ok=True)
+        self._temporary.unlink(missing_ok=True)
         self._file.close()
 
 
@@ -127,12 +127,12 @@ class _Remote(_Out):
     def __init__(self, fs: Any, path: str) -> None:
         self._fs = fs
         self._path = path
-        self._whole = files.writes_whole(fs)
-        self._interim = path if self._whole else _interim(path)
+        self._whole = files.has_atomic_writes(fs)
+        self._temporary = path if self._whole else _temporary_path(path)
         if not self._whole and "/" in path.strip("/"):
             fs.makedirs(path.rpartition("/")[0], exist_ok=True)
         options = {"autocommit": False} if self._whole else {}
-        self._file: Any = fs.open(self._interim, "wb", **options)
+        self._file: Any = fs.open(self._temporary, "wb", **options)
 
     def write(self, data: bytes) -> None:
         self._file.write(data)
@@ -142,7 +142,7 @@ class _Remote(_Out):
         if self._whole:
             self._file.commit()
         else:
-            files.move(self._fs, self._interim, self._path)
+            files.move(self._fs, self._temporary, self._path)
 
     def drop(self) -> None:
         if self._whole:
@@ -154,4 +154,4 @@ class _Remote(_Out):
         try:
             self._file.close()
         finally:
-            self._fs.rm_file(self._interim)
+            self._fs.rm_file(self._temporary)

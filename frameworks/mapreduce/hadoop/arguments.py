@@ -7,14 +7,14 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, BinaryIO, Final, TextIO
 
 if TYPE_CHECKING:
-    from frameworks.mapreduce.hadoop.paths import Place
+    from frameworks.mapreduce.hadoop.paths import FsPath
 
 FAILED: Final = 1
-WRONG_USAGE: Final = 255
+USAGE_ERROR: Final = 255
 NO_SUCH_FILE: Final = "No such file or directory"
 
 
-class WrongUsage(Exception):
+class UsageError(Exception):
     """Error raised for invalid subcommand arguments."""
 
 
@@ -33,11 +33,11 @@ class Streams:
     stdout: BinaryIO
     stderr: TextIO
 
-    def say(self, line: str) -> None:
+    def print(self, line: str) -> None:
         """Write a line to stdout."""
         self.stdout.write(line.encode(errors="surrogateescape") + b"\n")
 
-    def complain(self, line: str) -> None:
+    def print_error(self, line: str) -> None:
         """Write a line to stderr and flush it."""
         self.stderr.write(f"{line}\n")
         self.stderr.flush()
@@ -61,25 +61,25 @@ class Call:
         self.streams = streams
         self.code = 0
 
-    def say(self, line: str) -> None:
-        self.streams.say(line)
+    def print(self, line: str) -> None:
+        self.streams.print(line)
 
     def failed(self, error: object) -> None:
         """Print an error and set the exit code to 1, without stopping the command."""
-        self.streams.complain(f"{self.name}: {error}")
+        self.streams.print_error(f"{self.name}: {error}")
         self.code = FAILED
 
-    def each(self, action: Callable[[Place], None], args: Sequence[str] | None = None) -> None:
+    def each(self, action: Callable[[FsPath], None], args: Sequence[str] | None = None) -> None:
         """Apply `action` to every path that the arguments match, reporting those with no match."""
-        for where in self.places(args):
-            self.guarded(lambda where=where: action(where), where.shown)  # type: ignore[misc]
+        for entry in self.paths(args):
+            self.guarded(lambda entry=entry: action(entry), entry.shown)  # type: ignore[misc]
 
-    def places(self, args: Sequence[str] | None = None) -> Iterator[Place]:
+    def paths(self, args: Sequence[str] | None = None) -> Iterator[FsPath]:
         # Imported late so that `main` can load and report a missing extra.
-        from frameworks.mapreduce.hadoop.paths import expanded
+        from frameworks.mapreduce.hadoop.paths import expand
 
         for text in self.args if args is None else args:
-            found = expanded(text, self.conf)
+            found = expand(text, self.conf)
             if not found:
                 self.failed(PathError(text, NO_SUCH_FILE))
             yield from found
@@ -107,26 +107,26 @@ class Command:
     usage: str
     run: Callable[[Call], None]
     takes: tuple[str, ...] = ()
-    least: int = 1
-    most: int = 1_000_000
+    min_args: int = 1
+    max_args: int = 1_000_000
 
 
-def parted(command: Command, words: Sequence[str]) -> tuple[dict[str, str], list[str]]:
+def parse_args(command: Command, argv: Sequence[str]) -> tuple[dict[str, str], list[str]]:
     """Split arguments into flags and paths. Raises UsageError."""
     flags: dict[str, str] = {}
-    rest = list(words)
+    rest = list(argv)
     while rest and rest[0].startswith("-") and len(rest[0]) > 1:
-        word = rest.pop(0)
-        if word == "--":
+        arg = rest.pop(0)
+        if arg == "--":
             break
-        if word in command.takes:
-            flags[word] = ""
-        elif f"{word}=" in command.takes and rest:
-            flags[word] = rest.pop(0)
+        if arg in command.takes:
+            flags[arg] = ""
+        elif f"{arg}=" in command.takes and rest:
+            flags[arg] = rest.pop(0)
         else:
-            raise WrongUsage(f"Illegal option {word}")
-    if len(rest) < command.least:
-        raise WrongUsage(f"Not enough arguments: expected {command.least} but got {len(rest)}")
-    if len(rest) > command.most:
-        raise WrongUsage(f"Too many arguments: expected {command.most} but got {len(rest)}")
+            raise UsageError(f"Illegal option {arg}")
+    if len(rest) < command.min_args:
+        raise UsageError(f"Not enough arguments: expected {command.min_args} but got {len(rest)}")
+    if len(rest) > command.max_args:
+        raise UsageError(f"Too many arguments: expected {command.max_args} but got {len(rest)}")
     return flags, rest

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from frameworks.mapreduce.hadoop.arguments import FAILED, Call, WrongUsage
-from frameworks.mapreduce.hadoop.paths import Place, expanded
+from frameworks.mapreduce.hadoop.arguments import FAILED, Call, UsageError
+from frameworks.mapreduce.hadoop.paths import FsPath, expand
 
 Info = Mapping[str, Any]
 _UNITS: Final = ("", " K", " M", " G", " T", " P")
@@ -21,7 +21,7 @@ _UNITS: Final = ("", " K", " M", " G", " T", " P")
 class Row:
     """A file or directory as `ls` shows it."""
 
-    where: Place
+    where: FsPath
     directory: bool
     mode: int
     owner: str
@@ -34,23 +34,23 @@ class Row:
         return ("d" if self.directory else "-") + modes.filemode(self.mode)[1:]
 
 
-def row_of(where: Place, info: Info | None = None) -> Row:
+def row_of(entry: FsPath, info: Info | None = None) -> Row:
     """Build the `ls` row for a path. Raises FileNotFoundError."""
-    found = info if info is not None else where.fs.info(where.path)
+    found = info if info is not None else entry.fs.info(entry.path)
     directory = found.get("type") == "directory"
     default = 0o755 if directory else 0o644
     return Row(
-        where=where,
+        where=entry,
         directory=directory,
         mode=modes.S_IMODE(int(found.get("mode", default))),
         owner=_name(pwd.getpwuid, found.get("uid")),
         group=_group(found.get("gid")),
         size=0 if directory else int(found.get("size") or 0),
-        changed_s=seconds(found),
+        changed_s=modified_s(found),
     )
 
 
-def seconds(info: Info) -> float:
+def modified_s(info: Info) -> float:
     """Return the modification time, which each fsspec backend stores under a different key."""
     for key in ("mtime", "LastModified", "last_modified", "updated", "created"):
         value = info.get(key)
@@ -91,27 +91,27 @@ def ls(call: Call) -> None:
     args = call.args or ["."]
     together: list[Row] = []
 
-    def one(where: Place) -> None:
-        row = row_of(where)
+    def visit(entry: FsPath) -> None:
+        row = row_of(entry)
         if not row.directory or "-d" in call.flags:
             _print_rows(call, [row])
         elif "-R" in call.flags:
-            together.extend(_below(where, call))
+            together.extend(_walk(entry, call))
         else:
             rows = _ordered(
-                [row_of(where.child(_path(each)), each) for each in where.listing()], call
+                [row_of(entry.child(_path(each)), each) for each in entry.listing()], call
             )
             if rows and "-C" not in call.flags:
-                call.say(f"Found {len(rows)} items")
+                call.print(f"Found {len(rows)} items")
             _print_rows(call, rows)
 
-    call.each(one, args)
+    call.each(visit, args)
     _print_rows(call, together)
 
 
 def lsr(call: Call) -> None:
     """Run `ls -R` under its deprecated name."""
-    call.streams.complain("lsr: DEPRECATED: Please use 'ls -R' instead.")
+    call.streams.print_error("lsr: DEPRECATED: Please use 'ls -R' instead.")
     call.flags = {**call.flags, "-R": ""}
     ls(call)
 
@@ -120,12 +120,12 @@ def _path(info: Info) -> str:
     return str(info["name"]).rstrip("/")
 
 
-def _below(where: Place, call: Call) -> Iterator[Row]:
-    rows = [row_of(where.child(_path(each)), each) for each in where.listing()]
+def _walk(entry: FsPath, call: Call) -> Iterator[Row]:
+    rows = [row_of(entry.child(_path(each)), each) for each in entry.listing()]
     for row in _ordered(rows, call):
         yield row
         if row.directory:
-            yield from _below(row.where, call)
+            yield from _walk(row.where, call)
 
 
 def _ordered(rows: list[Row], call: Call) -> list[Row]:
@@ -139,7 +139,7 @@ def _ordered(rows: list[Row], call: Call) -> list[Row]:
 def _print_rows(call: Call, rows: Sequence[Row]) -> None:
     if "-C" in call.flags:
         for row in rows:
-            call.say(row.where.shown)
+            call.print(row.where.shown)
         return
     sizes = [_size(row.size, call) for row in rows]
     owner_width = max((len(row.owner) for row in rows), default=0)
@@ -148,7 +148,7 @@ def _print_rows(call: Call, rows: Sequence[Row]) -> None:
     for row, size in zip(rows, sizes, strict=True):
         copies = "-" if row.directory else "1"
         when = datetime.datetime.fromtimestamp(row.changed_s).astimezone()
-        call.say(
+        call.print(
             f"{row.permissions} {copies:>3} {row.owner:<{owner_width}} {row.group:<{group_width}} "
             f"{size:>{size_width}} {when:%Y-%m-%d %H:%M} {row.where.shown}"
         )
@@ -158,21 +158,21 @@ def _print_rows(call: Call, rows: Sequence[Row]) -> None:
 
 
 @dataclass(slots=True)
-class Sum:
+class ContentSummary:
     directories: int = 0
     files: int = 0
     size: int = 0
 
 
-def sum_of(where: Place) -> Sum:
+def summarize(entry: FsPath) -> ContentSummary:
     """Count the directories, files and bytes at and below a path."""
-    found = Sum()
-    info = where.fs.info(where.path)
+    found = ContentSummary()
+    info = entry.fs.info(entry.path)
     if info["type"] != "directory":
         found.files, found.size = 1, int(info.get("size") or 0)
         return found
     found.directories = 1
-    for _, directories, named in where.fs.walk(where.path, detail=True):
+    for _, directories, named in entry.fs.walk(entry.path, detail=True):
         found.directories += len(directories)
         found.files += len(named)
         found.size += sum(int(each.get("size") or 0) for each in named.values())
@@ -183,22 +183,22 @@ def du(call: Call) -> None:
     """Print the size of each directory entry, or with -s the total for each path."""
     lines: list[tuple[str, str]] = []
 
-    def one(where: Place) -> None:
-        whole = "-s" in call.flags or where.fs.info(where.path)["type"] != "directory"
-        for each in [where] if whole else where.children():
-            lines.append((_size(sum_of(each).size, call), each.shown))
+    def visit(entry: FsPath) -> None:
+        whole = "-s" in call.flags or entry.fs.info(entry.path)["type"] != "directory"
+        for each in [entry] if whole else entry.children():
+            lines.append((_size(summarize(each).size, call), each.shown))
 
-    call.each(one, call.args or ["."])
+    call.each(visit, call.args or ["."])
     if "-v" in call.flags and lines:
-        call.say("SIZE  DISK_SPACE_CONSUMED_WITH_ALL_REPLICAS  FULL_PATH_NAME")
+        call.print("SIZE  DISK_SPACE_CONSUMED_WITH_ALL_REPLICAS  FULL_PATH_NAME")
     width = max((len(size) for size, _ in lines), default=0)
     for size, shown in lines:
-        call.say(f"{size:<{width}}  {size:<{width}}  {shown}")
+        call.print(f"{size:<{width}}  {size:<{width}}  {shown}")
 
 
 def dus(call: Call) -> None:
     """Run `du -s` under its deprecated name."""
-    call.streams.complain("dus: DEPRECATED: Please use 'du -s' instead.")
+    call.streams.print_error("dus: DEPRECATED: Please use 'du -s' instead.")
     call.flags = {**call.flags, "-s": ""}
     du(call)
 
@@ -206,14 +206,14 @@ def dus(call: Call) -> None:
 def count(call: Call) -> None:
     """Print the number of directories, files and bytes under each path."""
     if "-v" in call.flags:
-        call.say(f"{'DIR_COUNT':>12} {'FILE_COUNT':>12} {'CONTENT_SIZE':>18} PATHNAME")
+        call.print(f"{'DIR_COUNT':>12} {'FILE_COUNT':>12} {'CONTENT_SIZE':>18} PATHNAME")
 
-    def one(where: Place) -> None:
-        found = sum_of(where)
+    def visit(entry: FsPath) -> None:
+        found = summarize(entry)
         size = _size(found.size, call)
-        call.say(f"{found.directories:>12} {found.files:>12} {size:>18} {where.shown}")
+        call.print(f"{found.directories:>12} {found.files:>12} {size:>18} {entry.shown}")
 
-    call.each(one)
+    call.each(visit)
 
 
 # ---- stat, test ----------------------------------------------------------------------------
@@ -225,13 +225,13 @@ def stat(call: Call) -> None:
     if len(args) > 1 and "%" in args[0]:
         form = args.pop(0)
 
-    def one(where: Place) -> None:
-        call.say(_filled(form, row_of(where)))
+    def visit(entry: FsPath) -> None:
+        call.print(_format_stat(form, row_of(entry)))
 
-    call.each(one, args)
+    call.each(visit, args)
 
 
-def _filled(form: str, row: Row) -> str:
+def _format_stat(form: str, row: Row) -> str:
     when = datetime.datetime.fromtimestamp(row.changed_s, datetime.UTC)
     known = {
         "a": f"{row.mode:o}",
@@ -261,16 +261,16 @@ def _filled(form: str, row: Row) -> str:
 
 def test(call: Call) -> None:
     """Exit with 0 if the path passes the test selected by the flag, and 1 otherwise."""
-    asked = [flag for flag in call.flags if flag != "-w"]
+    signals = [flag for flag in call.flags if flag != "-w"]
     if len(call.flags) != 1:
-        raise WrongUsage("give one of -d -e -f -s -z -r -w")
-    found = expanded(call.args[0], call.conf)
+        raise UsageError("give one of -d -e -f -s -z -r -w")
+    found = expand(call.args[0], call.conf)
     call.code = 0
     if not found:
         call.code = FAILED
         return
     row = row_of(found[0])
-    if row.directory and asked == ["-s"]:
+    if row.directory and signals == ["-s"]:
         holds = bool(found[0].listing())
     else:
         holds = {
@@ -278,5 +278,5 @@ def test(call: Call) -> None:
             "-f": not row.directory,
             "-s": row.size > 0,
             "-z": not row.directory and row.size == 0,
-        }.get(asked[0] if asked else "-w", True)
+        }.get(signals[0] if signals else "-w", True)
     call.code = 0 if holds else FAILED

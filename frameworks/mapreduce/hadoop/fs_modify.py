@@ -7,48 +7,48 @@ from collections.abc import Iterator
 
 from frameworks.mapreduce.hadoop.arguments import NO_SUCH_FILE, Call, PathError
 from frameworks.mapreduce.hadoop.fs_transfer import chunks, write
-from frameworks.mapreduce.hadoop.paths import Place, expanded, place
+from frameworks.mapreduce.hadoop.paths import FsPath, expand, resolve_path
 
 
 def mkdir(call: Call) -> None:
     """Create directories. With -p, create parents and accept existing directories."""
     for text in call.args:
-        where = place(text, call.conf)
-        call.guarded(lambda where=where: _mkdir(call, where), where.shown)  # type: ignore[misc]
+        entry = resolve_path(text, call.conf)
+        call.guarded(lambda entry=entry: _mkdir(call, entry), entry.shown)  # type: ignore[misc]
 
 
-def _mkdir(call: Call, where: Place) -> None:
-    info = where.info()
+def _mkdir(call: Call, entry: FsPath) -> None:
+    info = entry.info()
     if info is not None:
         if "-p" in call.flags and info["type"] == "directory":
             return
-        raise PathError(where.shown, "File exists")
-    parent = posixpath.dirname(where.path)
-    if "-p" not in call.flags and not where.fs.isdir(parent):
-        raise PathError(where.shown, NO_SUCH_FILE)
-    where.fs.makedirs(where.path, exist_ok=True)
+        raise PathError(entry.shown, "File exists")
+    parent = posixpath.dirname(entry.path)
+    if "-p" not in call.flags and not entry.fs.isdir(parent):
+        raise PathError(entry.shown, NO_SUCH_FILE)
+    entry.fs.makedirs(entry.path, exist_ok=True)
 
 
 def rm(call: Call) -> None:
     """Delete files, and with -r directories. With -f, ignore missing paths."""
     recursive = bool({"-r", "-R"} & set(call.flags))
 
-    def one(where: Place) -> None:
-        if where.path.rstrip("/") == "" or where.path == place("/", call.conf).path:
-            raise PathError(where.shown, "is the root directory and cannot be removed")
-        if where.fs.info(where.path)["type"] == "directory" and not recursive:
-            raise PathError(where.shown, "Is a directory")
-        where.fs.rm(where.path, recursive=recursive)
-        call.say(f"Deleted {where.shown}")
+    def visit(entry: FsPath) -> None:
+        if entry.path.rstrip("/") == "" or entry.path == resolve_path("/", call.conf).path:
+            raise PathError(entry.shown, "is the root directory and cannot be removed")
+        if entry.fs.info(entry.path)["type"] == "directory" and not recursive:
+            raise PathError(entry.shown, "Is a directory")
+        entry.fs.rm(entry.path, recursive=recursive)
+        call.print(f"Deleted {entry.shown}")
 
     for text in call.args:
-        if "-f" not in call.flags or expanded(text, call.conf):
-            call.each(one, [text])
+        if "-f" not in call.flags or expand(text, call.conf):
+            call.each(visit, [text])
 
 
 def rmr(call: Call) -> None:
     """Run `rm -r` under its deprecated name."""
-    call.streams.complain("rmr: DEPRECATED: Please use '-rm -r' instead.")
+    call.streams.print_error("rmr: DEPRECATED: Please use '-rm -r' instead.")
     call.flags = {**call.flags, "-r": ""}
     rm(call)
 
@@ -56,35 +56,35 @@ def rmr(call: Call) -> None:
 def rmdir(call: Call) -> None:
     """Delete empty directories."""
 
-    def one(where: Place) -> None:
-        if where.fs.info(where.path)["type"] != "directory":
-            raise PathError(where.shown, "Is not a directory")
-        if where.listing():
+    def visit(entry: FsPath) -> None:
+        if entry.fs.info(entry.path)["type"] != "directory":
+            raise PathError(entry.shown, "Is not a directory")
+        if entry.listing():
             if "--ignore-fail-on-non-empty" in call.flags:
                 return
-            raise PathError(where.shown, "Directory is not empty")
-        where.fs.rmdir(where.path)
+            raise PathError(entry.shown, "Directory is not empty")
+        entry.fs.rmdir(entry.path)
 
-    call.each(one)
+    call.each(visit)
 
 
 def touchz(call: Call) -> None:
     """Create empty files, failing for an existing file that is not empty."""
     for text in call.args:
-        where = place(text, call.conf)
-        call.guarded(lambda where=where: _touchz(where), where.shown)  # type: ignore[misc]
+        entry = resolve_path(text, call.conf)
+        call.guarded(lambda entry=entry: _touchz(entry), entry.shown)  # type: ignore[misc]
 
 
-def _touchz(where: Place) -> None:
-    info = where.info()
+def _touchz(entry: FsPath) -> None:
+    info = entry.info()
     if info is None:
-        write(where, iter(()), force=False)
+        write(entry, iter(()), force=False)
     elif info["type"] == "directory":
-        raise PathError(where.shown, "Is a directory")
+        raise PathError(entry.shown, "Is a directory")
     elif info.get("size"):
-        raise PathError(where.shown, "Not a zero-length file")
+        raise PathError(entry.shown, "Not a zero-length file")
     else:
-        where.fs.touch(where.path)
+        entry.fs.touch(entry.path)
 
 
 def mv(call: Call) -> None:
@@ -93,7 +93,7 @@ def mv(call: Call) -> None:
         call.guarded(lambda a=source, b=target: _mv(a, b), source.shown)  # type: ignore[misc]
 
 
-def _mv(source: Place, target: Place) -> None:
+def _mv(source: FsPath, target: FsPath) -> None:
     if target.info() is not None:
         raise PathError(target.shown, "File exists")
     if type(source.fs) is not type(target.fs):
@@ -109,7 +109,7 @@ def cp(call: Call) -> None:
         call.guarded(lambda a=source, b=target: _cp(call, a, b), source.shown)  # type: ignore[misc]
 
 
-def _cp(call: Call, source: Place, target: Place) -> None:
+def _cp(call: Call, source: FsPath, target: FsPath) -> None:
     if f"{target.path}/".startswith(f"{source.path}/"):
         raise PathError(source.shown, f"cannot be copied below itself, to {target.shown}")
     if source.fs.info(source.path)["type"] != "directory":
@@ -120,13 +120,13 @@ def _cp(call: Call, source: Place, target: Place) -> None:
         _cp(call, each, target.child(f"{target.path}/{each.name}"))
 
 
-def _pairs(call: Call) -> Iterator[tuple[Place, Place]]:
+def _pairs(call: Call) -> Iterator[tuple[FsPath, FsPath]]:
     """Yield (source, destination) pairs for mv and cp. Raises PathError."""
     *texts, last = call.args
-    target = place(last, call.conf)
+    target = resolve_path(last, call.conf)
     info = target.info()
     into = info is not None and info["type"] == "directory"
-    found = list(call.places(texts))
+    found = list(call.paths(texts))
     if len(found) > 1 and not into:
         raise PathError(last, NO_SUCH_FILE if info is None else "Is not a directory")
     if not into and not target.fs.isdir(posixpath.dirname(target.path)):

@@ -20,7 +20,7 @@ _GROUPS: Final = {
 }
 # Matches text anywhere in a line that log parsers would read as the start of a record.
 _RECORD: Final = re.compile(r"(?<=\s)(?=[A-Z]+(?:\s+\[.*?\])?\s+\S+(?:\s+\(.*?\))?(?: - |: ))")
-_APART: Final = "\u200b"
+_ZERO_WIDTH_SPACE: Final = "\u200b"
 _CONSTANT: Final = re.compile(r"[A-Z][A-Z0-9_]*")
 
 
@@ -39,7 +39,7 @@ class Log(Display):
         self._write = write
         self._output = output
         self._logs = logs
-        self._told = (-1, -1)
+        self._last_progress = (-1, -1)
         self._splits = False
         self._failed: set[str] = set()
 
@@ -47,7 +47,7 @@ class Log(Display):
         """Write one log record, whose message may span several lines."""
         now = time.strftime("%y/%m/%d %H:%M:%S")
         first, *more = message.split("\n")
-        text = "\n".join([f"{now} {level} {logger}: {first}", *map(continued, more)])
+        text = "\n".join([f"{now} {level} {logger}: {first}", *map(escape_continuation, more)])
         self._write(f"{text}\n")
 
     def begin(self, job_id: str) -> None:
@@ -59,22 +59,22 @@ class Log(Display):
         if not self._splits and view.maps.total:
             self._splits = True
             self.line("INFO", "mapreduce.JobSubmitter", f"number of splits:{view.maps.total}")
-        self._tell_failures(view, tasks)
-        told = (report.percent(view.maps.progress), report.percent(view.reduces.progress))
-        if told != self._told:
-            self._told = told
-            self.line("INFO", "mapreduce.Job", f" map {told[0]}% reduce {told[1]}%")
+        self._log_failures(view, tasks)
+        progress = (report.percent(view.maps.progress), report.percent(view.reduces.progress))
+        if progress != self._last_progress:
+            self._last_progress = progress
+            self.line("INFO", "mapreduce.Job", f" map {progress[0]}% reduce {progress[1]}%")
 
     def note(self, text: str) -> None:
         self.line("WARN", "mapreduce.Job", text)
 
     def end(self, view: JobView, tasks: Sequence[TaskView]) -> None:
-        self._tell_failures(view, tasks)
+        self._log_failures(view, tasks)
         if view.state == "succeeded":
             self.line("INFO", "mapreduce.Job", f"Job {view.job_id} completed successfully")
         else:
-            self._tell_end(view, tasks)
-        self._tell_counters(view.counters)
+            self._log_end(view, tasks)
+        self._log_counters(view.counters)
         if view.state == "succeeded":
             self.line("INFO", "streaming.StreamJob", f"Output directory: {self._output}")
         else:
@@ -85,21 +85,21 @@ class Log(Display):
         self.line("ERROR", "streaming.StreamJob", why)
         self._write("Streaming Command Failed!\n")
 
-    def _tell_end(self, view: JobView, tasks: Sequence[TaskView]) -> None:
+    def _log_end(self, view: JobView, tasks: Sequence[TaskView]) -> None:
         state = "KILLED" if view.state == "killed" else "FAILED"
         why = "\n".join(report.failure_lines(view, tasks)) if view.failure else view.why
         text = f"Job {view.job_id} failed with state {state} due to: {why}"
         self.line("INFO", "mapreduce.Job", text)
 
-    def _tell_failures(self, view: JobView, tasks: Sequence[TaskView]) -> None:
+    def _log_failures(self, view: JobView, tasks: Sequence[TaskView]) -> None:
         for task, attempt in report.failed_attempts(tasks):
             if attempt.attempt not in self._failed:
                 self._failed.add(attempt.attempt)
-                self._tell_failure(task, attempt)
+                self._log_failure(task, attempt)
                 if self._logs is not None:
                     self._logs.write(application_id(view.job_id), task, attempt)
 
-    def _tell_failure(self, task: TaskView, attempt: AttemptView) -> None:
+    def _log_failure(self, task: TaskView, attempt: AttemptView) -> None:
         failure = attempt.failure
         if failure is None:
             return
@@ -112,19 +112,19 @@ class Log(Display):
         ]
         self.line("INFO", "mapreduce.Job", "\n".join(lines))
 
-    def _tell_counters(self, counters: Counters) -> None:
-        shown = displayed(counters)
+    def _log_counters(self, counters: Counters) -> None:
+        shown = display_names(counters)
         if shown:
             lines = [f"Counters: {report.counter_total(shown)}", *report.counter_lines(shown, "\t")]
             self.line("INFO", "mapreduce.Job", "\n".join(lines))
 
 
-def continued(line: str) -> str:
+def escape_continuation(line: str) -> str:
     """Insert zero-width spaces so that a continuation line is not parsed as a new record."""
-    return _RECORD.sub(_APART, line)
+    return _RECORD.sub(_ZERO_WIDTH_SPACE, line)
 
 
-def displayed(counters: Counters) -> Counters:
+def display_names(counters: Counters) -> Counters:
     """Convert counter names to Hadoop's display names, such as "Map input records"."""
     found: dict[str, dict[str, int]] = {}
     for group, counts in counters.items():

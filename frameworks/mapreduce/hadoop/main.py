@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from typing import Final, NoReturn
 
 from frameworks.mapreduce.extra import explain_missing_extra
-from frameworks.mapreduce.hadoop.arguments import FAILED, WRONG_USAGE, Streams
+from frameworks.mapreduce.hadoop.arguments import FAILED, USAGE_ERROR, Streams
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 from mesos_py.version import VERSION
@@ -36,23 +36,23 @@ def main() -> NoReturn:
     sys.exit(run(sys.argv[1:], streams))
 
 
-def run(words: Sequence[str], streams: Streams) -> int:
+def run(argv: Sequence[str], streams: Streams) -> int:
     """Run one `hadoop` command and return its exit code."""
-    if not words or words[0] in ("-h", "--help", "-help", "help"):
-        streams.say(_USAGE)
+    if not argv or argv[0] in ("-h", "--help", "-help", "help"):
+        streams.print(_USAGE)
         streams.stdout.flush()
-        return 0 if words else WRONG_USAGE
-    command, *rest = words
+        return 0 if argv else USAGE_ERROR
+    command, *rest = argv
     try:
         with explain_missing_extra():
             return _run(command, rest, streams)
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:
-        _no_reader()
+        _discard_stdout()
         return FAILED
     except (MesosPyError, OSError, UnicodeError) as error:
-        streams.complain(f"hadoop: {error}")
+        streams.print_error(f"hadoop: {error}")
         return FAILED
 
 
@@ -67,18 +67,18 @@ def _run(command: str, rest: list[str], streams: Streams) -> int:
 
         return streamjob.run(rest, streams)
     if command == "version":
-        streams.say(f"Hadoop {HADOOP_VERSION}")
-        streams.say(f"Emulated by mesos-py {VERSION}.")
+        streams.print(f"Hadoop {HADOOP_VERSION}")
+        streams.print(f"Emulated by mesos-py {VERSION}.")
         streams.stdout.flush()
         return 0
     near = difflib.get_close_matches(command, ("fs", "dfs", "jar", "version"), n=1)
     hint = f"; did you mean {near[0]}?" if near else ""
-    streams.complain(f"hadoop: {command}: unknown command{hint}")
-    streams.complain(_USAGE)
-    return WRONG_USAGE
+    streams.print_error(f"hadoop: {command}: unknown command{hint}")
+    streams.print_error(_USAGE)
+    return USAGE_ERROR
 
 
-def _no_reader() -> None:
+def _discard_stdout() -> None:
     """Redirect stdout to /dev/null after a broken pipe, so that the flush at exit succeeds."""
     null = os.open(os.devnull, os.O_WRONLY)
     os.dup2(null, sys.stdout.fileno())

@@ -23,14 +23,14 @@ HDFS: Final = "hdfs://"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class FsPath:
     """An fsspec file system and path, with the form of the path to display (`shown`)."""
 
     fs: Any
     path: str
     shown: str
 
-    def child(self, path: str) -> Place:
+    def child(self, path: str) -> FsPath:
         """Return the descendant at `path`, deriving its display form from this one."""
         rest = path[len(self.path.rstrip("/")) :].lstrip("/")
         shown = f"{self.shown.rstrip('/')}/{rest}" if self.shown else rest
@@ -48,7 +48,7 @@ class Place:
             return None
         return found
 
-    def children(self) -> list[Place]:
+    def children(self) -> list[FsPath]:
         """Return the directory's entries, sorted by name."""
         return [self.child(str(each["name"]).rstrip("/")) for each in self.listing()]
 
@@ -58,13 +58,13 @@ class Place:
         return sorted(found, key=lambda each: str(each["name"]))
 
 
-def place(text: str, conf: Mapping[str, str]) -> Place:
+def resolve_path(text: str, conf: Mapping[str, str]) -> FsPath:
     """Resolve a path argument. Raises InvalidValue for an unknown file system."""
-    fs, path = files.resolve(qualified(text), conf)
-    return Place(fs, path.rstrip("/") or "/", text.rstrip("/") or "/")
+    fs, path = files.resolve(qualify(text), conf)
+    return FsPath(fs, path.rstrip("/") or "/", text.rstrip("/") or "/")
 
 
-def qualified(text: str) -> str:
+def qualify(text: str) -> str:
     """Return the path as a URL, on the default file system if it has no scheme."""
     found = _SCHEME.fullmatch(text)
     if found is not None:
@@ -73,10 +73,10 @@ def qualified(text: str) -> str:
     return HDFS + posixpath.normpath(logical)
 
 
-def expanded(text: str, conf: Mapping[str, str]) -> list[Place]:
+def expand(text: str, conf: Mapping[str, str]) -> list[FsPath]:
     """Return the existing paths that a path or glob matches."""
     if not _MAGIC.search(text):
-        found = place(text, conf)
+        found = resolve_path(text, conf)
         return [found] if found.info() is not None else []
     return list(itertools.chain.from_iterable(_matches(each, conf) for each in alternatives(text)))
 
@@ -91,9 +91,9 @@ def alternatives(text: str) -> Iterator[str]:
         yield from alternatives(text[: found.start()] + word + text[found.end() :])
 
 
-def _matches(text: str, conf: Mapping[str, str]) -> Iterator[Place]:
+def _matches(text: str, conf: Mapping[str, str]) -> Iterator[FsPath]:
     if not _MAGIC.search(text):
-        found = place(text, conf)
+        found = resolve_path(text, conf)
         if found.info() is not None:
             yield found
         return
@@ -102,8 +102,8 @@ def _matches(text: str, conf: Mapping[str, str]) -> Iterator[Place]:
     start = text.find("://")
     if start >= 0 and len(head) < start + 3:
         head = text[: start + 3]
-    root = place(head or ("/" if text.startswith("/") else "."), conf)
-    pattern = place(text, conf)
+    root = resolve_path(head or ("/" if text.startswith("/") else "."), conf)
+    pattern = resolve_path(text, conf)
     shown = "" if not head and not text.startswith("/") else root.shown
     for path in sorted(root.fs.glob(pattern.path)):
         yield replace(root, shown=shown).child(str(path).rstrip("/"))

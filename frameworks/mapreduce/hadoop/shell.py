@@ -12,13 +12,13 @@ from frameworks.mapreduce.data import files
 from frameworks.mapreduce.hadoop import fs_list, fs_modify, fs_transfer
 from frameworks.mapreduce.hadoop.arguments import (
     FAILED,
-    WRONG_USAGE,
+    USAGE_ERROR,
     Call,
     Command,
     PathError,
     Streams,
-    WrongUsage,
-    parted,
+    UsageError,
+    parse_args,
 )
 from mesos_py.errors import MesosPyError
 
@@ -63,50 +63,50 @@ COMMANDS: Final[Mapping[str, Command]] = {
 }
 
 
-def run(words: Sequence[str], conf: Mapping[str, str], streams: Streams) -> int:
+def run(argv: Sequence[str], conf: Mapping[str, str], streams: Streams) -> int:
     """Run one subcommand, such as `-ls -R DIR`, and return its exit code."""
-    rest = list(words)
+    rest = list(argv)
     given = take_generic_options(rest)
     for unused in sorted(given.keys() - {DEFAULT_FS.name}):
-        streams.complain(f"WARN fs.FsShell: {unused} has no effect")
+        streams.print_error(f"WARN fs.FsShell: {unused} has no effect")
     conf = {**conf, **given}
     if not rest or rest[0] in ("-help", "-usage"):
         _help(rest[1:], streams)
-        return 0 if rest else WRONG_USAGE
+        return 0 if rest else USAGE_ERROR
     name = rest.pop(0)
     command = COMMANDS.get(name)
     if command is None:
         near = difflib.get_close_matches(name, COMMANDS, n=1)
         hint = f"; did you mean {near[0]}?" if near else ""
-        streams.complain(f"{name.lstrip('-')}: Unknown command{hint}")
-        return WRONG_USAGE
+        streams.print_error(f"{name.lstrip('-')}: Unknown command{hint}")
+        return USAGE_ERROR
     return _call(name, command, rest, conf, streams)
 
 
 def _call(
-    name: str, command: Command, words: Sequence[str], conf: Mapping[str, str], streams: Streams
+    name: str, command: Command, argv: Sequence[str], conf: Mapping[str, str], streams: Streams
 ) -> int:
     short = name.lstrip("-")
     try:
-        flags, args = parted(command, words)
+        flags, args = parse_args(command, argv)
         call = Call(short, flags, args, conf, streams)
         command.run(call)
         streams.stdout.flush()
-    except WrongUsage as error:
-        streams.complain(f"{name}: {error}")
-        streams.complain(f"Usage: hadoop fs [generic options] {name} {command.usage}")
-        return WRONG_USAGE
+    except UsageError as error:
+        streams.print_error(f"{name}: {error}")
+        streams.print_error(f"Usage: hadoop fs [generic options] {name} {command.usage}")
+        return USAGE_ERROR
     except (PathError, MesosPyError) as error:
-        streams.complain(f"{short}: {error}")
+        streams.print_error(f"{short}: {error}")
         return FAILED
     except BrokenPipeError:
         return FAILED
     except OSError as error:
-        streams.complain(f"{short}: {error.filename or ''}: {error.strerror or error}")
+        streams.print_error(f"{short}: {error.filename or ''}: {error.strerror or error}")
         return FAILED
     except Exception as error:
         # Each fsspec backend has its own exception types.
-        streams.complain(f"{short}: {files.why(error)}")
+        streams.print_error(f"{short}: {files.describe_error(error)}")
         return FAILED
     return call.code
 
@@ -114,4 +114,4 @@ def _call(
 def _help(names: Sequence[str], streams: Streams) -> None:
     for name, command in COMMANDS.items():
         if not names or name in names or name.lstrip("-") in names:
-            streams.say(f"hadoop fs {name} {command.usage}")
+            streams.print(f"hadoop fs {name} {command.usage}")

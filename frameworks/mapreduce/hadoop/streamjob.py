@@ -10,11 +10,11 @@ from typing import Final
 
 from frameworks.mapreduce import api, conf
 from frameworks.mapreduce.client import Target, from_environment, streaming_options, submission
-from frameworks.mapreduce.client.streaming_options import HelpWanted, Options
+from frameworks.mapreduce.client.streaming_options import HelpRequested, Options
 from frameworks.mapreduce.client.watch import interrupts, watch
-from frameworks.mapreduce.hadoop.arguments import FAILED, WRONG_USAGE, Streams
+from frameworks.mapreduce.hadoop.arguments import FAILED, USAGE_ERROR, Streams
 from frameworks.mapreduce.hadoop.log4j import Log
-from frameworks.mapreduce.hadoop.paths import qualified
+from frameworks.mapreduce.hadoop.paths import qualify
 from frameworks.mapreduce.hadoop.tasklogs import TaskLogs
 from mesos_py.errors import InvalidValue, MesosPyError
 
@@ -23,30 +23,30 @@ _STREAMING: Final = re.compile(r".*streaming.*\.jar", re.IGNORECASE)
 _MAIN_CLASS: Final = re.compile(r"(?:\w+\.)*HadoopStreaming|(?:\w+\.)*StreamJob")
 
 
-def run(words: Sequence[str], streams: Streams) -> int:
+def run(argv: Sequence[str], streams: Streams) -> int:
     """Run `hadoop jar` with a jar path and its arguments, and return the exit code."""
-    if not words:
-        streams.complain("Usage: hadoop jar <streaming jar> [options]")
-        return WRONG_USAGE
-    jar, *rest = words
+    if not argv:
+        streams.print_error("Usage: hadoop jar <streaming jar> [options]")
+        return USAGE_ERROR
+    jar, *rest = argv
     if not _STREAMING.fullmatch(PurePath(jar).name):
         if not Path(jar).is_file():
-            streams.complain(f"Not a valid JAR: {jar}")
+            streams.print_error(f"Not a valid JAR: {jar}")
         else:
-            streams.complain(f"{jar}: only streaming jars can be run: Java is not supported")
-        return WRONG_USAGE
+            streams.print_error(f"{jar}: only streaming jars can be run: Java is not supported")
+        return USAGE_ERROR
     if rest and _MAIN_CLASS.fullmatch(rest[0]):
         del rest[0]
     log = Log(_writer(streams), "", None)
     try:
         options = streaming_options.parse(rest)
         return _run(options, streams)
-    except HelpWanted as wanted:
-        streams.say(str(wanted))
+    except HelpRequested as wanted:
+        streams.print(str(wanted))
         return 0
     except InvalidValue as error:
-        streams.complain(f"ERROR: {error.message}")
-        streams.complain("Try -help for more information")
+        streams.print_error(f"ERROR: {error.message}")
+        streams.print_error("Try -help for more information")
         log.failed(error.message)
         return FAILED
     except MesosPyError as error:
@@ -59,25 +59,25 @@ def _run(options: Options, streams: Streams) -> int:
     if options.background and target.tracker is None:
         raise InvalidValue("-background", "", "needs a standalone tracker")
     given = options.output
-    on_cluster(options)
-    log = Log(_writer(streams), qualified(given), task_logs())
+    qualify_paths(options)
+    log = Log(_writer(streams), qualify(given), task_logs())
     options.conf.setdefault(conf.RECORDS.name, conf.HADOOP)
     for warning in options.warnings:
         log.note(warning)
-    with interrupts() as asked:
+    with interrupts() as signals:
         job = api.start(options, submission.commands(options), target)
         with job:
             if options.background:
                 log.begin(job.job_id)
                 return 0
-            view = watch(job, log, asked)
+            view = watch(job, log, signals)
     return 0 if view is not None and view.state == "succeeded" else FAILED
 
 
-def on_cluster(options: Options) -> None:
+def qualify_paths(options: Options) -> None:
     """Resolve input and output paths against the default file system, as Hadoop does."""
-    options.inputs = [qualified(each) for each in options.inputs]
-    options.output = qualified(options.output)
+    options.inputs = [qualify(each) for each in options.inputs]
+    options.output = qualify(options.output)
 
 
 def task_logs() -> TaskLogs | None:

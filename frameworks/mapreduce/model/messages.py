@@ -19,17 +19,17 @@ class Progress(msgspec.Struct, frozen=True, kw_only=True, tag="Progress"):
     It carries each running attempt's progress (0 to 1), phase, status text and counters.
     """
 
-    attempts: Mapping[str, Running]
+    attempts: Mapping[str, AttemptReport]
 
 
-class Running(msgspec.Struct, frozen=True):
+class AttemptReport(msgspec.Struct, frozen=True):
     progress: float
     phase: str = ""
     status: str = ""
     counters: Counters = {}
 
 
-class WantMaps(msgspec.Struct, frozen=True, tag="WantMaps"):
+class GetMapOutputs(msgspec.Struct, frozen=True, tag="WantMaps"):
     """A reduce's periodic request for map output locations, from entry `since` on."""
 
     attempt: str
@@ -47,7 +47,7 @@ class MapOutput(msgspec.Struct, frozen=True):
     segment: Segment
 
 
-class Maps(msgspec.Struct, frozen=True, tag="Maps"):
+class MapOutputs(msgspec.Struct, frozen=True, tag="Maps"):
     """The reply to a request for map outputs, starting at entry `since`.
 
     A later entry for a map replaces an earlier one whose output was lost.
@@ -66,15 +66,15 @@ class FetchFailed(msgspec.Struct, frozen=True, tag="FetchFailed"):
     why: str
 
 
-class Forget(msgspec.Struct, frozen=True, tag="Forget"):
+class PurgeJob(msgspec.Struct, frozen=True, tag="Forget"):
     """A request for a worker to delete a finished job's files. The reply is JobPurged."""
 
     job_id: str
 
 
-class Forgotten(msgspec.Struct, frozen=True, tag="Forgotten"):
+class JobPurged(msgspec.Struct, frozen=True, tag="Forgotten"):
     job_id: str
 
 
-FromWorker = Progress | WantMaps | FetchFailed | Forgotten
-ToWorker = Maps | Forget
+FromWorker = Progress | GetMapOutputs | FetchFailed | JobPurged
+ToWorker = MapOutputs | PurgeJob

@@ -7,22 +7,22 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from frameworks.mapreduce.core.effects import (
-    AnyOrder,
-    AskOffers,
     Commit,
     Decline,
+    Effect,
     FinishJob,
     Journal,
     KillAttempt,
     Launch,
     ReleaseWorker,
+    ReviveOffers,
     Send,
-    StopOffers,
+    SuppressOffers,
 )
 from frameworks.mapreduce.model.codec import encode
 from frameworks.mapreduce.tracker.cleanup import sweep
-from frameworks.mapreduce.tracker.cleanup.plan import Cleaning, Spot
-from frameworks.mapreduce.tracker.state.job_index import Roster
+from frameworks.mapreduce.tracker.cleanup.plan import CleanupPlan, WorkerKey
+from frameworks.mapreduce.tracker.state.job_index import JobIndex
 from frameworks.mapreduce.tracker.workers import Workers
 from mesos_py import Offer, Resources, SchedulerDriver, command_task, resources_of
 from mesos_py.errors import InvalidResources, InvalidValue, MesosPyError, TooLarge
@@ -30,10 +30,10 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")
 
-CLEANER: Final = Resources.of(cpus=0.01, mem=16)
+CLEANUP_RESOURCES: Final = Resources.of(cpus=0.01, mem=16)
 
 
-class Carrier:
+class EffectRunner:
     """A runner of core effects, for use on the engine thread.
 
     File system effects go to `commit` and `finish`. `refused` receives each invalid Launch with its
@@ -44,43 +44,43 @@ class Carrier:
         self,
         driver: SchedulerDriver,
         workers: Workers,
-        roster: Roster,
-        cleaning: Cleaning,
+        index: JobIndex,
+        cleanup: CleanupPlan,
         *,
         commit: Callable[[Commit], None],
         finish: Callable[[FinishJob], None],
         refused: Callable[[Launch, str], None],
-        released: Callable[[Spot], None],
+        released: Callable[[WorkerKey], None],
     ) -> None:
         self._driver = driver
         self._workers = workers
-        self._roster = roster
-        self._cleaning = cleaning
+        self._index = index
+        self._cleanup = cleanup
         self._commit = commit
         self._finish = finish
         self._refused = refused
         self._released = released
         # Whether the core wants offers, and the setting last sent to the master.
         self._wanted = False
-        self._asked: bool | None = None
-        self._rooms_for: frozenset[str] = frozenset()
+        self._last_sent: bool | None = None
+        self._cleanup_agents: frozenset[str] = frozenset()
 
-    def carry(self, orders: Iterable[AnyOrder]) -> None:
+    def execute(self, effects: Iterable[Effect]) -> None:
         """Execute one round's effects in order, batching declines."""
         declined: dict[float, list[str]] = defaultdict(list)
-        for order in orders:
-            if isinstance(order, Decline):
-                declined[order.refuse_s].append(order.offer_id)
-            elif isinstance(order, Launch):
-                self._launch(order)
-            elif isinstance(order, (AskOffers, StopOffers)):
+        for effect in effects:
+            if isinstance(effect, Decline):
+                declined[effect.refuse_s].append(effect.offer_id)
+            elif isinstance(effect, Launch):
+                self._launch(effect)
+            elif isinstance(effect, (ReviveOffers, SuppressOffers)):
                 # Decline first, so that a revive also clears these filters.
                 self._decline_all(declined)
-                self._ask(order)
+                self._update_offer_demand(effect)
             else:
-                self._other(order)
+                self._other(effect)
         self._decline_all(declined)
-        self._ask(None)
+        self._update_offer_demand(None)
 
     def decline(self, offer_ids: list[str], refuse_s: float) -> None:
         self._driver.decline_offers(offer_ids, refuse_s)
@@ -93,16 +93,16 @@ class Carrier:
     def clean(self, offer: Offer) -> bool:
         """Launch any cleanup tasks that fit the offer, and return whether it was used."""
         agent_id = offer.agent_id.value
-        if agent_id not in self._rooms_for:
+        if agent_id not in self._cleanup_agents:
             return False
-        commands = self._cleaning.commands(agent_id, _fitting(offer))
+        commands = self._cleanup.commands(agent_id, _cleanup_slots(offer))
         tasks = [
             command_task(
                 one.task_id,
                 one.task_id,
                 offer,
                 sweep.command(one.task_id, one.worker_id, one.job_id),
-                resources=CLEANER,
+                resources=CLEANUP_RESOURCES,
             )
             for one in commands
         ]
@@ -112,23 +112,23 @@ class Carrier:
 
     # --- Internals -------------------------------------------------------------------------------
 
-    def _other(self, order: AnyOrder) -> None:
-        if isinstance(order, KillAttempt):
-            one = self._roster.live.get(order.attempt)
-            self._driver.kill_task(order.attempt, None if one is None else one.agent_id)
-        elif isinstance(order, Send):
-            data = encode(order.message)
-            self._driver.send_framework_message(order.worker_id, order.agent_id, data)
-        elif isinstance(order, ReleaseWorker):
-            self._driver.shutdown_executor(order.worker_id, order.agent_id)
-            self._workers.gone(order.worker_id)
-            self._released((order.agent_id, order.worker_id))
-        elif isinstance(order, Commit):
-            self._commit(order)
-        elif isinstance(order, FinishJob):
-            self._finish(order)
+    def _other(self, effect: Effect) -> None:
+        if isinstance(effect, KillAttempt):
+            one = self._index.live.get(effect.attempt)
+            self._driver.kill_task(effect.attempt, None if one is None else one.agent_id)
+        elif isinstance(effect, Send):
+            data = encode(effect.message)
+            self._driver.send_framework_message(effect.worker_id, effect.agent_id, data)
+        elif isinstance(effect, ReleaseWorker):
+            self._driver.shutdown_executor(effect.worker_id, effect.agent_id)
+            self._workers.gone(effect.worker_id)
+            self._released((effect.agent_id, effect.worker_id))
+        elif isinstance(effect, Commit):
+            self._commit(effect)
+        elif isinstance(effect, FinishJob):
+            self._finish(effect)
         else:
-            assert isinstance(order, Journal), order
+            assert isinstance(effect, Journal), effect
 
     def _launch(self, launch: Launch) -> None:
         try:
@@ -136,34 +136,34 @@ class Carrier:
             self._driver.launch_tasks(launch.offer_ids, tasks, launch.refuse_s)
         except (InvalidValue, TooLarge) as error:
             log.warning("launch refused", agent=launch.agent_id, error=error.message)
-            self._give_back(launch)
+            self._decline_launch(launch)
             self._refused(launch, error.message)
 
-    def _give_back(self, launch: Launch) -> None:
+    def _decline_launch(self, launch: Launch) -> None:
         try:
             self.decline(list(launch.offer_ids), launch.refuse_s)
         except MesosPyError as error:
             log.warning("failed to decline offers", error=error.message)
 
-    def _ask(self, order: AskOffers | StopOffers | None) -> None:
+    def _update_offer_demand(self, effect: ReviveOffers | SuppressOffers | None) -> None:
         """Revive or suppress offers, based on the needs of the core and of cleanup."""
-        if order is not None:
-            self._wanted = isinstance(order, AskOffers)
-        rooms_for = frozenset(self._cleaning.wants_room())
-        fresh = bool(rooms_for - self._rooms_for)
-        self._rooms_for = rooms_for
-        wanted = self._wanted or bool(rooms_for)
-        if wanted != self._asked or (wanted and (fresh or isinstance(order, AskOffers))):
+        if effect is not None:
+            self._wanted = isinstance(effect, ReviveOffers)
+        cleanup_agents = frozenset(self._cleanup.agents_needing_tasks())
+        fresh = bool(cleanup_agents - self._cleanup_agents)
+        self._cleanup_agents = cleanup_agents
+        wanted = self._wanted or bool(cleanup_agents)
+        if wanted != self._last_sent or (wanted and (fresh or isinstance(effect, ReviveOffers))):
             self._driver.set_needs_offers(wanted)
-            self._asked = wanted
+            self._last_sent = wanted
 
 
-def _fitting(offer: Offer) -> int:
+def _cleanup_slots(offer: Offer) -> int:
     """Return the number of cleanup tasks that fit the offer, up to 100."""
     try:
         left, count = resources_of(offer), 0
     except InvalidResources:
         return 0
-    while count < 100 and left.contains(CLEANER):
-        left, count = left - CLEANER, count + 1
+    while count < 100 and left.contains(CLEANUP_RESOURCES):
+        left, count = left - CLEANUP_RESOURCES, count + 1
     return count

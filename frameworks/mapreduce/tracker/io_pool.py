@@ -29,14 +29,14 @@ Failed = Callable[[str, Trouble | None], object]
 
 
 @dataclass(slots=True)
-class _Piece:
+class _Operation:
     """An operation with its callbacks and retry state. Without `failed` it retries forever."""
 
     what: str
     work: Callable[[], object]
     done: Callable[[], object] | None = None
     failed: Failed | None = None
-    patience_s: float = 0.0
+    timeout_s: float = 0.0
     trouble: Callable[[Trouble], object] | None = None
     since_s: float = 0.0
     count: int = 0
@@ -48,11 +48,11 @@ class _Piece:
             tries=self.count,
             since_s=self.since_s,
             next_s=now_s + pause_s,
-            until_s=self.since_s + self.patience_s if self.failed is not None else 0.0,
+            until_s=self.since_s + self.timeout_s if self.failed is not None else 0.0,
         )
 
 
-class Labour:
+class IoPool:
     """A pool for retried I/O. Callbacks run on pool threads, and never after `close`.
 
     An operation holds no thread between retries, so one job's outage does not block other jobs.
@@ -62,7 +62,7 @@ class Labour:
         self._pool = ThreadPoolExecutor(THREADS, thread_name_prefix="mapreduce files")
         self._closed = threading.Event()
         # Retry heap of (due time, sequence number, operation).
-        self._later: list[tuple[float, int, _Piece]] = []
+        self._later: list[tuple[float, int, _Operation]] = []
         self._numbers = itertools.count()
         self._changed = threading.Condition()
         self._clock: threading.Thread | None = None
@@ -71,7 +71,7 @@ class Labour:
         self, what: str, work: Callable[[], object], done: Callable[[], object] | None = None
     ) -> None:
         """Run `work`, retrying until it succeeds, and then call `done`."""
-        self._submit(_Piece(what, work, done))
+        self._submit(_Operation(what, work, done))
 
     def attempt(
         self,
@@ -80,7 +80,7 @@ class Labour:
         done: Callable[[], object],
         failed: Failed,
         *,
-        patience_s: float,
+        timeout_s: float,
         trouble: Callable[[Trouble], object] | None = None,
     ) -> None:
         """Run `work`, retrying for up to `timeout_s` after its first failure.
@@ -88,7 +88,7 @@ class Labour:
         A MesosPyError is not retried. `trouble` is called before each retry, and `done` or `failed`
         at the end.
         """
-        self._submit(_Piece(what, work, done, failed, patience_s, trouble))
+        self._submit(_Operation(what, work, done, failed, timeout_s, trouble))
 
     def close(self) -> None:
         """Cancel queued work and retries, and wait for running operations."""
@@ -101,54 +101,59 @@ class Labour:
 
     # --- Pool threads ----------------------------------------------------------------------------
 
-    def _submit(self, piece: _Piece) -> None:
+    def _submit(self, operation: _Operation) -> None:
         # `close` may shut the pool down concurrently.
         with suppress(RuntimeError):
             if not self._closed.is_set():
-                self._pool.submit(self._try, piece)
+                self._pool.submit(self._try, operation)
 
-    def _try(self, piece: _Piece) -> None:
+    def _try(self, operation: _Operation) -> None:
         if self._closed.is_set():
             return
-        piece.count += 1
+        operation.count += 1
         try:
-            piece.work()
+            operation.work()
         except Exception as error:
             # Each fsspec backend has its own exception types.
-            self._failed(piece, error)
+            self._failed(operation, error)
         else:
-            if piece.done is not None:
-                self._tell(piece.done)
+            if operation.done is not None:
+                self._notify(operation.done)
 
-    def _failed(self, piece: _Piece, error: Exception) -> None:
+    def _failed(self, operation: _Operation, error: Exception) -> None:
         now_s = time.time()
-        piece.since_s = piece.since_s or now_s
-        pause_s = PAUSES[min(piece.count, len(PAUSES)) - 1]
-        found = piece.troubled(error, now_s, pause_s)
-        if piece.failed is not None:
+        operation.since_s = operation.since_s or now_s
+        pause_s = PAUSES[min(operation.count, len(PAUSES)) - 1]
+        found = operation.troubled(error, now_s, pause_s)
+        if operation.failed is not None:
             ours = isinstance(error, MesosPyError)
-            if ours or now_s - piece.since_s >= piece.patience_s:
-                self._tell(functools.partial(piece.failed, found.why, None if ours else found))
+            if ours or now_s - operation.since_s >= operation.timeout_s:
+                self._notify(
+                    functools.partial(operation.failed, found.why, None if ours else found)
+                )
                 return
         log.warning(
-            "file operation failed, retrying", what=piece.what, tries=piece.count, error=repr(error)
+            "file operation failed, retrying",
+            what=operation.what,
+            tries=operation.count,
+            error=repr(error),
         )
-        if piece.trouble is not None:
-            self._tell(functools.partial(piece.trouble, found))
-        self._put_off(piece, pause_s)
+        if operation.trouble is not None:
+            self._notify(functools.partial(operation.trouble, found))
+        self._schedule_retry(operation, pause_s)
 
-    def _tell(self, call: Callable[[], object]) -> None:
+    def _notify(self, call: Callable[[], object]) -> None:
         if not self._closed.is_set():
             call()
 
     # --- Retries ---------------------------------------------------------------------------------
 
-    def _put_off(self, piece: _Piece, pause_s: float) -> None:
+    def _schedule_retry(self, operation: _Operation, pause_s: float) -> None:
         with self._changed:
             if self._closed.is_set():
                 return
             due_s = time.monotonic() + pause_s
-            heapq.heappush(self._later, (due_s, next(self._numbers), piece))
+            heapq.heappush(self._later, (due_s, next(self._numbers), operation))
             if self._clock is None:
                 name = "mapreduce files retry"
                 self._clock = threading.Thread(target=self._wake, name=name, daemon=True)

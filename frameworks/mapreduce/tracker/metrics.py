@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections import Counter as Tally
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
 from frameworks.mapreduce.core import journal as records
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.model.ids import parse_attempt
-from frameworks.mapreduce.tracker.cleanup.plan import Done
+from frameworks.mapreduce.tracker.cleanup.plan import CleanupResult
 from mesos_py.telemetry.metrics import Metrics
 
 _STATES: Final = ("waiting", "running", "stopping", "finishing")
 
 
-class Numbers:
+class TrackerMetrics:
     """Metrics that persist across leader terms. Update them only on the engine thread."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class Numbers:
         self._tasks = metrics.gauge("tasks", "Tasks of current jobs", ("kind", "state"))
         self._active = metrics.gauge("active", "Whether this tracker is the active one")
 
-    def wrote(self, lines: Iterable[records.Record], outcome_of: Callable[[str], str]) -> None:
+    def observe(self, lines: Iterable[records.Record], outcome_of: Callable[[str], str]) -> None:
         """Update counters from journaled records. `outcome_of` maps a job id to its outcome."""
         for line in lines:
             if isinstance(line, records.Submitted):
@@ -59,15 +59,15 @@ class Numbers:
                 # Count at JobEnded, because the output commit can still fail after Stopping.
                 self._ended.labels(outcome_of(line.job_id)).inc()
 
-    def cleaned(self, done: Done) -> None:
+    def cleaned(self, done: CleanupResult) -> None:
         self._cleaned.labels("true").inc(done.cleaned)
         self._cleaned.labels("false").inc(len(done.left))
 
-    def rendered(self, views: Iterable[JobView] | None) -> bytes:
+    def render(self, views: Iterable[JobView] | None) -> bytes:
         """Render the Prometheus text format. `views` is None on an inactive tracker."""
         self._active.set(views is not None)
         found = list(views or ())
-        states = Tally(view.state for view in found)
+        states = Counter(view.state for view in found)
         for state in _STATES:
             self._jobs.labels(state).set(states[state])
         for kind in ("map", "reduce"):

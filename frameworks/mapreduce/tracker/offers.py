@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from frameworks.mapreduce.core.effects import Room
+from frameworks.mapreduce.core.effects import AgentOffer
 from mesos_py import Offer, resources_of
 from mesos_py.errors import InvalidResources
 
 
-def room_of(offer: Offer, rack_attribute: str, now_s: float) -> Room | None:
+def convert_offer(offer: Offer, rack_attribute: str, now_s: float) -> AgentOffer | None:
     """Convert an offer, or return None if its resources are invalid."""
     try:
         resources = resources_of(offer)
@@ -17,17 +17,17 @@ def room_of(offer: Offer, rack_attribute: str, now_s: float) -> Room | None:
         (one.text.value for one in offer.attributes if one.name == rack_attribute),
         "",
     )
-    return Room(
+    return AgentOffer(
         offer.id.value,
         offer.agent_id.value,
         offer.hostname,
         rack,
         resources,
-        _most_s(offer, now_s),
+        _max_task_s(offer, now_s),
     )
 
 
-def _most_s(offer: Offer, now_s: float) -> float | None:
+def _max_task_s(offer: Offer, now_s: float) -> float | None:
     """Return the task duration allowed by the offer and any scheduled maintenance, or None."""
     limits: list[float] = []
     if offer.HasField("max_task_duration"):

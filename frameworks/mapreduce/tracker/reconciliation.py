@@ -9,20 +9,20 @@ from typing import Final
 PAUSES_S: Final = (2.0, 5.0, 10.0, 20.0, 40.0, 60.0)
 
 
-class Unheard:
+class Reconciliation:
     def __init__(self) -> None:
         # Attempt id -> agent id, for attempts with no status update yet.
         self._agents: dict[str, str] = {}
         self._times = 0
         self._next_s = 0.0
 
-    def linked(self, attempts: Iterable[tuple[str, str]], now_s: float) -> None:
+    def connected(self, attempts: Iterable[tuple[str, str]], now_s: float) -> None:
         """Start reconciling the given (attempt id, agent id) pairs."""
         self._agents = dict(attempts)
         self._times = 0
         self._next_s = now_s
 
-    def heard(self, attempt: str) -> None:
+    def seen(self, attempt: str) -> None:
         self._agents.pop(attempt, None)
 
     def due(self, living: Container[str], now_s: float) -> list[tuple[str, str]]:

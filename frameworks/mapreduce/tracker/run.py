@@ -16,7 +16,7 @@ from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")
 
-_LOOK_EVERY_S: Final = 0.5
+_POLL_S: Final = 0.5
 
 
 def serve(
@@ -44,7 +44,7 @@ def serve(
         if port_file is not None:
             write_atomically(port_file, str(bound))
         while not stopped.is_set() and not tracker.join(0):
-            stopped.wait(_LOOK_EVERY_S)
+            stopped.wait(_POLL_S)
     finally:
         server.close()
         tracker.stop(end=not options.standby and tracker.is_idle)

@@ -7,7 +7,7 @@ import signal
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from frameworks.mapreduce.tracker.term import Tenure
+from frameworks.mapreduce.tracker.term import LeaderTerm
 from mesos_py import InverseOffer, MasterInfo, Offer, Scheduler, SchedulerDriver, TaskStatus
 
 
@@ -17,10 +17,10 @@ class Leadership(Protocol):
     def activated(self, driver: SchedulerDriver) -> None:
         """Handle a subscription or resubscription as the active tracker."""
 
-    def stood_down(self, ahead: int) -> None:
+    def became_standby(self, ahead: int) -> None:
         """Handle becoming a standby, with `ahead` trackers in front of this one."""
 
-    def while_active(self, work: Callable[[Tenure], object]) -> None:
+    def while_active(self, work: Callable[[LeaderTerm], object]) -> None:
         """Run `work` in the next round if this tracker is active then."""
 
 
@@ -43,38 +43,38 @@ class TrackerScheduler(Scheduler):
         self._leadership.activated(driver)
 
     def disconnected(self, driver: SchedulerDriver) -> None:
-        self._leadership.while_active(lambda tenure: tenure.unlinked())
+        self._leadership.while_active(lambda term: term.disconnected())
 
     def standby(self, driver: SchedulerDriver, ahead: int) -> None:
-        self._leadership.stood_down(ahead)
+        self._leadership.became_standby(ahead)
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         listed = list(offers)
-        self._leadership.while_active(lambda tenure: tenure.offers(listed))
+        self._leadership.while_active(lambda term: term.offers(listed))
 
     def inverse_offers(self, driver: SchedulerDriver, offers: Sequence[InverseOffer]) -> None:
         listed = list(offers)
-        self._leadership.while_active(lambda tenure: tenure.asked_back(listed))
+        self._leadership.while_active(lambda term: term.asked_back(listed))
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        self._leadership.while_active(lambda tenure: tenure.status(status))
+        self._leadership.while_active(lambda term: term.status(status))
 
     def framework_message(
         self, driver: SchedulerDriver, agent_id: str, executor_id: str, data: bytes
     ) -> None:
-        self._leadership.while_active(lambda tenure: tenure.message(agent_id, executor_id, data))
+        self._leadership.while_active(lambda term: term.message(agent_id, executor_id, data))
 
     def agent_lost(self, driver: SchedulerDriver, agent_id: str) -> None:
-        self._leadership.while_active(lambda tenure: tenure.agent_lost(agent_id))
+        self._leadership.while_active(lambda term: term.agent_lost(agent_id))
 
     def executor_lost(
         self, driver: SchedulerDriver, agent_id: str, executor_id: str, status: int
     ) -> None:
-        why = ended_how(status)
-        self._leadership.while_active(lambda tenure: tenure.worker_lost(agent_id, executor_id, why))
+        why = describe_wait_status(status)
+        self._leadership.while_active(lambda term: term.worker_lost(agent_id, executor_id, why))
 
 
-def ended_how(status: int) -> str:
+def describe_wait_status(status: int) -> str:
     """Describe a wait status, where -1 means unknown."""
     if status < 0:
         return "unknown exit status"

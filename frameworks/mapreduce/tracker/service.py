@@ -24,7 +24,7 @@ from frameworks.mapreduce.tracker.wire import (
     Kill,
     Tasks,
     TrackerInfo,
-    Watched,
+    VersionedJob,
     error_of,
 )
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, PortInUse
@@ -34,16 +34,16 @@ from mesos_py.telemetry.prometheus import mount
 log = logs.get("mapreduce.service")
 
 T = TypeVar("T")
-Answer = Awaitable[web.StreamResponse]
-Handler = Callable[[web.Request], Answer]
+Response = Awaitable[web.StreamResponse]
+Handler = Callable[[web.Request], Response]
 
 # Large, because a job includes its pickled functions.
-MOST_BYTES: Final = 256 * 1024 * 1024
-MOST_WAIT_S: Final = 60.0
-LOOK_EVERY_S: Final = 0.25
-MOST_TASKS: Final = 10_000
+MAX_BODY_BYTES: Final = 256 * 1024 * 1024
+MAX_WAIT_S: Final = 60.0
+POLL_S: Final = 0.25
+MAX_TASKS: Final = 10_000
 # Maximum number of concurrent submissions.
-SUBMITTING: Final = 16
+SUBMIT_THREADS: Final = 16
 _KINDS: Final = ("map", "reduce")
 _STATES: Final = ("waiting", "running", "committing", "done", "failed")
 
@@ -54,21 +54,21 @@ class Service:
     def __init__(self, tracker: Tracker) -> None:
         self._tracker = tracker
         # Listing input can be slow, so a separate pool keeps it from delaying other requests.
-        self._submitting = ThreadPoolExecutor(SUBMITTING, thread_name_prefix="mapreduce submit")
+        self._submitting = ThreadPoolExecutor(SUBMIT_THREADS, thread_name_prefix="mapreduce submit")
 
     def close(self) -> None:
         """Cancel queued submissions without waiting for running ones."""
         self._submitting.shutdown(wait=False, cancel_futures=True)
 
     def app(self) -> web.Application:
-        app = web.Application(client_max_size=MOST_BYTES, middlewares=[_errors])
+        app = web.Application(client_max_size=MAX_BODY_BYTES, middlewares=[_errors])
         app.router.add_get("/v1/tracker", self._info)
         app.router.add_post("/v1/jobs", self._submit)
         app.router.add_get("/v1/jobs", self._jobs)
         app.router.add_get("/v1/jobs/{job}", self._job)
         app.router.add_get("/v1/jobs/{job}/tasks", self._tasks)
         app.router.add_post("/v1/jobs/{job}/kill", self._kill)
-        mount(app, lambda: _aside(self._tracker.metrics))
+        mount(app, lambda: _in_thread(self._tracker.metrics))
         return app
 
     async def _info(self, request: web.Request) -> web.Response:
@@ -82,8 +82,8 @@ class Service:
         return _json(Accepted(spec.job_id), 201)
 
     async def _jobs(self, request: web.Request) -> web.Response:
-        ended = _whole(request, "ended", 100, 10_000)
-        views = await _aside(lambda: self._tracker.views(ended))
+        ended = _integer(request, "ended", 100, 10_000)
+        views = await _in_thread(lambda: self._tracker.views(ended))
         return _json(Jobs(tuple(views)))
 
     async def _job(self, request: web.Request) -> web.Response:
@@ -93,27 +93,27 @@ class Service:
         loop = asyncio.get_running_loop()
         end_s = loop.time() + wait_s
         while True:
-            view = await _aside(lambda: self._tracker.view(job_id))
+            view = await _in_thread(lambda: self._tracker.view(job_id))
             version = hashlib.blake2b(encode(view), digest_size=8).hexdigest()
             if not known or version != known or loop.time() >= end_s:
-                return _json(Watched(version, view))
-            await asyncio.sleep(LOOK_EVERY_S)
+                return _json(VersionedJob(version, view))
+            await asyncio.sleep(POLL_S)
 
     async def _tasks(self, request: web.Request) -> web.Response:
         job_id = request.match_info["job"]
-        kind: Kind | None = _word(request, "kind", _KINDS)  # type: ignore[assignment]
-        state = _word(request, "state", _STATES)
-        since = _whole(request, "since", 0, 2**31)
-        limit = _whole(request, "limit", 1000, MOST_TASKS)
+        kind: Kind | None = _choice(request, "kind", _KINDS)  # type: ignore[assignment]
+        state = _choice(request, "state", _STATES)
+        since = _integer(request, "since", 0, 2**31)
+        limit = _integer(request, "limit", 1000, MAX_TASKS)
         ask = functools.partial(self._tracker.tasks, job_id, kind, state)  # type: ignore[arg-type]
-        found = await _aside(lambda: ask(since, limit + 1))
+        found = await _in_thread(lambda: ask(since, limit + 1))
         return _json(Tasks(tuple(found[:limit]), len(found) > limit))
 
     async def _kill(self, request: web.Request) -> web.Response:
         job_id = request.match_info["job"]
         body = await request.read()
         kill = decode(Kill, body, "kill") if body else Kill()
-        await _aside(lambda: self._tracker.kill(job_id, kill.why))
+        await _in_thread(lambda: self._tracker.kill(job_id, kill.why))
         return web.json_response({}, status=202)
 
 
@@ -181,7 +181,7 @@ async def _errors(request: web.Request, handler: Handler) -> web.StreamResponse:
         return _json(error_of(MesosPyError(f"{request.path}: {broken}")), 500)
 
 
-async def _aside(work: Callable[[], T]) -> T:
+async def _in_thread(work: Callable[[], T]) -> T:
     return await asyncio.to_thread(work)
 
 
@@ -189,19 +189,19 @@ def _json(record: msgspec.Struct, status: int = 200) -> web.Response:
     return web.Response(body=encode(record), status=status, content_type="application/json")
 
 
-def _word(request: web.Request, name: str, words: tuple[str, ...]) -> str | None:
+def _choice(request: web.Request, name: str, words: tuple[str, ...]) -> str | None:
     text = request.query.get(name)
     if text is not None and text not in words:
         raise InvalidValue(name, text, f"must be one of {', '.join(words)}")
     return text
 
 
-def _whole(request: web.Request, name: str, default: int, most: int) -> int:
+def _integer(request: web.Request, name: str, default: int, maximum: int) -> int:
     text = request.query.get(name)
     if text is None:
         return default
-    if not (text.isascii() and text.isdigit()) or int(text[:20]) > most:
-        raise InvalidValue(name, text, f"must be an integer from 0 to {most}")
+    if not (text.isascii() and text.isdigit()) or int(text[:20]) > maximum:
+        raise InvalidValue(name, text, f"must be an integer from 0 to {maximum}")
     return int(text)
 
 
@@ -211,6 +211,6 @@ def _seconds(request: web.Request, name: str) -> float:
         value = float(text)
     except ValueError:
         value = -1.0
-    if not 0 <= value <= MOST_WAIT_S:
-        raise InvalidValue(name, text, f"must be from 0 to {MOST_WAIT_S:g} seconds")
+    if not 0 <= value <= MAX_WAIT_S:
+        raise InvalidValue(name, text, f"must be from 0 to {MAX_WAIT_S:g} seconds")
     return value

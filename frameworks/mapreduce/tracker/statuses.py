@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 from frameworks.common.task_outcomes import NO_FAULT, has_ended
-from frameworks.mapreduce.core.effects import End, Failed, Finished, Killed, Lost, Preempted
+from frameworks.mapreduce.core.effects import (
+    AttemptOutcome,
+    Failed,
+    Finished,
+    Killed,
+    Lost,
+    Preempted,
+)
 from frameworks.mapreduce.model.codec import decode
 from frameworks.mapreduce.model.ids import AttemptName
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
@@ -19,7 +26,9 @@ from mesos_py import (
 )
 
 
-def end_of(name: AttemptName, status: TaskStatus, asked_back: bool) -> End | None:
+def attempt_outcome(
+    name: AttemptName, status: TaskStatus, asked_back: bool
+) -> AttemptOutcome | None:
     """Return the attempt's outcome, or None if the status is not terminal.
 
     `asked_back` means that the tracker killed it for an inverse offer. An unreachable attempt
@@ -29,20 +38,20 @@ def end_of(name: AttemptName, status: TaskStatus, asked_back: bool) -> End | Non
     if state == TASK_FINISHED:
         return _finished(name, status)
     if is_preempted(status):
-        return Preempted(_why(status))
+        return Preempted(_describe(status))
     if state == TASK_KILLED:
-        return Preempted(_why(status)) if asked_back else Killed(_why(status))
+        return Preempted(_describe(status)) if asked_back else Killed(_describe(status))
     if state == TASK_ERROR:
         # Usually the worker just exited, and the offer was too small to start another.
-        return Failed(Failure(blame="place", message=f"launch failed: {_why(status)}"))
+        return Failed(Failure(blame="place", message=f"launch failed: {_describe(status)}"))
     if state == TASK_FAILED:
         return _failed(status)
     if has_ended(status):
-        return Lost(_why(status))
+        return Lost(_describe(status))
     return None
 
 
-def is_hearsay(status: TaskStatus) -> bool:
+def lacks_result(status: TaskStatus) -> bool:
     """Return whether this is a terminal reconciliation reply, which lacks the result data.
 
     The agent resends the full update until it is acknowledged.
@@ -51,7 +60,7 @@ def is_hearsay(status: TaskStatus) -> bool:
     return asked and status.state in (TASK_FINISHED, TASK_FAILED)
 
 
-def _finished(name: AttemptName, status: TaskStatus) -> End:
+def _finished(name: AttemptName, status: TaskStatus) -> AttemptOutcome:
     kind: type[MapDone] | type[ReduceDone] = MapDone if name.kind == "map" else ReduceDone
     try:
         return Finished(decode(kind, status.data, f"result of {name}"))
@@ -59,18 +68,18 @@ def _finished(name: AttemptName, status: TaskStatus) -> End:
         return Failed(Failure(blame="place", message=error.message))
 
 
-def _failed(status: TaskStatus) -> End:
+def _failed(status: TaskStatus) -> AttemptOutcome:
     if status.data:
         try:
             return Failed(decode(Failure, status.data, f"failure of {status.task_id.value}"))
         except InvalidValue as error:
             return Failed(Failure(blame="place", message=error.message))
     if status.reason in NO_FAULT:
-        return Lost(_why(status))
-    return Failed(Failure(blame="place", message=_why(status)))
+        return Lost(_describe(status))
+    return Failed(Failure(blame="place", message=_describe(status)))
 
 
-def _why(status: TaskStatus) -> str:
+def _describe(status: TaskStatus) -> str:
     """Format a status's message and reason on one line."""
     message = " ".join(status.message.split())
     reason = ""
@@ -78,5 +87,5 @@ def _why(status: TaskStatus) -> str:
         reason = (
             TaskStatus.Reason.Name(status.reason).removeprefix("REASON_").lower().replace("_", " ")
         )
-    said = ": ".join(each for each in (message, reason) if each)
-    return said or f"task {short_name(status.state).lower()}"
+    text = ": ".join(each for each in (message, reason) if each)
+    return text or f"task {short_name(status.state).lower()}"

@@ -19,14 +19,14 @@ from frameworks.mapreduce.data.input.splits import plan
 from frameworks.mapreduce.model.codec import encode_versioned
 from frameworks.mapreduce.model.ids import Kind, checked_job_id
 from frameworks.mapreduce.model.job import JobSpec
-from frameworks.mapreduce.tracker.metrics import Numbers
+from frameworks.mapreduce.tracker.metrics import TrackerMetrics
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.output.abandoned import is_abandoned
-from frameworks.mapreduce.tracker.output.committer import Output, Owner
+from frameworks.mapreduce.tracker.output.committer import OutputCommitter, Owner
 from frameworks.mapreduce.tracker.scheduler import TrackerScheduler
-from frameworks.mapreduce.tracker.state.directory import Place
+from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from frameworks.mapreduce.tracker.state.store import Store, Summary
-from frameworks.mapreduce.tracker.term import Tenure
+from frameworks.mapreduce.tracker.term import LeaderTerm
 from frameworks.mapreduce.tracker.wire import TrackerInfo
 from frameworks.runtime.core_thread import Rounds
 from mesos_py import FrameworkID, FrameworkInfo, SchedulerDriver, __version__
@@ -47,7 +47,7 @@ log = logs.get("mapreduce.tracker")
 
 T = TypeVar("T")
 
-_LOOK_EVERY_S: Final = 0.05
+_POLL_S: Final = 0.05
 _LOCKS: Final = 64
 
 
@@ -70,14 +70,14 @@ class Tracker:
         """Create a stopped tracker. Raises InvalidValue for an invalid state URL."""
         self.options = options
         self.store = Store(options.state)
-        self._numbers = Numbers()
+        self._metrics = TrackerMetrics()
         self._engine = Rounds(self._settle, self._failed, "tracker")
         self._scheduler = TrackerScheduler(self)
-        self._tenure: Tenure | None = None
+        self._term: LeaderTerm | None = None
         self._driver: SchedulerDriver | None = None
         self._framework_id = ""
         # Whether the current driver has ever subscribed.
-        self._known = False
+        self._subscribed = False
         self._failure: BaseException | None = None
         self._stopping = False
         self._ended = threading.Event()
@@ -85,7 +85,7 @@ class Tracker:
         self._thread = threading.Thread(target=self._drive, name="mapreduce driver", daemon=True)
         self._lock = threading.Lock()
         # Ids of jobs whose submission is in progress.
-        self._taking_on: set[str] = set()
+        self._submitting: set[str] = set()
         self._accepting = tuple(threading.Lock() for _ in range(_LOCKS))
 
     # --- Lifecycle -------------------------------------------------------------------------------
@@ -103,7 +103,7 @@ class Tracker:
         Return False on timeout or stop. Re-raises the tracker's fatal error.
         """
         end_s = None if timeout_s is None else time.monotonic() + timeout_s
-        while not self._active.wait(_LOOK_EVERY_S):
+        while not self._active.wait(_POLL_S):
             self._raise_failure()
             if self._ended.is_set() or (end_s is not None and time.monotonic() >= end_s):
                 return False
@@ -118,13 +118,13 @@ class Tracker:
             rest_s: How long to wait first for jobs to be finalized.
         """
         deadline_s = time.monotonic() + rest_s
-        while not self._is_resting() and time.monotonic() < deadline_s:
-            time.sleep(_LOOK_EVERY_S)
+        while not self._has_no_jobs() and time.monotonic() < deadline_s:
+            time.sleep(_POLL_S)
         self._stopping = True
         self._engine.stop()
         self._engine.join()
-        was_active = self._tenure is not None
-        self._end_tenure()
+        was_active = self._term is not None
+        self._end_term()
         if self._driver is not None and self._thread.is_alive():
             self._driver.stop(failover=not end)
             self._thread.join()
@@ -142,21 +142,21 @@ class Tracker:
     @property
     def is_idle(self) -> bool:
         """Whether the tracker is active and has no jobs. Always false once it has stopped."""
-        if self._tenure is None:
+        if self._term is None:
             return False
         try:
-            return self._ask(lambda tenure: tenure.resting)
+            return self._call(lambda term: term.idle)
         except Unavailable:
             return False
 
     @property
     def info(self) -> TrackerInfo:
-        tenure = self._tenure
+        term = self._term
         return TrackerInfo(
             framework_id=self._framework_id,
-            state=self.store.place.url,
-            active=tenure is not None,
-            epoch=tenure.epoch if tenure else 0,
+            state=self.store.directory.url,
+            active=term is not None,
+            epoch=term.epoch if term else 0,
             hostname=socket.gethostname(),
             version=__version__,
         )
@@ -181,24 +181,24 @@ class Tracker:
             spec = msgspec.structs.replace(spec, staging=self.store.staging(spec.job_id))
         # Serialize concurrent submissions of the same job.
         with self._accepting[hash(spec.job_id) % len(self._accepting)]:
-            self._taking_on.add(spec.job_id)
+            self._submitting.add(spec.job_id)
             try:
                 if not self._is_known(spec):
-                    self._take_on(spec)
+                    self._accept(spec)
             finally:
-                self._taking_on.discard(spec.job_id)
+                self._submitting.discard(spec.job_id)
 
     def view(self, job_id: str) -> JobView:
         """Return the status of a current or finished job. Raises NotFound."""
         try:
-            return self._ask(lambda tenure: tenure.brain.view(job_id))
+            return self._call(lambda term: term.core.view(job_id))
         except NotFound:
             return self.store.summary(job_id).view
 
     def views(self, ended: int = 100) -> list[JobView]:
         """Return all current jobs and the newest `ended` finished ones, sorted by id."""
         found = {each.view.job_id: each.view for each in self.store.summaries(ended)}
-        for view in self._ask(lambda tenure: tenure.brain.views()):
+        for view in self._call(lambda term: term.core.views()):
             found[view.job_id] = view
         return [found[job_id] for job_id in sorted(found)]
 
@@ -216,7 +216,7 @@ class Tracker:
     ) -> list[TaskView]:
         """Return up to `limit` matching tasks from offset `since`. Raises NotFound."""
         try:
-            return self._ask(lambda tenure: tenure.brain.tasks(job_id, kind, state, since, limit))
+            return self._call(lambda term: term.core.tasks(job_id, kind, state, since, limit))
         except NotFound:
             found = [
                 task
@@ -228,21 +228,21 @@ class Tracker:
     def kill(self, job_id: str, why: str) -> None:
         """Kill a job unless it has finished. Raises NotFound."""
         try:
-            self._ask(lambda tenure: tenure.kill(job_id, why))
+            self._call(lambda term: term.kill(job_id, why))
         except NotFound:
             self.store.summary(job_id)
 
     def metrics(self) -> bytes:
         """Return the metrics in Prometheus text format."""
-        tenure = self._tenure
-        if tenure is None:
-            return self._numbers.rendered(None)
-        return self._ask(lambda tenure: self._numbers.rendered(tenure.brain.views()))
+        term = self._term
+        if term is None:
+            return self._metrics.render(None)
+        return self._call(lambda term: self._metrics.render(term.core.views()))
 
     # --- Submission ------------------------------------------------------------------------------
 
     def _is_known(self, spec: JobSpec) -> bool:
-        known = self._ask(lambda tenure: tenure.spec(spec.job_id))
+        known = self._call(lambda term: term.spec(spec.job_id))
         if known is not None and known != spec:
             raise AlreadyExists(f"job {spec.job_id}: another job has this id", job_id=spec.job_id)
         if known is None:
@@ -252,32 +252,32 @@ class Tracker:
                 return False
         return True
 
-    def _take_on(self, spec: JobSpec) -> None:
+    def _accept(self, spec: JobSpec) -> None:
         again = self.store.put_job(spec)
-        output = Output(spec)
+        output = OutputCommitter(spec)
         try:
             if spec.staging.rstrip("/") != self.store.staging(spec.job_id):
-                Place(spec.staging).replace("job.json", encode_versioned(spec))
+                StateDirectory(spec.staging).replace("job.json", encode_versioned(spec))
             splits = plan(spec)
-            output.prepare(again, self.store.place.url, self._is_abandoned)
-            self._ask(lambda tenure: tenure.submit(spec, splits))
+            output.prepare(again, self.store.directory.url, self._is_abandoned)
+            self._call(lambda term: term.submit(spec, splits))
         except (InvalidValue, NotFound, Conflict):
             self._withdraw(spec, output)
             raise
         except OSError as error:
             self._withdraw(spec, output)
-            raise InvalidValue("output", spec.output, files.why(error)) from error
+            raise InvalidValue("output", spec.output, files.describe_error(error)) from error
         log.info("job accepted", job=spec.job_id, name=spec.name, maps=len(splits))
 
     def _is_abandoned(self, owner: Owner) -> bool:
         def is_ours(job_id: str) -> bool:
-            if job_id in self._taking_on:
+            if job_id in self._submitting:
                 return True
-            return self._ask(lambda tenure: tenure.spec(job_id)) is not None
+            return self._call(lambda term: term.spec(job_id)) is not None
 
-        return is_abandoned(owner, self.store.place.url, is_ours, secrets.token_hex(8))
+        return is_abandoned(owner, self.store.directory.url, is_ours, secrets.token_hex(8))
 
-    def _withdraw(self, spec: JobSpec, output: Output) -> None:
+    def _withdraw(self, spec: JobSpec, output: OutputCommitter) -> None:
         with suppress(OSError):
             output.undo()
             self.store.withdraw_job(spec.job_id)
@@ -285,65 +285,65 @@ class Tracker:
     # --- Leadership ------------------------------------------------------------------------------
 
     def activated(self, driver: SchedulerDriver) -> None:
-        self._known = True
+        self._subscribed = True
         self._engine.post(lambda: self._activate(driver))
 
-    def stood_down(self, ahead: int) -> None:
-        self._known = True
+    def became_standby(self, ahead: int) -> None:
+        self._subscribed = True
         log.info("standing by", ahead=ahead)
-        self._engine.post(self._end_tenure)
+        self._engine.post(self._end_term)
 
-    def while_active(self, work: Callable[[Tenure], object]) -> None:
+    def while_active(self, work: Callable[[LeaderTerm], object]) -> None:
         def do() -> None:
-            if self._tenure is not None:
-                work(self._tenure)
+            if self._term is not None:
+                work(self._term)
 
         self._engine.post(do)
 
     def _activate(self, driver: SchedulerDriver) -> None:
-        if self._tenure is not None and not self._tenure.is_over():
-            self._tenure.linked()
+        if self._term is not None and not self._term.is_superseded():
+            self._term.connected()
             return
-        self._end_tenure()
+        self._end_term()
         try:
-            self._tenure = Tenure(
-                self.options, self.store, driver, self._engine.post, self._numbers
+            self._term = LeaderTerm(
+                self.options, self.store, driver, self._engine.post, self._metrics
             )
         except Superseded as error:
             self._superseded(error)
         else:
             self._active.set()
 
-    def _end_tenure(self) -> None:
-        if self._tenure is not None:
-            self._tenure.close()
-            self._tenure = None
+    def _end_term(self) -> None:
+        if self._term is not None:
+            self._term.close()
+            self._term = None
             self._active.clear()
 
     # --- Internals -------------------------------------------------------------------------------
 
-    def _ask(self, work: Callable[[Tenure], T]) -> T:
-        return self._engine.call(lambda: work(self._active_tenure()))
+    def _call(self, work: Callable[[LeaderTerm], T]) -> T:
+        return self._engine.call(lambda: work(self._active_term()))
 
-    def _active_tenure(self) -> Tenure:
-        if self._tenure is None:
+    def _active_term(self) -> LeaderTerm:
+        if self._term is None:
             raise Unavailable("this tracker is not active: retry, or use another tracker")
-        return self._tenure
+        return self._term
 
-    def _is_resting(self) -> bool:
-        if self._tenure is None:
+    def _has_no_jobs(self) -> bool:
+        if self._term is None:
             # The engine thread may not be running yet.
             return True
         try:
-            return self._ask(lambda tenure: tenure.resting)
+            return self._call(lambda term: term.idle)
         except Unavailable:
             return True
 
     def _settle(self) -> float | None:
-        if self._tenure is None:
+        if self._term is None:
             return None
         try:
-            return self._tenure.settle()
+            return self._term.settle()
         except Superseded as error:
             self._superseded(error)
             return None
@@ -353,7 +353,7 @@ class Tracker:
         if not self.options.standby:
             raise error
         log.warning("another tracker is active", error=error.message)
-        self._end_tenure()
+        self._end_term()
 
     def _new_driver(self) -> SchedulerDriver:
         options = self.options
@@ -367,7 +367,7 @@ class Tracker:
         )
         if options.user:
             framework.user = options.user
-        self._known = False
+        self._subscribed = False
         return SchedulerDriver(
             self._scheduler,
             framework,
@@ -386,7 +386,7 @@ class Tracker:
                 self._driver.run()
                 return
             except Refused as error:
-                if self._known or self._stopping or not is_framework_removed(error):
+                if self._subscribed or self._stopping or not is_framework_removed(error):
                     self._failed(error)
                     return
                 log.warning("previous framework was removed", framework=self._framework_id)
@@ -406,7 +406,7 @@ class Tracker:
         log.error("tracker failed", error=_text(error))
         self._engine.stop()
         self._engine.join()
-        self._end_tenure()
+        self._end_term()
         if self._driver is not None:
             self._driver.abort()
         self._ended.set()

@@ -44,7 +44,7 @@ class Jobs(msgspec.Struct, frozen=True):
     jobs: tuple[JobView, ...]
 
 
-class Watched(msgspec.Struct, frozen=True):
+class VersionedJob(msgspec.Struct, frozen=True):
     """A job's status with an opaque `version` that changes whenever the status does."""
 
     version: str
@@ -85,7 +85,7 @@ def error_of(error: errors.MesosPyError) -> Error:
     return Error(error.code, error.message, fields)
 
 
-def raised(error: Error) -> errors.MesosPyError:
+def to_exception(error: Error) -> errors.MesosPyError:
     """Rebuild the tracker's exception from an error response."""
     fields = error.fields
     if error.code == errors.InvalidValue.code and {"field", "value", "reason"} <= fields.keys():

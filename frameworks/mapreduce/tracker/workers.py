@@ -9,7 +9,7 @@ from typing import Final
 from frameworks.mapreduce.core.effects import Launch
 from frameworks.mapreduce.model.codec import encode
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.state.store import WorkerStart
+from frameworks.mapreduce.tracker.state.store import WorkerConfig
 from mesos_py import ExecutorInfo, Resources, TaskInfo, custom_executor, executor_task
 
 MODULE: Final = "frameworks.mapreduce.worker"
@@ -29,8 +29,8 @@ def epoch_of(worker_id: str) -> int | None:
     return None if found is None else int(found[1])
 
 
-def start_of(options: TrackerOptions) -> WorkerStart:
-    return WorkerStart(
+def worker_config(options: TrackerOptions) -> WorkerConfig:
+    return WorkerConfig(
         command=(options.worker_python, "-P", "-m", MODULE),
         env=dict(options.worker_env),
         cpus=options.worker_needs.scalar("cpus"),
@@ -46,7 +46,7 @@ class Workers:
     """
 
     def __init__(
-        self, start: WorkerStart, epoch: int, earlier: Callable[[int], WorkerStart | None]
+        self, start: WorkerConfig, epoch: int, earlier: Callable[[int], WorkerConfig | None]
     ) -> None:
         self._start = start
         self._epoch = epoch
@@ -77,14 +77,14 @@ class Workers:
     def gone(self, worker_id: str) -> None:
         self._known.pop(worker_id, None)
 
-    def _start_of(self, worker_id: str) -> WorkerStart:
+    def _start_of(self, worker_id: str) -> WorkerConfig:
         epoch = epoch_of(worker_id)
         if epoch is None or epoch == self._epoch:
             return self._start
         return self._earlier(epoch) or self._start
 
 
-def _executor(worker_id: str, start: WorkerStart) -> ExecutorInfo:
+def _executor(worker_id: str, start: WorkerConfig) -> ExecutorInfo:
     amounts = {"cpus": start.cpus, "mem": start.mem_mb}
     return custom_executor(
         worker_id,

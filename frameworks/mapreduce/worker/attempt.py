@@ -16,16 +16,16 @@ from frameworks.mapreduce import conf
 from frameworks.mapreduce.data import files, formats
 from frameworks.mapreduce.data.parts import PartWriter, output_codec
 from frameworks.mapreduce.model.job import JobSpec, Program
-from frameworks.mapreduce.model.messages import Running as Report
+from frameworks.mapreduce.model.messages import AttemptReport
 from frameworks.mapreduce.model.work import Work
 from frameworks.mapreduce.worker import environment, failures, jobfiles
-from frameworks.mapreduce.worker.channel import Channel, Said, ToAttempt
+from frameworks.mapreduce.worker.channel import Channel, ProgressUpdate, ToAttempt
 from frameworks.mapreduce.worker.failures import AttemptFailed
-from frameworks.mapreduce.worker.functions import Form, Role
-from frameworks.mapreduce.worker.programs import Launcher, Running
-from frameworks.mapreduce.worker.pump import Pump, checked
-from frameworks.mapreduce.worker.reports import FILES, Reports, Tally
-from frameworks.mapreduce.worker.work_dir import AttemptPlace
+from frameworks.mapreduce.worker.functions import RecordFormat, Role
+from frameworks.mapreduce.worker.programs import Launcher, RunningProgram
+from frameworks.mapreduce.worker.pump import Pump, check_exit
+from frameworks.mapreduce.worker.reports import FILES, Reports, TaskCounters
+from frameworks.mapreduce.worker.work_dir import AttemptDir
 from frameworks.runtime.processes import reap_orphans
 
 _EVERY_S: Final = 1.0
@@ -35,32 +35,36 @@ LOG: Final = 2
 Log = Callable[[bytes], object]
 
 
-class Progress:
+class ProgressReporter:
     """A reporter of attempt progress that also enforces mapreduce.task.timeout.
 
     Each phase sets `measure` to a function that returns (progress from 0 to 1, phase name).
     """
 
     def __init__(
-        self, channel: Channel[ToAttempt], tally: Tally, reports: Reports, timeout_s: float
+        self,
+        channel: Channel[ToAttempt],
+        counters: TaskCounters,
+        reports: Reports,
+        timeout_s: float,
     ) -> None:
-        self.ahead: Callable[[], tuple[float, str]] = lambda: (0.0, "")
+        self.measure: Callable[[], tuple[float, str]] = lambda: (0.0, "")
         self._channel = channel
-        self._tally = tally
+        self._counters = counters
         self._reports = reports
         self._timeout_s = timeout_s
-        self._moved = True
+        self._active = True
         self._last_s = 0.0
-        self._said_s = 0.0
+        self._reported_s = 0.0
 
-    def moved(self) -> None:
-        self._moved = True
+    def on_activity(self) -> None:
+        self._active = True
 
     def tick(self) -> None:
         """Report progress if due. Raises AttemptFailed if the task has timed out."""
         now = time.monotonic()
-        if self._moved:
-            self._moved = False
+        if self._active:
+            self._active = False
             self._last_s = now
         elif self._timeout_s and now - self._last_s > self._timeout_s:
             raise AttemptFailed(
@@ -69,20 +73,22 @@ class Progress:
                 "(mapreduce.task.timeout)",
                 self._reports.tail,
             )
-        self.say_at_times()
+        self.report_if_due()
 
-    def say_at_times(self) -> None:
+    def report_if_due(self) -> None:
         """Report progress at most once per second. Not thread-safe."""
         now = time.monotonic()
-        if now - self._said_s >= _EVERY_S:
-            self._said_s = now
+        if now - self._reported_s >= _EVERY_S:
+            self._reported_s = now
             reap_orphans()
-            self.say()
+            self.report()
 
-    def say(self) -> None:
-        progress, phase = self.ahead()
+    def report(self) -> None:
+        progress, phase = self.measure()
         self._channel.send(
-            Said(Report(round(progress, 4), phase, self._reports.status, self._tally.all()))
+            ProgressUpdate(
+                AttemptReport(round(progress, 4), phase, self._reports.status, self._counters.all())
+            )
         )
 
 
@@ -90,78 +96,80 @@ class Progress:
 class Attempt:
     """The directories, job specification, counters and channel of a running attempt."""
 
-    place: AttemptPlace
+    dirs: AttemptDir
     work: Work
     spec: JobSpec
     channel: Channel[ToAttempt]
-    tally: Tally
+    counters: TaskCounters
     reports: Reports
-    progress: Progress
+    progress: ProgressReporter
     launcher: Launcher
     own_files: set[str] = field(default_factory=set)
 
     @staticmethod
     def set_up(
-        place: AttemptPlace,
+        dirs: AttemptDir,
         work: Work,
         channel: Channel[ToAttempt],
-        tally: Tally,
+        counters: TaskCounters,
         reports: Reports,
     ) -> Attempt:
         """Localize the job's files and build the program environment. Raises AttemptFailed."""
-        name = place.name
-        spec = jobfiles.had(place.place, name.job_id, work.job_url, LOG)
-        jobfiles.linked(place.place, spec, place.cwd)
+        name = dirs.name
+        spec = jobfiles.localize(dirs.worker, name.job_id, work.job_url, LOG)
+        jobfiles.link_files(dirs.worker, spec, dirs.cwd)
         properties = environment.task_properties(
-            spec, work, name, local_dir=str(place.place.job(name.job_id))
+            spec, work, name, local_dir=str(dirs.worker.job(name.job_id))
         )
-        env = environment.of_program(
-            os.environ, properties, spec.env, cwd=str(place.cwd), tmp=str(place.tmp)
+        env = environment.program_environment(
+            os.environ, properties, spec.env, cwd=str(dirs.cwd), tmp=str(dirs.tmp)
         )
-        progress = Progress(channel, tally, reports, conf.TIMEOUT_MS.of(spec.conf) / 1000)
+        progress = ProgressReporter(
+            channel, counters, reports, conf.TIMEOUT_MS.of(spec.conf) / 1000
+        )
         own_files = {one.name.rpartition("/")[2] for one in spec.shipped}
         return Attempt(
-            place,
+            dirs,
             work,
             _for_functions(spec),
             channel,
-            tally,
+            counters,
             reports,
             progress,
-            Launcher(place.cwd, env),
+            Launcher(dirs.cwd, env),
             own_files,
         )
 
     @property
-    def form(self) -> Form:
-        return Form.of(self.spec)
+    def form(self) -> RecordFormat:
+        return RecordFormat.of(self.spec)
 
     @property
     def sort_bytes(self) -> int:
         """The sort buffer size, capped at half of the task's memory."""
         wanted = conf.SORT_MB.of(self.spec.conf)
-        most = max(self.work.mem_mb // 2, 8) if self.work.mem_mb else wanted
-        return min(wanted, most) << 20
+        maximum = max(self.work.mem_mb // 2, 8) if self.work.mem_mb else wanted
+        return min(wanted, maximum) << 20
 
     def run(
         self,
-        running: Running,
+        running: RunningProgram,
         blocks: Iterator[bytes] | None = None,
         also: dict[int, Callable[[], bool]] | None = None,
     ) -> Iterator[bytes]:
         """Feed `blocks` to a program and yield its output. Raises AttemptFailed if it fails."""
         pump = Pump(running, self.reports, self.progress, also)
         # A CR in a function's output is part of a key or value.
-        raw = running.word >= 0 or formats.is_raw(self.spec.conf)
+        raw = running.done_fd >= 0 or formats.is_raw(self.spec.conf)
         with closing(pump.run(blocks)) as written:
             yield from written if raw else formats.unix_lines(written)
         strict = conf.EXIT_IS_FAILURE.of(self.spec.conf)
-        checked(pump, running.what, self.reports, self.own_files, strict)
+        check_exit(pump, running.what, self.reports, self.own_files, strict)
 
-    def start(self, program: Program, role: Role, stdin: int | None = None) -> Running:
+    def start(self, program: Program, role: Role, stdin: int | None = None) -> RunningProgram:
         return self.launcher.start(program, role, self.form, stdin)
 
-    def into_part(self, blocks: Iterator[bytes]) -> int:
+    def write_part(self, blocks: Iterator[bytes]) -> int:
         """Write the part file and return its size, or -1 for empty lazy output.
 
         Raises AttemptFailed.
@@ -176,7 +184,7 @@ class Attempt:
                 for block in blocks:
                     part.write(block)
                 size = part.commit()
-        self.tally.add(FILES, f"{files.scheme_of(url).upper()}_BYTES_WRITTEN", size)
+        self.counters.add(FILES, f"{files.scheme_of(url).upper()}_BYTES_WRITTEN", size)
         return size
 
     def add_usage(self) -> None:
@@ -185,12 +193,12 @@ class Attempt:
         for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN):
             used = resource.getrusage(who)
             total += used.ru_utime + used.ru_stime
-        self.tally.task("CPU_MILLISECONDS", int(total * 1000))
+        self.counters.task("CPU_MILLISECONDS", int(total * 1000))
 
 
 def _for_functions(spec: JobSpec) -> JobSpec:
     """Drop key and separator properties from a function-only job, whose encoding is fixed."""
-    if not Form.of(spec).coded:
+    if not RecordFormat.of(spec).coded:
         return spec
     drop = {
         one.name for one in (conf.MAP_SEPARATOR, conf.MAP_KEY_FIELDS, conf.REDUCE_INPUT_SEPARATOR)

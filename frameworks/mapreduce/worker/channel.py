@@ -8,14 +8,19 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from frameworks.mapreduce.model.messages import FetchFailed, Maps, Running, WantMaps
+from frameworks.mapreduce.model.messages import (
+    AttemptReport,
+    FetchFailed,
+    GetMapOutputs,
+    MapOutputs,
+)
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 
 
-class Said(msgspec.Struct, frozen=True, tag="Said"):
+class ProgressUpdate(msgspec.Struct, frozen=True, tag="Said"):
     """An attempt's progress report, sent about once per second."""
 
-    running: Running
+    running: AttemptReport
 
 
 class Ended(msgspec.Struct, frozen=True, tag="Ended"):
@@ -33,8 +38,8 @@ class Ended(msgspec.Struct, frozen=True, tag="Ended"):
         )
 
 
-FromAttempt = Said | WantMaps | FetchFailed | Ended
-ToAttempt = Maps
+FromAttempt = ProgressUpdate | GetMapOutputs | FetchFailed | Ended
+ToAttempt = MapOutputs
 
 T = TypeVar("T")
 _CHUNK = 1 << 16

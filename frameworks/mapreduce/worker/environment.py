@@ -22,7 +22,7 @@ _REFERENCE: Final = re.compile(r"\$(\w+)|\$\{(\w+)\}")
 _NOT_IN_NAME: Final = re.compile(r"[^A-Za-z0-9_]")
 
 # Deprecated aliases of task properties. Those of job properties are in `conf`.
-_OLD: Final = {
+_DEPRECATED: Final = {
     "mapreduce.job.id": ("mapred.job.id",),
     "mapreduce.job.user.name": ("user.name",),
     "mapreduce.job.local.dir": ("job.local.dir",),
@@ -77,7 +77,7 @@ def task_properties(
     return found
 
 
-def of_program(
+def program_environment(
     given: Mapping[str, str],
     properties: Mapping[str, str],
     env: Mapping[str, str],
@@ -91,13 +91,13 @@ def of_program(
     characters. Values that exec would reject are omitted.
     """
     shown: dict[str, str] = {}
-    room = MAX_ALL
+    budget = MAX_ALL
     for name, text in properties.items():
-        for known in (name, *_older(name)):
+        for known in (name, *_deprecated_names(name)):
             size = len(known) + len(text.encode("utf-8", "surrogateescape")) + 2
-            if size <= MAX_VALUE and size <= room and "\0" not in text:
+            if size <= MAX_VALUE and size <= budget and "\0" not in text:
                 shown[_NOT_IN_NAME.sub("_", known)] = text
-                room -= size
+                budget -= size
     found = {**_without_own_path(given), **shown, "TMPDIR": tmp, "PWD": cwd}
     # Job files without this property predate the validation of task variables.
     if conf.RECORDS.name in properties:
@@ -119,7 +119,7 @@ def _without_own_path(given: Mapping[str, str]) -> dict[str, str]:
     return found
 
 
-def _older(name: str) -> tuple[str, ...]:
+def _deprecated_names(name: str) -> tuple[str, ...]:
     declared = conf.ALL.get(name)
     old = declared.old if declared is not None else ()
-    return (*old, *(text for text in _OLD.get(name, ()) if text not in old))
+    return (*old, *(text for text in _DEPRECATED.get(name, ()) if text not in old))

@@ -12,10 +12,16 @@ from typing import Final
 
 import mesos_py
 from frameworks.mapreduce.model import codec, ids
-from frameworks.mapreduce.model.messages import Forget, Forgotten, Maps, Progress, Running
+from frameworks.mapreduce.model.messages import (
+    AttemptReport,
+    JobPurged,
+    MapOutputs,
+    Progress,
+    PurgeJob,
+)
 from frameworks.mapreduce.model.work import Failure, Work
-from frameworks.mapreduce.worker.supervisor import Event, Finished, Host, Outcome, Reported
-from frameworks.mapreduce.worker.work_dir import Place
+from frameworks.mapreduce.worker.supervisor import Event, Finished, Outcome, Reported, Supervisor
+from frameworks.mapreduce.worker.work_dir import WorkDir
 from mesos_py import Executor, ExecutorDriver, TaskInfo
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable, shortened
 from mesos_py.telemetry import logs
@@ -31,16 +37,16 @@ MAX_MESSAGE: Final = 2000
 class Worker(Executor):
     """An executor that forwards driver callbacks to one thread, which owns all mutable state."""
 
-    def __init__(self, place: Place) -> None:
-        self._place = place
+    def __init__(self, dirs: WorkDir) -> None:
+        self._work_dir = dirs
         self._calls: queue.SimpleQueue[Callable[[], None]] = queue.SimpleQueue()
         self._tasks: dict[str, TaskInfo] = {}
-        self._progress: dict[str, Running] = {}
-        self._forgetting: set[str] = set()
+        self._progress: dict[str, AttemptReport] = {}
+        self._purging: set[str] = set()
         self._stopping = False
         # The fatal error, or "".
         self.failed = ""
-        self._host = Host(place)
+        self._supervisor = Supervisor(dirs)
         self._driver: ExecutorDriver | None = None
         self._thread = threading.Thread(target=self._serve, name="attempts")
 
@@ -60,7 +66,7 @@ class Worker(Executor):
         self._call(lambda: self._launch(task))
 
     def kill_task(self, driver: ExecutorDriver, task_id: str, grace_s: float | None) -> None:
-        self._call(lambda: self._host.kill(task_id))
+        self._call(lambda: self._supervisor.kill(task_id))
 
     def framework_message(self, driver: ExecutorDriver, data: bytes) -> None:
         try:
@@ -68,10 +74,10 @@ class Worker(Executor):
         except InvalidValue as error:
             log.warning("invalid tracker message", error=error.message)
             return
-        if isinstance(message, Maps):
-            self._call(lambda: self._host.tell(message.attempt, message))
+        if isinstance(message, MapOutputs):
+            self._call(lambda: self._supervisor.send_outputs(message.attempt, message))
         else:
-            self._call(lambda: self._forget(message))
+            self._call(lambda: self._purge(message))
 
     def shutdown(self, driver: ExecutorDriver) -> None:
         self._call(self._stop)
@@ -81,16 +87,16 @@ class Worker(Executor):
 
     def _call(self, call: Callable[[], None]) -> None:
         self._calls.put(call)
-        self._host.wake()
+        self._supervisor.wake()
 
     def _serve(self) -> None:
         try:
             while not self._stopping:
-                for event in self._host.poll(PROGRESS_EVERY_S):
+                for event in self._supervisor.poll(PROGRESS_EVERY_S):
                     self._take(event)
                 while not self._calls.empty():
                     self._calls.get()()
-                self._say_progress()
+                self._send_progress()
         except Unavailable as error:
             log.error("worker failed", error=error.message)
             self.failed = error.message
@@ -107,7 +113,7 @@ class Worker(Executor):
         self._tasks[task.task_id.value] = task
         try:
             work = codec.decode(Work, task.data, "work")
-            self._host.start(work)
+            self._supervisor.start(work)
         except InvalidValue as error:
             self._send(task, mesos_py.TASK_FAILED, Failure(blame="job", message=error.message))
             return
@@ -134,9 +140,9 @@ class Worker(Executor):
             self._send(task, mesos_py.TASK_FAILED, outcome)
         else:
             self._send(task, mesos_py.TASK_FINISHED, outcome)
-        for job_id in [one for one in self._forgetting if not self._attempts_of(one)]:
-            self._forgetting.discard(job_id)
-            self._forgotten(job_id)
+        for job_id in [one for one in self._purging if not self._attempts_of(one)]:
+            self._purging.discard(job_id)
+            self._finish_purge(job_id)
 
     def _send(self, task: TaskInfo, state: mesos_py.TaskState.ValueType, outcome: Outcome) -> None:
         self._tasks.pop(task.task_id.value, None)
@@ -164,10 +170,10 @@ class Worker(Executor):
                 "failed to send status update", task=task.task_id.value, error=error.message
             )
 
-    def _say_progress(self) -> None:
+    def _send_progress(self) -> None:
         if self._progress:
-            said, self._progress = self._progress, {}
-            self._message(Progress(attempts=said))
+            received, self._progress = self._progress, {}
+            self._message(Progress(attempts=received))
 
     def _message(self, message: object) -> None:
         assert self._driver is not None
@@ -179,31 +185,31 @@ class Worker(Executor):
     # --- Cleanup and shutdown --------------------------------------------------------------------
 
     def _attempts_of(self, job_id: str) -> list[str]:
-        parsed = {attempt: ids.parse_attempt(attempt) for attempt in self._host.running}
+        parsed = {attempt: ids.parse_attempt(attempt) for attempt in self._supervisor.running}
         return [attempt for attempt, name in parsed.items() if name and name.job_id == job_id]
 
-    def _forget(self, message: Forget) -> None:
+    def _purge(self, message: PurgeJob) -> None:
         attempts = self._attempts_of(message.job_id)
         for attempt in attempts:
-            self._host.kill(attempt)
+            self._supervisor.kill(attempt)
         if attempts:
-            self._forgetting.add(message.job_id)
+            self._purging.add(message.job_id)
         else:
-            self._forgotten(message.job_id)
+            self._finish_purge(message.job_id)
 
-    def _forgotten(self, job_id: str) -> None:
+    def _finish_purge(self, job_id: str) -> None:
         try:
-            self._host.forget(job_id)
+            self._supervisor.forget(job_id)
         except InvalidValue as error:
             log.warning("invalid job cleanup request", error=error.message)
             return
-        self._message(Forgotten(job_id))
+        self._message(JobPurged(job_id))
 
     def _stop(self) -> None:
         self._stopping = True
 
     def _end_all(self) -> None:
-        self._host.close()
+        self._supervisor.close()
         why = f"the worker exited: {self.failed}"
         for task in list(self._tasks.values()):
             if self.failed:
@@ -237,8 +243,8 @@ def main() -> None:
     """Run a worker in the sandbox provided by the agent."""
     logs.setup()
     root = Path(os.environ.get("MESOS_SANDBOX") or Path.cwd()).absolute()
-    place = Place(root, os.environ.get("MESOS_PY_FILES_URL", "").rstrip("/"))
-    worker = Worker(place)
+    dirs = WorkDir(root, os.environ.get("MESOS_PY_FILES_URL", "").rstrip("/"))
+    worker = Worker(dirs)
     worker.run(ExecutorDriver(worker))
     if worker.failed:
         sys.exit(1)

@@ -19,7 +19,7 @@ MAX_MESSAGE: Final = 1000
 MAX_DETAILS: Final = 16 * 1024
 
 # Errors caused by the host, so a retry elsewhere may succeed.
-_OF_THE_PLACE: Final = {
+_HOST_ERRNOS: Final = {
     errno.ENOSPC,
     errno.EDQUOT,
     errno.EFBIG,
@@ -35,7 +35,7 @@ _CHAINED: Final = (
     "was the direct cause of the following exception:",
     "another exception occurred:",
 )
-_NOT_PYTHON: Final = re.compile(r"^(SyntaxError|IndentationError|TabError): ", re.MULTILINE)
+_SYNTAX_ERROR: Final = re.compile(r"^(SyntaxError|IndentationError|TabError): ", re.MULTILINE)
 _FILE: Final = re.compile(r'^ *File "([^"\n]+)", line \d+', re.MULTILINE)
 
 
@@ -50,19 +50,19 @@ class AttemptFailed(Exception):
         self.details = details
 
 
-def of(error: BaseException, blame: Blame, doing: str) -> AttemptFailed:
+def classify(error: BaseException, blame: Blame, doing: str) -> AttemptFailed:
     """Wrap an error raised while `doing` something, such as "reading /data/a.txt".
 
     `blame` is the default category. Host errors override it.
     """
     if isinstance(error, AttemptFailed):
         return error
-    if isinstance(error, MemoryError) or is_of_the_place(error):
+    if isinstance(error, MemoryError) or is_host_error(error):
         blame = "place"
     elif isinstance(error, InvalidValue) and blame == "place":
         # Invalid job properties would fail on every host.
         blame = "job"
-    return AttemptFailed(blame, shortened(f"{doing}: {worded(error)}", MAX_MESSAGE))
+    return AttemptFailed(blame, shortened(f"{doing}: {describe_error(error)}", MAX_MESSAGE))
 
 
 @contextmanager
@@ -71,20 +71,20 @@ def doing(blame: Blame, what: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        raise of(error, blame, what) from error
+        raise classify(error, blame, what) from error
 
 
-def is_of_the_place(error: BaseException) -> bool:
+def is_host_error(error: BaseException) -> bool:
     """Return whether the error, or any of its causes, indicates a host problem."""
     seen: BaseException | None = error
     while seen is not None:
-        if isinstance(seen, OSError) and seen.errno in _OF_THE_PLACE:
+        if isinstance(seen, OSError) and seen.errno in _HOST_ERRNOS:
             return True
         seen = seen.__cause__ or seen.__context__
     return False
 
 
-def worded(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     if isinstance(error, MesosPyError):
         return error.message
     if isinstance(error, OSError) and error.strerror:
@@ -98,7 +98,7 @@ def program_failed(what: str, code: int, tail: str, own_files: set[str]) -> Atte
     `what` names the program. A Python syntax error in the script or in a shipped file (`own_files`)
     fails the whole job, since retries cannot help.
     """
-    details, last = told(tail)
+    details, last = summarize_stderr(tail)
     message = f"{what} {exit_worded(code)}"
     if last:
         message += f": {last}"
@@ -110,7 +110,7 @@ def program_failed(what: str, code: int, tail: str, own_files: set[str]) -> Atte
     )
 
 
-def told(tail: str) -> tuple[str, str]:
+def summarize_stderr(tail: str) -> tuple[str, str]:
     """Return stderr with any traceback moved to the top, and a one-line summary."""
     text = tail.strip("\n")
     last = text.rfind(_TRACEBACK)
@@ -130,7 +130,7 @@ def told(tail: str) -> tuple[str, str]:
 
 
 def _does_not_compile(tail: str, own_files: set[str]) -> bool:
-    errors = list(_NOT_PYTHON.finditer(tail))
+    errors = list(_SYNTAX_ERROR.finditer(tail))
     if not errors:
         return False
     before = tail[: errors[-1].start()]
@@ -142,7 +142,7 @@ def _does_not_compile(tail: str, own_files: set[str]) -> bool:
     return files[-1].rpartition("/")[2] in own_files
 
 
-def split_worded(split: Split | None) -> str:
+def describe_split(split: Split | None) -> str:
     """Describe a split, such as "/data/a.txt bytes 0 to 1000 and 3 others"."""
     if split is None or not split.pieces:
         return ""
@@ -154,7 +154,7 @@ def split_worded(split: Split | None) -> str:
     return f"{text} and {others} others" if others else text
 
 
-def finished(error: AttemptFailed, *, where: str, log: str, counters: Counters) -> Failure:
+def to_failure(error: AttemptFailed, *, where: str, log: str, counters: Counters) -> Failure:
     return Failure(
         blame=error.blame,
         message=error.message,

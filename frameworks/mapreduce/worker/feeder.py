@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 
 from frameworks.mapreduce.data.formats import InputFormat
-from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.model.job import Split
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import Blame
@@ -23,10 +23,10 @@ from frameworks.runtime import exit_status
 from frameworks.runtime.processes import Child, forked
 
 _EVERY_S: Final = 0.25
-_LAST_WORD_S: Final = 10.0
+_FINAL_REPORT_S: Final = 10.0
 
 
-class Fed(msgspec.Struct, frozen=True):
+class FeedReport(msgspec.Struct, frozen=True):
     """A feeder's report: decompressed bytes and lines fed, and its position in the split.
 
     The final report sets either `done`, or `blame` and `message`.
@@ -55,7 +55,7 @@ class Feeder:
         offsets: bool = False,
         form: InputFormat | None = None,
     ) -> None:
-        reader = Reader(split.pieces, conf, offsets=offsets, form=form)
+        reader = LineReader(split.pieces, conf, offsets=offsets, form=form)
         self.stdin, sink = pipe()
         self._reports, reports = os.pipe()
         try:
@@ -68,7 +68,7 @@ class Feeder:
             os.close(sink)
             os.close(reports)
         self._rest = b""
-        self.fed = Fed()
+        self.fed = FeedReport()
 
     def fileno(self) -> int:
         return self._reports
@@ -78,7 +78,7 @@ class Feeder:
         data = os.read(self._reports, 1 << 16)
         *lines, self._rest = (self._rest + data).split(b"\n")
         if lines:
-            self.fed = msgspec.json.decode(lines[-1], type=Fed)
+            self.fed = msgspec.json.decode(lines[-1], type=FeedReport)
         if self.fed.blame is not None:
             raise failures.AttemptFailed(self.fed.blame, self.fed.message)
         if not data and not self.fed.done:
@@ -88,9 +88,9 @@ class Feeder:
             )
         return bool(data)
 
-    def finish(self) -> Fed:
+    def finish(self) -> FeedReport:
         """Wait for the final report after the program exits. Raises AttemptFailed."""
-        until = time.monotonic() + _LAST_WORD_S
+        until = time.monotonic() + _FINAL_REPORT_S
         with selectors.DefaultSelector() as selector:
             selector.register(self, selectors.EVENT_READ)
             # The feeder stops at its next write to the closed pipe. If it is stuck reading, give
@@ -106,30 +106,30 @@ class Feeder:
             self._reports = -1
 
 
-def _feed(split: Split, reader: Reader, sink: int, reports: int) -> int:
+def _feed(split: Split, reader: LineReader, sink: int, reports: int) -> int:
     size = 0
-    said_at = 0.0
+    reported_at = 0.0
 
-    def fed() -> Fed:
-        return Fed(bytes=size, lines=reader.records, position=reader.position)
+    def fed() -> FeedReport:
+        return FeedReport(bytes=size, lines=reader.records, position=reader.position)
 
-    def say(report: Fed) -> None:
+    def send(report: FeedReport) -> None:
         os.write(reports, msgspec.json.encode(report) + b"\n")
 
-    def moved(count: int) -> None:
-        nonlocal size, said_at
+    def on_activity(count: int) -> None:
+        nonlocal size, reported_at
         size += count
         now = time.monotonic()
-        if now - said_at >= _EVERY_S:
-            said_at = now
-            say(fed())
+        if now - reported_at >= _EVERY_S:
+            reported_at = now
+            send(fed())
 
     try:
-        reader.copy_to(sink, moved)
+        reader.copy_to(sink, on_activity)
     except Exception as error:
-        failed = failures.of(error, "data", f"reading {failures.split_worded(split)}")
-        say(msgspec.structs.replace(fed(), blame=failed.blame, message=failed.message))
+        failed = failures.classify(error, "data", f"reading {failures.describe_split(split)}")
+        send(msgspec.structs.replace(fed(), blame=failed.blame, message=failed.message))
         return 1
     os.close(sink)
-    say(msgspec.structs.replace(fed(), done=True))
+    send(msgspec.structs.replace(fed(), done=True))
     return 0

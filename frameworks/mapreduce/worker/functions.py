@@ -32,21 +32,21 @@ Write = Callable[[Any, Any], bytes]
 
 _BUFFER: Final = 1 << 20
 # Entry count and entry length limits for the caches of encoded keys and integers.
-_KEPT: Final = 1 << 15
-_KEPT_SIZE: Final = 64
+_CACHE_ENTRIES: Final = 1 << 15
+_MAX_CACHED_LENGTH: Final = 64
 _OWN_CODE: Final = str(Path(__file__).resolve().parents[1])
 
 
 @dataclass(frozen=True, slots=True)
-class Form:
+class RecordFormat:
     """The intermediate record format: `coded` if all programs are functions, else plain text."""
 
     coded: bool
 
     @staticmethod
-    def of(spec: JobSpec) -> Form:
+    def of(spec: JobSpec) -> RecordFormat:
         programs = (spec.mapper, spec.combiner, spec.reducer)
-        return Form(
+        return RecordFormat(
             spec.reduces > 0
             and spec.reducer is not None
             and all(program.function for program in programs if program is not None)
@@ -54,7 +54,7 @@ class Form:
 
 
 def runner(
-    function: bytes, role: Role, form: Form, cwd: Path, env: Mapping[str, str], word: int
+    function: bytes, role: Role, form: RecordFormat, cwd: Path, env: Mapping[str, str], done_fd: int
 ) -> Callable[[], int]:
     """Return the main function of a child process that runs `function` from stdin to stdout.
 
@@ -68,28 +68,28 @@ def runner(
         os.environ.update(env)
         sys.path[:0] = [str(cwd), *filter(None, env.get("PYTHONPATH", "").split(os.pathsep))]
         sys.argv = [role]
-        _own_streams()
+        _redirect_streams()
         records = Records(os.fdopen(0, "rb", _BUFFER, closefd=False), form.coded)
         coded = form.coded and role != "reducer"
-        write = coded_lines() if coded else text_line
+        write = caching_encoder() if coded else text_line
         try:
             called = unpacked(function)
             _prefer_shipped_modules(cwd)
-            made = records.mapped(called) if role == "mapper" else records.reduced(called)
+            results = records.mapped(called) if role == "mapper" else records.reduced(called)
             with os.fdopen(1, "wb", _BUFFER, closefd=False) as out:
-                write_all(made, out, write)
+                write_all(results, out, write)
         except BrokenPipeError:
             # The attempt process is gone, so there is nowhere to report to.
             return 1
         except Exception as error:
-            _explain(error, records.where)
+            _print_error(error, records.where)
             return 1
         except SystemExit as error:
             # The output has been flushed, so sys.exit(0) is a valid way to stop early.
             if error.code in (None, 0):
-                os.write(word, b"%d" % records.groups)
+                os.write(done_fd, b"%d" % records.groups)
             raise
-        os.write(word, b"%d" % records.groups)
+        os.write(done_fd, b"%d" % records.groups)
         return 0
 
     return run
@@ -104,7 +104,7 @@ def _prefer_shipped_modules(cwd: Path) -> None:
             del sys.modules[name]
 
 
-def _own_streams() -> None:
+def _redirect_streams() -> None:
     """Redirect `sys.stdout` and `sys.stderr` to the log, so that prints are not records.
 
     stderr is unbuffered for prompt reports. stdout is line-buffered, so that partial lines cannot
@@ -135,7 +135,7 @@ class Records:
     def __init__(self, stdin: BinaryIO, coded: bool) -> None:
         self._stdin = stdin
         self._read_key: Read = decoded_key if coded else _text
-        self._read_value: Read = _values_decoded() if coded else _text
+        self._read_value: Read = _caching_decoder() if coded else _text
         self._number = 0
         self.groups = 0
         self._line = b""
@@ -148,9 +148,9 @@ class Records:
         for line in self._stdin:
             self._number += 1
             self._line = line
-            made = mapper(str(line[:-1], "utf-8", "surrogateescape"))
-            if made is not None:
-                yield from made
+            results = mapper(str(line[:-1], "utf-8", "surrogateescape"))
+            if results is not None:
+                yield from results
 
     def reduced(self, reducer: Callable[[Any, Iterator[Any]], Any]) -> Iterator[Any]:
         self._next()
@@ -158,9 +158,9 @@ class Records:
             self.groups += 1
             key = self._line[:-1].partition(b"\t")[0]
             values = self._values(key)
-            made = reducer(self._read_key(key), values)
-            if made is not None:
-                yield from made
+            results = reducer(self._read_key(key), values)
+            if results is not None:
+                yield from results
             for _ in values:
                 # Skip the values that the reducer did not consume.
                 pass
@@ -188,7 +188,7 @@ def _text(data: bytes) -> str:
     return str(data, "utf-8", "surrogateescape")
 
 
-def coded_lines() -> Write:
+def caching_encoder() -> Write:
     """Return a record encoder that caches short string keys and integer values."""
     keys: dict[str, bytes] = {}
     numbers: dict[int, bytes] = {}
@@ -197,20 +197,24 @@ def coded_lines() -> Write:
         front = keys.get(key) if type(key) is str else None
         if front is None:
             front = encoded_key(key) + b"\t"
-            if type(key) is str and len(keys) < _KEPT and len(key) <= _KEPT_SIZE:
+            if type(key) is str and len(keys) < _CACHE_ENTRIES and len(key) <= _MAX_CACHED_LENGTH:
                 keys[key] = front
         # Check the exact type, because True == 1.
         end = numbers.get(value) if type(value) is int else None
         if end is None:
             end = encoded_value(value) + b"\n"
-            if type(value) is int and len(numbers) < _KEPT and len(end) <= _KEPT_SIZE:
+            if (
+                type(value) is int
+                and len(numbers) < _CACHE_ENTRIES
+                and len(end) <= _MAX_CACHED_LENGTH
+            ):
                 numbers[value] = end
         return front + end
 
     return line
 
 
-def _values_decoded() -> Read:
+def _caching_decoder() -> Read:
     """Return a value decoder that caches integers."""
     numbers: dict[bytes, int] = {}
 
@@ -219,32 +223,32 @@ def _values_decoded() -> Read:
         if found is not None:
             return found
         value = decoded_value(data)
-        if type(value) is int and len(numbers) < _KEPT and len(data) <= _KEPT_SIZE:
+        if type(value) is int and len(numbers) < _CACHE_ENTRIES and len(data) <= _MAX_CACHED_LENGTH:
             numbers[data] = value
         return value
 
     return read
 
 
-def write_all(made: Iterator[Any], out: BinaryIO, line: Write) -> None:
+def write_all(results: Iterator[Any], out: BinaryIO, line: Write) -> None:
     """Write all records. Raises InvalidValue for a non-pair or an unencodable record."""
     write = out.write
-    for record in made:
+    for record in results:
         if (type(record) is not tuple and type(record) is not list) or len(record) != 2:
             raise InvalidValue("record", record, "must be a pair (tuple) of key and value")
         key, value = record
         write(line(key, value))
 
 
-def _explain(error: BaseException, where: str) -> None:
+def _print_error(error: BaseException, where: str) -> None:
     """Print the input position and the traceback, without framework frames."""
     if where:
         sys.stderr.write(f"[mapreduce] {where}\n")
-    lines = traceback.format_exception(type(error), error, _of_user(error.__traceback__))
+    lines = traceback.format_exception(type(error), error, _user_frames(error.__traceback__))
     sys.stderr.write("".join(lines))
 
 
-def _of_user(frames: TracebackType | None) -> TracebackType | None:
+def _user_frames(frames: TracebackType | None) -> TracebackType | None:
     """Return the traceback from the first user frame on, or None if it has none."""
     found = frames
     while found is not None and found.tb_frame.f_code.co_filename.startswith(_OWN_CODE):

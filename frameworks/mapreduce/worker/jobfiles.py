@@ -18,7 +18,7 @@ from frameworks.mapreduce.model import codec
 from frameworks.mapreduce.model.job import JobSpec, Shipped
 from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import AttemptFailed, Blame
-from frameworks.mapreduce.worker.work_dir import Place, removed
+from frameworks.mapreduce.worker.work_dir import WorkDir, remove_tree
 from frameworks.runtime import exit_status
 from frameworks.runtime.processes import forked
 
@@ -26,33 +26,33 @@ _SPEC: Final = "job.json"
 _FILES: Final = "files"
 
 
-class _Trouble(msgspec.Struct):
+class _FetchFailure(msgspec.Struct):
     blame: Blame
     message: str
 
 
-def had(place: Place, job_id: str, job_url: str, log: int) -> JobSpec:
+def localize(dirs: WorkDir, job_id: str, job_url: str, log: int) -> JobSpec:
     """Download the job's files if needed and return its specification. Raises AttemptFailed.
 
     The first attempt downloads while others wait on a lock. It uses a child process, because fsspec
     may start threads, which would make later forks unsafe.
     """
-    directory = place.job(job_id)
+    directory = dirs.job(job_id)
     try:
         directory.parent.mkdir(parents=True, exist_ok=True)
-        with place.job_lock(job_id).open("wb") as lock:
+        with dirs.job_lock(job_id).open("wb") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             spec = directory / _SPEC
             if not spec.exists():
-                _fetched_elsewhere(directory, job_url, log)
+                _fetch_in_child(directory, job_url, log)
             return codec.decode(JobSpec, spec.read_bytes(), "job.json")
     except OSError as error:
-        raise failures.of(error, "place", f"downloading the files of {job_id}") from error
+        raise failures.classify(error, "place", f"downloading the files of {job_id}") from error
 
 
-def linked(place: Place, spec: JobSpec, cwd: Path) -> None:
+def link_files(dirs: WorkDir, spec: JobSpec, cwd: Path) -> None:
     """Symlink each shipped file into `cwd`. Raises AttemptFailed."""
-    shared = place.job(spec.job_id) / _FILES
+    shared = dirs.job(spec.job_id) / _FILES
     for one in spec.shipped:
         target = cwd / one.name
         try:
@@ -61,10 +61,10 @@ def linked(place: Place, spec: JobSpec, cwd: Path) -> None:
         except FileExistsError:
             raise AttemptFailed("job", f"shipped file: {one.name}: duplicate name") from None
         except OSError as error:
-            raise failures.of(error, "place", f"linking {one.name}") from error
+            raise failures.classify(error, "place", f"linking {one.name}") from error
 
 
-def _fetched_elsewhere(directory: Path, job_url: str, log: int) -> None:
+def _fetch_in_child(directory: Path, job_url: str, log: int) -> None:
     read, write = os.pipe()
     with os.fdopen(read, "rb") as report:
         try:
@@ -74,12 +74,12 @@ def _fetched_elsewhere(directory: Path, job_url: str, log: int) -> None:
         finally:
             os.close(write)
         try:
-            said = report.read()
+            received = report.read()
             code = child.ended(wait=True) or 0
         finally:
             child.kill()
-    if said:
-        trouble = msgspec.json.decode(said, type=_Trouble)
+    if received:
+        trouble = msgspec.json.decode(received, type=_FetchFailure)
         raise AttemptFailed(trouble.blame, trouble.message)
     if code:
         raise AttemptFailed("place", f"fetching the job's files {exit_status.exit_worded(code)}")
@@ -89,8 +89,8 @@ def _fetch(directory: Path, job_url: str, report: int) -> int:
     try:
         _fetch_all(directory, job_url)
     except Exception as error:
-        failed = failures.of(error, "place", f"reading {job_url}")
-        os.write(report, msgspec.json.encode(_Trouble(failed.blame, failed.message)))
+        failed = failures.classify(error, "place", f"reading {job_url}")
+        os.write(report, msgspec.json.encode(_FetchFailure(failed.blame, failed.message)))
         return 1
     return 0
 
@@ -99,7 +99,7 @@ def _fetch_all(directory: Path, job_url: str) -> None:
     fs, path = files.resolve(job_url, {})
     data = fs.cat_file(path)
     spec = codec.decode(JobSpec, data, "job.json")
-    removed(directory)
+    remove_tree(directory)
     shared = directory / _FILES
     shared.mkdir(parents=True)
     for one in spec.shipped:
@@ -110,11 +110,11 @@ def _fetch_all(directory: Path, job_url: str) -> None:
             if isinstance(error, FileNotFoundError):
                 # A missing source file would fail on every host.
                 blame = "job"
-            raise failures.of(error, blame, f"shipping {one.url} as {one.name}") from error
+            raise failures.classify(error, blame, f"shipping {one.url} as {one.name}") from error
     # Write job.json last and atomically: it marks the download as complete.
-    interim = directory / f"{_SPEC}.part"
-    interim.write_bytes(data)
-    interim.rename(directory / _SPEC)
+    temporary = directory / f"{_SPEC}.part"
+    temporary.write_bytes(data)
+    temporary.rename(directory / _SPEC)
 
 
 def _fetch_one(shipped: Shipped, shared: Path, conf: Mapping[str, str]) -> None:

@@ -24,15 +24,21 @@ from frameworks.mapreduce.data.parts import output_codec, part_name
 from frameworks.mapreduce.model import codec, ids
 from frameworks.mapreduce.model.ids import AttemptName, Kind
 from frameworks.mapreduce.model.job import JobSpec, Split
-from frameworks.mapreduce.model.messages import FetchFailed, MapOutput, Maps, Running, WantMaps
+from frameworks.mapreduce.model.messages import (
+    AttemptReport,
+    FetchFailed,
+    GetMapOutputs,
+    MapOutput,
+    MapOutputs,
+)
 from frameworks.mapreduce.model.work import Counters, Failure, MapDone, ReduceDone, Segment, Work
-from frameworks.mapreduce.worker.reports import Tally
-from frameworks.mapreduce.worker.supervisor import Finished, Host, Outcome, Reported
-from frameworks.mapreduce.worker.work_dir import Place, removed
+from frameworks.mapreduce.worker.reports import TaskCounters
+from frameworks.mapreduce.worker.supervisor import Finished, Outcome, Reported, Supervisor
+from frameworks.mapreduce.worker.work_dir import WorkDir, remove_tree
 from mesos_py.errors import AlreadyExists
 
 # Map output locations per reply.
-_ANSWER: Final = 500
+_OUTPUTS_PER_REPLY: Final = 500
 _POLL_S: Final = 1.0
 
 
@@ -48,9 +54,9 @@ class Started:
 
 
 @dataclass(frozen=True, slots=True)
-class Moved:
+class Progressed:
     attempt: str
-    running: Running
+    running: AttemptReport
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +68,7 @@ class AttemptEnded:
     seconds: float
 
 
-LocalEvent = Planned | Started | Moved | AttemptEnded
+LocalEvent = Planned | Started | Progressed | AttemptEnded
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +130,7 @@ def run_local(
             output.remove()
         for path in [path for path in root.iterdir() if path != logs]:
             if path.is_dir():
-                removed(path)
+                remove_tree(path)
             else:
                 path.unlink()
         if logs is None:
@@ -218,14 +224,14 @@ class _LocalJob:
         self._output = output
         self._root = root
         self._parallel = parallel
-        self._tell = on_event or (lambda _event: None)
+        self._emit = on_event or (lambda _event: None)
         self._maps = [_Task("map", number, split) for number, split in enumerate(planned)]
         self._reduces = [_Task("reduce", number) for number in range(spec.reduces)]
         self._waiting = deque(self._maps or self._reduces)
         self._runs: dict[str, _Run] = {}
         self._outputs: list[_MapOutput] = []
         self._phases: dict[Kind, _Phase] = {"map": _Phase(), "reduce": _Phase()}
-        self._tally = Tally()
+        self._counters = TaskCounters()
         self._given_up = 0
         self._failure: tuple[str, Failure] | None = None
         self._job_url = str(root / "staging" / "job.json")
@@ -234,25 +240,25 @@ class _LocalJob:
         staged = Path(self._job_url)
         staged.parent.mkdir()
         staged.write_bytes(codec.encode_versioned(self._spec))
-        self._tell(Planned(len(self._maps), len(self._reduces)))
-        host = Host(Place(self._root))
+        self._emit(Planned(len(self._maps), len(self._reduces)))
+        supervisor = Supervisor(WorkDir(self._root))
         try:
             while self._waiting or self._runs:
-                self._start(host)
-                for event in host.poll(_POLL_S):
+                self._start(supervisor)
+                for event in supervisor.poll(_POLL_S):
                     if isinstance(event, Reported):
-                        self._tell(Moved(event.attempt, event.running))
-                    elif isinstance(event, WantMaps):
-                        self._answer(host, event)
+                        self._emit(Progressed(event.attempt, event.running))
+                    elif isinstance(event, GetMapOutputs):
+                        self._reply(supervisor, event)
                     elif isinstance(event, FetchFailed):
                         self._lost(event)
                     else:
-                        self._ended(host, event)
+                        self._ended(supervisor, event)
         finally:
-            host.close()
+            supervisor.close()
         return self._outcome()
 
-    def _start(self, host: Host) -> None:
+    def _start(self, supervisor: Supervisor) -> None:
         while self._waiting:
             # A rerun map bypasses the limit, since reduces waiting for it may hold every slot.
             again = self._waiting[0].kind == "map" and self._waiting[0].attempts_done
@@ -265,8 +271,8 @@ class _LocalJob:
             phase = self._phases[task.kind]
             phase.started_s = phase.started_s or now
             self._runs[str(name)] = _Run(task, now)
-            self._tell(Started(str(name)))
-            host.start(self._work(name, task))
+            self._emit(Started(str(name)))
+            supervisor.start(self._work(name, task))
 
     def _work(self, name: AttemptName, task: _Task) -> Work:
         of_map = task.kind == "map"
@@ -281,7 +287,7 @@ class _LocalJob:
             mem_mb=memory.of(self._spec.conf),
         )
 
-    def _answer(self, host: Host, want: WantMaps) -> None:
+    def _reply(self, supervisor: Supervisor, want: GetMapOutputs) -> None:
         run = self._runs.get(want.attempt)
         if run is None:
             return
@@ -294,9 +300,9 @@ class _LocalJob:
                 path=one.done.path,
                 segment=one.done.segments[run.task.number],
             )
-            for one in self._outputs[want.since : want.since + _ANSWER]
+            for one in self._outputs[want.since : want.since + _OUTPUTS_PER_REPLY]
         )
-        host.tell(want.attempt, Maps(want.attempt, want.since, outputs))
+        supervisor.send_outputs(want.attempt, MapOutputs(want.attempt, want.since, outputs))
 
     def _lost(self, event: FetchFailed) -> None:
         """Requeue the maps whose output files have disappeared."""
@@ -305,17 +311,17 @@ class _LocalJob:
                 task.done = ""
                 self._waiting.appendleft(task)
 
-    def _ended(self, host: Host, event: Finished) -> None:
+    def _ended(self, supervisor: Supervisor, event: Finished) -> None:
         run = self._runs.pop(event.attempt)
         now = time.monotonic()
         self._phases[run.task.kind].ended_s = now
-        self._tell(AttemptEnded(event.attempt, event.outcome, now - run.started_s))
+        self._emit(AttemptEnded(event.attempt, event.outcome, now - run.started_s))
         if isinstance(event.outcome, Failure):
-            self._failed(host, event.attempt, run.task, event.outcome)
+            self._failed(supervisor, event.attempt, run.task, event.outcome)
         elif event.outcome is not None and self._failure is None:
             self._finished(event.attempt, run.task, event.outcome)
 
-    def _failed(self, host: Host, attempt: str, task: _Task, failure: Failure) -> None:
+    def _failed(self, supervisor: Supervisor, attempt: str, task: _Task, failure: Failure) -> None:
         task.failed += 1
         allowed = properties.MAP_ATTEMPTS if task.kind == "map" else properties.REDUCE_ATTEMPTS
         if self._failure is not None:
@@ -335,7 +341,7 @@ class _LocalJob:
         self._failure = (attempt, failure)
         self._waiting.clear()
         for other in self._runs:
-            host.kill(other)
+            supervisor.kill(other)
 
     def _finished(self, attempt: str, task: _Task, outcome: MapDone | ReduceDone) -> None:
         name = ids.parse_attempt(attempt)
@@ -347,7 +353,7 @@ class _LocalJob:
         if first:
             for group, counters in outcome.counters.items():
                 for counter, amount in counters.items():
-                    self._tally.add(group, counter, amount)
+                    self._counters.add(group, counter, amount)
 
     def _done(self, attempt: str, task: _Task, outcome: MapDone | ReduceDone) -> None:
         first = not task.attempts_done
@@ -361,7 +367,7 @@ class _LocalJob:
     def _outcome(self) -> LocalOutcome:
         attempt, failure = self._failure or ("", None)
         return LocalOutcome(
-            counters=self._tally.all(),
+            counters=self._counters.all(),
             maps=len(self._maps),
             reduces=len(self._reduces),
             maps_given_up=self._given_up,

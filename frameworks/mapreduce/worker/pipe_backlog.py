@@ -16,24 +16,24 @@ from typing import Final
 _INT: Final = 4
 
 
-class Unread:
+class PipeBacklog:
     """A probe of one pipe's backlog, which calls `on_activity` when the backlog shrinks."""
 
-    def __init__(self, pipe: int, moved: Callable[[], None]) -> None:
+    def __init__(self, pipe: int, on_activity: Callable[[], None]) -> None:
         """Identify the pipe from either of its descriptors, which may be closed afterwards."""
         self._pipe = _identity(os.fstat(pipe))
-        self._moved = moved
+        self._on_activity = on_activity
         self._last = 0
 
     def bytes_at(self, pid: int) -> int:
         """Return the unread bytes in the pipe, or 0 if it is no longer the stdin of `pid`."""
-        found = self._look(Path("/proc", str(pid), "fd", "0"))
+        found = self._measure(Path("/proc", str(pid), "fd", "0"))
         if found < self._last:
-            self._moved()
+            self._on_activity()
         self._last = found
         return found
 
-    def _look(self, path: Path) -> int:
+    def _measure(self, path: Path) -> int:
         # Open it only briefly: holding an end would suppress the writer's EPIPE or the reader's
         # EOF.
         try:

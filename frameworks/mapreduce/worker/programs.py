@@ -24,7 +24,7 @@ PIPE_BYTES: Final = 1 << 20
 
 
 @dataclass(slots=True)
-class Running:
+class RunningProgram:
     """A running mapper, combiner or reducer process.
 
     Attributes:
@@ -40,7 +40,7 @@ class Running:
     stdin: int
     stdout: int
     stderr: int
-    word: int = -1
+    done_fd: int = -1
     complete: bool = True
     groups: int = 0
 
@@ -53,12 +53,12 @@ class Running:
         """Kill the program and close its pipes. Idempotent."""
         self.child.kill()
         self.close_stdin()
-        if self.word >= 0:
+        if self.done_fd >= 0:
             with contextlib.suppress(BlockingIOError, ValueError):
-                self.groups = int(os.read(self.word, 20))
+                self.groups = int(os.read(self.done_fd, 20))
                 self.complete = True
-            os.close(self.word)
-            self.word = -1
+            os.close(self.done_fd)
+            self.done_fd = -1
         for fd in (self.stdout, self.stderr):
             if fd >= 0:
                 os.close(fd)
@@ -73,8 +73,12 @@ class Launcher:
     env: Mapping[str, str]
 
     def start(
-        self, program: Program, role: functions.Role, form: functions.Form, stdin: int | None = None
-    ) -> Running:
+        self,
+        program: Program,
+        role: functions.Role,
+        form: functions.RecordFormat,
+        stdin: int | None = None,
+    ) -> RunningProgram:
         """Start a program, taking ownership of `stdin` or creating a pipe. Raises AttemptFailed."""
         what = f"{role}: {program.command}" if program.command else f"{role}: function"
         own: list[int] = []
@@ -95,16 +99,18 @@ class Launcher:
             own.append(err)
             given.append(err_end)
             std = (stdin, out_end, err_end)
-            word = -1
+            done_fd = -1
             if program.command:
-                child = self._executed(program.command, role, std)
+                child = self._spawn(program.command, role, std)
             else:
-                word, word_end = os.pipe()
-                own.append(word)
-                given.append(word_end)
-                os.set_blocking(word, False)
-                run = functions.runner(program.function, role, form, self.cwd, self.env, word_end)
-                child = forked(run, fds=(word_end,), std=std)
+                done_fd, done_write_fd = os.pipe()
+                own.append(done_fd)
+                given.append(done_write_fd)
+                os.set_blocking(done_fd, False)
+                run = functions.runner(
+                    program.function, role, form, self.cwd, self.env, done_write_fd
+                )
+                child = forked(run, fds=(done_write_fd,), std=std)
         except BaseException:
             for fd in own:
                 os.close(fd)
@@ -114,14 +120,14 @@ class Launcher:
                 os.close(fd)
         for fd in (out, err):
             os.set_blocking(fd, False)
-        return Running(what, child, feed, out, err, word, complete=word < 0)
+        return RunningProgram(what, child, feed, out, err, done_fd, complete=done_fd < 0)
 
-    def _executed(self, command: str, role: str, std: tuple[int, int, int]) -> Child:
-        words = self.words(command, role)
+    def _spawn(self, command: str, role: str, std: tuple[int, int, int]) -> Child:
+        argv = self.argv(command, role)
         try:
             # Popen is used only for its fast vfork. Child does the waiting.
             process = subprocess.Popen(
-                words,
+                argv,
                 cwd=self.cwd,
                 env=self.env,
                 stdin=std[0],
@@ -130,37 +136,37 @@ class Launcher:
                 process_group=0,
             )
         except OSError as error:
-            raise _not_started(role, command, self._named(words[0]), error) from error
+            raise _start_error(role, command, self._relative_name(argv[0]), error) from error
         child = Child(process.pid)
         # Keep Popen from reaping the process or warning about it.
         process.returncode = 0
         return child
 
-    def words(self, command: str, role: str) -> list[str]:
+    def argv(self, command: str, role: str) -> list[str]:
         """Split a command into argv and check that its program exists. Raises AttemptFailed."""
         try:
-            words = shlex.split(command)
+            argv = shlex.split(command)
         except ValueError as error:
             raise AttemptFailed(
                 "job", f"{role}: {command}: invalid command line: {error}"
             ) from None
-        if not words:
+        if not argv:
             raise AttemptFailed("job", f"{role}: the command is empty")
-        shipped = self.cwd / words[0]
-        if "/" in words[0] and not words[0].startswith("/"):
-            words[0] = str(shipped)
+        shipped = self.cwd / argv[0]
+        if "/" in argv[0] and not argv[0].startswith("/"):
+            argv[0] = str(shipped)
         if shipped.is_file() and not os.access(shipped, os.X_OK):
             _make_executable(shipped)
-        if shutil.which(words[0], path=self.env["PATH"]) is None and not shipped.is_file():
-            name = self._named(words[0])
+        if shutil.which(argv[0], path=self.env["PATH"]) is None and not shipped.is_file():
+            name = self._relative_name(argv[0])
             raise AttemptFailed(
                 "place",
                 f"{role}: {command}: program {name} not found in the job's files or in PATH",
                 missing=name,
             )
-        return words
+        return argv
 
-    def _named(self, program: str) -> str:
+    def _relative_name(self, program: str) -> str:
         """Strip the attempt directory from a path, so that the name is the same on all agents."""
         return program.removeprefix(f"{self.cwd}/")
 
@@ -178,7 +184,7 @@ def _make_executable(path: Path) -> None:
         path.chmod(path.stat().st_mode | 0o111)
 
 
-def _not_started(role: str, command: str, program: str, error: OSError) -> AttemptFailed:
+def _start_error(role: str, command: str, program: str, error: OSError) -> AttemptFailed:
     if error.errno == errno.ENOEXEC:
         return AttemptFailed(
             "job",

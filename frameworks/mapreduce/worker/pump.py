@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator, Iterator
 from typing import Final, Protocol
 
 from frameworks.mapreduce.worker.failures import AttemptFailed, program_failed
-from frameworks.mapreduce.worker.programs import Running
+from frameworks.mapreduce.worker.programs import RunningProgram
 from frameworks.mapreduce.worker.reports import Reports
 
 CHUNK: Final = 1 << 20
@@ -17,13 +17,13 @@ MAX_LINE: Final = 1 << 30
 _TICK_S: Final = 0.25
 # After a program exits, its descendants may still hold stdout. Stop reading once they have been
 # idle this long.
-_LEFT_BEHIND_S: Final = 5.0
+_ORPHAN_IDLE_S: Final = 5.0
 
 
-class Watch(Protocol):
+class ActivityObserver(Protocol):
     """An observer of program activity, which may raise to time out the attempt."""
 
-    def moved(self) -> None:
+    def on_activity(self) -> None:
         """Record that data was read or written."""
 
     def tick(self) -> None:
@@ -39,9 +39,9 @@ class Pump:
 
     def __init__(
         self,
-        running: Running,
+        running: RunningProgram,
         reports: Reports,
-        watch: Watch,
+        watch: ActivityObserver,
         also: dict[int, Callable[[], bool]] | None = None,
     ) -> None:
         self._running = running
@@ -54,7 +54,7 @@ class Pump:
         self._unwritten = memoryview(b"")
         self._ended = False
         # Time of the program's exit or of the latest output.
-        self._heard_at = 0.0
+        self._last_activity_s = 0.0
 
     def run(self, blocks: Iterator[bytes] | None = None) -> Generator[bytes]:
         """Feed `blocks`, if given, to the program and yield its output in whole lines.
@@ -79,7 +79,7 @@ class Pump:
                     else:
                         self._other(key)
                 self._watch.tick()
-                if self._is_left_behind():
+                if self._orphans_are_idle():
                     break
             if self._rest:
                 yield b"".join((*self._rest, b"\n"))
@@ -116,8 +116,8 @@ class Pump:
         if not chunk:
             self._selector.unregister(fd)
             return
-        self._heard_at = time.monotonic()
-        self._watch.moved()
+        self._last_activity_s = time.monotonic()
+        self._watch.on_activity()
         cut = chunk.rfind(b"\n") + 1
         if cut == 0:
             self._hold(chunk)
@@ -133,7 +133,7 @@ class Pump:
             self._hold(chunk[cut:])
         yield block
         # Time spent by the consumer must not count towards the timeout.
-        self._watch.moved()
+        self._watch.on_activity()
 
     def _hold(self, part: bytes) -> None:
         """Buffer a partial line, failing the attempt if it exceeds `MAX_LINE`."""
@@ -152,8 +152,8 @@ class Pump:
             except BlockingIOError:
                 return
             if chunk:
-                self._heard_at = time.monotonic()
-                self._watch.moved()
+                self._last_activity_s = time.monotonic()
+                self._watch.on_activity()
                 self._stderr.feed(chunk)
             else:
                 self._selector.unregister(fd)
@@ -161,7 +161,7 @@ class Pump:
             self._selector.unregister(fd)
             self._running.child.ended(wait=True)
             self._ended = True
-            self._heard_at = time.monotonic()
+            self._last_activity_s = time.monotonic()
             self._stop_feeding()
         elif not self._also[fd]():
             self._selector.unregister(fd)
@@ -177,7 +177,7 @@ class Pump:
             # The program closed stdin. Its exit code decides whether that is a failure.
             self._stop_feeding()
             return
-        self._watch.moved()
+        self._watch.on_activity()
         self._unwritten = self._unwritten[count:]
         if not self._unwritten and blocks is not None:
             self._next_block(blocks)
@@ -185,13 +185,13 @@ class Pump:
     def _next_block(self, blocks: Iterator[bytes]) -> None:
         stdin = self._running.stdin
         for block in blocks:
-            self._watch.moved()
+            self._watch.on_activity()
             if block:
                 self._unwritten = memoryview(block)
                 if stdin not in self._selector.get_map():
                     self._register(stdin, selectors.EVENT_WRITE, "in")
                 return
-        self._watch.moved()
+        self._watch.on_activity()
         self._stop_feeding()
 
     def _stop_feeding(self) -> None:
@@ -202,16 +202,16 @@ class Pump:
             self._running.close_stdin()
         self._unwritten = memoryview(b"")
 
-    def _is_left_behind(self) -> bool:
+    def _orphans_are_idle(self) -> bool:
         if not self._ended:
             return False
-        return time.monotonic() - self._heard_at > _LEFT_BEHIND_S and self._is_silent()
+        return time.monotonic() - self._last_activity_s > _ORPHAN_IDLE_S and self._has_no_output()
 
-    def _is_silent(self) -> bool:
+    def _has_no_output(self) -> bool:
         return not any(key.data in ("out", "err") for key, _ in self._selector.select(0))
 
 
-def checked(pump: Pump, what: str, reports: Reports, own_files: set[str], strict: bool) -> None:
+def check_exit(pump: Pump, what: str, reports: Reports, own_files: set[str], strict: bool) -> None:
     """Raise AttemptFailed if the program was killed or a function exited prematurely.
 
     With `strict`, any non-zero exit code is also a failure.

@@ -14,14 +14,14 @@ from frameworks.mapreduce.data.shuffle.fetch import Shuffle
 from frameworks.mapreduce.data.shuffle.segments import codec_of
 from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.model.job import Program
-from frameworks.mapreduce.model.messages import FetchFailed, WantMaps
+from frameworks.mapreduce.model.messages import FetchFailed, GetMapOutputs
 from frameworks.mapreduce.model.work import ReduceDone
 from frameworks.mapreduce.worker import streaming
 from frameworks.mapreduce.worker.aggregate import aggregate
 from frameworks.mapreduce.worker.attempt import Attempt
 from frameworks.mapreduce.worker.failures import AttemptFailed, doing
-from frameworks.mapreduce.worker.pipe_backlog import Unread
-from frameworks.mapreduce.worker.programs import Running
+from frameworks.mapreduce.worker.pipe_backlog import PipeBacklog
+from frameworks.mapreduce.worker.programs import RunningProgram
 
 _EVERY_S = 1.0
 # Progress after the copy phase, and once the reducer has read all input.
@@ -38,69 +38,71 @@ def run(attempt: Attempt) -> ReduceDone:
     # ready.
     early = attempt.start(program, "reducer") if program.function else None
     try:
-        return _reduced(attempt, program, early)
+        return _reduce(attempt, program, early)
     finally:
         if early is not None:
             early.close()
 
 
-def _reduced(attempt: Attempt, program: Program, early: Running | None) -> ReduceDone:
-    spec, tally = attempt.spec, attempt.tally
+def _reduce(attempt: Attempt, program: Program, early: RunningProgram | None) -> ReduceDone:
+    spec, counters = attempt.spec, attempt.counters
     keys = Keys.of(spec.conf)
     shuffle = _shuffle(attempt, keys)
-    attempt.progress.ahead = lambda: (_COPYING * shuffle.progress, "copy")
+    attempt.progress.measure = lambda: (_COPYING * shuffle.progress, "copy")
     merged = shuffle.run()
     with _Listener(attempt, shuffle) as listener, closing(merged):
         with doing("fetch", "fetching map outputs"):
             first = next(merged, b"")
         listener.copied = True
-        tally.task("SHUFFLED_MAPS", attempt.work.maps)
-        tally.task("REDUCE_SHUFFLE_BYTES", shuffle.fetched_bytes + shuffle.local_bytes)
+        counters.task("SHUFFLED_MAPS", attempt.work.maps)
+        counters.task("REDUCE_SHUFFLE_BYTES", shuffle.fetched_bytes + shuffle.local_bytes)
         running = early or attempt.start(program, "reducer")
-        blocks = _counted(attempt, running, itertools.chain((first,), merged), listener.raw_bytes)
-        size = _into_part(attempt, _output(attempt, running, blocks))
+        blocks = _track_input(
+            attempt, running, itertools.chain((first,), merged), listener.raw_bytes
+        )
+        size = _write_part(attempt, _output(attempt, running, blocks))
     if program.function:
-        tally.task("REDUCE_INPUT_GROUPS", running.groups)
-    tally.task("SPILLED_RECORDS", shuffle.spilled_records)
+        counters.task("REDUCE_INPUT_GROUPS", running.groups)
+    counters.task("SPILLED_RECORDS", shuffle.spilled_records)
     attempt.add_usage()
-    return ReduceDone(part=size, counters=tally.all())
+    return ReduceDone(part=size, counters=counters.all())
 
 
 def _shuffle(attempt: Attempt, keys: Keys) -> Shuffle:
-    name, spec = str(attempt.place.name), attempt.spec
+    name, spec = str(attempt.dirs.name), attempt.spec
     return Shuffle(
         keys,
         attempt.sort_bytes,
-        attempt.place.spill,
+        attempt.dirs.spill,
         properties.PARALLEL_COPIES.of(spec.conf),
         attempt.work.maps,
-        lambda since: attempt.channel.send(WantMaps(name, since)),
+        lambda since: attempt.channel.send(GetMapOutputs(name, since)),
         lost=lambda attempts, why: attempt.channel.send(FetchFailed(name, attempts, why)),
         codec=codec_of(spec),
         timeout_s=properties.SHUFFLE_TIMEOUT_MS.of(spec.conf) / 1000,
     )
 
 
-def _counted(
-    attempt: Attempt, running: Running, blocks: Iterator[bytes], all_bytes: int
+def _track_input(
+    attempt: Attempt, running: RunningProgram, blocks: Iterator[bytes], all_bytes: int
 ) -> Iterator[bytes]:
     seen = 0
-    unread = Unread(running.stdin, attempt.progress.moved)
+    unread = PipeBacklog(running.stdin, attempt.progress.on_activity)
 
     def count(lines: int, size: int) -> None:
         nonlocal seen
         seen += size
-        attempt.tally.task("REDUCE_INPUT_RECORDS", lines)
+        attempt.counters.task("REDUCE_INPUT_RECORDS", lines)
 
-    def ahead() -> tuple[float, str]:
+    def measure() -> tuple[float, str]:
         read = max(0, seen - unread.bytes_at(running.child.pid)) / max(all_bytes, 1)
         return _COPYING + (_REDUCING - _COPYING) * min(read, 1.0), "reduce"
 
-    attempt.progress.ahead = ahead
+    attempt.progress.measure = measure
     return streaming.counted(blocks, count)
 
 
-def _output(attempt: Attempt, running: Running, blocks: Iterator[bytes]) -> Iterator[bytes]:
+def _output(attempt: Attempt, running: RunningProgram, blocks: Iterator[bytes]) -> Iterator[bytes]:
     """Reduce merged map output to the lines of the part file."""
     conf = attempt.spec.conf
     built_in = "" if formats.is_raw(conf) else properties.REDUCER_CLASS.of(conf)
@@ -118,17 +120,17 @@ def _records(attempt: Attempt, blocks: Iterator[bytes]) -> Iterator[tuple[bytes,
     keys = Keys.of(attempt.spec.conf)
     for block in blocks:
         # One key can take long and produces no output meanwhile.
-        attempt.progress.say_at_times()
+        attempt.progress.report_if_due()
         yield from formats.pairs(block, keys)
 
 
-def _into_part(attempt: Attempt, blocks: Iterator[bytes]) -> int:
-    tally = attempt.tally
-    tally.task("REDUCE_OUTPUT_RECORDS", 0)
-    return attempt.into_part(
+def _write_part(attempt: Attempt, blocks: Iterator[bytes]) -> int:
+    counters = attempt.counters
+    counters.task("REDUCE_OUTPUT_RECORDS", 0)
+    return attempt.write_part(
         streaming.counted(
             blocks,
-            lambda lines, _size: tally.task("REDUCE_OUTPUT_RECORDS", lines),
+            lambda lines, _size: counters.task("REDUCE_OUTPUT_RECORDS", lines),
         )
     )
 
@@ -169,4 +171,4 @@ class _Listener:
                         self._sizes |= {one.map: one.segment.raw for one in maps.outputs}
                         self._shuffle.offer(maps)
                 if not self.copied:
-                    self._attempt.progress.say_at_times()
+                    self._attempt.progress.report_if_due()

@@ -30,7 +30,7 @@ _REPORT: Final = b"reporter:"
 _COUNTER: Final = re.compile(r"reporter:counter:([^,]+),(.+),\s*(-?\d{1,18})\s*")
 
 
-class Tally:
+class TaskCounters:
     """An attempt's counters, bounded in number and name length."""
 
     def __init__(self) -> None:
@@ -70,9 +70,9 @@ class Reports:
     failure messages.
     """
 
-    def __init__(self, tally: Tally, log: Callable[[bytes], object]) -> None:
+    def __init__(self, counters: TaskCounters, log: Callable[[bytes], object]) -> None:
         self.status = ""
-        self._tally = tally
+        self._counters = counters
         self._log = log
         self._logged = 0
         self._tail: deque[bytes] = deque()
@@ -91,14 +91,14 @@ class Reports:
             data = data[-TAIL:].partition(b"\n")[2] or data[-TAIL:]
         return data.decode("utf-8", "replace")
 
-    def say(self, text: str) -> None:
+    def log_message(self, text: str) -> None:
         """Write a framework message to the attempt's log."""
         self._log(f"[mapreduce] {text}\n".encode())
 
-    def take(self, line: bytes) -> None:
+    def handle_line(self, line: bytes) -> None:
         """Apply a reporter line, or log any other line."""
         if not line.startswith(_REPORT):
-            self.keep(line)
+            self.log_output(line)
             return
         text = line.decode("utf-8", "replace").rstrip("\r\n")
         if text.startswith("reporter:status:"):
@@ -106,19 +106,19 @@ class Reports:
             return
         found = _COUNTER.fullmatch(text)
         if found is None:
-            self.keep(line)
-        elif not self._tally.add(found[1], found[2], int(found[3])) and not self._full:
+            self.log_output(line)
+        elif not self._counters.add(found[1], found[2], int(found[3])) and not self._full:
             self._full = True
-            self.say(f"more than {MAX_COUNTERS} counters: ignoring new ones")
+            self.log_message(f"more than {MAX_COUNTERS} counters: ignoring new ones")
 
-    def keep(self, data: bytes) -> None:
+    def log_output(self, data: bytes) -> None:
         """Append ordinary output to the log and the tail."""
         self._tail.append(data[-TAIL:])
         self._tail_bytes += min(len(data), TAIL)
         while self._tail_bytes - len(self._tail[0]) >= TAIL:
             self._tail_bytes -= len(self._tail.popleft())
         if self._logged <= MAX_LOG < self._logged + len(data):
-            self.say(f"log truncated after {MAX_LOG} bytes")
+            self.log_message(f"log truncated after {MAX_LOG} bytes")
         self._logged += len(data)
         if self._logged <= MAX_LOG:
             self._log(data)
@@ -138,15 +138,15 @@ class Stderr:
         self._rest = data[cut:]
         if _REPORT in data[:cut]:
             for line in data[:cut].splitlines(keepends=True):
-                self._reports.take(line)
+                self._reports.handle_line(line)
         elif cut:
-            self._reports.keep(data[:cut])
+            self._reports.log_output(data[:cut])
         if len(self._rest) > MAX_LINE:
-            self._reports.keep(self._rest)
+            self._reports.log_output(self._rest)
             self._rest = b""
 
     def end(self) -> None:
         """Flush an unterminated last line at EOF."""
         if self._rest:
-            self._reports.take(self._rest + b"\n")
+            self._reports.handle_line(self._rest + b"\n")
             self._rest = b""

@@ -6,14 +6,14 @@ from collections.abc import Callable, Iterator, Mapping
 
 from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.data import formats
-from frameworks.mapreduce.data.blocks import Lines, lines_in
+from frameworks.mapreduce.data.blocks import Lines, count_lines
 from frameworks.mapreduce.data.sort.keys import Keys, separator
 
 
 def counted(blocks: Iterator[bytes], count: Callable[[int, int], None]) -> Iterator[bytes]:
     """Yield blocks unchanged, calling `count(lines, bytes)` for each."""
     for block in blocks:
-        count(lines_in(block), len(block))
+        count(count_lines(block), len(block))
         yield block
 
 

@@ -19,7 +19,7 @@ from mesos_py.errors import InvalidValue
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class WorkDir:
     """A worker's directory. `files_url` is its HTTP URL without a trailing slash, or ""."""
 
     root: Path
@@ -34,12 +34,12 @@ class Place:
     def published(self, job_id: str) -> Path:
         return self.root / "published" / ids.checked_job_id("job", job_id)
 
-    def attempt(self, attempt: str) -> AttemptPlace:
+    def attempt(self, attempt: str) -> AttemptDir:
         """Return the paths of an attempt. Raises InvalidValue for an invalid id."""
         name = ids.parse_attempt(attempt)
         if name is None:
             raise InvalidValue("attempt", attempt, "is not a valid attempt id")
-        return AttemptPlace(self, name)
+        return AttemptDir(self, name)
 
     def url(self, path: Path) -> str:
         """Return the URL at which the agent serves `path`, or the path if it is not served."""
@@ -50,18 +50,20 @@ class Place:
     def forget(self, job_id: str) -> None:
         """Delete a job's files except its logs. Idempotent. Raises OSError."""
         for path in (self.job(job_id), self.published(job_id)):
-            removed(path)
+            remove_tree(path)
         self.job_lock(job_id).unlink(missing_ok=True)
 
 
 @dataclass(frozen=True, slots=True)
-class AttemptPlace:
-    place: Place
+class AttemptDir:
+    """The paths of one attempt within a worker's directory."""
+
+    worker: WorkDir
     name: ids.AttemptName
 
     @property
     def root(self) -> Path:
-        return self.place.root / "work" / str(self.name)
+        return self.worker.root / "work" / str(self.name)
 
     @property
     def work(self) -> Path:
@@ -81,22 +83,22 @@ class AttemptPlace:
 
     @property
     def out(self) -> Path:
-        return self.place.published(self.name.job_id) / f"{self.name}.out"
+        return self.worker.published(self.name.job_id) / f"{self.name}.out"
 
     @property
     def log(self) -> Path:
-        return self.place.root / "logs" / self.name.job_id / f"{self.name}.log"
+        return self.worker.root / "logs" / self.name.job_id / f"{self.name}.log"
 
     def make(self, work: bytes) -> None:
         """Create empty attempt directories and write `work.json`. Raises OSError."""
-        removed(self.root)
+        remove_tree(self.root)
         for path in (self.cwd, self.tmp, self.spill, self.log.parent):
             path.mkdir(parents=True, exist_ok=True)
         self.work.write_bytes(work)
 
     def clear(self, *, keep_output: bool) -> None:
         """Delete a finished attempt's working files, keeping its log. Raises OSError."""
-        removed(self.root)
+        remove_tree(self.root)
         if not keep_output:
             self.out.unlink(missing_ok=True)
         # Partial output of an attempt that was killed while writing.
@@ -104,7 +106,7 @@ class AttemptPlace:
             unfinished.unlink(missing_ok=True)
 
 
-def removed(path: Path) -> None:
+def remove_tree(path: Path) -> None:
     """Delete a directory tree if it exists, fixing permissions that block the removal."""
     try:
         shutil.rmtree(path)

@@ -41,14 +41,14 @@ class Kill(msgspec.Struct, frozen=True, tag="Kill"):
     attempt: str
 
 
-class Gone(msgspec.Struct, frozen=True, tag="Gone"):
+class Exited(msgspec.Struct, frozen=True, tag="Gone"):
     """A notice that all of an attempt's processes have exited. `code` is negative for a signal."""
 
     attempt: str
     code: int
 
 
-_Order = Start | Kill
+_Request = Start | Kill
 
 
 class Zygote:
@@ -80,9 +80,9 @@ class Zygote:
         """Fork an attempt and return its channel socket. Raises OSError if the zygote has died."""
         ours, theirs = socket.socketpair()
         with theirs:
-            order = msgspec.json.encode(Start(str(root), files_url, attempt))
+            request = msgspec.json.encode(Start(str(root), files_url, attempt))
             try:
-                socket.send_fds(self._link, [order], [theirs.fileno()])
+                socket.send_fds(self._link, [request], [theirs.fileno()])
             except BaseException:
                 ours.close()
                 raise
@@ -92,25 +92,25 @@ class Zygote:
         """Kill an attempt if it is running. `next_exit` reports when it is gone."""
         self._link.send(msgspec.json.encode(Kill(attempt)))
 
-    def gone(self) -> Gone | None:
+    def next_exit(self) -> Exited | None:
         """Wait for the next attempt to exit. Return None if the zygote has died."""
         try:
             data = self._link.recv(_MESSAGE)
         except ConnectionError:
             return None
-        return msgspec.json.decode(data, type=Gone) if data else None
+        return msgspec.json.decode(data, type=Exited) if data else None
 
-    def ended_how(self) -> int:
+    def exit_code(self) -> int:
         """Wait for the zygote to exit and return its exit code."""
         self._link.close()
-        return self._waited()
+        return self._wait()
 
     def close(self) -> None:
         """Kill all attempts and wait for the zygote to exit."""
         self._link.close()
-        self._waited()
+        self._wait()
 
-    def _waited(self) -> int:
+    def _wait(self) -> int:
         try:
             return self._process.wait(timeout=2 * _SWEEP_S)
         except subprocess.TimeoutExpired:
@@ -127,80 +127,80 @@ class _Server:
 
     def serve(self) -> None:
         """Handle requests until the worker closes the socket."""
-        self._loop.run(self._obey, self._reap)
+        self._loop.run(self._handle_request, self._reap)
 
     def end(self) -> None:
         self._loop.kill_all(_SWEEP_S)
 
-    def _obey(self) -> bool:
+    def _handle_request(self) -> bool:
         try:
             data, fds, _, _ = socket.recv_fds(self._link, _MESSAGE, 1)
         except ConnectionError:
             return False
         if not data:
             return False
-        order: _Order = msgspec.json.decode(data, type=_Order)
-        if isinstance(order, Start):
-            self._fork(order, fds[0])
+        request: _Request = msgspec.json.decode(data, type=_Request)
+        if isinstance(request, Start):
+            self._fork(request, fds[0])
         else:
-            self._loop.kill(order.attempt)
+            self._loop.kill(request.attempt)
         return True
 
-    def _fork(self, order: Start, fd: int) -> None:
+    def _fork(self, request: Start, fd: int) -> None:
         try:
             pid = os.fork()
         except OSError:
             # Out of processes or memory: report an immediate exit.
-            self._say(Gone(order.attempt, -int(signal.SIGKILL)))
+            self._send(Exited(request.attempt, -int(signal.SIGKILL)))
             os.close(fd)
             return
         if pid == 0:
-            self._be_attempt(order, fd)
+            self._be_attempt(request, fd)
         os.close(fd)
-        self._loop.children[pid] = order.attempt
+        self._loop.children[pid] = request.attempt
 
-    def _be_attempt(self, order: Start, fd: int) -> NoReturn:
+    def _be_attempt(self, request: Start, fd: int) -> NoReturn:
         code = 1
         try:
             signal.set_wakeup_fd(-1)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
-            code = _attempt(order, fd, self._loop.fds)
+            code = _attempt(request, fd, self._loop.fds)
         finally:
             os._exit(code)
 
     def _reap(self) -> None:
-        ended = [Gone(attempt, code) for attempt, _, code in self._loop.reap()]
+        ended = [Exited(attempt, code) for attempt, _, code in self._loop.reap()]
         if ended:
             # Kill their orphaned descendants.
             sweep(_SWEEP_S, self._loop.children)
-        for gone in ended:
-            self._say(gone)
+        for exited in ended:
+            self._send(exited)
 
-    def _say(self, gone: Gone) -> None:
+    def _send(self, exited: Exited) -> None:
         with contextlib.suppress(OSError):
-            self._link.send(msgspec.json.encode(gone))
+            self._link.send(msgspec.json.encode(exited))
 
 
-def _attempt(order: Start, fd: int, close: tuple[int, ...]) -> int:
+def _attempt(request: Start, fd: int, close: tuple[int, ...]) -> int:
     """Set up the forked process and run the attempt in it."""
     from frameworks.mapreduce.worker import attempt_main, channel
-    from frameworks.mapreduce.worker.work_dir import Place
+    from frameworks.mapreduce.worker.work_dir import WorkDir
 
     for other in close:
         os.close(other)
     os.setsid()
     processes.set_parent_death_signal()
     processes.become_subreaper()
-    place = Place(Path(order.root), order.files_url).attempt(order.attempt)
-    log = os.open(place.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
+    dirs = WorkDir(Path(request.root), request.files_url).attempt(request.attempt)
+    log = os.open(dirs.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
     os.dup2(log, 1)
     os.dup2(log, 2)
     os.close(log)
-    attempt_main.main(place, channel.for_attempt(socket.socket(fileno=fd)))
+    attempt_main.main(dirs, channel.for_attempt(socket.socket(fileno=fd)))
     return 0
 
 
-def _load() -> None:
+def _preload() -> None:
     """Import the modules that attempts need before the first fork."""
     # Keep OpenBLAS from starting threads on import, then restore the variable for user programs.
     before = os.environ.get(_THREADS)
@@ -221,7 +221,7 @@ def main() -> None:
     """Run the zygote on the socket whose descriptor is the first argument."""
     processes.become_subreaper()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
-    _load()
+    _preload()
     gc.collect()
     gc.freeze()
     server = _Server(socket.socket(fileno=int(sys.argv[1])))

@@ -18,8 +18,8 @@ from frameworks.mapreduce.model import codec
 from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
 from frameworks.mapreduce.model.work import Failure, MapDone, Work
 from frameworks.mapreduce.worker.reports import TASKS
-from frameworks.mapreduce.worker.supervisor import Event, Finished, Host, Reported
-from frameworks.mapreduce.worker.work_dir import Place
+from frameworks.mapreduce.worker.supervisor import Event, Finished, Reported, Supervisor
+from frameworks.mapreduce.worker.work_dir import WorkDir
 from mesos_py.errors import Unavailable
 from tests.kit.waiting import LIMIT_S, until
 
@@ -36,9 +36,9 @@ class Attempts:
     def __init__(self, directory: Path, **options: float) -> None:
         self.directory = directory
         self.mark = uuid.uuid4().hex
-        self.place = Place(directory / "place")
+        self.place = WorkDir(directory / "place")
         self.place.root.mkdir()
-        self.host = Host(self.place, **options)
+        self.host = Supervisor(self.place, **options)
         self.events: list[Event] = []
 
     def start(self, mapper: str, attempt: str = ATTEMPT, text: str = "a\n") -> None:
@@ -189,7 +189,7 @@ def test_an_attempt_that_hangs_is_ended_in_the_end(tmp_path):
         outcome = impatient.until(Finished).outcome
         assert isinstance(outcome, Failure)
         assert outcome.blame == "place"
-        assert "has said nothing for 5 s, and was ended" in outcome.message
+        assert "sent no report for 5 s and was killed" in outcome.message
         assert impatient.programs() == []
     finally:
         impatient.host.close()

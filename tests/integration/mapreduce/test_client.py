@@ -162,7 +162,7 @@ time.sleep(600)
     (cause,) = [line.split()[1] for line in lines if line.strip().startswith("attempt:")]
     (where,) = [line for line in lines if line.strip().startswith("input:")]
     assert f"{tmp_path}/in/0 " in where
-    (stopped,) = [line for line in lines if "stopped because of it:" in line]
+    (stopped,) = [line for line in lines if "killed as a result:" in line]
     assert cause not in stopped
     assert "attempt_" in stopped
 
@@ -207,7 +207,7 @@ def test_an_output_that_is_there_is_refused(cluster, tmp_path):
     (tmp_path / "out").mkdir()
     done = run(cluster, "-input", "in", "-output", tmp_path / "out", "-mapper", "cat")
     assert done.code == 1
-    assert "exists already" in done.err
+    assert "already exists" in done.err
     assert hidden(tmp_path) == []
 
 
@@ -246,7 +246,7 @@ def test_a_job_goes_on_after_kill_9_of_its_tracker(cluster, tmp_path):
     assert row["state"] == "succeeded"
     again = cluster.cli("mapreduce", "resume", *state)
     assert again.code == 1
-    assert "none that has not ended" in again.err
+    assert "no unfinished jobs" in again.err
 
 
 # ---- A tracker that is served --------------------------------------------------------------
@@ -301,7 +301,7 @@ def test_a_job_that_there_is_not(cluster, served):
 def test_a_tracker_that_is_not_there(cluster):
     done = cluster.cli("mapreduce", "jobs", "--tracker", "http://127.0.0.1:1")
     assert done.code == 1
-    assert "127.0.0.1:1 does not answer" in done.err
+    assert "cannot reach the tracker at 127.0.0.1:1" in done.err
 
 
 # ---- Python --------------------------------------------------------------------------------

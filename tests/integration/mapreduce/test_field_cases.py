@@ -268,7 +268,7 @@ def test_of_eight_maps_the_traceback_of_the_one_that_raised_comes_first(shared):
     assert "  attempt: attempt_" in text
     assert "_m_000003_" in text.split("  attempt: ")[1].splitlines()[0]
     assert "_m_000003_" in text.split("  log:     ")[1].splitlines()[0]
-    stopped = text.split("  stopped because of it: ")[1].splitlines()[0].split(", ")
+    stopped = text.split("  killed as a result: ")[1].splitlines()[0].split(", ")
     assert sorted(each.split("_")[4] for each in stopped) == [
         f"{number:06}" for number in range(8) if number != 3
     ]

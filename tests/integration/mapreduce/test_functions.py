@@ -205,11 +205,11 @@ def test_the_user_s_own_frames_come_first_with_the_record(jobs):
     failure = jobs.run(text, here(mapper), total(), conf=ONCE).failure
     lines = failure.details.splitlines()
     assert lines[0] == "Traceback (most recent call last):"
-    assert "test_mapreduce_functions.py" in lines[1]
+    assert "test_functions.py" in lines[1]
     assert "in mapper" in lines[1]
     assert lines[2] == "    yield parse(line), 1"
     assert "frameworks/mapreduce" not in failure.details
-    assert "[mapreduce] in line 37 that was read: b'thirty-seven\\n'" in lines
+    assert "[mapreduce] at input line 37: b'thirty-seven\\n'" in lines
     assert failure.message == (
         "mapper: function ended with exit code 1: ValueError: invalid literal for int() "
         "with base 10: 'thirty-seven'"
@@ -221,8 +221,8 @@ def test_the_user_s_own_frames_come_first_with_the_record(jobs):
 @pytest.mark.parametrize(
     ("record", "said"),
     [
-        ((frozenset("a"), 1), "is or has a frozenset"),
-        ((("a", {}), 1), "is or has a dict"),
+        ((frozenset("a"), 1), "is or contains a frozenset"),
+        ((("a", {}), 1), "is or contains a dict"),
         ((float("nan"), 1), "NaN"),
         (("a", 1, 2), "must be a pair (tuple) of key and value"),
         ("ab", "must be a pair (tuple) of key and value"),
@@ -289,7 +289,7 @@ def test_a_function_that_leaves_by_os_exit_has_not_done_its_work(jobs, role):
     assert outcome.failure is not None
     assert outcome.failure.blame == "program"
     assert outcome.failure.message.startswith(
-        f"{role}: function ended with exit code 0 in the middle of its work"
+        f"{role}: function exited with code 0 before finishing"
     )
 
 

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from frameworks.mapreduce.model.work import Failure, MapDone
-from frameworks.mapreduce.worker.local import AttemptEnded, Moved, Planned, Started, run_local
+from frameworks.mapreduce.worker.local import AttemptEnded, Planned, Progressed, Started, run_local
 from tests.kit.mapreduce.local import Jobs, counter
 
 
@@ -56,7 +56,7 @@ def test_no_more_attempts_run_at_once_than_asked_for(jobs):
         most = max(most, running)
     assert most == 3
     assert jobs.events[0] == Planned(outcome.maps, 0)
-    assert any(isinstance(event, Moved) for event in jobs.events)
+    assert any(isinstance(event, Progressed) for event in jobs.events)
 
 
 def test_the_first_failure_is_the_job_s_and_others_are_ended(jobs):
@@ -91,7 +91,7 @@ def test_so_many_percent_of_the_maps_may_fail(jobs):
 
 def test_an_interrupted_job_leaves_nothing(jobs):
     def interrupt(event):
-        if isinstance(event, Moved):
+        if isinstance(event, Progressed):
             raise KeyboardInterrupt
 
     jobs.run("a\n", "cat")

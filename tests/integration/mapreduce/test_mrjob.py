@@ -138,5 +138,5 @@ def test_an_output_that_is_there_is_refused(home, here):
     args = ["--output-dir", "hdfs:///counted", "b.txt"]
     done = run("word_count", "hadoop", *args, directory=here, home=home)
     assert done.returncode != 0
-    assert "exists already" in done.stderr
+    assert "already exists" in done.stderr
     assert [path.name for path in (home / "fs" / "counted").iterdir()] == []

@@ -12,10 +12,10 @@ from frameworks.mapreduce.functions import packed
 from frameworks.mapreduce.model.job import Program
 from frameworks.mapreduce.worker import pump
 from frameworks.mapreduce.worker.failures import AttemptFailed
-from frameworks.mapreduce.worker.functions import Form
-from frameworks.mapreduce.worker.programs import Launcher, Running
-from frameworks.mapreduce.worker.pump import Pump, checked
-from frameworks.mapreduce.worker.reports import Reports, Tally
+from frameworks.mapreduce.worker.functions import RecordFormat
+from frameworks.mapreduce.worker.programs import Launcher, RunningProgram
+from frameworks.mapreduce.worker.pump import Pump, check_exit
+from frameworks.mapreduce.worker.reports import Reports, TaskCounters
 from tests.kit.descriptors import no_descriptor_leak
 
 
@@ -23,7 +23,7 @@ class Watch:
     def __init__(self):
         self.moves = 0
 
-    def moved(self):
+    def on_activity(self):
         self.moves += 1
 
     def tick(self):
@@ -46,13 +46,13 @@ class Programs:
     def __init__(self, directory):
         self.launcher = Launcher(directory, {"PATH": os.environ["PATH"]})
         self.log: list[bytes] = []
-        self.reports = Reports(Tally(), self.log.append)
+        self.reports = Reports(TaskCounters(), self.log.append)
         self.watch = Watch()
-        self.started: list[Running] = []
+        self.started: list[RunningProgram] = []
 
     def start(self, what: str | bytes) -> Pump:
         program = Program(command=what) if isinstance(what, str) else Program(function=what)
-        self.started.append(self.launcher.start(program, "mapper", Form(False)))
+        self.started.append(self.launcher.start(program, "mapper", RecordFormat(False)))
         return Pump(self.started[-1], self.reports, self.watch)
 
     def run(self, what, blocks):
@@ -119,7 +119,7 @@ def test_a_program_that_closes_its_stdout_is_waited_for(programs):
 
 
 def test_who_goes_on_writing_for_a_program_that_has_ended_is_heard(programs, monkeypatch):
-    monkeypatch.setattr(pump, "_LEFT_BEHIND_S", 2.0)
+    monkeypatch.setattr(pump, "_ORPHAN_IDLE_S", 2.0)
     monkeypatch.setattr(pump, "time", Turns())
     late = "(for i in 1 2 3 4 5; do sleep 0.6; echo $i; done; sleep 1000) &"
     out, code = programs.run(f"sh -c '{late}'", [])
@@ -163,7 +163,7 @@ def test_others_are_read_beside_it(programs):
         heard.append(os.read(read, 100))
         return bool(heard[-1])
 
-    running = programs.launcher.start(Program(command="sleep 0.5"), "mapper", Form(False))
+    running = programs.launcher.start(Program(command="sleep 0.5"), "mapper", RecordFormat(False))
     programs.started.append(running)
     list(Pump(running, programs.reports, programs.watch, {read: take}).run(iter([])))
     os.close(read)
@@ -174,16 +174,16 @@ def test_the_exit_code_counts_unless_it_is_not_to(programs):
     made = programs.start("sh -c 'echo why >&2; exit 3'")
     assert list(made.run(iter([]))) == []
     with pytest.raises(AttemptFailed, match="exit code 3: why"):
-        checked(made, "mapper", programs.reports, set(), strict=True)
-    checked(made, "mapper", programs.reports, set(), strict=False)
+        check_exit(made, "mapper", programs.reports, set(), strict=True)
+    check_exit(made, "mapper", programs.reports, set(), strict=False)
     killed = programs.start("sh -c 'kill -9 $$'")
     assert list(killed.run(iter([]))) == []
     with pytest.raises(AttemptFailed, match="SIGKILL"):
-        checked(killed, "mapper", programs.reports, set(), strict=False)
+        check_exit(killed, "mapper", programs.reports, set(), strict=False)
 
 
 @pytest.mark.parametrize("command", ["", " ", "'", "no-such-program", "./no-such-script"])
 def test_what_cannot_be_started_leaves_nothing_open(programs, command, tmp_path):
     with no_descriptor_leak(os.getpid(), limit_s=0):
         with pytest.raises(AttemptFailed):
-            programs.launcher.start(Program(command=command), "mapper", Form(False))
+            programs.launcher.start(Program(command=command), "mapper", RecordFormat(False))

@@ -348,7 +348,7 @@ def test_a_program_that_is_nowhere_is_the_machine_s_fault(jobs):
 def test_a_script_without_an_interpreter_is_the_job_s_fault(jobs):
     outcome = jobs.run("a\n", "plain", shipped=(jobs.script("plain", "cat\n"),))
     assert outcome.failure.blame == "job"
-    assert "plain is no program" in outcome.failure.message
+    assert "plain is not a binary" in outcome.failure.message
     missing = jobs.script("lost", "#!/no/such/interpreter\n")
     outcome = jobs.run("a\n", "lost", conf=ONCE, shipped=(missing,))
     assert outcome.failure.blame == "place"
@@ -446,7 +446,7 @@ def test_a_full_disk_is_the_machine_s_fault(jobs, reduces, tmp_path):
 
 @pytest.mark.parametrize(
     ("names", "words"),
-    [(("a", "a"), "a: is there twice"), (("../../x",), "leads out of the directory")],
+    [(("a", "a"), "a: duplicate name"), (("../../x",), "escapes the working directory")],
 )
 def test_names_of_shipped_files_that_cannot_be_are_the_job_s_fault(jobs, names, words):
     data = jobs.file("data", "x")

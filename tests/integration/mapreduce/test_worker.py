@@ -16,12 +16,12 @@ import mesos_py
 from frameworks.mapreduce.model import codec
 from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
 from frameworks.mapreduce.model.messages import (
-    Forget,
-    Forgotten,
+    GetMapOutputs,
+    JobPurged,
     MapOutput,
-    Maps,
+    MapOutputs,
     Progress,
-    WantMaps,
+    PurgeJob,
 )
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Work
 from frameworks.mapreduce.worker.reports import TASKS
@@ -143,9 +143,9 @@ def test_maps_and_a_reduce_of_one_worker_over_http(tracker):
     reduce = "attempt_20261128141500_0001_r_000000_0"
     out = tracker.directory / "out" / "_temporary" / reduce / "part-00000"
     tracker.launch(reduce, codec.encode(Work(attempt=reduce, job_url=job, maps=2, out=str(out))))
-    assert tracker.heard(WantMaps) == WantMaps(reduce, 0)
+    assert tracker.heard(GetMapOutputs) == GetMapOutputs(reduce, 0)
     tracker.say(
-        Maps(
+        MapOutputs(
             reduce,
             0,
             tuple(
@@ -208,12 +208,12 @@ def test_a_job_is_forgotten_with_all_its_files_also_while_it_runs(tracker):
     done = tracker.done(tracker.map(0, job, tracker.split("a.txt", "a\n")))
     stuck = tracker.map(1, job, tracker.split("b.txt", "b\n"))
     tracker.framework.status(stuck, mesos_py.TASK_RUNNING)
-    tracker.say(Forget(JOB))
-    assert tracker.heard(Forgotten) == Forgotten(JOB)
+    tracker.say(PurgeJob(JOB))
+    assert tracker.heard(JobPurged) == JobPurged(JOB)
     tracker.framework.status(stuck, mesos_py.TASK_KILLED)
     with pytest.raises(urllib.error.HTTPError, match="404"):
         fetched(done.url)
-    tracker.say(Forget(JOB))
+    tracker.say(PurgeJob(JOB))
     tracker.framework.wait_for("message", count=2)
 
 

@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from frameworks.mapreduce.client.remote import ServedClient
+from frameworks.mapreduce.client.remote import RemoteClient
 from frameworks.mapreduce.core.views import JobView, TaskView
 from frameworks.mapreduce.model.job import JobSpec, Program
 from tests.kit.cluster import Cluster, Daemon
@@ -58,8 +58,8 @@ class Tracker(Daemon):
         return argv
 
     @property
-    def client(self) -> ServedClient:
-        return ServedClient(f"http://127.0.0.1:{self.port}")
+    def client(self) -> RemoteClient:
+        return RemoteClient(f"http://127.0.0.1:{self.port}")
 
 
 class Resume(Daemon):

@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 
 from frameworks.mapreduce.core.effects import (
-    AskOffers,
+    AgentOffer,
     Commit,
     Decline,
     Failed,
@@ -25,14 +25,14 @@ from frameworks.mapreduce.core.effects import (
     Killed,
     Launch,
     ReleaseWorker,
-    Room,
+    ReviveOffers,
     Send,
     Start,
-    StopOffers,
+    SuppressOffers,
 )
 from frameworks.mapreduce.core.journal import CommitChosen, Launched, MapOutputKept, Record
 from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.core.scheduler import Brain
+from frameworks.mapreduce.core.scheduler import SchedulerCore
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
 from frameworks.mapreduce.model.messages import ToWorker
@@ -105,7 +105,7 @@ class Shell:
 
     def __init__(self, made: Options | None = None) -> None:
         self.options = made or options()
-        self.brain = Brain(self.options)
+        self.core = SchedulerCore(self.options)
         self.now_s = 1000.0
         self.agents: dict[str, FakeAgent] = {}
         self.journal: list[bytes] = []
@@ -119,7 +119,7 @@ class Shell:
         self.agent_of: dict[str, str] = {}
         self.asks = False
         self.revived = 0
-        self._offers: dict[str, Room] = {}
+        self._offers: dict[str, AgentOffer] = {}
         self._records: list[Record] = []
         self._may_launch: set[str] = set()
         self._may_commit: set[str] = set()
@@ -132,7 +132,7 @@ class Shell:
         made = self.agents[name] = FakeAgent(name, f"{name}.example", rack, total)
         return made
 
-    def rooms(self, agents: Iterable[str] | None = None) -> list[Room]:
+    def rooms(self, agents: Iterable[str] | None = None) -> list[AgentOffer]:
         """What is free and not refused, as offers."""
         made = []
         for agent in list(self.agents.values()) if agents is None else map(self.agents.get, agents):
@@ -142,14 +142,16 @@ class Shell:
             if agent.refused_until_s > self.now_s and agent.refused.contains(agent.free):
                 continue
             offer_id = f"o{next(self._numbers)}"
-            made.append(Room(offer_id, agent.agent_id, agent.hostname, agent.rack, agent.free))
+            made.append(
+                AgentOffer(offer_id, agent.agent_id, agent.hostname, agent.rack, agent.free)
+            )
         return made
 
-    def offer(self, *rooms: Room) -> None:
+    def offer(self, *rooms: AgentOffer) -> None:
         """These offers, or else all that can be made."""
         given = list(rooms) or self.rooms()
         self._offers.update({room.offer_id: room for room in given})
-        self.brain.offers(given, self.now_s)
+        self.core.offers(given, self.now_s)
         self.drain()
         assert not self._offers, f"not answered: {sorted(self._offers)}"
 
@@ -164,14 +166,14 @@ class Shell:
 
     def tick(self, seconds: float = 0.0) -> float | None:
         self.now_s += seconds
-        next_s = self.brain.tick(self.now_s)
+        next_s = self.core.tick(self.now_s)
         self.drain()
         return next_s
 
     # ---- What is ordered -------------------------------------------------------------------
 
     def drain(self) -> None:
-        for order in self.brain.take_orders():
+        for order in self.core.take_effects():
             if isinstance(order, Journal):
                 self.journal.extend(msgspec.json.encode(record) for record in order.records)
             elif isinstance(order, Launch):
@@ -190,13 +192,13 @@ class Shell:
                 self.sent.append(order)
             elif isinstance(order, ReleaseWorker):
                 self._release(order)
-            elif isinstance(order, AskOffers):
+            elif isinstance(order, ReviveOffers):
                 self.asks = True
                 self.revived += 1
                 for agent in self.agents.values():
                     agent.refused_until_s = 0.0
             else:
-                assert isinstance(order, StopOffers)
+                assert isinstance(order, SuppressOffers)
                 self.asks = False
 
     def _launch(self, order: Launch) -> None:
@@ -239,7 +241,7 @@ class Shell:
     # ---- What happens ----------------------------------------------------------------------
 
     def submit(self, made: JobSpec, parts: list[Split]) -> str:
-        self.brain.submit(made, parts, self.now_s)
+        self.core.submit(made, parts, self.now_s)
         self.drain()
         return made.job_id
 
@@ -248,7 +250,7 @@ class Shell:
 
     def started(self, *attempts: str) -> None:
         for attempt in attempts:
-            self.brain.started(attempt, self.now_s)
+            self.core.started(attempt, self.now_s)
         self.drain()
 
     def finish(self, *attempts: str) -> None:
@@ -266,7 +268,7 @@ class Shell:
             agent.running.pop(attempt, None)
         if attempt in self.killed:
             self.killed.remove(attempt)
-        self.brain.ended(attempt, how, self.now_s)  # type: ignore[arg-type]
+        self.core.ended(attempt, how, self.now_s)  # type: ignore[arg-type]
         self.drain()
 
     def end_killed(self) -> None:
@@ -278,7 +280,7 @@ class Shell:
         assert name is not None
         if name.kind == "reduce":
             return ReduceDone(part=10, counters={"g": {"reduces": 1}})
-        reduces = self.brain.view(name.job_id).reduces.total
+        reduces = self.core.view(name.job_id).reduces.total
         if not reduces:
             return MapDone(part=10, counters={"g": {"maps": 1}})
         segments = tuple(Segment(n * 10, 10, 20, n) for n in range(reduces))
@@ -287,20 +289,20 @@ class Shell:
 
     def lose_agent(self, agent_id: str) -> None:
         del self.agents[agent_id]
-        self.brain.agent_lost(agent_id, self.now_s)
+        self.core.agent_lost(agent_id, self.now_s)
         self.drain()
 
     def commit(self, order: Commit | None = None) -> None:
         """Answer this commit, or all."""
         for one in [order] if order is not None else list(self.commits):
             self.commits.remove(one)
-            self.brain.committed(one.job_id, one.kind, one.task, self.now_s)
+            self.core.committed(one.job_id, one.kind, one.task, self.now_s)
             self.drain()
 
     def complete(self) -> None:
         """Finish what is to be finished."""
         while self.finishes:
-            self.brain.finished(self.finishes.pop(0).job_id, self.now_s)
+            self.core.finished(self.finishes.pop(0).job_id, self.now_s)
             self.drain()
 
     def run(self, rounds: int = 200) -> None:
@@ -312,7 +314,7 @@ class Shell:
             self.commit()
             self.complete()
             self.tick(1.0)
-            if all(view.state in ENDED for view in self.brain.views()):
+            if all(view.state in ENDED for view in self.core.views()):
                 return
 
     # ---- After a crash ---------------------------------------------------------------------
@@ -330,12 +332,12 @@ class Shell:
 
     def restart(self) -> None:
         """Another brain, from the journal; what was ordered and not done is forgotten."""
-        self.brain = Brain(self.options)
+        self.core = SchedulerCore(self.options)
         self.killed.clear()
         self.commits.clear()
         self.finishes.clear()
         self.asks = False
-        self.brain.restore(self.records(), self.now_s)
+        self.core.restore(self.records(), self.now_s)
         self.drain()
 
     def kept_outputs(self) -> list[str]:

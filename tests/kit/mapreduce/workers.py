@@ -14,7 +14,7 @@ import msgspec
 from frameworks.mapreduce.model.codec import encode, to_worker
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.job import JobSpec, Program
-from frameworks.mapreduce.model.messages import Forget, Forgotten
+from frameworks.mapreduce.model.messages import JobPurged, PurgeJob
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Segment, Work
 from mesos_py import (
     TASK_FAILED,
@@ -154,13 +154,13 @@ class FakeWorkers(FakeCluster):
     def _message(self, message: Call.Message) -> None:
         agent_id, worker_id = message.agent_id.value, message.executor_id.value
         said = to_worker(message.data)
-        if isinstance(said, Forget):
+        if isinstance(said, PurgeJob):
             self.forgotten.append((agent_id, worker_id, said.job_id))
             if self.answers_forget:
                 answer = Event.Message(
                     agent_id=message.agent_id,
                     executor_id=message.executor_id,
-                    data=encode(Forgotten(said.job_id)),
+                    data=encode(JobPurged(said.job_id)),
                 )
                 self.reply(Event(type=Event.MESSAGE, message=answer))
 

@@ -12,7 +12,7 @@ from frameworks.mapreduce.core.effects import Failed, Killed, Lost, Preempted
 from frameworks.mapreduce.core.journal import AttemptEnded, CommitFailed, Committed
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.model.ids import parse_attempt
-from frameworks.mapreduce.model.messages import FetchFailed, Progress, Running, WantMaps
+from frameworks.mapreduce.model.messages import AttemptReport, FetchFailed, GetMapOutputs, Progress
 from frameworks.mapreduce.model.work import Failure
 from tests.kit.mapreduce.core import ENDED, Shell, options, spec, splits
 
@@ -22,7 +22,7 @@ BLAMES = ("program", "data", "place", "job")
 class BrainMachine(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        self.shell = Shell(options(max_workers=3, idle_s=20.0, silence_s=1e9))
+        self.shell = Shell(options(max_workers=3, idle_s=20.0, heartbeat_timeout_s=1e9))
         self.jobs = 0
         self.agents = 0
         self.ended: list[tuple[str, Any]] = []
@@ -73,8 +73,8 @@ class BrainMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.jobs)
     @rule(data=st.data())
     def kill_job(self, data: st.DataObject) -> None:
-        view = data.draw(st.sampled_from(self.shell.brain.views()))
-        self.shell.brain.kill(view.job_id, "by hand", self.shell.now_s)
+        view = data.draw(st.sampled_from(self.shell.core.views()))
+        self.shell.core.kill(view.job_id, "by hand", self.shell.now_s)
         self.shell.drain()
 
     @precondition(lambda self: len(self.shell.agents) < 4)
@@ -87,12 +87,12 @@ class BrainMachine(RuleBasedStateMachine):
     @rule(data=st.data())
     def agent_is_lost(self, data: st.DataObject) -> None:
         agent_id = data.draw(st.sampled_from(sorted(self.shell.agents)))
-        views = [view for view in self.shell.brain.views() if view.state == "running"]
+        views = [view for view in self.shell.core.views() if view.state == "running"]
         before = {view.job_id: self.outputs(view.job_id) for view in views}
         self.shell.lose_agent(agent_id)
         for view in views:
             kept = {task for task, agent in before[view.job_id].items() if agent != agent_id}
-            if view.reduces.total and self.shell.brain.view(view.job_id).state == "running":
+            if view.reduces.total and self.shell.core.view(view.job_id).state == "running":
                 assert set(self.outputs(view.job_id)) == kept
                 event("outputs lost" if len(kept) < len(before[view.job_id]) else "none lost")
 
@@ -100,7 +100,7 @@ class BrainMachine(RuleBasedStateMachine):
         """Maps that are done, and the agents that have what they made."""
         return {
             task.number: attempt.agent_id
-            for task in self.shell.brain.tasks(job_id, kind="map", state="done")
+            for task in self.shell.core.tasks(job_id, kind="map", state="done")
             for attempt in task.attempts
             if attempt.state == "done"
         }
@@ -116,14 +116,14 @@ class BrainMachine(RuleBasedStateMachine):
         agent.running.clear()
         if not told_before:
             for attempt in mine:
-                self.end(attempt, Failed(Failure(blame="place", message="its worker has ended")))
-            self.shell.brain.worker_lost(agent.agent_id, worker_id, "killed", self.shell.now_s)
+                self.end(attempt, Failed(Failure(blame="place", message="the worker exited")))
+            self.shell.core.worker_lost(agent.agent_id, worker_id, "killed", self.shell.now_s)
             self.shell.drain()
             return
         # Jobs that fail because of one of them do not count the others, whichever comes first:
         # so what is counted is told by the records.
         before = len(self.shell.records())
-        self.shell.brain.worker_lost(agent.agent_id, worker_id, "killed", self.shell.now_s)
+        self.shell.core.worker_lost(agent.agent_id, worker_id, "killed", self.shell.now_s)
         self.shell.drain()
         for record in self.shell.records()[before:]:
             if isinstance(record, AttemptEnded) and record.how == "failed":
@@ -132,12 +132,12 @@ class BrainMachine(RuleBasedStateMachine):
                 assert name is not None
                 self.count(*name[:3])
         for attempt in mine:
-            self.end(attempt, Failed(Failure(blame="place", message="its worker has ended")))
+            self.end(attempt, Failed(Failure(blame="place", message="the worker exited")))
 
     @rule()
     def offers(self) -> None:
         before = len(self.shell.launched)
-        needless = {view.job_id for view in self.shell.brain.views() if not self.needs(view)}
+        needless = {view.job_id for view in self.shell.core.views() if not self.needs(view)}
         self.shell.offer()
         for attempt in self.shell.launched[before:]:
             name = parse_attempt(attempt)
@@ -166,8 +166,8 @@ class BrainMachine(RuleBasedStateMachine):
         if isinstance(how, Failed) and how.failure.blame != "fetch":
             name = parse_attempt(attempt)
             assert name is not None
-            state = self.shell.brain.view(name.job_id).state
-            live = any(attempt == known for known, _agent in self.shell.brain.attempts())
+            state = self.shell.core.view(name.job_id).state
+            live = any(attempt == known for known, _agent in self.shell.core.attempts())
             if live and attempt not in self.shell.killed and state == "running":
                 self.count(name.job_id, name.kind, name.task)
         self.shell.end(attempt, how)
@@ -207,8 +207,8 @@ class BrainMachine(RuleBasedStateMachine):
     @rule(data=st.data())
     def status_comes_twice(self, data: st.DataObject) -> None:
         attempt, how = data.draw(st.sampled_from(self.ended))
-        self.shell.brain.ended(attempt, how, self.shell.now_s)
-        self.shell.brain.started(attempt, self.shell.now_s)
+        self.shell.core.ended(attempt, how, self.shell.now_s)
+        self.shell.core.started(attempt, self.shell.now_s)
         self.shell.drain()
 
     @precondition(lambda self: self.shell.killed)
@@ -220,8 +220,8 @@ class BrainMachine(RuleBasedStateMachine):
     @rule(data=st.data(), progress=st.floats(0, 1))
     def attempt_gets_on(self, data: st.DataObject, progress: float) -> None:
         attempt = self.pick(data)
-        said = Progress(attempts={attempt: Running(progress)})
-        self.shell.brain.said(self.shell.agent_of[attempt], said, self.shell.now_s)
+        said = Progress(attempts={attempt: AttemptReport(progress)})
+        self.shell.core.on_message(self.shell.agent_of[attempt], said, self.shell.now_s)
         self.shell.drain()
 
     @precondition(lambda self: self.shell.running() and self.shell.kept_outputs())
@@ -229,13 +229,13 @@ class BrainMachine(RuleBasedStateMachine):
     def reduce_cannot_fetch(self, data: st.DataObject, whole: bool) -> None:
         attempt = self.pick(data)
         lost = data.draw(st.sampled_from(sorted(self.shell.kept_outputs())))
-        brain, now_s = self.shell.brain, self.shell.now_s
-        brain.said(self.shell.agent_of[attempt], WantMaps(attempt, 0), now_s)
+        core, now_s = self.shell.core, self.shell.now_s
+        core.on_message(self.shell.agent_of[attempt], GetMapOutputs(attempt, 0), now_s)
         if whole:
             failure = Failure(blame="fetch", message="timed out", lost=(lost,))
             self.end(attempt, Failed(failure))
         else:
-            brain.said(
+            core.on_message(
                 self.shell.agent_of[attempt], FetchFailed(attempt, (lost,), "timed out"), now_s
             )
             self.shell.drain()
@@ -252,7 +252,7 @@ class BrainMachine(RuleBasedStateMachine):
         self.shell.commits.remove(order)
         self.count(order.job_id, order.kind, order.task)
         event("commit failed")
-        self.shell.brain.commit_failed(
+        self.shell.core.commit_failed(
             order.job_id, order.kind, order.task, "not there", self.shell.now_s
         )
         self.shell.drain()
@@ -264,16 +264,16 @@ class BrainMachine(RuleBasedStateMachine):
 
     @rule()
     def shell_crashes(self) -> None:
-        before = self.shell.brain.views()
+        before = self.shell.core.views()
         self.shell.restart()
-        after = self.shell.brain.views()
+        after = self.shell.core.views()
         assert [view.job_id for view in before] == [view.job_id for view in after]
         for old, new in zip(before, after, strict=True):
             assert (old.maps.done, old.reduces.done) == (new.maps.done, new.reduces.done)
             assert old.maps.attempts_failed == new.maps.attempts_failed
             assert old.failure == new.failure or old.failure is None
         # What ended while nobody listened is told now; what runs is known to run.
-        known = {attempt for attempt, _agent in self.shell.brain.attempts()}
+        known = {attempt for attempt, _agent in self.shell.core.attempts()}
         assert known.issuperset(name for name in self.shell.running() if not self.given_up(name))
         for attempt in known.difference(self.shell.running()):
             self.end(attempt, Lost("unknown to the master"))
@@ -298,7 +298,7 @@ class BrainMachine(RuleBasedStateMachine):
 
     @invariant()
     def counts_add_up(self) -> None:
-        for view in self.shell.brain.views():
+        for view in self.shell.core.views():
             for phase in (view.maps, view.reduces):
                 parts = phase.waiting + phase.running + phase.committing + phase.done + phase.failed
                 assert parts == phase.total
@@ -310,8 +310,8 @@ class BrainMachine(RuleBasedStateMachine):
 
     @invariant()
     def failures_are_counted_right(self) -> None:
-        for view in self.shell.brain.views():
-            for task in self.shell.brain.tasks(view.job_id):
+        for view in self.shell.core.views():
+            for task in self.shell.core.tasks(view.job_id):
                 fetching = [a for a in task.attempts if a.failure and a.failure.blame == "fetch"]
                 counted = self.failures.get((view.job_id, task.kind, task.number), 0)
                 assert counted <= task.failures <= counted + len(fetching)
@@ -322,15 +322,15 @@ class BrainMachine(RuleBasedStateMachine):
 
     @invariant()
     def no_room_is_held_by_workers_beyond_the_limit(self) -> None:
-        held = [agent for agent in self.shell.brain.agents() if agent.worker_id]
+        held = [agent for agent in self.shell.core.agents() if agent.worker_id]
         assert len(held) <= 3
 
     def teardown(self) -> None:
         """With room, and no more faults, every job ends."""
-        note(str(self.shell.brain.views()))
+        note(str(self.shell.core.views()))
         self.shell.agent("fresh", cpus=8, mem=16384)
         for _ in range(400):
-            if all(view.state in ENDED for view in self.shell.brain.views()):
+            if all(view.state in ENDED for view in self.shell.core.views()):
                 break
             self.shell.offer()
             self.shell.end_killed()
@@ -338,7 +338,7 @@ class BrainMachine(RuleBasedStateMachine):
             self.shell.commit()
             self.shell.complete()
             self.shell.tick(1.0)
-        views = self.shell.brain.views()
+        views = self.shell.core.views()
         for view in views:
             event(view.state)
         assert all(view.state in ENDED for view in views), views
@@ -346,9 +346,9 @@ class BrainMachine(RuleBasedStateMachine):
         for _ in range(130):
             self.shell.end_killed()
             self.shell.tick(1)
-        assert not any(agent.worker_id for agent in self.shell.brain.agents())
+        assert not any(agent.worker_id for agent in self.shell.core.agents())
         assert not self.shell.asks
-        assert self.shell.brain.tick(self.shell.now_s) is None
+        assert self.shell.core.tick(self.shell.now_s) is None
 
 
 def record_ends(record: Any, attempt: str) -> bool:

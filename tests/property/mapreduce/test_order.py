@@ -16,7 +16,7 @@ from frameworks.mapreduce.data.shuffle.segments import read_segment
 from frameworks.mapreduce.data.sort.external_sort import Sorter
 from frameworks.mapreduce.data.sort.key_fields import KeyPart
 from frameworks.mapreduce.data.sort.keys import Keys
-from frameworks.mapreduce.data.sort.ordering import gathered, grouped, order
+from frameworks.mapreduce.data.sort.ordering import gather, gather_groups, order
 from frameworks.mapreduce.data.sort.runs import whole_lines
 from frameworks.mapreduce.model.job import JobSpec, Program
 
@@ -77,11 +77,11 @@ def through(sorter: Sorter, lines: list[bytes]) -> bytes:
 @given(LINES, st.lists(st.integers(0, 70_000), min_size=30, max_size=30))
 def test_lines_are_ordered_by_group_and_then_by_bytes(lines, numbers):
     found = Lines.of(block(lines))
-    assert b"".join(gathered(found, order(found))) == block(sorted(lines))
+    assert b"".join(gather(found, order(found))) == block(sorted(lines))
     groups = np.array(numbers[: len(lines)], np.uint32)
     wanted = order(found, groups)
     due = sorted(zip(groups.tolist(), lines, strict=True))
-    pieces = list(grouped(found, wanted, groups[wanted]))
+    pieces = list(gather_groups(found, wanted, groups[wanted]))
     assert b"".join(piece for _, piece in pieces) == block([line for _, line in due])
     assert [number for number, _ in pieces] == sorted(set(groups.tolist()))
 
@@ -147,7 +147,7 @@ def test_a_line_is_where_its_key_is(keys, parts, count, lines):
 class AtOnce(MapOutput):
     """Looks at once whether lines come again."""
 
-    SHOWN = 0
+    SAMPLE_BYTES = 0
 
 
 @given(

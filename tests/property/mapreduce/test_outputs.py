@@ -8,8 +8,8 @@ import random
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from frameworks.mapreduce.data.shuffle.fetch_state import MAX_RETRY_S, Outputs
-from frameworks.mapreduce.model.messages import MapOutput, Maps
+from frameworks.mapreduce.data.shuffle.fetch_state import MAX_RETRY_S, FetchScheduler
+from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
 from frameworks.mapreduce.model.work import Segment
 from frameworks.runtime.fetching import Blame
 
@@ -20,7 +20,7 @@ HOSTS = ("a", "b", "c")
 class Reduce(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
-        self.outputs = Outputs(MAPS, random.Random(1))
+        self.outputs = FetchScheduler(MAPS, random.Random(1))
         self.now_s = 0.0
         self.listed: list[MapOutput] = []
         self.fetching: list[MapOutput] = []
@@ -44,12 +44,12 @@ class Reduce(RuleBasedStateMachine):
     def the_tracker_says(self, since: int, count: int) -> None:
         said = tuple(self.listed[since : since + count])
         before = self.outputs.since
-        self.outputs.learn(Maps("r", since, said), self.now_s)
+        self.outputs.add_locations(MapOutputs("r", since, said), self.now_s)
         assert self.outputs.since in (before, since + len(said))
 
     @rule()
     def it_hears_all_again(self) -> None:
-        self.outputs.again()
+        self.outputs.rewind()
 
     @rule(by_s=st.floats(0, 2 * MAX_RETRY_S))
     def time_goes_on(self, by_s: float) -> None:
@@ -95,8 +95,9 @@ class Reduce(RuleBasedStateMachine):
             self.outputs.done(output)
         for number in range(MAPS):
             self.a_map_ends(number, "a", 1)
-        self.outputs.learn(
-            Maps("r", self.outputs.since, tuple(self.listed[self.outputs.since :])), self.now_s
+        self.outputs.add_locations(
+            MapOutputs("r", self.outputs.since, tuple(self.listed[self.outputs.since :])),
+            self.now_s,
         )
         while (due_s := self.outputs.next_due_s()) is not None:
             self.now_s = max(self.now_s, due_s)
@@ -104,7 +105,7 @@ class Reduce(RuleBasedStateMachine):
             assert taken is not None
             self.outputs.done(taken)
         assert self.outputs.complete
-        assert not self.outputs.wanting
+        assert not self.outputs.needs_locations
 
 
 TestReduce = Reduce.TestCase

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from frameworks.mapreduce.data import codecs
 from frameworks.mapreduce.data.files import Unreadable
 from frameworks.mapreduce.data.input import splits
-from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.data.input.listing import InputFile
 from frameworks.mapreduce.data.locations import Block
 from frameworks.mapreduce.model.job import Piece
@@ -50,7 +50,7 @@ def stored(directory, given_inputs):
     """In memory, or as files of this machine."""
     found = []
     for number, (text, codec, _) in enumerate(given_inputs):
-        data = codec.pack(text) if codec else text
+        data = codec.compress(text) if codec else text
         name = f"{number}{codec.extension if codec else '.txt'}"
         if directory is None:
             url = f"memory:///splits/{name}"
@@ -100,12 +100,12 @@ def check(found, given_inputs, conf, read, chunk):
     for file, (text, _, _) in zip(found, given_inputs, strict=True):
         # In the order of the file, whichever split they are in.
         own = sorted((piece for piece in pieces if piece.url == file.url), key=lambda p: p.start)
-        reader = Reader(own, conf, chunk=chunk)
+        reader = LineReader(own, conf, chunk=chunk)
         assert read(reader) == ended(text)
         assert reader.position == file.size
         readers.append(reader)
     # As the maps read them.
-    outputs = [read(Reader(split.pieces, conf, chunk=chunk)) for split in made]
+    outputs = [read(LineReader(split.pieces, conf, chunk=chunk)) for split in made]
     wanted = b"".join(ended(text) for text, _, _ in given_inputs)
     assert sorted(b"".join(outputs).split(b"\n")) == sorted(wanted.split(b"\n"))
     assert sum(reader.records for reader in readers) == sum(
@@ -156,23 +156,23 @@ def test_any_cuts_give_each_line_to_one_piece(text, cuts, chunk):
     fsspec.filesystem("memory").pipe_file("/cut", text)
     begins = {0, *(i + 1 for i, byte in enumerate(text) if byte == 10)} - {len(text)}
     for piece in pieces:
-        found = list(Reader([piece], {}, chunk=chunk).lines())
+        found = list(LineReader([piece], {}, chunk=chunk).lines())
         own = [at for at in sorted(begins) if piece.start <= at < piece.start + piece.length]
         assert found == [text[at:].partition(b"\n")[0] for at in own]
 
 
 @given(texts, st.sampled_from(codecs.ALL), st.integers(1, 64), st.data())
 def test_packed_data_that_is_cut_off_is_an_error(text, codec, chunk, data):
-    packed = codec.pack(text)
+    packed = codec.compress(text)
     cut = data.draw(st.integers(1, len(packed) - 1))
     parts = [packed[:cut][i : i + chunk] for i in range(0, cut, chunk)]
-    with pytest.raises(Unreadable, match="cut off") as error:
-        b"".join(codec.unpack(parts, "the file"))
+    with pytest.raises(Unreadable, match="is truncated") as error:
+        b"".join(codec.decompress(parts, "the file"))
     assert error.value.position in range(cut + 1)
 
 
 @given(st.lists(texts, min_size=1, max_size=4), st.sampled_from(codecs.ALL), st.integers(1, 64))
 def test_members_one_after_another_are_one(members, codec, chunk):
-    packed = b"".join(map(codec.pack, members))
+    packed = b"".join(map(codec.compress, members))
     parts = [packed[i : i + chunk] for i in range(0, len(packed), chunk)]
-    assert b"".join(codec.unpack(parts, "the file")) == b"".join(members)
+    assert b"".join(codec.decompress(parts, "the file")) == b"".join(members)

@@ -17,7 +17,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Final
 
 from frameworks.mapreduce.data import codecs, files, formats
-from frameworks.mapreduce.data.blocks import lines_in
+from frameworks.mapreduce.data.blocks import count_lines
 from frameworks.mapreduce.data.files import Unreadable
 from frameworks.mapreduce.data.formats import InputFormat
 from frameworks.mapreduce.data.input import sources
@@ -38,7 +38,7 @@ _LF: Final = re.compile(rb"\n")
 _LINE_END: Final = re.compile(rb"\r\n?|\n")
 
 
-class Reader:
+class LineReader:
     """A single-pass reader over the pieces of a split.
 
     Use one of `copy_to`, `blocks` or `lines`. A missing final newline is added. Reads raise
@@ -130,7 +130,7 @@ class Reader:
         form = self._form
         ending = re.compile(re.escape(form.delimiter)) if form.delimiter else self._line_end
         held = bytearray()
-        with sources.opened(piece.url, self._conf, self._chunk) as source:
+        with sources.open_source(piece.url, self._conf, self._chunk) as source:
             at, chunks = self._content(source, piece)
             # A byte order mark counts towards the first record, whose offset stays 0.
             offset = at if piece.start else 0
@@ -155,7 +155,7 @@ class Reader:
         if not self._form.is_plain:
             self._write(self._formatted(piece), fd, on_bytes)
         elif piece.length >= 0 and codecs.by_extension(piece.url) is None:
-            with sources.opened(piece.url, self._conf, self._chunk) as source:
+            with sources.open_source(piece.url, self._conf, self._chunk) as source:
                 begin, end = self._bounds(source, piece)
                 if source.fd is not None and end - begin > source.chunk:
                     self._send(source.fd, source, begin, end, fd, on_bytes)
@@ -197,12 +197,12 @@ class Reader:
                     self._write(self._text(source, at, end), fd, on_bytes)
                     return
                 if error.errno in _BAD_FILE:
-                    raise Unreadable(source.url, files.why(error), at) from error
+                    raise Unreadable(source.url, files.describe_error(error), at) from error
                 raise
             if not sent:
                 raise Unreadable(source.url, "was truncated while being read", at)
             if self._count:
-                self._records += lines_in(ahead[:sent])
+                self._records += count_lines(ahead[:sent])
             at += sent
             self._position += sent
             on_bytes(sent)
@@ -211,7 +211,7 @@ class Reader:
 
     def _chunks(self, piece: Piece) -> Iterator[bytes]:
         """Yield the piece's data in chunks, ending with a newline."""
-        with sources.opened(piece.url, self._conf, self._chunk) as source:
+        with sources.open_source(piece.url, self._conf, self._chunk) as source:
             yield from self._terminated(self._content(source, piece)[1])
 
     def _content(self, source: Source, piece: Piece) -> tuple[int, Iterator[bytes]]:
@@ -220,9 +220,9 @@ class Reader:
         if codec is None and piece.length >= 0:
             begin, end = self._bounds(source, piece)
             return begin, self._range(source, begin, end)
-        chunks = self._whole(source)
+        chunks = self._read_all(source)
         if codec is not None:
-            chunks = codec.unpack(chunks, piece.url)
+            chunks = codec.decompress(chunks, piece.url)
         if self._form.raw:
             return 0, chunks
         head = b""
@@ -231,7 +231,7 @@ class Reader:
         rest = head.removeprefix(BOM_UTF8)
         return len(head) - len(rest), itertools.chain((rest,) if rest else (), chunks)
 
-    def _whole(self, source: Source) -> Iterator[bytes]:
+    def _read_all(self, source: Source) -> Iterator[bytes]:
         for chunk in source.range(0, 1 << 62):
             yield chunk
             self._position += len(chunk)

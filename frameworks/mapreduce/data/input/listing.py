@@ -59,9 +59,9 @@ class _Finder:
         self._listed: dict[tuple[int, str], list[Entry]] = {}
 
     def named(self, name: str) -> list[InputFile]:
-        special = any(sign in name for sign in ",{*?[\\")
+        special = any(char in name for char in ",{*?[\\")
         if special:
-            found = self._there(name)
+            found = self._literal(name)
             if found is not None:
                 return found
         return [file for part in split_list(name) for file in self._part(name, part)]
@@ -77,14 +77,14 @@ class _Finder:
         if not found:
             globs = len(patterns) > 1 or _MAGIC.search(part)
             why = "matches nothing" if globs else "does not exist"
-            raise NotFound(FIELD, part if globs else _unescaped(part), why)
+            raise NotFound(FIELD, part if globs else _unescape(part), why)
         return [file for url, fs, match in found.values() for file in self._files(url, fs, match)]
 
-    def _there(self, name: str) -> list[InputFile] | None:
+    def _literal(self, name: str) -> list[InputFile] | None:
         """Return the files at the literal path `name`, or None if it is missing or invalid."""
         try:
             fs, path = files.resolve(name, self._conf, FIELD)
-            found = _looked(name, lambda: files.entry(fs, path))
+            found = _query(name, lambda: files.entry(fs, path))
         except InvalidValue:
             return None
         return self._files(self._url(name), fs, found) if found is not None else None
@@ -92,14 +92,14 @@ class _Finder:
     def _matching(self, name: str, pattern: str) -> Iterator[tuple[str, FileSystem, Entry]]:
         fs, path = files.resolve(pattern, self._conf, FIELD)
         if files.is_http(fs) or not _MAGIC.search(path):
-            plain = path if files.is_http(fs) else _unescaped(path)
-            found = _looked(name, lambda: files.entry(fs, plain))
+            plain = path if files.is_http(fs) else _unescape(path)
+            found = _query(name, lambda: files.entry(fs, plain))
             if found is not None:
                 yield self._url(pattern), fs, found
             return
         parts = path.split("/")
         first = next(i for i, part in enumerate(parts) if _MAGIC.search(part))
-        base = "/".join(map(_unescaped, parts[:first])) or fs.root_marker
+        base = "/".join(map(_unescape, parts[:first])) or fs.root_marker
         url = self._url(pattern)
         for match in self._glob(name, fs, base, parts[first:]):
             # ** already descends into directories, so yielding them would duplicate files.
@@ -116,8 +116,8 @@ class _Finder:
                     yield from self._glob(name, fs, found.path, parts)
             return
         if not _MAGIC.search(part):
-            path = f"{base.rstrip('/')}/{_unescaped(part)}"
-            there = _looked(name, lambda: files.entry(fs, path))
+            path = f"{base.rstrip('/')}/{_unescape(part)}"
+            there = _query(name, lambda: files.entry(fs, path))
             if there is not None:
                 yield from self._glob(name, fs, path, rest) if rest else (there,)
             return
@@ -158,22 +158,22 @@ class _Finder:
     def _listing(self, name: str, fs: FileSystem, path: str) -> list[Entry]:
         key = (id(fs), path)
         if key not in self._listed:
-            found = _looked(name, lambda: files.listing(fs, path))
+            found = _query(name, lambda: files.listing(fs, path))
             self._listed[key] = found or []
         return self._listed[key]
 
 
-def _looked(name: str, look: Callable[[], T]) -> T | None:
+def _query(name: str, query: Callable[[], T]) -> T | None:
     """Run a file system query, returning None for a missing path. Raises InvalidValue."""
     try:
-        return look()
+        return query()
     except MesosPyError:
         raise
     except (FileNotFoundError, NotADirectoryError):
         return None
     except Exception as error:
         # Each fsspec backend has its own exception types.
-        raise InvalidValue(FIELD, name, f"cannot be read: {files.why(error)}") from error
+        raise InvalidValue(FIELD, name, f"cannot be read: {files.describe_error(error)}") from error
 
 
 def _file(url: str, size: int) -> InputFile:
@@ -196,7 +196,7 @@ def _matcher(part: str) -> Callable[[str], bool]:
     return lambda entry: bool(pattern.match(entry)) and (hidden or not is_hidden(entry))
 
 
-def _unescaped(text: str) -> str:
+def _unescape(text: str) -> str:
     return re.sub(r"\\(.)", r"\1", text)
 
 
@@ -212,14 +212,14 @@ def _split(text: str) -> list[str]:
     parts = [""]
     depth = 0
     escaped = False
-    for sign in text:
-        if sign == "," and not depth and not escaped:
+    for char in text:
+        if char == "," and not depth and not escaped:
             parts.append("")
             continue
         if not escaped:
-            depth += (sign == "{") - (sign == "}" and depth > 0)
-        escaped = sign == "\\" and not escaped
-        parts[-1] += sign
+            depth += (char == "{") - (char == "}" and depth > 0)
+        escaped = char == "\\" and not escaped
+        parts[-1] += char
     return parts
 
 
@@ -245,12 +245,12 @@ def _group(text: str) -> tuple[int, int] | None:
     """Return the indices of the first outermost pair of braces, or None."""
     starts: list[int] = []
     escaped = False
-    for at, sign in enumerate(text):
-        if sign == "{" and not escaped:
+    for at, char in enumerate(text):
+        if char == "{" and not escaped:
             starts.append(at)
-        elif sign == "}" and not escaped and starts:
+        elif char == "}" and not escaped and starts:
             start = starts.pop()
             if not starts:
                 return start, at
-        escaped = sign == "\\" and not escaped
+        escaped = char == "\\" and not escaped
     return None

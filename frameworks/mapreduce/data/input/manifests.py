@@ -85,7 +85,7 @@ def _read(url: str, fs: files.FileSystem, path: str) -> _Manifest:
         data: bytes = fs.cat_file(path)
     except Exception as error:
         # Each fsspec backend has its own exception types.
-        raise InvalidValue(field, url, f"cannot be read: {files.why(error)}") from error
+        raise InvalidValue(field, url, f"cannot be read: {files.describe_error(error)}") from error
     try:
         return msgspec.json.decode(decode_text(field, data, source=url), type=_Manifest)
     except msgspec.MsgspecError as error:

@@ -17,7 +17,7 @@ from mesos_py.errors import InvalidValue
 NLINE: Final = "nline"
 
 
-def divide(found: Sequence[InputFile], conf: Mapping[str, str], most: int) -> Iterator[Split]:
+def divide(found: Sequence[InputFile], conf: Mapping[str, str], maximum: int) -> Iterator[Split]:
     """Scan each file and yield splits of the configured number of lines.
 
     Raises Unreadable, or InvalidValue for a compressed file or more than `maximum` splits.
@@ -30,9 +30,9 @@ def divide(found: Sequence[InputFile], conf: Mapping[str, str], most: int) -> It
         begin = 0
         for end in _ends(file.url, conf, lines):
             made += 1
-            if made > most:
+            if made > maximum:
                 name = properties.LINES_PER_MAP.name
-                raise InvalidValue(name, str(lines), f"would create more than {most} splits")
+                raise InvalidValue(name, str(lines), f"would create more than {maximum} splits")
             yield Split((Piece(file.url, begin, end - begin),), end - begin)
             begin = end
 
@@ -40,7 +40,7 @@ def divide(found: Sequence[InputFile], conf: Mapping[str, str], most: int) -> It
 def _ends(url: str, conf: Mapping[str, str], lines: int) -> Iterator[int]:
     """Yield the end offset of each group of `lines` lines."""
     last = at = seen = 0
-    with sources.opened(url, conf) as source:
+    with sources.open_source(url, conf) as source:
         for chunk in source.range(0, 1 << 62):
             ends = np.frombuffer(chunk, np.uint8) == ord("\n")
             if b"\r" in chunk and not formats.is_raw(conf):

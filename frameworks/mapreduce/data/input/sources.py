@@ -69,7 +69,7 @@ class _Local(Source):
         try:
             return os.pread(self._fd, size, offset)
         except OSError as error:
-            raise Unreadable(self.url, files.why(error), offset) from error
+            raise Unreadable(self.url, files.describe_error(error), offset) from error
 
     @property
     def size(self) -> int:
@@ -99,7 +99,7 @@ class _Remote(Source):
             found: bytes = self._file.read(size)
         except Exception as error:
             # Each fsspec backend has its own exception types.
-            raise Unreadable(self.url, files.why(error), offset) from error
+            raise Unreadable(self.url, files.describe_error(error), offset) from error
         return found
 
     @property
@@ -110,7 +110,7 @@ class _Remote(Source):
         self._file.close()
 
 
-def opened(url: str, conf: Mapping[str, str], chunk: int | None = None) -> Source:
+def open_source(url: str, conf: Mapping[str, str], chunk: int | None = None) -> Source:
     """Open an input file. Raises Unreadable, or InvalidValue for an unusable file system."""
     # Bypass fsspec for local URLs, since a split may have thousands of small files.
     local = files.local_path(url)

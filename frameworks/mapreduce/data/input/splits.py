@@ -46,10 +46,10 @@ def divide(
 ) -> list[Split]:
     """Compute splits for the files in `found` and their blocks in `where`, without I/O."""
     sizes = _Sizes.of(found, conf)
-    most = sizes.largest or 1
-    if sum(max(0, file.size) for file in found) // most > MAX_SPLITS:
+    maximum = sizes.largest or 1
+    if sum(max(0, file.size) for file in found) // maximum > MAX_SPLITS:
         raise InvalidValue(
-            properties.SPLIT_MAX.name, str(most), f"would create more than {MAX_SPLITS} splits"
+            properties.SPLIT_MAX.name, str(maximum), f"would create more than {MAX_SPLITS} splits"
         )
     parts = [
         part
@@ -59,7 +59,7 @@ def divide(
     combine = properties.COMBINE_FILES.of(conf)
     if combine == "false" or (combine == "auto" and len(found) <= MANY_FILES):
         return [_split((part,)) for part in parts]
-    return [_split(group) for group in _groups(parts, _room(parts, conf))]
+    return [_split(group) for group in _groups(parts, _max_cost(parts, conf))]
 
 
 class _Sizes(NamedTuple):
@@ -90,16 +90,16 @@ def _split(group: Sequence[_Part]) -> Split:
         for host, size in part.weights.items():
             weights[host] += size
     return Split(
-        tuple(part.piece for part in group), sum(part.size for part in group), _best(weights)
+        tuple(part.piece for part in group), sum(part.size for part in group), _best_hosts(weights)
     )
 
 
-def _best(weights: Mapping[str, int]) -> tuple[str, ...]:
+def _best_hosts(weights: Mapping[str, int]) -> tuple[str, ...]:
     """Rank hosts by bytes stored, dropping those with less than half as many as the best."""
     if not weights:
         return ()
-    most = max(weights.values())
-    near = [host for host, size in weights.items() if size * 2 >= most]
+    maximum = max(weights.values())
+    near = [host for host, size in weights.items() if size * 2 >= maximum]
     return tuple(sorted(near, key=lambda host: -weights[host]))
 
 
@@ -113,7 +113,7 @@ def _parts(file: InputFile, blocks: Sequence[Block], sizes: _Sizes) -> Iterator[
         if not file.parted or size <= sizes.largest:
             yield _Part(whole, size, {})
             return
-        for cut in _even(Block(0, size, ()), sizes):
+        for cut in _split_evenly(Block(0, size, ()), sizes):
             yield _Part(Piece(file.url, cut.start, cut.length), cut.length, {})
         return
     ranges = list(_ranges(size, blocks))
@@ -121,8 +121,8 @@ def _parts(file: InputFile, blocks: Sequence[Block], sizes: _Sizes) -> Iterator[
         yield _Part(whole, size, _weights(ranges))
         return
     # Cut at block boundaries, so that each part is stored on one set of hosts.
-    pieces = [cut for one in ranges for cut in _even(one, sizes)]
-    for one in _merged(pieces, sizes):
+    pieces = [cut for one in ranges for cut in _split_evenly(one, sizes)]
+    for one in _merge_adjacent(pieces, sizes):
         start, length = one[0].start, sum(cut.length for cut in one)
         yield _Part(Piece(file.url, start, length), length, _weights(one))
 
@@ -142,14 +142,14 @@ def _ranges(size: int, blocks: Sequence[Block]) -> Iterator[Block]:
         yield Block(at, size - at, ())
 
 
-def _even(one: Block, sizes: _Sizes) -> Iterator[Block]:
+def _split_evenly(one: Block, sizes: _Sizes) -> Iterator[Block]:
     count = max(1, min(-(-one.length // sizes.largest), one.length // sizes.smallest))
     edges = [one.start + one.length * i // count for i in range(count + 1)]
     for start, end in pairwise(edges):
         yield Block(start, end - start, one.hosts)
 
 
-def _merged(pieces: Iterable[Block], sizes: _Sizes) -> list[list[Block]]:
+def _merge_adjacent(pieces: Iterable[Block], sizes: _Sizes) -> list[list[Block]]:
     """Merge adjacent blocks that are too small, or that share a host and fit in one split."""
     groups: list[list[Block]] = []
     length = 0
@@ -184,13 +184,13 @@ def _cost(part: _Part) -> int:
     return part.size + OPEN_COST
 
 
-def _room(parts: Sequence[_Part], conf: Mapping[str, str]) -> int:
+def _max_cost(parts: Sequence[_Part], conf: Mapping[str, str]) -> int:
     """Return the maximum cost of a combined split."""
     share = -(-sum(map(_cost, parts)) // properties.MAPS_HINT.of(conf))
     return max(properties.SPLIT_MIN.of(conf), min(properties.SPLIT_MAX.of(conf), share))
 
 
-def _groups(parts: Sequence[_Part], room: int) -> list[list[_Part]]:
+def _groups(parts: Sequence[_Part], max_cost: int) -> list[list[_Part]]:
     """Pack parts into combined splits by host, preserving input order within each."""
     groups: list[list[_Part]] = []
     # Host ("" if unknown) -> the group being filled and its cost.
@@ -199,10 +199,10 @@ def _groups(parts: Sequence[_Part], room: int) -> list[list[_Part]]:
     for part in parts:
         cost = _cost(part)
         # Pick the least loaded replica, or the first listed host would get everything.
-        host = min(_best(part.weights), key=lambda one: loads[one], default="")
+        host = min(_best_hosts(part.weights), key=lambda one: loads[one], default="")
         loads[host] += cost
         group, spent = open_groups.get(host, ([], 0))
-        if not group or spent + cost > room or len(group) == MAX_PIECES:
+        if not group or spent + cost > max_cost or len(group) == MAX_PIECES:
             group, spent = [], 0
             groups.append(group)
         group.append(part)

@@ -54,7 +54,7 @@ class _LocatedBlocks(msgspec.Struct, rename="camel"):
     located_blocks: list[_Located]
 
 
-class _Answer(msgspec.Struct):
+class _Response(msgspec.Struct):
     """The response to either block location operation."""
 
     new: _Locations | None = msgspec.field(name="BlockLocations", default=None)
@@ -69,7 +69,7 @@ class _Answer(msgspec.Struct):
         ]
 
 
-class _Refused(Exception):
+class _NameNodeError(Exception):
     """An error response from the NameNode."""
 
 
@@ -97,9 +97,9 @@ class WebHdfs(Locator):
         self._operation = _OPERATIONS[0]
 
     def hosts(self, files: Sequence[InputFile]) -> list[list[Block]]:
-        return asyncio.run(self._all(files))
+        return asyncio.run(self._lookup_all(files))
 
-    async def _all(self, files: Sequence[InputFile]) -> list[list[Block]]:
+    async def _lookup_all(self, files: Sequence[InputFile]) -> list[list[Block]]:
         found: list[list[Block]] = [[] for _ in files]
         # An empty file has no blocks.
         waiting = [(i, path) for i, file in enumerate(files) if file.size and (path := _path(file))]
@@ -110,12 +110,12 @@ class WebHdfs(Locator):
             async with asyncio.timeout(self._budget_s), aiohttp.ClientSession() as session:
                 # Probe with one file to learn which operation, if any, works.
                 i, path = waiting[0]
-                found[i] = await self._first(session, path)
+                found[i] = await self._probe(session, path)
                 queue = iter(waiting[1:])
                 async with asyncio.TaskGroup() as group:
                     for _ in range(min(_PARALLEL, len(waiting))):
-                        group.create_task(self._some(session, queue, found, refused))
-        except* (_Refused, aiohttp.ClientError, TimeoutError, msgspec.MsgspecError) as errors:
+                        group.create_task(self._lookup_worker(session, queue, found, refused))
+        except* (_NameNodeError, aiohttp.ClientError, TimeoutError, msgspec.MsgspecError) as errors:
             refused.append(_cause(errors))
         if refused:
             log.warning(
@@ -127,7 +127,7 @@ class WebHdfs(Locator):
             )
         return found
 
-    async def _some(
+    async def _lookup_worker(
         self,
         session: aiohttp.ClientSession,
         queue: Iterator[tuple[int, str]],
@@ -136,25 +136,25 @@ class WebHdfs(Locator):
     ) -> None:
         for i, path in queue:
             try:
-                found[i] = await self._ask(session, path)
-            except _Refused as error:
+                found[i] = await self._lookup(session, path)
+            except _NameNodeError as error:
                 refused.append(f"{path}: {error}")
 
-    async def _first(self, session: aiohttp.ClientSession, path: str) -> list[Block]:
+    async def _probe(self, session: aiohttp.ClientSession, path: str) -> list[Block]:
         try:
-            return await self._ask(session, path)
-        except _Refused:
+            return await self._lookup(session, path)
+        except _NameNodeError:
             # Older NameNodes reject the newer operation.
             self._operation = _OPERATIONS[1]
-            return await self._ask(session, path)
+            return await self._lookup(session, path)
 
-    async def _ask(self, session: aiohttp.ClientSession, path: str) -> list[Block]:
+    async def _lookup(self, session: aiohttp.ClientSession, path: str) -> list[Block]:
         url = f"{self._base}{quote(path)}?op={self._operation}{self._user}"
-        async with session.get(url) as answer:
-            data = await answer.read()
-            if answer.status != 200:
-                raise _Refused(_reason(answer.status, data))
-            return msgspec.json.decode(data, type=_Answer).blocks()
+        async with session.get(url) as response:
+            data = await response.read()
+            if response.status != 200:
+                raise _NameNodeError(_reason(response.status, data))
+            return msgspec.json.decode(data, type=_Response).blocks()
 
 
 def _path(file: InputFile) -> str:
@@ -167,8 +167,8 @@ def _path(file: InputFile) -> str:
 
 def _reason(status: int, data: bytes) -> str:
     try:
-        told = msgspec.json.decode(data)["RemoteException"]
-        return f"{status} {told['exception']}: {told['message']}"
+        remote_error = msgspec.json.decode(data)["RemoteException"]
+        return f"{status} {remote_error['exception']}: {remote_error['message']}"
     except (msgspec.MsgspecError, LookupError, TypeError):
         return f"the server returned HTTP {status}"
 

@@ -16,22 +16,22 @@ from msgspec.structs import replace
 
 from frameworks.mapreduce.data.codecs import Codec
 from frameworks.mapreduce.data.files import Unreadable
-from frameworks.mapreduce.data.shuffle.fetch_state import RETRY_S, Outputs
+from frameworks.mapreduce.data.shuffle.fetch_state import RETRY_S, FetchScheduler
 from frameworks.mapreduce.data.shuffle.local_read import is_local, read_local
-from frameworks.mapreduce.data.shuffle.segments import Damaged, checked, read_raw, unpacked
+from frameworks.mapreduce.data.shuffle.segments import CorruptSegment, decompress, read_raw, verify
 from frameworks.mapreduce.data.sort import runs
 from frameworks.mapreduce.data.sort.external_sort import Sorter
 from frameworks.mapreduce.data.sort.keys import Keys
-from frameworks.mapreduce.model.messages import MapOutput, Maps
+from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
 from frameworks.runtime.fetching import Blame, Fetcher, FetchError
 from mesos_py.errors import Unavailable
 from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.shuffle")
 
-ASK_S: Final = 1.0
+POLL_S: Final = 1.0
 # Request the full output list again after this long without updates. Doubles each time.
-AGAIN_S: Final = 30.0
+RESYNC_S: Final = 30.0
 TIMEOUT_S: Final = 30.0
 # Segments up to this size are re-sorted in memory. Larger ones go to disk and are merged by GNU
 # sort, which is much faster.
@@ -41,7 +41,7 @@ _CLOSE_S: Final = 5.0
 
 
 @dataclass(slots=True)
-class _Started:
+class _PartialDownload:
     """A segment partially downloaded to disk."""
 
     attempt: str
@@ -77,11 +77,11 @@ class Shuffle:
         *,
         lost: Callable[[tuple[str, ...], str], None],
         codec: Codec | None = None,
-        dice: Random | None = None,
+        rng: Random | None = None,
         clock: Callable[[], float] = time.monotonic,
         retry_s: float = RETRY_S,
         timeout_s: float = TIMEOUT_S,
-        ask_s: float = ASK_S,
+        ask_s: float = POLL_S,
     ) -> None:
         # In-flight segments share a third of the memory, and the sorter gets the rest.
         self._small = min(memory_bytes // (3 * parallel), _SMALL)
@@ -91,20 +91,20 @@ class Shuffle:
         self._parallel = min(parallel, maps)
         self._maps = maps
         self._ask = ask
-        self._tell_lost = lost
+        self._report_lost = lost
         self._clock = clock
         self._ask_s = ask_s
         self._fetchers = [Fetcher(timeout_s) for _ in range(self._parallel)]
         self._threads: list[threading.Thread] = []
         self._names = itertools.count()
-        self._started: dict[int, _Started] = {}
+        self._partials: dict[int, _PartialDownload] = {}
         self._sorting = threading.Lock()
         # Makes a concurrent `close` wait until shutdown is complete.
         self._closing = threading.RLock()
         # Guards the fields below and is notified on every change.
         self._changed = threading.Condition()
-        self._outputs = Outputs(maps, dice or Random(), retry_s)
-        self._news = 0
+        self._outputs = FetchScheduler(maps, rng or Random(), retry_s)
+        self._updates = 0
         self._reports: list[tuple[tuple[str, ...], str]] = []
         self._error: BaseException | None = None
         self._stopped = False
@@ -120,11 +120,11 @@ class Shuffle:
     def spilled_records(self) -> int:
         return self._sorter.spilled_records
 
-    def offer(self, maps: Maps) -> None:
+    def offer(self, maps: MapOutputs) -> None:
         """Add map output locations. Raises InvalidValue for an out-of-range map number."""
         with self._changed:
-            if self._outputs.learn(maps, self._clock()):
-                self._news += 1
+            if self._outputs.add_locations(maps, self._clock()):
+                self._updates += 1
                 self._changed.notify_all()
 
     def run(self) -> Generator[bytes, None, None]:
@@ -150,8 +150,8 @@ class Shuffle:
         with self._closing:
             self._stop()
             # Iterate over a copy, since a thread that missed the timeout may still be running.
-            runs.remove([started.path for started in list(self._started.values())])
-            self._started.clear()
+            runs.remove([started.path for started in list(self._partials.values())])
+            self._partials.clear()
             self._sorter.close()
 
     def _start(self) -> None:
@@ -176,7 +176,7 @@ class Shuffle:
     # --- Calling thread --------------------------------------------------------------------------
 
     def _wait_for_all(self) -> None:
-        pause_s, seen = AGAIN_S, 0
+        pause_s, seen = RESYNC_S, 0
         ask_s = self._clock()
         again_s = ask_s + pause_s
         while True:
@@ -188,19 +188,19 @@ class Shuffle:
                     raise Unavailable("the shuffle was closed before all map outputs were fetched")
                 reports, self._reports = self._reports, []
                 complete = self._outputs.complete
-                if self._news != seen:
-                    seen = self._news
+                if self._updates != seen:
+                    seen = self._updates
                     ask_s, again_s = now_s, now_s + pause_s
                 elif now_s >= again_s:
-                    self._outputs.again()
+                    self._outputs.rewind()
                     pause_s *= 2
                     again_s = now_s + pause_s
-                since = self._outputs.since if self._outputs.wanting else None
+                since = self._outputs.since if self._outputs.needs_locations else None
                 if not reports and not complete and now_s < ask_s:
                     self._changed.wait(ask_s - now_s)
                     continue
             for attempts, why in reports:
-                self._tell_lost(attempts, why)
+                self._report_lost(attempts, why)
             if complete:
                 return
             if now_s >= ask_s:
@@ -234,7 +234,7 @@ class Shuffle:
     def _try(self, fetcher: Fetcher, output: MapOutput) -> None:
         try:
             self._fetch(fetcher, output)
-        except (FetchError, Damaged, Unreadable) as error:
+        except (FetchError, CorruptSegment, Unreadable) as error:
             blame = error.blame if isinstance(error, FetchError) else Blame.OUTPUT
             with self._changed:
                 if self._stopped:
@@ -252,14 +252,14 @@ class Shuffle:
     def _fetch(self, fetcher: Fetcher, output: MapOutput) -> None:
         """Add a segment to the sorter, reading it from local disk if possible.
 
-        FetchError, Damaged and Unreadable concern the source; OSError concerns the local disk.
+        FetchError, CorruptSegment and Unreadable concern the source, OSError the local disk.
         """
         if is_local(output):
             try:
                 self._take(output, lambda skip: read_local(output, skip))
-            except (FetchError, Damaged, Unreadable) as error:
+            except (FetchError, CorruptSegment, Unreadable) as error:
                 log.warning("failed to read local map output", path=output.path, error=error)
-                self._forget(output)
+                self._discard_partial(output)
             else:
                 self.local_bytes += output.segment.length
                 return
@@ -274,22 +274,22 @@ class Shuffle:
         """Verify a segment and add it to the sorter. `source(skip)` yields it from byte `skip`."""
         segment = output.segment
         if segment.raw > self._small:
-            run = self._unpacked(output, self._on_disk(output, source))
+            run = self._to_run(output, self._download(output, source))
             with self._sorting:
                 self._sorter.add_run(run)
             return
-        chunks = checked(source(0), segment, output.url)
-        block = b"".join(unpacked(chunks, segment, self._codec))
+        chunks = verify(source(0), segment, output.url)
+        block = b"".join(decompress(chunks, segment, self._codec))
         with self._sorting:
-            self._sorter.add_form(block)
+            self._sorter.add_encoded(block)
 
-    def _on_disk(self, output: MapOutput, source: Callable[[int], Iterator[bytes]]) -> Path:
+    def _download(self, output: MapOutput, source: Callable[[int], Iterator[bytes]]) -> Path:
         """Download a segment to a file, resuming any interrupted download."""
-        started = self._started.get(output.map)
+        started = self._partials.get(output.map)
         if started is None or started.attempt != output.attempt:
-            self._forget(output)
+            self._discard_partial(output)
             path = self._directory / f"fetched-{id(self):x}-{next(self._names)}"
-            started = self._started[output.map] = _Started(output.attempt, path)
+            started = self._partials[output.map] = _PartialDownload(output.attempt, path)
         with started.path.open("ab") as file:
             for chunk in source(started.size):
                 file.write(chunk)
@@ -297,30 +297,30 @@ class Shuffle:
                 started.crc = zlib.crc32(chunk, started.crc)
         segment = output.segment
         if (started.size, started.crc) != (segment.length, segment.crc):
-            self._forget(output)
-            raise Damaged(f"{output.url}: checksum mismatch in {started.size} bytes")
+            self._discard_partial(output)
+            raise CorruptSegment(f"{output.url}: checksum mismatch in {started.size} bytes")
         return started.path
 
-    def _forget(self, output: MapOutput) -> None:
+    def _discard_partial(self, output: MapOutput) -> None:
         """Delete the partial download of a map's output."""
-        if started := self._started.pop(output.map, None):
+        if started := self._partials.pop(output.map, None):
             started.path.unlink(missing_ok=True)
 
-    def _unpacked(self, output: MapOutput, path: Path) -> Path:
+    def _to_run(self, output: MapOutput, path: Path) -> Path:
         """Turn a downloaded segment into an uncompressed run file, removing the download."""
         run = path.with_name(f"{path.name}.run")
         if self._codec is None:
             path.rename(run)
-            self._forget(output)
+            self._discard_partial(output)
             return run
         try:
             with run.open("wb") as file:
                 packed = read_raw(path, replace(output.segment, offset=0))
-                for block in unpacked(packed, output.segment, self._codec):
+                for block in decompress(packed, output.segment, self._codec):
                     file.write(block)
         except BaseException:
             run.unlink()
             raise
         finally:
-            self._forget(output)
+            self._discard_partial(output)
         return run

@@ -9,7 +9,7 @@ from random import Random
 from typing import Final
 from urllib.parse import urlsplit
 
-from frameworks.mapreduce.model.messages import MapOutput, Maps
+from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
 from frameworks.runtime.fetching import Blame
 from mesos_py.errors import InvalidValue
 
@@ -43,7 +43,7 @@ class _Host:
     due_s: float = 0.0
 
 
-class Outputs:
+class FetchScheduler:
     """A scheduler that decides which map output to fetch next.
 
     It picks the least busy host and randomizes the order, so that reduces do not all hit one host.
@@ -51,10 +51,10 @@ class Outputs:
     reported as lost is retried until the tracker replaces it, in case only the network failed.
     """
 
-    def __init__(self, maps: int, dice: Random, retry_s: float = RETRY_S) -> None:
+    def __init__(self, maps: int, rng: Random, retry_s: float = RETRY_S) -> None:
         self._maps = [_Map() for _ in range(maps)]
         self._hosts: dict[str, _Host] = {}
-        self._dice = dice
+        self._rng = rng
         self._retry_s = retry_s
         self._lost: set[int] = set()
         self._known = 0
@@ -66,11 +66,11 @@ class Outputs:
         return self.done_count == len(self._maps)
 
     @property
-    def wanting(self) -> bool:
+    def needs_locations(self) -> bool:
         """Whether any output location is unknown or lost, so the tracker must be polled."""
         return self._known < len(self._maps) or bool(self._lost)
 
-    def learn(self, maps: Maps, now_s: float) -> bool:
+    def add_locations(self, maps: MapOutputs, now_s: float) -> bool:
         """Add locations from the tracker and return whether any were new.
 
         Duplicate and out-of-order replies are ignored. Raises InvalidValue for unknown maps.
@@ -83,13 +83,13 @@ class Outputs:
                 reason = f"the job has {len(self._maps)} maps"
                 raise InvalidValue("Maps.outputs.map", output.map, reason)
         self.since += len(fresh)
-        return sum([self._learn(output, now_s) for output in fresh]) > 0
+        return sum([self._add_location(output, now_s) for output in fresh]) > 0
 
-    def again(self) -> None:
+    def rewind(self) -> None:
         """Restart from the first entry, since a new tracker may number entries differently."""
         self.since = 0
 
-    def _learn(self, output: MapOutput, now_s: float) -> bool:
+    def _add_location(self, output: MapOutput, now_s: float) -> bool:
         entry = self._maps[output.map]
         if entry.done or (entry.output and entry.output.attempt == output.attempt):
             return False
@@ -110,7 +110,7 @@ class Outputs:
         if not output.segment.length:
             self._finish(entry)
             return
-        waiting = (due_s, self._dice.random(), output.map, output.attempt)
+        waiting = (due_s, self._rng.random(), output.map, output.attempt)
         heapq.heappush(self._host(output).waiting, waiting)
 
     def _host(self, output: MapOutput) -> _Host:
@@ -137,13 +137,13 @@ class Outputs:
         return min((due_s for due_s in due if due_s is not None), default=None)
 
     def _due(self, host: _Host) -> float | None:
-        while host.waiting and self._overtaken(host.waiting[0]):
+        while host.waiting and self._is_stale(host.waiting[0]):
             heapq.heappop(host.waiting)
         if not host.waiting or (host.failures and host.active):
             return None
         return max(host.due_s, host.waiting[0][0])
 
-    def _overtaken(self, waiting: tuple[float, float, int, str]) -> bool:
+    def _is_stale(self, waiting: tuple[float, float, int, str]) -> bool:
         entry = self._maps[waiting[2]]
         current = entry.output is not None and entry.output.attempt == waiting[3]
         return entry.done or entry.fetching or not current
@@ -167,7 +167,7 @@ class Outputs:
         elif now_s >= host.due_s:
             # Count concurrent failures only once.
             host.failures += 1
-            host.due_s = now_s + self._pause(host.failures)
+            host.due_s = now_s + self._backoff_s(host.failures)
         entry = self._maps[output.map]
         entry.fetching = False
         if entry.done or entry.output is None:
@@ -176,10 +176,10 @@ class Outputs:
             self._wait(entry, entry.output, now_s)
             return ()
         entry.tries += 1
-        self._wait(entry, output, now_s + self._pause(entry.tries))
+        self._wait(entry, output, now_s + self._backoff_s(entry.tries))
         lost = {output.map} if blame is Blame.GONE or entry.tries >= TRIES else set()
         if host.failures >= TRIES:
-            lost |= {each[2] for each in host.waiting if not self._overtaken(each)}
+            lost |= {each[2] for each in host.waiting if not self._is_stale(each)}
         self._lost |= lost
         return tuple(self._attempts(sorted(lost)))
 
@@ -189,6 +189,6 @@ class Outputs:
             if output is not None:
                 yield output.attempt
 
-    def _pause(self, failures: int) -> float:
+    def _backoff_s(self, failures: int) -> float:
         doubled = self._retry_s * 2.0 ** min(failures - 1, 30)
-        return min(doubled, MAX_RETRY_S) * (0.5 + self._dice.random())
+        return min(doubled, MAX_RETRY_S) * (0.5 + self._rng.random())

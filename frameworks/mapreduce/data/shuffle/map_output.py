@@ -19,14 +19,14 @@ from typing import ClassVar, Final
 
 import numpy as np
 
-from frameworks.mapreduce.data.blocks import Lines, Positions, cost, lines_in, whole
+from frameworks.mapreduce.data.blocks import Lines, Positions, check_terminated, cost, count_lines
 from frameworks.mapreduce.data.shuffle.partitions import Partitioner
-from frameworks.mapreduce.data.shuffle.segments import NOTHING, SegmentWriter, codec_of
+from frameworks.mapreduce.data.shuffle.segments import EMPTY_SEGMENT, SegmentWriter, codec_of
 from frameworks.mapreduce.data.shuffle.spills import Merge, Piece, Range, Spills
 from frameworks.mapreduce.data.sort import runs
-from frameworks.mapreduce.data.sort.duplicate_counts import Repeats, repeated
+from frameworks.mapreduce.data.sort.duplicate_counts import LineCounts, expand_counts
 from frameworks.mapreduce.data.sort.keys import Keys
-from frameworks.mapreduce.data.sort.ordering import gathered, grouped, order
+from frameworks.mapreduce.data.sort.ordering import gather, gather_groups, order
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.model.work import Segment
 
@@ -46,7 +46,7 @@ class MapOutput:
     """
 
     # Bytes sampled to decide whether to count duplicate lines.
-    SHOWN: ClassVar[int] = 1 << 20
+    SAMPLE_BYTES: ClassVar[int] = 1 << 20
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class MapOutput:
         self._cost = 0
         # Bytes in `_blocks` while sampling for duplicates, then -1.
         self._size = 0
-        self._repeats: Repeats | None = None
+        self._line_counts: LineCounts | None = None
         self._written = (0, 0)
 
     @property
@@ -87,38 +87,38 @@ class MapOutput:
 
         Raises InvalidValue if the final newline is missing, OSError, or the combiner's error.
         """
-        whole(block)
-        if self._repeats is not None:
-            self._repeats.add(block)
-            if self._repeats.cost > self._memory:
+        check_terminated(block)
+        if self._line_counts is not None:
+            self._line_counts.add(block)
+            if self._line_counts.cost > self._memory:
                 self._spill()
             return
         self._blocks.append(block)
-        self._cost += cost(len(block), lines_in(block))
+        self._cost += cost(len(block), count_lines(block))
         if self._cost > self._memory:
             self._spill()
         elif self._size >= 0:
             self._size += len(block)
-            if self._size >= self.SHOWN:
+            if self._size >= self.SAMPLE_BYTES:
                 self._size = -1
-                self._repeats = Repeats.of(self._blocks)
-                if self._repeats is not None:
+                self._line_counts = LineCounts.of(self._blocks)
+                if self._line_counts is not None:
                     self._blocks.clear()
 
     def _spill(self) -> None:
-        for pieces in self._taken():
+        for pieces in self._drain():
             self._spills.add(pieces)
 
-    def _taken(self) -> Iterator[Iterable[Piece]]:
+    def _drain(self) -> Iterator[Iterable[Piece]]:
         """Drain the buffer and yield it combined, partitioned and sorted.
 
         There is one batch unless the combiner's output exceeds the memory budget.
         """
-        blocks, repeats, times = self._blocks, self._repeats, None
-        self._blocks, self._repeats = [], None
+        blocks, repeats, times = self._blocks, self._line_counts, None
+        self._blocks, self._line_counts = [], None
         self._cost = self._size = 0
         if repeats is not None:
-            lines, times = repeats.taken()
+            lines, times = repeats.drain()
         elif blocks:
             lines = Lines.of(*blocks)
             blocks.clear()
@@ -129,25 +129,25 @@ class MapOutput:
             return
         form = self._keys.form(lines, self._keys.ends(lines))
         del lines
-        for portion in self._portions(self._combine(self._in_order(form, times))):
+        for portion in self._batches(self._combine(self._in_order(form, times))):
             yield self._sorted(portion)
 
     def _in_order(self, form: Lines, times: Positions | None) -> Iterator[bytes]:
         """Return sorted plain-text blocks for the combiner."""
         wanted = order(form)
         if times is None:
-            blocks = gathered(form, wanted)
+            blocks = gather(form, wanted)
         else:
             none = np.zeros(len(wanted), np.uint32)
-            blocks = (block for _, block in repeated(form, wanted, none, times[wanted]))
+            blocks = (block for _, block in expand_counts(form, wanted, none, times[wanted]))
         return map(self._keys.plain, blocks)
 
-    def _portions(self, blocks: Iterator[bytes]) -> Iterator[Lines]:
+    def _batches(self, blocks: Iterator[bytes]) -> Iterator[Lines]:
         held: list[bytes] = []
         total = 0
         for block in blocks:
             held.append(block)
-            total += cost(len(block), lines_in(block))
+            total += cost(len(block), count_lines(block))
             if total > self._memory:
                 yield Lines.of(*held)
                 held.clear()
@@ -162,8 +162,8 @@ class MapOutput:
         form = self._keys.form(lines, ends)
         wanted = order(form, numbers)
         if times is None:
-            return grouped(form, wanted, numbers[wanted])
-        return repeated(form, wanted, numbers[wanted], times[wanted])
+            return gather_groups(form, wanted, numbers[wanted])
+        return expand_counts(form, wanted, numbers[wanted], times[wanted])
 
     def finish(self) -> tuple[Segment, ...]:
         """Write the output file and return one segment per partition. Raises like `add`."""
@@ -176,9 +176,9 @@ class MapOutput:
         return segments
 
     def _finish(self, writer: SegmentWriter) -> tuple[Segment, ...]:
-        segments = [NOTHING] * self._partitioner.count
+        segments = [EMPTY_SEGMENT] * self._partitioner.count
         if not len(self._spills):
-            portions = self._taken()
+            portions = self._drain()
             first = next(portions, None)
             second = next(portions, None)
             if first is None or second is None:
@@ -208,7 +208,7 @@ class MapOutput:
         pieces = merge.pieces(of)
         blocks = self._combine(self._keys.plain(block) for _, block in pieces)
         try:
-            lines = next(portions := self._portions(blocks), Lines.of())
+            lines = next(portions := self._batches(blocks), Lines.of())
             if next(portions, None) is not None:
                 return None
         finally:
@@ -228,14 +228,14 @@ class MapOutput:
         for partition, group in itertools.groupby(pieces, key=lambda piece: piece[0]):
             for _, block in group:
                 writer.write(block)
-                records += lines_in(block)
+                records += count_lines(block)
                 size += len(block)
             segments[partition] = writer.end()
         self._written = (self._written[0] + records, self._written[1] + size)
 
     def close(self) -> None:
         self._blocks.clear()
-        self._repeats = None
+        self._line_counts = None
         self._cost = self._size = 0
         self._spills.remove()
         runs.remove([self._unfinished])

@@ -18,7 +18,7 @@ from frameworks.mapreduce.data.shuffle import hashing
 from frameworks.mapreduce.data.sort import key_fields
 from frameworks.mapreduce.data.sort.key_fields import KeyPart
 from frameworks.mapreduce.data.sort.keys import Keys, separator
-from frameworks.mapreduce.data.sort.ordering import Groups, gathered
+from frameworks.mapreduce.data.sort.ordering import Groups, gather
 from frameworks.mapreduce.model.job import JobSpec
 from mesos_py.errors import InvalidValue
 
@@ -72,7 +72,7 @@ class Partitioner:
         order = np.argsort(numbers, kind="stable")
         edges = np.searchsorted(numbers[order], np.arange(self.count + 1))
         return [
-            b"".join(gathered(lines, order[first:last]))
+            b"".join(gather(lines, order[first:last]))
             for first, last in itertools.pairwise(edges.tolist())
         ]
 

@@ -18,10 +18,10 @@ from frameworks.mapreduce.model.work import Segment
 from mesos_py.errors import MesosPyError
 
 _READ: Final = 1 << 18
-NOTHING: Final = Segment(0, 0, 0, 0)
+EMPTY_SEGMENT: Final = Segment(0, 0, 0, 0)
 
 
-class Damaged(MesosPyError):
+class CorruptSegment(MesosPyError):
     """Error raised when a segment has the wrong length or checksum."""
 
     code = "damaged"
@@ -31,7 +31,7 @@ def codec_of(spec: JobSpec) -> Codec | None:
     """Return the codec for map output, or None if uncompressed. Raises InvalidValue."""
     if not properties.COMPRESS_MAP.of(spec.conf):
         return None
-    return codecs.named(properties.MAP_CODEC.name, properties.MAP_CODEC.of(spec.conf))
+    return codecs.by_name(properties.MAP_CODEC.name, properties.MAP_CODEC.of(spec.conf))
 
 
 class SegmentWriter:
@@ -45,11 +45,11 @@ class SegmentWriter:
 
     def _reset(self) -> None:
         self._length = self._raw = self._crc = 0
-        self._packer = self._codec.compressor() if self._codec else None
+        self._compressor = self._codec.compressor() if self._codec else None
 
     def write(self, block: bytes) -> None:
         self._raw += len(block)
-        self._put(self._packer.compress(block) if self._packer else block)
+        self._put(self._compressor.compress(block) if self._compressor else block)
 
     def _put(self, data: bytes) -> None:
         self._file.write(data)
@@ -59,9 +59,9 @@ class SegmentWriter:
     def end(self) -> Segment:
         """Finish the current segment and return its index entry. Empty segments take no space."""
         if not self._raw:
-            return NOTHING
-        if self._packer:
-            self._put(self._packer.flush())
+            return EMPTY_SEGMENT
+        if self._compressor:
+            self._put(self._compressor.flush())
         found = Segment(self._begin, self._length, self._raw, self._crc)
         self._begin += self._length
         self._reset()
@@ -69,8 +69,8 @@ class SegmentWriter:
 
 
 def read_segment(path: Path, segment: Segment, codec: Codec | None) -> Iterator[bytes]:
-    """Yield a segment's decompressed data in arbitrary chunks. Raises Damaged or OSError."""
-    yield from unpacked(checked(read_raw(path, segment), segment, str(path)), segment, codec)
+    """Yield a segment's decompressed data in arbitrary chunks. Raises CorruptSegment or OSError."""
+    yield from decompress(verify(read_raw(path, segment), segment, str(path)), segment, codec)
 
 
 def read_raw(path: Path, segment: Segment, skip: int = 0) -> Iterator[bytes]:
@@ -83,8 +83,8 @@ def read_raw(path: Path, segment: Segment, skip: int = 0) -> Iterator[bytes]:
             yield data
 
 
-def checked(chunks: Iterable[bytes], segment: Segment, where: str) -> Iterator[bytes]:
-    """Yield the chunks, then raise Damaged if their length or CRC is wrong."""
+def verify(chunks: Iterable[bytes], segment: Segment, where: str) -> Iterator[bytes]:
+    """Yield the chunks, then raise CorruptSegment if their length or CRC is wrong."""
     length = crc = 0
     for chunk in chunks:
         length += len(chunk)
@@ -93,18 +93,18 @@ def checked(chunks: Iterable[bytes], segment: Segment, where: str) -> Iterator[b
             break
         yield chunk
     if length != segment.length:
-        raise Damaged(f"{where}: received {length} bytes, expected {segment.length}")
+        raise CorruptSegment(f"{where}: received {length} bytes, expected {segment.length}")
     if crc != segment.crc:
-        raise Damaged(f"{where}: checksum mismatch in {length} bytes")
+        raise CorruptSegment(f"{where}: checksum mismatch in {length} bytes")
 
 
-def unpacked(chunks: Iterable[bytes], segment: Segment, codec: Codec | None) -> Iterator[bytes]:
-    """Decompress a segment's chunks. Raises Damaged if the result has the wrong size."""
+def decompress(chunks: Iterable[bytes], segment: Segment, codec: Codec | None) -> Iterator[bytes]:
+    """Decompress a segment's chunks. Raises CorruptSegment if the result has the wrong size."""
     raw = 0
-    for block in codec.unpack(chunks, "map output") if codec else chunks:
+    for block in codec.decompress(chunks, "map output") if codec else chunks:
         raw += len(block)
         if raw > segment.raw:
             break
         yield block
     if raw != segment.raw:
-        raise Damaged(f"map output: decompressed {raw} bytes, expected {segment.raw}")
+        raise CorruptSegment(f"map output: decompressed {raw} bytes, expected {segment.raw}")

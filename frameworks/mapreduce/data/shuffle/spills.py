@@ -11,9 +11,9 @@ from typing import BinaryIO, Final
 
 import numpy as np
 
-from frameworks.mapreduce.data.blocks import Lines, Positions, cost, lines_in
+from frameworks.mapreduce.data.blocks import Lines, Positions, cost, count_lines
 from frameworks.mapreduce.data.sort import runs
-from frameworks.mapreduce.data.sort.ordering import grouped, order
+from frameworks.mapreduce.data.sort.ordering import gather_groups, order
 
 Piece = tuple[int, bytes]
 
@@ -39,7 +39,7 @@ def write(path: Path, count: int, pieces: Iterable[Piece]) -> Spill:
         for partition, block in pieces:
             file.write(block)
             sizes[partition] += len(block)
-            lines[partition] += lines_in(block)
+            lines[partition] += count_lines(block)
     return Spill(path, sizes, lines)
 
 
@@ -117,7 +117,7 @@ class Merge:
         blocks.clear()
         groups = np.concatenate(numbers)
         wanted = order(merged, groups)
-        yield from grouped(merged, wanted, groups[wanted])
+        yield from gather_groups(merged, wanted, groups[wanted])
 
     def _large(self, partition: int) -> Generator[bytes, None, None]:
         paths: list[Path] = []
@@ -128,7 +128,7 @@ class Merge:
                     paths.append(path)
                     with path.open("wb") as part:
                         _copy(file, int(self._begins[number, partition]), left, part)
-            yield from runs.merged(paths, self._directory, self._memory)
+            yield from runs.merge(paths, self._directory, self._memory)
         finally:
             runs.remove(paths)
 
@@ -155,7 +155,7 @@ def _copy(source: BinaryIO, begin: int, size: int, target: BinaryIO) -> None:
 class Spills:
     """The spill files of one map, merged in tiers of 64 to bound the number of open files."""
 
-    AT_ONCE: Final = 64
+    MERGE_FACTOR: Final = 64
 
     def __init__(self, directory: Path, count: int, memory_bytes: int) -> None:
         self._directory = directory
@@ -173,7 +173,7 @@ class Spills:
         """Write a spill from sorted (partition, block) pairs. Raises OSError."""
         self._put(0, pieces)
         level = 0
-        while len(self._levels[level]) >= self.AT_ONCE:
+        while len(self._levels[level]) >= self.MERGE_FACTOR:
             full = self._levels[level]
             merge = Merge(full, self._memory, self._directory)
             try:

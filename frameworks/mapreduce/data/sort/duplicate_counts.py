@@ -13,13 +13,13 @@ from frameworks.mapreduce.data.blocks import Lines, Positions
 from frameworks.mapreduce.data.sort.ordering import Groups
 
 # Counting pays off from this ratio of total to distinct lines.
-_OFTEN: Final = 4
+_MIN_DUPLICATE_RATIO: Final = 4
 # Memory overhead per distinct line, for its table entry and for sorting.
 _COST: Final = 272
 _BLOCK: Final = 1 << 20
 
 
-class Repeats:
+class LineCounts:
     """A multiset of lines with an estimate of its memory use."""
 
     def __init__(self) -> None:
@@ -28,12 +28,12 @@ class Repeats:
         self.cost = 0
 
     @classmethod
-    def of(cls, blocks: list[bytes]) -> Repeats | None:
+    def of(cls, blocks: list[bytes]) -> LineCounts | None:
         """Count the lines in `blocks`, or return None if there are too few duplicates."""
         found = cls()
         for block in blocks:
             found.add(block)
-        return found if found._lines >= _OFTEN * len(found._counts) else None
+        return found if found._lines >= _MIN_DUPLICATE_RATIO * len(found._counts) else None
 
     def add(self, block: bytes) -> None:
         """Count a block of newline-terminated lines."""
@@ -49,7 +49,7 @@ class Repeats:
         size = sum(map(len, itertools.islice(reversed(counts), added)))
         self.cost += 3 * size + _COST * added
 
-    def taken(self) -> tuple[Lines, Positions]:
+    def drain(self) -> tuple[Lines, Positions]:
         """Remove and return the distinct lines and their counts."""
         times = np.fromiter(self._counts.values(), np.int64, len(self._counts))
         block = b"\n".join((*self._counts, b""))
@@ -57,7 +57,7 @@ class Repeats:
         return Lines.of(block), times
 
 
-def repeated(
+def expand_counts(
     lines: Lines, wanted: Positions, groups: Groups, times: Positions
 ) -> Iterator[tuple[int, bytes]]:
     """Yield (group, block) pairs with each line in `wanted` repeated by its count.
@@ -74,11 +74,11 @@ def repeated(
             held, size = [], 0
         group = number
         line = bytes(data[start:end])
-        most = max(_BLOCK // len(line), 1)
-        for _ in range((count - 1) // most):
-            yield from ((group, part) for part in (b"".join(held), line * most) if part)
+        maximum = max(_BLOCK // len(line), 1)
+        for _ in range((count - 1) // maximum):
+            yield from ((group, part) for part in (b"".join(held), line * maximum) if part)
             held, size = [], 0
-        rest = (count - 1) % most + 1
+        rest = (count - 1) % maximum + 1
         held.append(line * rest)
         size += len(line) * rest
     if held:

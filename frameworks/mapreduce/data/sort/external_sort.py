@@ -6,10 +6,10 @@ import itertools
 from collections.abc import Generator
 from pathlib import Path
 
-from frameworks.mapreduce.data.blocks import Lines, cost, lines_in, whole
+from frameworks.mapreduce.data.blocks import Lines, check_terminated, cost, count_lines
 from frameworks.mapreduce.data.sort import runs
 from frameworks.mapreduce.data.sort.keys import Keys
-from frameworks.mapreduce.data.sort.ordering import gathered, order
+from frameworks.mapreduce.data.sort.ordering import gather, order
 
 
 class Sorter:
@@ -36,12 +36,12 @@ class Sorter:
 
     def add(self, block: bytes) -> None:
         """Add a block of plain lines. Raises InvalidValue or OSError."""
-        self.add_form(self._keys.sortable(block))
+        self.add_encoded(self._keys.sortable(block))
 
-    def add_form(self, block: bytes) -> None:
+    def add_encoded(self, block: bytes) -> None:
         """Add a block of lines that are already in the sortable encoding."""
-        self._blocks.append(whole(block))
-        self._cost += cost(len(block), lines_in(block))
+        self._blocks.append(check_terminated(block))
+        self._cost += cost(len(block), count_lines(block))
         if self._cost > self._memory:
             self.spill()
 
@@ -59,13 +59,13 @@ class Sorter:
             for block in self._sorted():
                 file.write(block)
                 self.spilled_bytes += len(block)
-                self.spilled_records += lines_in(block)
+                self.spilled_records += count_lines(block)
 
     def _sorted(self) -> Generator[bytes, None, None]:
         blocks, self._blocks = self._blocks, []
         lines = Lines.of(*blocks)
         blocks.clear()
-        yield from gathered(lines, order(lines))
+        yield from gather(lines, order(lines))
         self._cost = 0
 
     def result(self) -> Generator[bytes, None, None]:
@@ -75,7 +75,7 @@ class Sorter:
         """
         if self._runs:
             self.spill()
-            forms = runs.merged(self._runs, self._directory, self._memory)
+            forms = runs.merge(self._runs, self._directory, self._memory)
         else:
             forms = self._sorted()
         try:

@@ -19,12 +19,12 @@ from frameworks.mapreduce.data.sort.key_fields import KeyPart
 
 END: Final = b"\x01"
 _NUMBER: Final = re.compile(rb"[ \t]*(-?)([0-9]*)(?:\.([0-9]*))?")
-_IS_RARE: Final = re.compile(rb"[\x00-\x02]")
+_NEEDS_ESCAPE: Final = re.compile(rb"[\x00-\x02]")
 _FROM_9: Final = bytes.maketrans(b"0123456789", b"9876543210")
 _FROM_255: Final = bytes(range(255, -1, -1))
 
 
-def code(part: bytes, how: KeyPart) -> bytes:
+def encode(part: bytes, how: KeyPart) -> bytes:
     """Encode a key field so that byte order matches the ordering in `how`."""
     found = _number(part) if how.numeric else _bytes(part)
     if how.reverse:
@@ -33,7 +33,7 @@ def code(part: bytes, how: KeyPart) -> bytes:
 
 
 def _bytes(part: bytes) -> bytes:
-    return _IS_RARE.sub(lambda rare: bytes((2, rare[0][0] + 2)), part)
+    return _NEEDS_ESCAPE.sub(lambda needs_escape: bytes((2, needs_escape[0][0] + 2)), part)
 
 
 def _number(part: bytes) -> bytes:
@@ -43,10 +43,10 @@ def _number(part: bytes) -> bytes:
         return b"2%08d%b" % (len(whole), whole) if whole else b"1"
     found = _NUMBER.match(part)
     assert found is not None  # the pattern matches the empty string
-    sign, digits, fraction = found.groups(b"")
+    char, digits, fraction = found.groups(b"")
     digits = digits.lstrip(b"0")
     fraction = fraction.rstrip(b"0")
     if not digits and not fraction:
         return b"1"
     size = b"%08d%b%b" % (len(digits), digits, fraction)
-    return b"0" + size.translate(_FROM_9) + b"~" if sign else b"2" + size
+    return b"0" + size.translate(_FROM_9) + b"~" if char else b"2" + size

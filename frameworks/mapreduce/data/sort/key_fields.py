@@ -79,15 +79,15 @@ def parse(name: str, text: str) -> tuple[KeyPart, ...]:
     common = ""
     rest = text.split()
     while rest:
-        word = rest.pop(0)
-        if word == "-k" and rest:
-            word += rest.pop(0)
-        if word.startswith("-k"):
-            parts.append(_part(name, text, word[2:]))
-        elif re.fullmatch("-[nr]+", word):
-            common += word[1:]
+        arg = rest.pop(0)
+        if arg == "-k" and rest:
+            arg += rest.pop(0)
+        if arg.startswith("-k"):
+            parts.append(_part(name, text, arg[2:]))
+        elif re.fullmatch("-[nr]+", arg):
+            common += arg[1:]
         else:
-            raise InvalidValue(name, text, f"{word!r} is not -kF[.C][,G[.D]], -n or -r")
+            raise InvalidValue(name, text, f"{arg!r} is not -kF[.C][,G[.D]], -n or -r")
     if not parts:
         parts = [KeyPart()] if common else []
     return tuple(_with(part, common) for part in parts)

@@ -23,16 +23,16 @@ import numpy as np
 
 from frameworks.common.properties import Property
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce.data.blocks import Lines, Positions, nth, positions, whole
+from frameworks.mapreduce.data.blocks import Lines, Positions, check_terminated, nth, positions
 from frameworks.mapreduce.data.sort import key_encoding, key_fields
 from frameworks.mapreduce.data.sort.key_fields import KeyPart
 from mesos_py.errors import InvalidValue
 
 _COMPARATOR: Final = "KeyFieldBasedComparator"
-_IS_RARE: Final = re.compile(rb"[\x00\x01]")
-_RARE: Final = {b"\x00": b"\x01\x01", b"\x01": b"\x01\x02"}
+_NEEDS_ESCAPE: Final = re.compile(rb"[\x00\x01]")
+_ESCAPES: Final = {b"\x00": b"\x01\x01", b"\x01": b"\x01\x02"}
 _ESCAPED: Final = re.compile(rb"\x01[\x01\x02]")
-_COMMON: Final = {b"\x01\x01": b"\x00", b"\x01\x02": b"\x01"}
+_UNESCAPES: Final = {b"\x01\x01": b"\x00", b"\x01\x02": b"\x01"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,24 +86,26 @@ class Keys:
     def form(self, lines: Lines, ends: Positions) -> Lines:
         """Convert indexed lines to the sortable encoding, given their key end offsets."""
         size = len(lines.data)
-        rare = any(lines.padded.find(one, 0, size) >= 0 for one in _RARE)
-        if self.parts or rare:
-            return Lines.of(b"".join(self._sortable(lines, ends, rare)))
+        needs_escape = any(lines.padded.find(one, 0, size) >= 0 for one in _ESCAPES)
+        if self.parts or needs_escape:
+            return Lines.of(b"".join(self._sortable(lines, ends, needs_escape)))
         form = bytearray(lines.padded)
         np.frombuffer(form, np.uint8)[ends[ends < lines.ends]] = 0
         return Lines(form, lines.starts, lines.ends)
 
-    def _sortable(self, lines: Lines, ends: Positions, rare: bool) -> Iterator[bytes]:
+    def _sortable(self, lines: Lines, ends: Positions, needs_escape: bool) -> Iterator[bytes]:
         data = bytes(lines.padded)
         bounds = (lines.starts.tolist(), ends.tolist(), lines.ends.tolist())
-        for front, start, end, limit in zip(self._fronts(data, lines, ends), *bounds, strict=True):
+        for front, start, end, limit in zip(
+            self._prefixes(data, lines, ends), *bounds, strict=True
+        ):
             key = data[start:end]
-            if rare:
-                key = _IS_RARE.sub(lambda found: _RARE[found[0]], key)
+            if needs_escape:
+                key = _NEEDS_ESCAPE.sub(lambda found: _ESCAPES[found[0]], key)
             mark = b"\0" if end < limit else b""
             yield b"%b%b%b%b\n" % (front, key, mark, data[end + 1 : limit])
 
-    def _fronts(self, data: bytes, lines: Lines, ends: Positions) -> Iterable[bytes]:
+    def _prefixes(self, data: bytes, lines: Lines, ends: Positions) -> Iterable[bytes]:
         """Return the encoded comparator fields to prepend to each line."""
         if not self.parts:
             return itertools.repeat(b"", len(lines))
@@ -119,7 +121,7 @@ class Keys:
             data[start:end] for start, end in zip(spans[0].tolist(), spans[1].tolist(), strict=True)
         ]
         # Encoding dominates the cost and values often repeat, so encode each only once.
-        known = {text: key_encoding.code(text, part) for text in set(texts)}
+        known = {text: key_encoding.encode(text, part) for text in set(texts)}
         return [known[text] for text in texts]
 
     def plain(self, form: bytes) -> bytes:
@@ -128,7 +130,9 @@ class Keys:
             form = re.sub(rb"^(?:[^\x01]*\x01){%d}" % len(self.parts), b"", form, flags=re.M)
         first = self.separator[:1]
         if b"\x01" in form:
-            return b"".join([_plain(line, first) for line in whole(form).split(b"\n")[:-1]])
+            return b"".join(
+                [_plain(line, first) for line in check_terminated(form).split(b"\n")[:-1]]
+            )
         if b"\0" not in form:
             return form
         lines = Lines.of(form)
@@ -141,7 +145,7 @@ class Keys:
 def _plain(form: bytes, first: bytes) -> bytes:
     key, mark, rest = form.partition(b"\0")
     if b"\x01" in key:
-        key = _ESCAPED.sub(lambda found: _COMMON[found[0]], key)
+        key = _ESCAPED.sub(lambda found: _UNESCAPES[found[0]], key)
     return b"%b%b%b\n" % (key, first if mark else b"", rest)
 
 

@@ -25,7 +25,7 @@ _MASKS: Final = np.array([(1 << 64) - (1 << 64 - 8 * min(size, STEP)) for size i
 # Lines still tied after this many passes fall back to Python's sort.
 _STEPS: Final = 6
 # Read words for all lines sequentially if at least one line in this many is tied.
-_MOST: Final = 4
+_DENSE_RATIO: Final = 4
 
 # Limits on the mean and maximum line length for copying by words instead of slices.
 _SHORT: Final = 80
@@ -45,11 +45,11 @@ def order(lines: Lines, groups: Groups | None = None) -> Positions:
     group = np.zeros(count, np.uint64) if groups is None else groups.astype(np.uint64)
     for step in range(_STEPS):
         tied = found[ties]
-        if len(ties) * _MOST < count:
+        if len(ties) * _DENSE_RATIO < count:
             words = _words(lines, tied, step)
         else:
             words = _words(lines, None, step)[tied]
-        ties, group = _apart(found, ties, group, words)
+        ties, group = _break_ties(found, ties, group, words)
         if not len(ties):
             return found
     _finish(lines, found, ties, group)
@@ -74,7 +74,7 @@ def _words(lines: Lines, which: Positions | None, step: int) -> Words:
     return words
 
 
-def _apart(
+def _break_ties(
     found: Positions, ties: Positions, group: Words, words: Words
 ) -> tuple[Positions, Words]:
     """Sort each tie group by `words` in place and return the remaining ties and groups.
@@ -128,17 +128,17 @@ def _finish(lines: Lines, found: Positions, ties: Positions, group: Words) -> No
     found[ties] = tied[better]
 
 
-def gathered(lines: Lines, wanted: Positions) -> Iterator[bytes]:
+def gather(lines: Lines, wanted: Positions) -> Iterator[bytes]:
     """Yield blocks of the lines at the indices in `wanted`, in that order."""
     for first in range(0, len(wanted), _BATCH):
-        yield _moved(lines, wanted[first : first + _BATCH])
+        yield _copy_lines(lines, wanted[first : first + _BATCH])
 
 
-def grouped(lines: Lines, wanted: Positions, groups: Groups) -> Iterator[tuple[int, bytes]]:
+def gather_groups(lines: Lines, wanted: Positions, groups: Groups) -> Iterator[tuple[int, bytes]]:
     """Yield the lines in `wanted` as (group, block) pairs. `groups` is parallel and ascending."""
     for first in range(0, len(wanted), _BATCH):
         batch = wanted[first : first + _BATCH]
-        block = _moved(lines, batch)
+        block = _copy_lines(lines, batch)
         group = groups[first : first + _BATCH]
         last = np.append(np.flatnonzero(np.diff(group)), len(batch) - 1)
         sizes = np.cumsum(lines.ends[batch] + 1 - lines.starts[batch])
@@ -148,17 +148,17 @@ def grouped(lines: Lines, wanted: Positions, groups: Groups) -> Iterator[tuple[i
             begin = end
 
 
-def _moved(lines: Lines, batch: Positions) -> bytes:
+def _copy_lines(lines: Lines, batch: Positions) -> bytes:
     starts = lines.starts[batch]
     ends = lines.ends[batch] + 1
     sizes = ends - starts
     if int(sizes.max()) <= _LONGEST and int(sizes.sum()) <= _SHORT * len(sizes):
-        return _as_words(lines.padded, starts, sizes)
+        return _copy_words(lines.padded, starts, sizes)
     data = lines.padded
     return b"".join([data[a:b] for a, b in zip(starts.tolist(), ends.tolist(), strict=True)])
 
 
-def _as_words(padded: bytes | bytearray, starts: Positions, sizes: Positions) -> bytes:
+def _copy_words(padded: bytes | bytearray, starts: Positions, sizes: Positions) -> bytes:
     """Concatenate lines by copying 8-byte words, last words first.
 
     A line's last word overruns into the following lines, so first words must be written last.

@@ -12,11 +12,11 @@ from typing import Final
 
 _READ: Final = 1 << 18
 # Files merged per pass. With more, sort writes intermediate files.
-_AT_ONCE: Final = 256
-_LEAST_MEMORY: Final = 1 << 20
+_MERGE_FACTOR: Final = 256
+_MIN_MEMORY: Final = 1 << 20
 
 
-def merged(
+def merge(
     paths: Iterable[Path], directory: Path, memory_bytes: int
 ) -> Generator[bytes, None, None]:
     """Merge sorted files and yield blocks of lines, using `directory` for temporary files.
@@ -30,8 +30,8 @@ def merged(
         command = [
             "sort",
             "--merge",
-            f"--batch-size={_AT_ONCE}",
-            f"--buffer-size={max(memory_bytes, _LEAST_MEMORY)}b",
+            f"--batch-size={_MERGE_FACTOR}",
+            f"--buffer-size={max(memory_bytes, _MIN_MEMORY)}b",
             f"--temporary-directory={own}",
             f"--files0-from={names}",
         ]
@@ -57,8 +57,8 @@ def merged(
             output.close()
 
 
-def _failed(code: int, said: bytes) -> OSError:
-    text = said.decode("utf-8", "replace").strip()
+def _failed(code: int, stderr: bytes) -> OSError:
+    text = stderr.decode("utf-8", "replace").strip()
     full = os.strerror(errno.ENOSPC) in text
     return OSError(errno.ENOSPC if full else errno.EIO, f"sort exited with {code}: {text}")
 

@@ -8,32 +8,32 @@ from typing import Final
 
 import msgspec
 
-from frameworks.mapreduce.core.scheduler import Brain
+from frameworks.mapreduce.core.scheduler import SchedulerCore
 from frameworks.mapreduce.core.views import TaskView
 from frameworks.mapreduce.model.job import JobSpec, Program
-from frameworks.mapreduce.tracker.cleanup.plan import Cleaning, Done
-from frameworks.mapreduce.tracker.io_pool import Labour
-from frameworks.mapreduce.tracker.output.committer import Output
-from frameworks.mapreduce.tracker.state.job_index import Roster
+from frameworks.mapreduce.tracker.cleanup.plan import CleanupPlan, CleanupResult
+from frameworks.mapreduce.tracker.io_pool import IoPool
+from frameworks.mapreduce.tracker.output.committer import OutputCommitter
+from frameworks.mapreduce.tracker.state.job_index import JobIndex
 from frameworks.mapreduce.tracker.state.store import Store, Summary
 from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.endings")
 
 # Tasks collected for a job's history per round.
-TASKS_AT_ONCE: Final = 2000
+TASKS_PER_ROUND: Final = 2000
 # How long to retry removing temporary files from the output.
 TIDY_S: Final = 30.0
 
 
 @dataclass(slots=True)
-class _Ending:
+class _Finalization:
     tasks: list[TaskView] = field(default_factory=list)
-    kept: bool = False
-    cleaned: Done | None = None
+    history_written: bool = False
+    cleaned: CleanupResult | None = None
 
 
-class Endings:
+class JobFinalizer:
     """A coordinator that writes each finished job's history and cleans up its files.
 
     All steps repeat after a failover. Use only on the engine thread. `later` schedules a call in a
@@ -42,38 +42,38 @@ class Endings:
 
     def __init__(
         self,
-        brain: Brain,
-        roster: Roster,
-        cleaning: Cleaning,
-        labour: Labour,
+        core: SchedulerCore,
+        index: JobIndex,
+        cleanup: CleanupPlan,
+        io_pool: IoPool,
         store: Store,
         later: Callable[[Callable[[], object]], None],
-        over: Callable[[str], None],
+        on_finalized: Callable[[str], None],
     ) -> None:
-        self._brain = brain
-        self._roster = roster
-        self._cleaning = cleaning
-        self._labour = labour
+        self._core = core
+        self._index = index
+        self._cleanup = cleanup
+        self._io_pool = io_pool
         self._store = store
         self._later = later
-        self._over = over
-        self._endings: dict[str, _Ending] = {}
+        self._on_finalized = on_finalized
+        self._finalizing: dict[str, _Finalization] = {}
 
     @property
     def busy(self) -> bool:
-        return bool(self._endings)
+        return bool(self._finalizing)
 
     def begin(self, job_id: str, now_s: float) -> None:
         """Start finalizing a finished job. Idempotent."""
-        if job_id in self._endings:
+        if job_id in self._finalizing:
             return
-        self._endings[job_id] = _Ending()
-        self._cleaning.begin(job_id, self._roster.spots(job_id), now_s)
+        self._finalizing[job_id] = _Finalization()
+        self._cleanup.begin(job_id, self._index.workers_of(job_id), now_s)
         self._gather(job_id)
 
-    def cleaned(self, done: Done) -> None:
+    def cleaned(self, done: CleanupResult) -> None:
         """Record that cleanup on agents has completed or timed out."""
-        ending = self._endings.get(done.job_id)
+        ending = self._finalizing.get(done.job_id)
         if ending is None:
             return
         ending.cleaned = done
@@ -89,31 +89,31 @@ class Endings:
 
     def _gather(self, job_id: str) -> None:
         """Collect tasks in batches, to keep rounds short, and then write the history."""
-        tasks = self._endings[job_id].tasks
-        more = self._brain.tasks(job_id, since=len(tasks), limit=TASKS_AT_ONCE)
+        tasks = self._finalizing[job_id].tasks
+        more = self._core.tasks(job_id, since=len(tasks), limit=TASKS_PER_ROUND)
         tasks.extend(more)
-        if len(more) == TASKS_AT_ONCE:
+        if len(more) == TASKS_PER_ROUND:
             self._later(lambda: self._gather(job_id))
             return
         summary = self._summary(job_id, {})
-        self._labour.begin(
+        self._io_pool.begin(
             f"history of {job_id}",
             lambda: self._store.put_history(summary, tasks),
-            lambda: self._later(lambda: self._kept(job_id)),
+            lambda: self._later(lambda: self._history_written(job_id)),
         )
 
     def _summary(self, job_id: str, left: Mapping[str, str]) -> Summary:
-        spec = shown(self._roster.specs[job_id])
-        return Summary(view=self._brain.view(job_id), spec=spec, agents_left=left)
+        spec = without_functions(self._index.specs[job_id])
+        return Summary(view=self._core.view(job_id), spec=spec, agents_left=left)
 
-    def _kept(self, job_id: str) -> None:
-        self._endings[job_id].kept = True
-        self._endings[job_id].tasks.clear()
+    def _history_written(self, job_id: str) -> None:
+        self._finalizing[job_id].history_written = True
+        self._finalizing[job_id].tasks.clear()
         self._advance(job_id)
 
     def _advance(self, job_id: str) -> None:
-        ending = self._endings[job_id]
-        if not ending.kept or ending.cleaned is None:
+        ending = self._finalizing[job_id]
+        if not ending.history_written or ending.cleaned is None:
             return
         summary = self._summary(job_id, ending.cleaned.left)
 
@@ -125,27 +125,27 @@ class Endings:
         def remove(why: str = "", given_up: object = None) -> None:
             if why:
                 log.warning("failed to remove temporary output", job=job_id, error=why)
-            self._labour.begin(
+            self._io_pool.begin(
                 f"removing the state of {job_id}",
                 last,
                 lambda: self._later(lambda: self._forget(job_id)),
             )
 
         # An unreachable output directory must not block finalization.
-        self._labour.attempt(
+        self._io_pool.attempt(
             f"removing temporary output of {job_id}",
-            lambda: Output(summary.spec).tidy(),
+            lambda: OutputCommitter(summary.spec).tidy(),
             remove,
             remove,
-            patience_s=TIDY_S,
+            timeout_s=TIDY_S,
         )
 
     def _forget(self, job_id: str) -> None:
-        del self._endings[job_id]
-        self._over(job_id)
+        del self._finalizing[job_id]
+        self._on_finalized(job_id)
 
 
-def shown(spec: JobSpec) -> JobSpec:
+def without_functions(spec: JobSpec) -> JobSpec:
     """Return the spec without pickled functions, which are large and useless in history."""
 
     def bare(program: Program | None) -> Program | None:

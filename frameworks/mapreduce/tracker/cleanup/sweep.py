@@ -14,12 +14,12 @@ _SCRIPT: Final = """\
 here=$(pwd -P)
 case $here in
 */executors/"$1"/runs/*) ;;
-*) echo "sandboxes do not lie as expected: $here" >&2; exit 1 ;;
+*) echo "unexpected sandbox layout: $here" >&2; exit 1 ;;
 esac
 there=${here%/*/runs/*}/$2/runs
 if [ ! -d "$there" ]; then exit 0; fi
 cd -P "$there" || exit 1
-if [ "$(pwd -P)" != "$there" ]; then echo "a link: $there" >&2; exit 1; fi
+if [ "$(pwd -P)" != "$there" ]; then echo "refusing to follow a symlink: $there" >&2; exit 1; fi
 failed=0
 for run in *; do
     if [ ! -d "$run" ] || [ -L "$run" ]; then continue; fi
@@ -27,7 +27,7 @@ for run in *; do
         cd -P "$run" || exit 1
         for path in "published/$3" "jobs/$3" "jobs/$3.lock" "work/$4"*; do
             if [ -L "${path%%/*}" ] || rm -rf -- "$path" 2>/dev/null; then continue; fi
-            # A program may have made something unreadable for its owner.
+            # A program may have removed its own permissions on these files.
             if [ ! -L "$path" ]; then chmod -R u+rwx -- "$path"; fi
             rm -rf -- "$path" || exit 1
         done

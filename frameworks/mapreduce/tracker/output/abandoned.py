@@ -10,8 +10,8 @@ from collections.abc import Callable
 from typing import Final
 
 from frameworks.mapreduce.tracker.output.committer import Owner
-from frameworks.mapreduce.tracker.state.directory import is_beside
-from frameworks.mapreduce.tracker.state.journal import Journal, knows
+from frameworks.mapreduce.tracker.state.directory import is_temporary_state
+from frameworks.mapreduce.tracker.state.journal import Journal, has_entries
 from frameworks.mapreduce.tracker.state.store import Store
 from mesos_py.errors import MesosPyError, NotFound
 from mesos_py.telemetry import logs
@@ -32,19 +32,19 @@ def is_abandoned(owner: Owner, own_state: str, is_ours: Callable[[str], bool], w
         return False
     if owner.state == own_state:
         return not is_ours(owner.job_id) and not _has_ended(Store(own_state), owner.job_id)
-    if not is_beside(owner.state):
+    if not is_temporary_state(owner.state):
         return False
-    return _kept_from_it(Store(owner.state), owner.job_id, writer)
+    return _fence_if_unstarted(Store(owner.state), owner.job_id, writer)
 
 
-def _kept_from_it(store: Store, job_id: str, writer: str) -> bool:
-    if _has_ended(store, job_id) or knows(store.place, job_id):
+def _fence_if_unstarted(store: Store, job_id: str, writer: str) -> bool:
+    if _has_ended(store, job_id) or has_entries(store.directory, job_id):
         return False
-    if not store.place.names():
+    if not store.directory.names():
         # The state was removed when its tracker stopped.
         return True
     try:
-        journal, entries = Journal.take_over(store.place, f"{_WRITER}{writer}")
+        journal, entries = Journal.take_over(store.directory, f"{_WRITER}{writer}")
         journal.begin(entries)
     except MesosPyError as error:
         log.warning("cannot determine whether job started", job=job_id, error=error.message)

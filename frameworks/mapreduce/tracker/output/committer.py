@@ -22,7 +22,7 @@ from frameworks.mapreduce.conf import MARK_SUCCESS
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.job import JobSpec
-from frameworks.mapreduce.tracker.state.directory import Place
+from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from mesos_py.errors import AlreadyExists, NotFound
 from mesos_py.telemetry import logs
 
@@ -50,7 +50,7 @@ def _never(owner: Owner) -> bool:
     return False
 
 
-class Output:
+class OutputCommitter:
     """Blocking operations on a job's output, usable from any thread. I/O errors propagate."""
 
     def __init__(self, spec: JobSpec) -> None:
@@ -60,7 +60,7 @@ class Output:
         self._conf: Mapping[str, str] = spec.conf
         self._fs, path = files.resolve(spec.output, spec.conf, "output")
         self._path = path.rstrip("/")
-        self._place = Place(files.absolute(spec.output, spec.conf, "output"))
+        self._directory = StateDirectory(files.absolute(spec.output, spec.conf, "output"))
 
     def prepare(
         self,
@@ -84,20 +84,20 @@ class Output:
         name = _OWNER
         if owner is not None and owner.job_id == self._job_id:
             return
-        if owner is not None and self._is_bare() and is_abandoned(owner):
+        if owner is not None and self._has_only_markers() and is_abandoned(owner):
             log.warning(
                 "reusing output of a job that never started", output=self.url, job=owner.job_id
             )
             name = _after(len(owners))
-        elif there and (owner is not None or not (again and self._is_bare())):
-            raise self._taken()
+        elif there and (owner is not None or not (again and self._has_only_markers())):
+            raise self._exists_error()
         if not there:
             self._make()
         # Object stores have no real directories, so this exclusive create is the lock.
         try:
-            self._place.create(name, f"{self._job_id}\n{state}".encode())
+            self._directory.create(name, f"{self._job_id}\n{state}".encode())
         except AlreadyExists:
-            raise self._taken() from None
+            raise self._exists_error() from None
 
     def undo(self) -> None:
         """Revert `prepare` for a rejected job."""
@@ -144,7 +144,7 @@ class Output:
         try:
             self._fs.mkdir(self._path, create_parents=False)
         except FileExistsError:
-            raise self._taken() from None
+            raise self._exists_error() from None
 
     def _owners(self) -> list[Owner]:
         """Return the directory's successive owners. All but the last never started."""
@@ -152,7 +152,9 @@ class Output:
         while True:
             name = _after(len(found)) if found else _OWNER
             try:
-                job_id, _, state = self._place.read(name).decode(errors="replace").partition("\n")
+                job_id, _, state = (
+                    self._directory.read(name).decode(errors="replace").partition("\n")
+                )
             except NotFound:
                 return found
             found.append(Owner(job_id, state))
@@ -164,13 +166,15 @@ class Output:
         owner = self._owner()
         return owner is not None and owner.job_id == self._job_id
 
-    def _is_bare(self) -> bool:
+    def _has_only_markers(self) -> bool:
         """Return whether the directory contains only owner markers."""
         names = [one.name for one in files.listing(self._fs, self._path)]
         own = _OWNER.rpartition("/")[2]
         return not names or (
             names == [TEMPORARY]
-            and all(one == own or one.startswith(_AFTER) for one in self._place.names(TEMPORARY))
+            and all(
+                one == own or one.startswith(_AFTER) for one in self._directory.names(TEMPORARY)
+            )
         )
 
     def _is_empty(self) -> bool:
@@ -181,13 +185,13 @@ class Output:
     def _remove_temporary(self) -> None:
         """Remove this job's temporary files only."""
         if self._is_ours():
-            self._place.remove_tree(TEMPORARY)
+            self._directory.remove_tree(TEMPORARY)
             return
         # Markers without a first owner are left over from an interrupted removal.
         cut_off = not self._owners()
-        for name in self._place.names(TEMPORARY):
+        for name in self._directory.names(TEMPORARY):
             if self._is_mine(name) or (cut_off and name.startswith(_AFTER)):
-                self._place.remove_tree(f"{TEMPORARY}/{name}")
+                self._directory.remove_tree(f"{TEMPORARY}/{name}")
         directory = f"{self._path}/{TEMPORARY}"
         if files.entry(self._fs, directory) is not None:
             with suppress(OSError):
@@ -203,7 +207,7 @@ class Output:
             if not files.listing(self._fs, self._path):
                 self._fs.rmdir(self._path)
 
-    def _taken(self) -> AlreadyExists:
+    def _exists_error(self) -> AlreadyExists:
         owner = self._owner()
         job_id = "" if owner is None else owner.job_id
         by = ""

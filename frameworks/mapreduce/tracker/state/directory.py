@@ -11,21 +11,21 @@ from typing import Final
 from frameworks.mapreduce.data import files
 from mesos_py.errors import AlreadyExists, NotFound
 
-_BESIDE: Final = ".mesos-py-"
+_TEMPORARY_PREFIX: Final = ".mesos-py-"
 
 
-def beside(output: str, job_id: str) -> str:
+def temporary_state_url(output: str, job_id: str) -> str:
     """Return the URL of a hidden state directory next to the output, where agents can read it."""
     parent, _, _ = files.absolute(output, {}, "output").rstrip("/").rpartition("/")
-    return f"{parent}/{_BESIDE}{job_id}"
+    return f"{parent}/{_TEMPORARY_PREFIX}{job_id}"
 
 
-def is_beside(state: str) -> bool:
+def is_temporary_state(state: str) -> bool:
     """Return whether a URL names a single-job directory from `temporary_state_url`."""
-    return state.rstrip("/").rpartition("/")[2].startswith(f"{_BESIDE}job_")
+    return state.rstrip("/").rpartition("/")[2].startswith(f"{_TEMPORARY_PREFIX}job_")
 
 
-class Place:
+class StateDirectory:
     """A directory whose files are addressed by relative, slash-separated names.
 
     Writes are as durable on return as the file system allows. Local writes are fsynced.
@@ -41,8 +41,8 @@ class Place:
     def url_of(self, name: str) -> str:
         return f"{self.url}/{name}"
 
-    def below(self, name: str) -> Place:
-        return Place(self.url_of(name))
+    def below(self, name: str) -> StateDirectory:
+        return StateDirectory(self.url_of(name))
 
     # ---- Writing ---------------------------------------------------------------------------
 
@@ -59,10 +59,10 @@ class Place:
         try:
             self._fs.pipe_file(path, data, mode="create")
         except FileExistsError:
-            raise _taken(self.url_of(name)) from None
+            raise _exists_error(self.url_of(name)) from None
         # Some backends lack exclusive create, so read back to detect a concurrent writer.
         if self._fs.cat_file(path) != data:
-            raise _taken(self.url_of(name))
+            raise _exists_error(self.url_of(name))
 
     def replace(self, name: str, data: bytes) -> None:
         """Create or overwrite a file. Readers see either the old or the new contents."""
@@ -70,7 +70,7 @@ class Place:
         if self._local:
             target = Path(path)
             target.parent.mkdir(parents=True, exist_ok=True)
-            temporary = _written(target, data)
+            temporary = _write_temporary(target, data)
             temporary.replace(target)
             files.sync_directory(target.parent)
             return
@@ -80,12 +80,12 @@ class Place:
     def _create_local(self, name: str, data: bytes) -> None:
         target = Path(self._path(name))
         target.parent.mkdir(parents=True, exist_ok=True)
-        temporary = _written(target, data)
+        temporary = _write_temporary(target, data)
         try:
             # Unlike rename, link fails if the target exists.
             os.link(temporary, target)
         except FileExistsError:
-            raise _taken(self.url_of(name)) from None
+            raise _exists_error(self.url_of(name)) from None
         finally:
             temporary.unlink()
         files.sync_directory(target.parent)
@@ -125,7 +125,7 @@ class Place:
         return f"{self._root}/{name}"
 
 
-def _written(target: Path, data: bytes) -> Path:
+def _write_temporary(target: Path, data: bytes) -> Path:
     """Write and fsync a temporary file next to `target`, and return its path."""
     temporary = target.with_name(f".{target.name}.{secrets.token_hex(8)}")
     with temporary.open("xb") as file:
@@ -135,5 +135,5 @@ def _written(target: Path, data: bytes) -> Path:
     return temporary
 
 
-def _taken(url: str) -> AlreadyExists:
+def _exists_error(url: str) -> AlreadyExists:
     return AlreadyExists(f"{url} already exists", url=url)

@@ -10,15 +10,15 @@ from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.core import journal as records
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.job import JobSpec
-from frameworks.mapreduce.tracker.cleanup.plan import Spot
-from frameworks.mapreduce.tracker.state.store import Line, WorkerKept
+from frameworks.mapreduce.tracker.cleanup.plan import WorkerKey
+from frameworks.mapreduce.tracker.state.store import JournalRecord, WorkerKept
 from mesos_py import Resources
 
 _NOTHING: Final = Resources.of()
 
 
 @dataclass(frozen=True, slots=True)
-class Live:
+class LiveAttempt:
     """A launched attempt that is not known to have ended."""
 
     attempt: str
@@ -28,20 +28,20 @@ class Live:
     needs: Resources
 
     @property
-    def spot(self) -> Spot:
+    def worker_key(self) -> WorkerKey:
         return self.agent_id, self.worker_id
 
 
-class Roster:
+class JobIndex:
     def __init__(self) -> None:
         self.specs: dict[str, JobSpec] = {}
-        self.live: dict[str, Live] = {}
+        self.live: dict[str, LiveAttempt] = {}
         # Workers not known to have exited.
-        self.workers: set[Spot] = set()
+        self.workers: set[WorkerKey] = set()
         # Job id -> {worker that ran its attempts: hostname}.
-        self._spots: dict[str, dict[Spot, str]] = {}
+        self._job_workers: dict[str, dict[WorkerKey, str]] = {}
 
-    def note(self, record: Line) -> None:
+    def note(self, record: JournalRecord) -> None:
         if isinstance(record, records.Submitted):
             self.specs[record.spec.job_id] = record.spec
         elif isinstance(record, records.Launched):
@@ -55,15 +55,15 @@ class Roster:
         elif isinstance(record, WorkerKept):
             self.workers.add((record.agent_id, record.worker_id))
 
-    def spots(self, job_id: str) -> dict[Spot, str]:
+    def workers_of(self, job_id: str) -> dict[WorkerKey, str]:
         """Return the workers that may hold the job's files, mapped to their hostnames."""
-        return dict(self._spots.get(job_id, {}))
+        return dict(self._job_workers.get(job_id, {}))
 
-    def on_worker(self, spot: Spot) -> list[str]:
+    def on_worker(self, worker_key: WorkerKey) -> list[str]:
         """Return the ids of the live attempts on a worker."""
-        return [one.attempt for one in self.live.values() if one.spot == spot]
+        return [one.attempt for one in self.live.values() if one.worker_key == worker_key]
 
-    def youngest(self, agent_id: str, wanted: Resources) -> list[str]:
+    def newest_attempts(self, agent_id: str, wanted: Resources) -> list[str]:
         """Return the newest attempts on an agent that together free `wanted`, or all of them."""
         # Reverse first, so that ties go to the later launch.
         there = [one for one in reversed(self.live.values()) if one.agent_id == agent_id]
@@ -77,16 +77,16 @@ class Roster:
             held = held + one.needs
         return chosen
 
-    def agent_lost(self, agent_id: str) -> set[Spot]:
+    def agent_lost(self, agent_id: str) -> set[WorkerKey]:
         """Remove and return the workers of a lost agent."""
-        gone = {spot for spot in self.workers if spot[0] == agent_id}
+        gone = {worker_key for worker_key in self.workers if worker_key[0] == agent_id}
         self.workers -= gone
         return gone
 
     def drop(self, job_id: str) -> None:
         """Remove a finalized job from the index."""
         self.specs.pop(job_id, None)
-        self._spots.pop(job_id, None)
+        self._job_workers.pop(job_id, None)
         for attempt in [one for one in self.live if _job_id(one) == job_id]:
             del self.live[attempt]
 
@@ -98,10 +98,10 @@ class Roster:
         if name is None or spec is None:
             return
         needs = _needs(spec, name.kind == "map")
-        one = Live(record.attempt, record.agent_id, record.worker_id, record.at_s, needs)
+        one = LiveAttempt(record.attempt, record.agent_id, record.worker_id, record.at_s, needs)
         self.live[record.attempt] = one
-        self.workers.add(one.spot)
-        self._spots.setdefault(name.job_id, {}).setdefault(one.spot, record.hostname)
+        self.workers.add(one.worker_key)
+        self._job_workers.setdefault(name.job_id, {}).setdefault(one.worker_key, record.hostname)
 
 
 def _job_id(attempt: str) -> str:
@@ -118,8 +118,8 @@ def _needs(spec: JobSpec, is_map: bool) -> Resources:
     return Resources.of(cpus=cpus.of(spec.conf), mem=mem.of(spec.conf))
 
 
-def replayed(found: Iterable[Line]) -> Roster:
-    roster = Roster()
+def build_index(found: Iterable[JournalRecord]) -> JobIndex:
+    index = JobIndex()
     for record in found:
-        roster.note(record)
-    return roster
+        index.note(record)
+    return index

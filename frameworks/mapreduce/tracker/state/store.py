@@ -24,7 +24,7 @@ from frameworks.mapreduce.core.views import JobView, TaskView
 from frameworks.mapreduce.model.codec import decode, encode, encode_versioned
 from frameworks.mapreduce.model.ids import checked_job_id
 from frameworks.mapreduce.model.job import JobSpec
-from frameworks.mapreduce.tracker.state.directory import Place
+from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from frameworks.mapreduce.tracker.state.journal import Entry
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
 from mesos_py.telemetry import logs
@@ -35,7 +35,7 @@ log = logs.get("mapreduce.store")
 NO_JOB: Final = "-"
 
 
-class WorkerStart(msgspec.Struct, frozen=True):
+class WorkerConfig(msgspec.Struct, frozen=True):
     """The executor settings of a tracker's workers.
 
     A successor needs them, because tasks for a running executor must repeat its ExecutorInfo.
@@ -53,7 +53,7 @@ class TrackerRecord(msgspec.Struct, frozen=True):
     writer: str
     hostname: str
     started_s: float
-    worker: WorkerStart
+    worker: WorkerConfig
 
 
 class Cleaned(msgspec.Struct, frozen=True, tag="Cleaned"):
@@ -86,7 +86,7 @@ class Store:
 
     def __init__(self, url: str) -> None:
         """Open the state directory. Raises InvalidValue for an invalid URL."""
-        self.place = Place(url)
+        self.directory = StateDirectory(url)
 
     # ---- The framework and its trackers ----------------------------------------------------
 
@@ -94,24 +94,24 @@ class Store:
         """Return the stored framework id, creating one on first use."""
         try:
             mine = _Framework(f"mapreduce-{secrets.token_hex(8)}")
-            self.place.create("framework.json", encode_versioned(mine))
+            self.directory.create("framework.json", encode_versioned(mine))
         except AlreadyExists:
-            data = self.place.read("framework.json")
-            return decode(_Framework, data, self.place.url_of("framework.json")).id
+            data = self.directory.read("framework.json")
+            return decode(_Framework, data, self.directory.url_of("framework.json")).id
         return mine.id
 
     def forget_framework(self) -> None:
         """Delete the framework id, which cannot be reused after a teardown."""
-        self.place.remove("framework.json")
+        self.directory.remove("framework.json")
 
     def add_tracker(self, record: TrackerRecord) -> None:
-        self.place.replace(f"trackers/{record.epoch:06}.json", encode_versioned(record))
+        self.directory.replace(f"trackers/{record.epoch:06}.json", encode_versioned(record))
 
     def tracker(self, epoch: int) -> TrackerRecord | None:
         """Return the record of an epoch's tracker, or None if it is missing."""
         name = f"trackers/{epoch:06}.json"
         try:
-            return decode(TrackerRecord, self.place.read(name), self.place.url_of(name))
+            return decode(TrackerRecord, self.directory.read(name), self.directory.url_of(name))
         except NotFound:
             return None
 
@@ -119,11 +119,11 @@ class Store:
 
     def staging(self, job_id: str) -> str:
         """Return the URL of a job's staging directory."""
-        return self.place.url_of(f"jobs/{checked_job_id('job_id', job_id)}")
+        return self.directory.url_of(f"jobs/{checked_job_id('job_id', job_id)}")
 
     def has_jobs(self) -> bool:
         """Return whether any job is stored that has not been finalized."""
-        return bool(self.place.names("jobs"))
+        return bool(self.directory.names("jobs"))
 
     def put_job(self, spec: JobSpec) -> bool:
         """Store a job and return whether it was already stored.
@@ -132,9 +132,9 @@ class Store:
         """
         name = f"jobs/{checked_job_id('job_id', spec.job_id)}/job.json"
         try:
-            self.place.create(name, encode_versioned(spec))
+            self.directory.create(name, encode_versioned(spec))
         except AlreadyExists:
-            if decode(JobSpec, self.place.read(name), self.place.url_of(name)) != spec:
+            if decode(JobSpec, self.directory.read(name), self.directory.url_of(name)) != spec:
                 raise AlreadyExists(
                     f"job {spec.job_id}: another job has this id", job_id=spec.job_id
                 ) from None
@@ -142,44 +142,48 @@ class Store:
         return False
 
     def remove_job(self, job_id: str) -> None:
-        self.place.remove_tree(f"jobs/{job_id}")
+        self.directory.remove_tree(f"jobs/{job_id}")
 
     def withdraw_job(self, job_id: str) -> None:
         """Delete a rejected job's specification, leaving its shipped files to the client."""
-        self.place.remove(f"jobs/{job_id}/job.json")
+        self.directory.remove(f"jobs/{job_id}/job.json")
 
     # ---- History ---------------------------------------------------------------------------
 
     def put_history(self, summary: Summary, tasks: Sequence[TaskView]) -> None:
         job_id = summary.view.job_id
         lines = (encode_versioned(task) for task in tasks)
-        self.place.replace(f"history/{job_id}.tasks.json", b"".join(one + b"\n" for one in lines))
-        self.place.replace(f"history/{job_id}.json", encode_versioned(summary))
+        self.directory.replace(
+            f"history/{job_id}.tasks.json", b"".join(one + b"\n" for one in lines)
+        )
+        self.directory.replace(f"history/{job_id}.json", encode_versioned(summary))
 
     def put_summary(self, summary: Summary) -> None:
-        self.place.replace(f"history/{summary.view.job_id}.json", encode_versioned(summary))
+        self.directory.replace(f"history/{summary.view.job_id}.json", encode_versioned(summary))
 
     def summary(self, job_id: str) -> Summary:
         """Return a finished job's summary. Raises NotFound."""
         name = f"history/{checked_job_id('job_id', job_id)}.json"
         try:
-            data = self.place.read(name)
+            data = self.directory.read(name)
         except NotFound:
             raise NotFound("job", job_id) from None
-        return decode(Summary, data, self.place.url_of(name))
+        return decode(Summary, data, self.directory.url_of(name))
 
     def tasks(self, job_id: str) -> list[TaskView]:
         """Return a finished job's tasks. Raises NotFound."""
         name = f"history/{checked_job_id('job_id', job_id)}.tasks.json"
         try:
-            lines = self.place.read(name).split(b"\n")
+            lines = self.directory.read(name).split(b"\n")
         except NotFound:
             raise NotFound("job", job_id) from None
-        return [decode(TaskView, line, self.place.url_of(name)) for line in lines if line]
+        return [decode(TaskView, line, self.directory.url_of(name)) for line in lines if line]
 
     def summaries(self, limit: int) -> list[Summary]:
         """Return the newest `limit` job summaries in id order, skipping unreadable ones."""
-        names = [each for each in self.place.names("history") if not each.endswith(".tasks.json")]
+        names = [
+            each for each in self.directory.names("history") if not each.endswith(".tasks.json")
+        ]
         found = []
         for name in names[-limit:] if limit else []:
             try:
@@ -191,19 +195,19 @@ class Store:
 
 # --- Journal encoding ----------------------------------------------------------------------------
 
-Line: TypeAlias = Record | Cleaned | WorkerKept
+JournalRecord: TypeAlias = Record | Cleaned | WorkerKept
 
 
-def entries_of(lines: Iterable[Line]) -> list[Entry]:
+def encode_entries(lines: Iterable[JournalRecord]) -> list[Entry]:
     return [Entry(_owner(line), encode(line)) for line in lines]
 
 
-def lines_of(entries: Iterable[Entry]) -> list[Line]:
+def decode_entries(entries: Iterable[Entry]) -> list[JournalRecord]:
     """Decode journal entries. Raises InvalidValue."""
-    return [_line_of(entry) for entry in entries]
+    return [_decode_entry(entry) for entry in entries]
 
 
-def living(lines: Sequence[Line]) -> list[Line]:
+def live_records(lines: Sequence[JournalRecord]) -> list[JournalRecord]:
     """Filter out the records of finalized jobs and exited workers."""
     over = {line.job_id for line in lines if isinstance(line, Cleaned)}
     gone = {(line.agent_id, line.worker_id) for line in lines if isinstance(line, WorkerGone)}
@@ -213,7 +217,7 @@ def living(lines: Sequence[Line]) -> list[Line]:
         if isinstance(line, Launched) and _owner(line) not in over
     }
 
-    def lives(line: Line) -> bool:
+    def lives(line: JournalRecord) -> bool:
         if isinstance(line, WorkerKept):
             return (line.agent_id, line.worker_id) not in gone
         if isinstance(line, WorkerGone):
@@ -223,7 +227,7 @@ def living(lines: Sequence[Line]) -> list[Line]:
     return [line for line in lines if lives(line)]
 
 
-def _owner(line: Line) -> str:
+def _owner(line: JournalRecord) -> str:
     if isinstance(line, Cleaned):
         return line.job_id
     if isinstance(line, WorkerKept):
@@ -231,9 +235,9 @@ def _owner(line: Line) -> str:
     return job_of(line) or NO_JOB
 
 
-def _line_of(entry: Entry) -> Line:
+def _decode_entry(entry: Entry) -> JournalRecord:
     try:
-        found: Line = msgspec.json.decode(entry.data, type=Line)
+        found: JournalRecord = msgspec.json.decode(entry.data, type=JournalRecord)
     except msgspec.MsgspecError as error:
         raise InvalidValue("journal", entry.data[:200], str(error)) from None
     return found

@@ -104,7 +104,7 @@ def test_what_cannot_be_sent_is_named_by_its_name_in_the_function():
 
     error = refused(mapper=bad)
     assert error.field == "mapper"
-    assert "it uses lock" in error.reason
+    assert "create lock inside the function" in error.reason
 
 
 def test_files_have_names_as_in_hadoops_options():

@@ -161,7 +161,7 @@ def test_a_function_of_the_main_program_goes_along_by_value():
 
 
 def test_what_cannot_be_sent_is_said():
-    with pytest.raises(InvalidValue, match="cannot be called"):
+    with pytest.raises(InvalidValue, match="is not callable"):
         functions.packed("no function")  # type: ignore[arg-type]
     lock = threading.Lock()
     with pytest.raises(InvalidValue, match="cannot be pickled"):

@@ -9,7 +9,7 @@ from click.testing import CliRunner
 
 from frameworks.mapreduce.cli import command
 from frameworks.mapreduce.cli.flags import ENV_PREFIX, TrackerFlags, options_of
-from frameworks.mapreduce.cli.run import parted
+from frameworks.mapreduce.cli.run import split_args
 from mesos_py import Resources
 from mesos_py.config.flags import load
 from mesos_py.errors import InvalidValue
@@ -17,19 +17,19 @@ from mesos_py.errors import InvalidValue
 
 def test_ours_have_two_dashes_and_the_rest_is_hadoops():
     words = "-input in --local 2 -mapper cat --quiet -output out --tracker=http://t:1"
-    ours, hadoops = parted(words.split())
+    ours, hadoops = split_args(words.split())
     assert ours == ["--local", "2", "--quiet", "--tracker=http://t:1"]
     assert hadoops == ["-input", "in", "-mapper", "cat", "-output", "out"]
 
 
 def test_what_looks_like_ours_as_a_value_of_hadoops_is_a_value():
-    ours, hadoops = parted(["-cmdenv", "--local=1", "-mapper", "--quiet"])
+    ours, hadoops = split_args(["-cmdenv", "--local=1", "-mapper", "--quiet"])
     assert ours == []
     assert hadoops == ["-cmdenv", "--local=1", "-mapper", "--quiet"]
 
 
 def test_letters_of_hadoops_options_are_not_ours():
-    assert parted(["-archives", "a", "-help"]) == ([], ["-archives", "a", "-help"])
+    assert split_args(["-archives", "a", "-help"]) == ([], ["-archives", "a", "-help"])
 
 
 def run(*words):

@@ -73,7 +73,7 @@ def lines_of(capsys):
 
 def test_lines_come_when_something_has_changed_but_not_all_the_time(capsys):
     now = [0.0]
-    shown = display.Lines(lambda: now[0])
+    shown = display.LineDisplay(lambda: now[0])
     for at, done in ((10.0, 12), (11.0, 13), (16.0, 13), (30.0, 13)):
         now[0] = at
         shown.update(view(maps=PhaseView(total=40, running=4, done=done, progress=0.3)), ())
@@ -84,18 +84,18 @@ def test_lines_come_when_something_has_changed_but_not_all_the_time(capsys):
 
 
 def test_a_failed_attempt_is_said_once_with_its_host(capsys):
-    shown = display.Lines(lambda: 0.0)
+    shown = display.LineDisplay(lambda: 0.0)
     failed = [task("running", attempt(state="failed", failure=FAILURE), attempt(1))]
     shown.update(view(), failed)
     shown.update(view(), failed)
-    said = [line for line in lines_of(capsys) if "has failed" in line]
+    said = [line for line in lines_of(capsys) if " failed: " in line]
     assert said == [
-        "mapreduce: attempt_20261128141500_0001_m_000000_0 on node-1 has failed: exit code 1"
+        "mapreduce: attempt_20261128141500_0001_m_000000_0 on node-1 failed: exit code 1"
     ]
 
 
 def test_what_it_waits_for_is_said_when_it_changes(capsys):
-    shown = display.Lines(lambda: 0.0)
+    shown = display.LineDisplay(lambda: 0.0)
     for _ in range(3):
         shown.update(view(waiting_for="needs 8192 MB, largest offer seen 4096 MB"), ())
     assert sum("needs 8192 MB" in line for line in lines_of(capsys)) == 1
@@ -104,19 +104,19 @@ def test_what_it_waits_for_is_said_when_it_changes(capsys):
 def test_the_end_of_a_failed_job_begins_with_what_the_program_said(capsys):
     cause = attempt(state="failed", failure=FAILURE)
     sibling = attempt(1, state="killed", why=f"stopped since {cause.attempt} had failed")
-    display.Quiet().end(
+    display.QuietDisplay().end(
         view("failed", failure=FAILURE, failed_attempt=cause.attempt, failed_host="node-1"),
         [task("failed", cause), task("waiting", sibling, number=1)],
     )
     said = lines_of(capsys)
     assert said[:2] == ["Traceback (most recent call last):", "ValueError: no"]
     assert said[3:] == [
-        f"{JOB} has failed: exit code 1",
+        f"{JOB} failed: exit code 1",
         "  input:   file:///in bytes 0 to 9",
         f"  attempt: {cause.attempt}",
         "  host:    node-1",
         "  log:     /logs/x",
-        f"  stopped because of it: {sibling.attempt}",
+        f"  killed as a result: {sibling.attempt}",
     ]
 
 
@@ -131,7 +131,7 @@ def test_the_end_of_a_good_job_has_the_output_and_counters():
 
 
 def test_a_terminal_gets_bars_that_go_away():
-    bars = display.Bars(lambda: 0.0)
+    bars = display.BarDisplay(lambda: 0.0)
     bars.begin(JOB)
     bars.update(view(), ())
     bars.end(view("succeeded", ended_s=102.0), ())
@@ -149,15 +149,15 @@ def test_a_terminal_gets_bars_that_go_away():
     ],
 )
 def test_words_beside_a_bar(phase, words):
-    assert display.bar_words(view(), phase) == words
+    assert display.format_bar_label(view(), phase) == words
 
 
 def test_a_rate_is_of_the_time_in_which_records_came():
     rate = display.Rate("MAP_INPUT_RECORDS")
     group = "org.apache.hadoop.mapreduce.TaskCounter"
-    assert rate.told(view(), 100.0) == ""
+    assert rate.format(view(), 100.0) == ""
     counters = {group: {"MAP_INPUT_RECORDS": 4000}}
-    assert rate.told(view(counters=counters), 102.0) == "2,000 records/s"
+    assert rate.format(view(counters=counters), 102.0) == "2,000 records/s"
 
 
 # ---- Tables ----------------------------------------------------------------------------------
@@ -179,7 +179,9 @@ def test_a_task_that_nobody_has_begun_has_no_host():
 
 
 def test_tasks_of_note_come_first():
-    found = status.of_note([task("done"), task("waiting", number=1), task("failed", number=2)])
+    found = status.sort_by_state(
+        [task("done"), task("waiting", number=1), task("failed", number=2)]
+    )
     assert [each.state for each in found] == ["failed", "waiting", "done"]
 
 
@@ -188,7 +190,7 @@ def test_a_job_as_a_whole(capsys):
     status.show_job(view(maps=maps, waiting_for="no offers"), [task("done", attempt())], 105.0)
     shown = capsys.readouterr().out
     assert f"{JOB}  words" in shown
-    assert "75% of 4 attempts on a host that has the input" in shown
+    assert "75% of 4 attempts data-local" in shown
     assert "no offers" in shown
     assert "map 0" in shown
 
@@ -202,25 +204,25 @@ def test_a_job_in_a_list():
 def test_an_output_that_cannot_be_written_is_no_secret(capsys):
     """What, why, since when, how often, when next: in the table, the status and while it runs."""
     trouble = Trouble(
-        what="completing it",
+        what="committing the job",
         why="OSError: away",
         tries=7,
         since_s=60.0,
         next_s=110.0,
         until_s=660.0,
     )
-    since, until = report.clock(60.0), report.clock(660.0)
-    facts = f"7 tries since {since}, next in 8 s, given up after {until}"
-    words = f"completing it fails: OSError: away ({facts})"
+    since, until = report.format_clock(60.0), report.format_clock(660.0)
+    facts = f"7 tries since {since}, next in 8 s, giving up at {until}"
+    words = f"committing the job failed: OSError: away ({facts})"
     found = view("finishing", trouble=trouble)
     assert rows.job_row(found, 102.0)["note"] == f"output: {words}"
     status.show_job(found, [], 102.0)
     assert f"trouble:   {words}" in capsys.readouterr().out
     now_s = [102.0]
-    shown = display.Lines(lambda: now_s[0])
+    shown = display.LineDisplay(lambda: now_s[0])
     for later_s in (0.0, 1.0, 60.0):
         now_s[0] += later_s
         shown.update(found, ())
-    said = [line for line in capsys.readouterr().err.splitlines() if "completing" in line]
+    said = [line for line in capsys.readouterr().err.splitlines() if "committing the job" in line]
     assert said[0] == f"mapreduce: output file:///out: {words}"
     assert len(said) == 2

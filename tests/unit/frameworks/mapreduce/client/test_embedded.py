@@ -9,7 +9,7 @@ import pytest
 
 from frameworks.mapreduce.api import Known
 from frameworks.mapreduce.client import Target
-from frameworks.mapreduce.client.embedded import OwnClient
+from frameworks.mapreduce.client.embedded import EmbeddedClient
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.state import journal
 from frameworks.mapreduce.tracker.tracker import Tracker
@@ -28,7 +28,7 @@ def test_who_waits_for_a_tracker_that_has_ended_is_told_why(
     monkeypatch.setattr(journal, "PAUSES", ())
     with FakeWorkers(AGENTS, lambda work: None) as cluster:
         state = tmp_path / "state"
-        client = OwnClient(Target(master=cluster.address), str(state), temporary=True)
+        client = EmbeddedClient(Target(master=cluster.address), str(state), temporary=True)
         try:
             client.submit(job(tmp_path))
             until(lambda: client.view(JOB).maps.running == 2)
@@ -54,9 +54,9 @@ def test_who_waits_for_a_tracker_that_has_ended_is_told_why(
             [error] = errors
             assert isinstance(error, MesosPyError)
             assert not isinstance(error, Unavailable)
-            assert error.message.startswith("the tracker has ended: ")
-            with pytest.raises(MesosPyError, match="the tracker has ended: "):
-                client.kill(JOB, "its program was interrupted")
+            assert error.message.startswith("the tracker has stopped: ")
+            with pytest.raises(MesosPyError, match="the tracker has stopped: "):
+                client.kill(JOB, "the client was interrupted")
         finally:
             client.close()
         # What is not over may be gone on with.
@@ -90,15 +90,15 @@ def test_failed_resume_keeps_the_job_and_its_framework(tmp_path: Path, error: ty
         with pytest.MonkeyPatch.context() as patch:
             fail_start_up(patch, error)
             with pytest.raises(error):
-                OwnClient(target, str(state), temporary=True)
+                EmbeddedClient(target, str(state), temporary=True)
 
         assert (state / "framework.json").read_bytes() == framework
-        with OwnClient(target, str(state), temporary=True) as client:
+        with EmbeddedClient(target, str(state), temporary=True) as client:
             assert client.view(JOB).state in ("waiting", "running")
 
 
 def test_failed_start_up_removes_a_new_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     fail_start_up(monkeypatch, RuntimeError)
     with FakeWorkers(AGENTS, lambda work: None) as cluster, pytest.raises(RuntimeError):
-        OwnClient(Target(master=cluster.address), str(tmp_path / "state"), temporary=True)
+        EmbeddedClient(Target(master=cluster.address), str(tmp_path / "state"), temporary=True)
     assert not (tmp_path / "state").exists()

@@ -1,9 +1,9 @@
 """A job in this process is shown as a tracker shows its own."""
 
 from frameworks.mapreduce.client import report
-from frameworks.mapreduce.client.local_status import Book, summed
+from frameworks.mapreduce.client.local_status import LocalStatus, sum_counters
 from frameworks.mapreduce.model.job import JobSpec, Program
-from frameworks.mapreduce.model.messages import Running
+from frameworks.mapreduce.model.messages import AttemptReport
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 
 JOB = "job_20261128141500_0001"
@@ -23,7 +23,7 @@ def book():
         mapper=Program(command="cat"),
         submitted_s=10.0,
     )
-    made = Book(spec)
+    made = LocalStatus(spec)
     made.planned(2, 1)
     return made
 
@@ -46,7 +46,7 @@ def test_progress_is_the_mean_of_tasks_and_counters_are_of_done_and_running():
     made = book()
     made.started(attempt("m", 0), 11.0)
     made.started(attempt("m", 1), 11.0)
-    made.moved(attempt("m", 0), Running(progress=0.5, counters={"g": {"n": 2}}))
+    made.moved(attempt("m", 0), AttemptReport(progress=0.5, counters={"g": {"n": 2}}))
     made.ended(attempt("m", 1), MapDone(counters={"g": {"n": 3}}), 12.0)
     view = made.view()
     assert view.maps.progress == 0.75
@@ -75,11 +75,11 @@ def test_the_cause_is_kept_apart_from_what_was_stopped_because_of_it():
     view, tasks = made.view(), made.tasks()
     assert (view.state, view.failed_attempt, view.why) == ("failed", attempt("m", 0), "exit code 1")
     assert [task.state for task in tasks] == ["failed", "waiting", "waiting"]
-    assert [each.attempt for each in report.stopped_because(view, tasks)] == [attempt("m", 1)]
+    assert [each.attempt for each in report.killed_by_failure(view, tasks)] == [attempt("m", 1)]
     lines = report.failure_lines(view, tasks)
     assert lines[0] == "Traceback"
     assert f"  attempt: {attempt('m', 0)}" in lines
-    assert lines[-1] == f"  stopped because of it: {attempt('m', 1)}"
+    assert lines[-1] == f"  killed as a result: {attempt('m', 1)}"
 
 
 def test_success_has_the_counters_of_the_outcome():
@@ -103,7 +103,7 @@ def test_a_killed_job_has_killed_attempts():
 
 def test_an_attempt_that_nobody_started_is_ignored():
     made = book()
-    made.moved(attempt("m", 0), Running(progress=1.0))
+    made.moved(attempt("m", 0), AttemptReport(progress=1.0))
     made.ended(attempt("m", 0), FAILURE, 12.0)
     assert made.view().maps.attempts_failed == 0
 
@@ -111,4 +111,4 @@ def test_an_attempt_that_nobody_started_is_ignored():
 def test_a_job_without_maps_is_done_with_them():
     made = book()
     made.planned(0, 0)
-    assert summed({"a": {"x": 1}}, {"a": {"x": 1, "y": 2}}) == {"a": {"x": 2, "y": 2}}
+    assert sum_counters({"a": {"x": 1}}, {"a": {"x": 1, "y": 2}}) == {"a": {"x": 2, "y": 2}}

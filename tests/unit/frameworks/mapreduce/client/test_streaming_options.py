@@ -3,7 +3,7 @@
 import pytest
 
 from frameworks.mapreduce.client import streaming_options
-from frameworks.mapreduce.client.streaming_options import Given, HelpWanted, parse
+from frameworks.mapreduce.client.streaming_options import FileToShip, HelpRequested, parse
 from mesos_py.errors import InvalidValue
 
 NEEDED = ["-input", "in", "-output", "out", "-mapper", "cat"]
@@ -101,13 +101,13 @@ def test_files_archives_and_their_names():
         ]
     )
     assert found.shipped == [
-        Given("-file", "dir/m#1.py", "m#1.py"),
-        Given("-files", "hdfs:///a/b.txt", "c.txt"),
-        Given("-files", "local.py", "local.py"),
-        Given("-archives", "hdfs:///x.tgz", "x", True),
-        Given("-archives", "y.zip", "y.zip", True),
-        Given("-cacheFile", "hdfs:///p/q", "r"),
-        Given("-cacheArchive", "z.tar.gz", "z", True),
+        FileToShip("-file", "dir/m#1.py", "m#1.py"),
+        FileToShip("-files", "hdfs:///a/b.txt", "c.txt"),
+        FileToShip("-files", "local.py", "local.py"),
+        FileToShip("-archives", "hdfs:///x.tgz", "x", True),
+        FileToShip("-archives", "y.zip", "y.zip", True),
+        FileToShip("-cacheFile", "hdfs:///p/q", "r"),
+        FileToShip("-cacheArchive", "z.tar.gz", "z", True),
     ]
 
 
@@ -180,8 +180,8 @@ def test_options_of_hadoop_that_we_do_not_have_say_why(name):
 
 
 def test_unknown_options_name_the_nearest():
-    assert "nearest is -mapper" in refused("-maper", "x").reason
-    assert "nearest is -numReduceTasks" in refused("-numreducetasks", "1").reason
+    assert "did you mean -mapper" in refused("-maper", "x").reason
+    assert "did you mean -numReduceTasks" in refused("-numreducetasks", "1").reason
 
 
 def test_a_stray_word_is_refused():
@@ -197,11 +197,11 @@ def test_an_option_for_one_value_given_twice_is_refused():
 
 
 def test_help_lists_options_and_info_properties():
-    with pytest.raises(HelpWanted) as caught:
+    with pytest.raises(HelpRequested) as caught:
         parse(["-help"])
     assert "-numReduceTasks N" in str(caught.value)
     assert "mapreduce.job.reduces" not in str(caught.value)
-    with pytest.raises(HelpWanted) as caught:
+    with pytest.raises(HelpRequested) as caught:
         parse(["-info"])
     assert "mapreduce.job.reduces" in str(caught.value)
 
@@ -220,6 +220,6 @@ def test_the_shape_of_what_mrjob_gives():
     found = parse(words)
     assert found.combiner == "sh -c 'a | b'"
     assert found.inputs == ["hdfs:///i/a", "hdfs:///i/b"]
-    assert found.shipped[1] == Given(
+    assert found.shipped[1] == FileToShip(
         "-archives", "hdfs:///user/u/tmp/mrjob/k/files/mrjob.zip", "mrjob.zip", True
     )

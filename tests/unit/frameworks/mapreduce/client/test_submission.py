@@ -22,7 +22,9 @@ def here(tmp_path, monkeypatch):
 def job(*words, staging="stage"):
     options = parse(["-input", "in", "-output", "out", "-mapper", "cat", *words])
     programs = submission.commands(options)
-    made = submission.job_of(options, programs, job_id=JOB, user="u", staging=staging, now_s=5.0)
+    made = submission.build_spec(
+        options, programs, job_id=JOB, user="u", staging=staging, now_s=5.0
+    )
     return made, options.shipped
 
 
@@ -54,7 +56,7 @@ def test_a_job_is_called_after_its_script_rather_than_after_python(here):
     options = parse(["-input", "i", "-output", "o", "-mapper", "python3 wc.py x", "-file", "wc.py"])
     programs = submission.commands(options)
     assert (
-        submission.job_of(options, programs, job_id=JOB, user="u", staging="s", now_s=0).name
+        submission.build_spec(options, programs, job_id=JOB, user="u", staging="s", now_s=0).name
         == "wc.py"
     )
 
@@ -187,14 +189,14 @@ def test_what_was_shipped_can_be_removed_again(here):
     (here / "m.py").touch()
     made, given = job("-file", "m.py")
     submission.ship(made, given)
-    submission.unship(made)
-    submission.unship(made)
+    submission.remove_staging(made)
+    submission.remove_staging(made)
     assert sorted(path.name for path in here.iterdir()) == ["m.py"]
 
 
 @pytest.mark.parametrize("text", ["\N{SUPERSCRIPT TWO}", "--5", "9" * 5000, "", "1.5"])
 def test_what_only_looks_like_a_whole_number_is_refused(here, text):
-    assert "must be a whole number" in refused("-D", f"mapreduce.job.maps={text}").message
+    assert "must be an integer" in refused("-D", f"mapreduce.job.maps={text}").message
 
 
 def test_a_comma_after_a_backslash_is_of_the_name(here):

@@ -97,26 +97,26 @@ def test_a_tracker_that_is_away_is_asked_until_it_answers():
     assert found is not None
     assert found.state == "succeeded"
     assert display.notes() == [
-        "the tracker does not answer, asking on: no answer",
-        "the tracker answers again",
+        "the tracker is unavailable, retrying: no answer",
+        "the tracker is available again",
     ]
 
 
 def test_a_signal_kills_the_job_once_and_says_so():
     asked, display = Interrupts(), Told()
-    asked.asked(signal.SIGINT, None)
+    asked.handle(signal.SIGINT, None)
     job = Job(view("running"), until_killed=True)
     found = watch(job, display, asked)
     assert found is not None
     assert found.state == "killed"
-    assert job.killed == ["its user ended it (SIGINT)"]
-    assert f"SIGINT: killing {JOB}; once more: do not wait" in display.notes()
+    assert job.killed == ["interrupted by the user (SIGINT)"]
+    assert f"SIGINT: killing {JOB}; repeat to exit without waiting" in display.notes()
 
 
 def test_a_second_signal_does_not_wait():
     asked, display = Interrupts(), Told()
-    asked.asked(signal.SIGINT, None)
-    asked.asked(signal.SIGINT, None)
+    asked.handle(signal.SIGINT, None)
+    asked.handle(signal.SIGINT, None)
     job = Job(view("stopping"))
     assert watch(job, display, asked) is None
     assert job.killed
@@ -133,12 +133,12 @@ class Closed(Told):
 
 def test_a_job_is_killed_although_nobody_reads_that_it_is():
     asked = Interrupts()
-    asked.asked(signal.SIGHUP, None)
+    asked.handle(signal.SIGHUP, None)
     job = Job(view("running"), until_killed=True)
     found = watch(job, Closed(), asked)
     assert found is not None
     assert found.state == "killed"
-    assert job.killed == ["its user ended it (SIGHUP)"]
+    assert job.killed == ["interrupted by the user (SIGHUP)"]
 
 
 def test_signals_are_counted_inside_and_are_as_before_outside():

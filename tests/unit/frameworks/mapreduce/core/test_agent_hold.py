@@ -122,7 +122,7 @@ def test_a_job_that_is_killed_keeps_nothing():
     made = Beside(agents=1)
     made.go_on(33)
     assert made.idle_mb() > 500
-    made.shell.brain.kill(job_id(LARGE), "not wanted", made.shell.now_s)
+    made.shell.core.kill(job_id(LARGE), "not wanted", made.shell.now_s)
     made.shell.drain()
     made.go_on(2)
     assert made.idle_mb() == 24
@@ -131,9 +131,9 @@ def test_a_job_that_is_killed_keeps_nothing():
 def test_an_agent_that_is_lost_is_kept_no_more_and_another_one_is():
     made = Beside()
     made.go_on(32)
-    why = made.shell.brain.view(job_id(LARGE)).waiting_for
-    assert why.endswith(", which is kept for it")
-    kept = next(name for name in made.shell.agents if f"room on {name}." in why)
+    why = made.shell.core.view(job_id(LARGE)).waiting_for
+    assert why.endswith(", which is held for this job")
+    kept = next(name for name in made.shell.agents if f"resources on {name}." in why)
     made.shell.lose_agent(kept)
     assert made.go_on(20, made.runs) is not None
 

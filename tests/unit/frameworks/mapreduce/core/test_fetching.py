@@ -1,7 +1,7 @@
 """Map outputs: what reduces are told, and what happens when they are lost."""
 
 from frameworks.mapreduce.core.effects import Failed, Lost
-from frameworks.mapreduce.model.messages import FetchFailed, Maps, WantMaps
+from frameworks.mapreduce.model.messages import FetchFailed, GetMapOutputs, MapOutputs
 from frameworks.mapreduce.model.work import Failure
 from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
@@ -24,21 +24,21 @@ def copying(agents: int = 3, maps: int = 3, reduces: int = 2, **conf: str) -> Sh
     return shell
 
 
-def ask(shell: Shell, reduce: str, since: int = 0) -> list[Maps]:
+def ask(shell: Shell, reduce: str, since: int = 0) -> list[MapOutputs]:
     before = len(shell.sent)
-    shell.brain.said(shell.agent_of[reduce], WantMaps(reduce, since), shell.now_s)
+    shell.core.on_message(shell.agent_of[reduce], GetMapOutputs(reduce, since), shell.now_s)
     shell.drain()
-    return [order.message for order in shell.sent[before:] if isinstance(order.message, Maps)]
+    return [order.message for order in shell.sent[before:] if isinstance(order.message, MapOutputs)]
 
 
 def report(shell: Shell, reduce: str, *lost: str) -> None:
     message = FetchFailed(reduce, lost, "connection refused")
-    shell.brain.said(shell.agent_of[reduce], message, shell.now_s)
+    shell.core.on_message(shell.agent_of[reduce], message, shell.now_s)
     shell.drain()
 
 
 def waiting_maps(shell: Shell) -> list[int]:
-    return [task.number for task in shell.brain.tasks(job_id(), "map", "waiting")]
+    return [task.number for task in shell.core.tasks(job_id(), "map", "waiting")]
 
 
 def test_reduces_are_told_of_their_part_of_each_output():
@@ -64,15 +64,15 @@ def test_a_reduce_that_waits_for_the_last_map_is_told_when_it_is_done():
     assert not shell.sent
     shell.finish(attempt("m", 1))
     [order] = shell.sent
-    assert isinstance(order.message, Maps)
+    assert isinstance(order.message, MapOutputs)
     assert [output.map for output in order.message.outputs] == [0, 1]
     assert (order.agent_id, order.worker_id) == ("a0", "worker-1")
 
 
 def test_who_asks_and_is_not_known_is_killed():
     shell = copying()
-    shell.brain.said("a0", WantMaps(attempt("r", 0, 7), 0), shell.now_s)
-    orders = shell.brain.take_orders()
+    shell.core.on_message("a0", GetMapOutputs(attempt("r", 0, 7), 0), shell.now_s)
+    orders = shell.core.take_effects()
     assert [getattr(order, "attempt", None) for order in orders] == [attempt("r", 0, 7)]
 
 
@@ -89,7 +89,7 @@ def test_outputs_of_a_lost_agent_and_no_others_are_made_again():
     [again] = ask(shell, reduce, since=3)
     assert [(output.map, output.attempt) for output in again.outputs] == [(1, attempt("m", 1, 1))]
     shell.run()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert (view.state, view.maps.lost_outputs, view.counters["g"]["maps"]) == ("succeeded", 1, 3)
 
 
@@ -104,11 +104,11 @@ def test_outputs_lost_after_all_reduces_are_done_are_not_made_again():
     assert shell.running() == []
     # But if the part turns out not to be there, they are.
     shell.commits.clear()
-    shell.brain.commit_failed(job_id(), "reduce", 0, "no such file", shell.now_s)
+    shell.core.commit_failed(job_id(), "reduce", 0, "no such file", shell.now_s)
     shell.drain()
     assert waiting_maps(shell) == [0, 1, 2]
     shell.run()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_outputs_that_no_reduce_needs_any_more_are_not_made_though_they_were_to_be():
@@ -146,7 +146,7 @@ def test_two_agents_that_cannot_fetch_an_output_are_believed():
     # Both go on: what replaces it comes as another entry.
     assert len(shell.running()) == 2
     report(shell, attempt("r", 1), lost)
-    assert shell.brain.view(job_id()).maps.lost_outputs == 1
+    assert shell.core.view(job_id()).maps.lost_outputs == 1
 
 
 def test_the_only_reduce_is_believed_at_once():
@@ -169,7 +169,7 @@ def test_a_reduce_that_is_alone_with_its_complaints_is_done_elsewhere():
     again = attempt("r", 0, 1)
     assert shell.agent_of[again] != shell.agent_of[reduce]
     # That is no failure that counts: it was the network, as likely as not.
-    [task] = [task for task in shell.brain.tasks(job_id(), "reduce") if task.number == 0]
+    [task] = [task for task in shell.core.tasks(job_id(), "reduce") if task.number == 0]
     assert (task.failures, task.attempts[0].state) == (0, "failed")
 
 
@@ -201,13 +201,13 @@ def test_an_output_that_is_never_to_be_had_fails_the_job_in_the_end():
         for name in shell.running():
             kept = [name for name in shell.kept_outputs() if "_m_000000" in name]
             report(shell, name, kept[-1])
-        if shell.brain.view(job_id()).state == "stopping":
+        if shell.core.view(job_id()).state == "stopping":
             break
         shell.tick(1)
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert view.failure is not None
     assert view.failure.blame == "fetch"
-    assert "task_1_0001_m_000000 could not be fetched" in view.failure.message
+    assert "too many fetch failures for the output of task_1_0001_m_000000" in view.failure.message
 
 
 def test_a_reduce_that_fails_for_lack_of_an_output_says_so():
@@ -216,7 +216,7 @@ def test_a_reduce_that_fails_for_lack_of_an_output_says_so():
     shell.end(attempt("r", 0), Failed(failure))
     assert waiting_maps(shell) == [1]
     shell.run()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_map_outputs_outlive_their_worker():
@@ -225,11 +225,11 @@ def test_map_outputs_outlive_their_worker():
     [worker_id] = shell.agents[agent_id].workers
     shell.agents[agent_id].workers.clear()
     shell.agents[agent_id].running.clear()
-    shell.brain.worker_lost(agent_id, worker_id, "signal 9", shell.now_s)
+    shell.core.worker_lost(agent_id, worker_id, "signal 9", shell.now_s)
     shell.drain()
     assert waiting_maps(shell) == []
     shell.run()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert (view.state, view.maps.lost_outputs) == ("succeeded", 0)
 
 
@@ -273,9 +273,9 @@ def test_a_reduce_gives_way_to_maps_that_it_waits_for_and_is_not_blamed():
     shell.end_killed()
     shell.offer_all()
     assert attempt("m", 0, 1) in shell.running()
-    assert [task.failures for task in shell.brain.tasks(job_id(), "reduce")] == [0, 0]
+    assert [task.failures for task in shell.core.tasks(job_id(), "reduce")] == [0, 0]
     shell.run()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_no_reduce_gives_way_while_a_map_runs():
@@ -325,7 +325,7 @@ def test_two_jobs_with_early_reduces_do_not_hold_each_other_up():
     for number in (1, 2):
         shell.submit(spec(number, 3, **early), splits(4))
     shell.run()
-    assert [view.state for view in shell.brain.views()] == ["succeeded", "succeeded"]
+    assert [view.state for view in shell.core.views()] == ["succeeded", "succeeded"]
 
 
 def test_maps_of_one_job_leave_room_for_another_one_and_hold_none_for_their_outputs():
@@ -334,14 +334,14 @@ def test_maps_of_one_job_leave_room_for_another_one_and_hold_none_for_their_outp
     shell.submit(spec(1, 0), splits(6))
     shell.submit(spec(2, 2), splits(2))
     shell.run()
-    assert [view.state for view in shell.brain.views()] == ["succeeded", "succeeded"]
+    assert [view.state for view in shell.core.views()] == ["succeeded", "succeeded"]
 
 
 def test_an_attempt_that_was_lost_and_comes_back_is_killed():
     shell = copying()
     reduce = attempt("r", 0)
     agent = shell.agents[shell.agent_of[reduce]]
-    shell.brain.ended(reduce, Lost("unreachable"), shell.now_s)
+    shell.core.ended(reduce, Lost("unreachable"), shell.now_s)
     shell.drain()
     shell.started(reduce)
     assert shell.killed == [reduce]

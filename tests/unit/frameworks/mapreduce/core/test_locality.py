@@ -22,13 +22,13 @@ TASK_S = 4.0
 
 def locality(wait_s: float) -> tuple[float, float, float]:
     """(share on the host, share on host or rack, seconds until all jobs are done)."""
-    dice = random.Random(7)
+    rng = random.Random(7)
     shell = Shell(options())
     names = [f"h{n}" for n in range(HOSTS)]
     for n, name in enumerate(names):
         shell.agent(name, rack=f"r{n % 5}")
     for number in range(1, JOBS + 1):
-        places = [tuple(dice.sample(names, 3)) for _ in range(MAPS)]
+        places = [tuple(rng.sample(names, 3)) for _ in range(MAPS)]
         made = spec(
             number,
             0,
@@ -36,20 +36,20 @@ def locality(wait_s: float) -> tuple[float, float, float]:
             mesos__locality__wait__rack=str(wait_s),
         )
         shell.submit(made, splits(MAPS, places))
-    _run(shell, dice)
+    _run(shell, rng)
     levels = [record.level for record in shell.records() if isinstance(record, Launched)]
     near = sum(level != "any" for level in levels)
     return levels.count("host") / len(levels), near / len(levels), shell.now_s - 1000.0
 
 
-def _run(shell: Shell, dice: random.Random) -> None:
+def _run(shell: Shell, rng: random.Random) -> None:
     """Attempts end after their time; what is free is offered again every tenth of a second."""
     ends: list[tuple[float, str]] = []
     known = 0
     while known < JOBS * MAPS or ends:
         shell.offer()
         for attempt in shell.launched[known:]:
-            heapq.heappush(ends, (shell.now_s + TASK_S * dice.uniform(0.8, 1.2), attempt))
+            heapq.heappush(ends, (shell.now_s + TASK_S * rng.uniform(0.8, 1.2), attempt))
         known = len(shell.launched)
         shell.tick(0.1)
         while ends and ends[0][0] <= shell.now_s:
@@ -79,7 +79,7 @@ def test_places_are_names_of_hosts_or_of_agents(name):
     shell.submit(spec(reduces=0), splits(2, [("elsewhere",), (name,)]))
     shell.offer()
     assert shell.launched == ["attempt_1_0001_m_000001_0"]
-    assert shell.brain.tasks("job_1_0001")[1].attempts[0].locality == "host"
+    assert shell.core.tasks("job_1_0001")[1].attempts[0].locality == "host"
 
 
 def test_a_job_waits_for_the_host_then_for_the_rack():
@@ -92,7 +92,7 @@ def test_a_job_waits_for_the_host_then_for_the_rack():
     shell.offer()
     # One is launched where its input is; the others wait for that host.
     assert set(shell.agent_of.values()) == {"here"}
-    assert "waits for a host" in shell.brain.view("job_1_0001").waiting_for
+    assert "a host that has the input" in shell.core.view("job_1_0001").waiting_for
     assert shell.agents["far"].refused_until_s == pytest.approx(shell.now_s + 1)
     shell.sleep(1)
     shell.offer()
@@ -105,7 +105,7 @@ def test_a_job_waits_for_the_host_then_for_the_rack():
     shell.sleep(0.2)
     shell.offer_all()
     assert shell.agent_of["attempt_1_0001_m_000002_0"] == "far"
-    view = shell.brain.view("job_1_0001").maps
+    view = shell.core.view("job_1_0001").maps
     assert (view.on_host, view.on_rack, view.elsewhere) == (1, 1, 1)
 
 
@@ -115,6 +115,6 @@ def test_input_that_lies_nowhere_is_not_waited_for():
     shell.submit(spec(reduces=0), splits(2))
     shell.offer()
     assert len(shell.launched) == 2
-    view = shell.brain.view("job_1_0001").maps
+    view = shell.core.view("job_1_0001").maps
     assert (view.on_host, view.on_rack, view.elsewhere) == (0, 0, 0)
-    assert shell.brain.tasks("job_1_0001")[0].attempts[0].locality == ""
+    assert shell.core.tasks("job_1_0001")[0].attempts[0].locality == ""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from frameworks.mapreduce.core.effects import Failed
-from frameworks.mapreduce.core.results import MISSING_ON
+from frameworks.mapreduce.core.results import MAX_AGENTS_MISSING
 from frameworks.mapreduce.model.work import Failure
 from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
@@ -27,10 +27,10 @@ def test_on_the_only_agent_one_attempt_tells_it():
     shell = shell_with(1, 3)
     [name] = shell.running()
     lacks(shell, name)
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert view.state in ("stopping", "finishing")
     assert view.failure is not None
-    assert view.failure.message == "mapper: nothere: there is none (so on a0.example)"
+    assert view.failure.message == "mapper: nothere: there is none (on a0.example)"
     assert view.failed_attempt == name
     assert len(shell.launched) == 1
 
@@ -39,35 +39,35 @@ def test_all_that_run_are_heard_first():
     shell = shell_with(2, 2)
     first, second = shell.running()
     lacks(shell, first)
-    assert shell.brain.view(job_id()).state == "running"
+    assert shell.core.view(job_id()).state == "running"
     lacks(shell, second)
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert view.failure is not None
-    assert view.failure.message.endswith("(so on a0.example, a1.example)")
+    assert view.failure.message.endswith("(on a0.example, a1.example)")
 
 
 def test_where_one_has_it_the_others_are_no_matter():
-    shell = shell_with(MISSING_ON + 1, MISSING_ON + 1)
+    shell = shell_with(MAX_AGENTS_MISSING + 1, MAX_AGENTS_MISSING + 1)
     *others, last = shell.running()
     for name in others:
         lacks(shell, name)
-    assert shell.brain.view(job_id()).state == "running"
+    assert shell.core.view(job_id()).state == "running"
     shell.finish(last)
     shell.run()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert view.state == "succeeded"
-    assert view.maps.attempts_failed == MISSING_ON
+    assert view.maps.attempts_failed == MAX_AGENTS_MISSING
 
 
 def test_of_many_agents_some_are_enough_also_after_a_restart():
-    shell = shell_with(MISSING_ON + 3, 1)
-    for number in range(MISSING_ON):
+    shell = shell_with(MAX_AGENTS_MISSING + 3, 1)
+    for number in range(MAX_AGENTS_MISSING):
         [name] = shell.running()
         shell.restart()
         lacks(shell, name)
-        assert (shell.brain.view(job_id()).state == "running") == (number < MISSING_ON - 1)
+        assert (shell.core.view(job_id()).state == "running") == (number < MAX_AGENTS_MISSING - 1)
         shell.offer_all()
-    assert len(shell.launched) == MISSING_ON
+    assert len(shell.launched) == MAX_AGENTS_MISSING
 
 
 def test_after_a_restart_the_only_agent_known_may_not_be_the_only_one():
@@ -76,8 +76,8 @@ def test_after_a_restart_the_only_agent_known_may_not_be_the_only_one():
     shell.sleep(1)
     shell.restart()
     lacks(shell, name)
-    assert shell.brain.view(job_id()).state == "running"
+    assert shell.core.view(job_id()).state == "running"
     shell.agent("a1")
     shell.offer_all()
     shell.finish(*shell.running())
-    assert shell.brain.view(job_id()).maps.done == 1
+    assert shell.core.view(job_id()).maps.done == 1

@@ -1,8 +1,8 @@
-from frameworks.mapreduce.core.pending import Waiting, level_of
+from frameworks.mapreduce.core.pending import PendingTasks, level_of
 
 
-def waiting(*hosts: tuple[str, ...]) -> Waiting:
-    made = Waiting(len(hosts), lambda task: hosts[task])
+def waiting(*hosts: tuple[str, ...]) -> PendingTasks:
+    made = PendingTasks(len(hosts), lambda task: hosts[task])
     for task in range(len(hosts)):
         made.add(task)
     return made
@@ -26,10 +26,10 @@ def test_the_nearest_is_found_as_far_as_is_allowed():
 
 def test_what_lies_nowhere_is_at_home_everywhere():
     made = waiting((), ("b",))
-    assert not made.only_near
+    assert not made.all_prefer_locality
     assert made.find(["a"], set(), "host") == (0, "any")
     made.take(0)
-    assert made.only_near
+    assert made.all_prefer_locality
 
 
 def test_a_task_that_was_lost_comes_first():
@@ -44,23 +44,23 @@ def test_a_task_that_was_lost_comes_first():
 def test_tasks_that_failed_are_found_by_whoever_may_try_them():
     made = waiting(("a",), ("a",))
     made.take(0)
-    made.add_again(0)
-    assert made.again(lambda task: False) is None
-    assert made.again(lambda task: True) == 0
+    made.add_retry(0)
+    assert made.find_retry(lambda task: False) is None
+    assert made.find_retry(lambda task: True) == 0
     # They are in no queue, though they were.
     assert made.find(["a"], set(), "any") == (1, "host")
-    assert not made.choosy()
+    assert not made.only_retries()
     made.take(1)
-    assert made.choosy()
+    assert made.only_retries()
     assert made.find(["a"], set(), "any") is None
     made.take(0)
-    assert not made.choosy()
+    assert not made.only_retries()
 
 
 def test_a_failed_task_that_is_lost_later_is_found_again():
     made = waiting(("a",))
     made.take(0)
-    made.add_again(0)
+    made.add_retry(0)
     made.find(["a"], set(), "any")
     made.take(0)
     made.add(0, first=True)

@@ -4,8 +4,8 @@ import pytest
 
 from frameworks.mapreduce.core.effects import FinishJob
 from frameworks.mapreduce.core.journal import Committed, Launched, Submitted, WorkerGone, job_of
-from frameworks.mapreduce.core.scheduler import Brain
-from frameworks.mapreduce.model.messages import Forget, Progress
+from frameworks.mapreduce.core.scheduler import SchedulerCore
+from frameworks.mapreduce.model.messages import Progress, PurgeJob
 from mesos_py.errors import InvalidValue
 from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
@@ -28,14 +28,14 @@ def test_what_was_launched_runs_on_and_what_was_done_is_done():
     shell.finish(attempt("m", 0))
     shell.fail(attempt("m", 1))
     shell.offer_all()
-    before = shell.brain.view(job_id())
+    before = shell.core.view(job_id())
     shell.restart()
-    after = shell.brain.view(job_id())
+    after = shell.core.view(job_id())
     assert (after.maps, after.reduces, after.state) == (before.maps, before.reduces, "running")
-    assert sorted(shell.brain.attempts()) == sorted((name, "a0") for name in shell.running())
+    assert sorted(shell.core.attempts()) == sorted((name, "a0") for name in shell.running())
     shell.finish(*shell.running())
     shell.run()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert (view.state, view.maps.attempts_failed) == ("succeeded", 1)
     assert len(set(shell.launched)) == len(shell.launched)
 
@@ -54,7 +54,7 @@ def test_commits_and_finishes_that_were_not_confirmed_are_ordered_again():
     shell.complete()
     shell.restart()
     assert (shell.commits, shell.finishes) == ([], [])
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_a_job_that_was_being_stopped_is_stopped():
@@ -73,11 +73,11 @@ def test_attempts_that_outlive_their_job_are_killed():
     shell = shell_with()
     shell.submit(spec(), splits(1))
     shell.offer()
-    shell.brain.kill(job_id(), "", shell.now_s)
+    shell.core.kill(job_id(), "", shell.now_s)
     shell.drain()
     shell.tick(shell.options.stop_s)
     shell.complete()
-    assert shell.brain.view(job_id()).state == "killed"
+    assert shell.core.view(job_id()).state == "killed"
     shell.restart()
     assert shell.killed == [attempt("m", 0)]
     assert shell.finishes == []
@@ -90,9 +90,9 @@ def test_a_failure_that_was_written_down_without_its_consequence_has_it():
     shell.fail(attempt("m", 0))
     # The tracker died between two lines of its journal.
     assert b"Stopping" in shell.journal[-1]
-    brain = Brain(options())
-    brain.restore(shell.records()[:-1], shell.now_s)
-    assert brain.view(job_id()).state == "stopping"
+    core = SchedulerCore(options())
+    core.restore(shell.records()[:-1], shell.now_s)
+    assert core.view(job_id()).state == "stopping"
 
 
 def test_twins_are_ended_that_were_not():
@@ -102,9 +102,9 @@ def test_twins_are_ended_that_were_not():
     before = shell.records()
     twin = Launched(attempt("m", 0, 1), "a1", "a1.example", "worker-2", "any", True, shell.now_s)
     shell.finish(attempt("m", 0))
-    brain = Brain(options())
-    brain.restore([*before, twin, *shell.records()[len(before) :]], shell.now_s)
-    killed = [getattr(order, "attempt", "") for order in brain.take_orders()]
+    core = SchedulerCore(options())
+    core.restore([*before, twin, *shell.records()[len(before) :]], shell.now_s)
+    killed = [getattr(order, "attempt", "") for order in core.take_effects()]
     assert attempt("m", 0, 1) in killed
 
 
@@ -118,7 +118,7 @@ def test_a_worker_of_which_nothing_is_known_may_have_to_be_started_again():
     # 2 cores are free beside the worker; if it is gone, its own room must come out of these.
     shell.offer_all()
     assert len(shell.running()) == 1
-    shell.brain.said("a0", Progress(attempts={}), shell.now_s)
+    shell.core.on_message("a0", Progress(attempts={}), shell.now_s)
     shell.offer_all()
     assert len(shell.running()) == 2
     assert shell.agents["a0"].workers == {"worker-1"}
@@ -131,12 +131,12 @@ def test_workers_are_released_and_files_forgotten_as_if_nothing_had_been():
     shell.restart()
     for _ in range(5):
         shell.tick(1)
-    assert Forget(job_id()) in shell.messages()
+    assert PurgeJob(job_id()) in shell.messages()
     for _ in range(100):
         shell.tick(1)
     assert shell.released == ["worker-1"]
     shell.restart()
-    assert shell.brain.agents() == []
+    assert shell.core.agents() == []
 
 
 def test_names_of_workers_are_not_given_again():
@@ -167,33 +167,36 @@ def test_journals_of_several_jobs_may_be_read_one_after_the_other():
         for record in records
         if job_of(record) == job
     ]
-    brain = Brain(options())
-    brain.restore(parted, shell.now_s)
-    assert [view.job_id for view in brain.views()] == [job_id(1), job_id(2)]
-    assert brain.views() == shell.brain.views()
+    core = SchedulerCore(options())
+    core.restore(parted, shell.now_s)
+    assert [view.job_id for view in core.views()] == [job_id(1), job_id(2)]
+    assert core.views() == shell.core.views()
 
 
 def test_time_does_not_run_backwards():
     shell = shell_with()
     shell.submit(spec(), splits(1))
-    brain = Brain(options())
-    brain.restore(shell.records(), shell.now_s - 500)
-    brain.kill(job_id(), "", shell.now_s - 400)
-    assert brain.view(job_id()).submitted_s == shell.now_s
+    core = SchedulerCore(options())
+    core.restore(shell.records(), shell.now_s - 500)
+    core.kill(job_id(), "", shell.now_s - 400)
+    assert core.view(job_id()).submitted_s == shell.now_s
 
 
 @pytest.mark.parametrize(
     ("records", "why"),
     [
         ([Committed(attempt("m", 0), 0.0)], "was not submitted"),
-        ([Submitted(spec(), tuple(splits(1)), 0.0)] * 2, "is there twice"),
-        ([Submitted(spec(), (), 0.0), Committed(attempt("m", 0), 1.0)], "the job has 0 of these"),
-        ([Committed("nonsense", 0.0)], "is not the name of an attempt"),
+        ([Submitted(spec(), tuple(splits(1)), 0.0)] * 2, "was submitted twice"),
+        (
+            [Submitted(spec(), (), 0.0), Committed(attempt("m", 0), 1.0)],
+            "the job has only 0 such tasks",
+        ),
+        ([Committed("nonsense", 0.0)], "is not a valid attempt id"),
     ],
 )
 def test_records_that_contradict_each_other_are_refused(records, why):
     with pytest.raises(InvalidValue, match=why):
-        Brain(options()).restore(records, 0.0)
+        SchedulerCore(options()).restore(records, 0.0)
 
 
 def test_records_are_of_jobs_but_those_of_workers():

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from frameworks.mapreduce.core.effects import Finished, FinishJob, Killed, Launch, Lost, Preempted
-from frameworks.mapreduce.core.scheduler import Brain
+from frameworks.mapreduce.core.scheduler import SchedulerCore
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.model.work import MapDone
 from mesos_py.errors import AlreadyExists, Conflict, InvalidValue, NotFound
@@ -41,9 +41,9 @@ def test_maps_then_reduces_then_the_parts_are_committed_and_the_job_succeeds():
     assert not shell.finishes
     shell.commit()
     assert shell.finishes == [FinishJob(job, "succeeded", None)]
-    assert shell.brain.view(job).state == "finishing"
+    assert shell.core.view(job).state == "finishing"
     shell.complete()
-    view = shell.brain.view(job)
+    view = shell.core.view(job)
     assert view.state == "succeeded"
     assert view.counters["g"] == {"maps": 3, "reduces": 2}
     assert (view.maps.done, view.reduces.done) == (3, 2)
@@ -60,7 +60,7 @@ def test_maps_without_reduces_are_committed():
     assert shell.commits
     shell.commit()
     shell.complete()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_a_job_without_input_has_empty_parts():
@@ -68,14 +68,14 @@ def test_a_job_without_input_has_empty_parts():
     shell.submit(spec(reduces=1), [])
     shell.run()
     assert shell.launched == ["attempt_1_0001_r_000000_0"]
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_a_job_without_anything_to_do_is_done():
     shell = shell_with()
     shell.submit(spec(reduces=0), [])
     shell.complete()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_an_attempt_that_ends_twice_ended_once():
@@ -87,7 +87,7 @@ def test_an_attempt_that_ends_twice_ended_once():
     shell.finish(name)
     shell.fail(name)
     assert len(shell.commits) == 1
-    assert shell.brain.view(job_id()).maps.attempts_failed == 0
+    assert shell.core.view(job_id()).maps.attempts_failed == 0
 
 
 def test_a_failed_task_is_tried_again_until_its_limit_and_the_first_cause_is_kept():
@@ -96,13 +96,13 @@ def test_a_failed_task_is_tried_again_until_its_limit_and_the_first_cause_is_kep
     shell.offer()
     first = shell.running()[0]
     shell.fail(first, message="ValueError: line 37")
-    assert shell.brain.view(job_id()).state == "running"
+    assert shell.core.view(job_id()).state == "running"
     shell.offer_all()
     again = first[:-1] + "1"
     assert again in shell.running()
     siblings = [name for name in shell.running() if name != again]
     shell.fail(again, message="ValueError: line 37 again")
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert view.state == "stopping"
     assert view.failure is not None
     assert view.failure.message == "ValueError: line 37 again"
@@ -116,11 +116,11 @@ def test_a_failed_task_is_tried_again_until_its_limit_and_the_first_cause_is_kep
         ("failed", view.failure)
     ]
     shell.complete()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert (view.state, view.failed_attempt) == ("failed", again)
     states = {
         attempt.attempt: (attempt.state, attempt.why)
-        for task in shell.brain.tasks(job_id())
+        for task in shell.core.tasks(job_id())
         for attempt in task.attempts
     }
     assert states[siblings[0]] == ("killed", f"stopped because {again} has failed")
@@ -132,7 +132,7 @@ def test_blame_job_fails_the_job_at_once():
     shell.submit(spec(), splits(5))
     shell.offer()
     shell.fail(shell.running()[0], blame="job", message="SyntaxError")
-    assert shell.brain.view(job_id()).state == "stopping"
+    assert shell.core.view(job_id()).state == "stopping"
     shell.end_killed()
     assert shell.finishes
     assert len(shell.launched) == 2
@@ -144,9 +144,9 @@ def test_some_maps_may_fail_for_good():
     shell.submit(made, splits(2))
     shell.offer()
     shell.fail(shell.running()[0])
-    assert shell.brain.view(job_id()).state == "running"
+    assert shell.core.view(job_id()).state == "running"
     shell.run()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert (view.state, view.maps.failed, view.maps.done) == ("succeeded", 1, 1)
 
 
@@ -160,24 +160,24 @@ def test_what_is_not_its_fault_does_not_count(end):
         shell.end(name, end)
     shell.offer_all()
     assert shell.running() == ["attempt_1_0001_m_000000_5"]
-    assert shell.brain.tasks(job_id())[0].failures == 0
+    assert shell.core.tasks(job_id())[0].failures == 0
     shell.run()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_a_killed_job_ends_when_its_attempts_have():
     shell = shell_with()
     shell.submit(spec(), splits(5))
     shell.offer()
-    shell.brain.kill(job_id(), "no longer wanted", shell.now_s)
+    shell.core.kill(job_id(), "no longer wanted", shell.now_s)
     shell.drain()
     assert len(shell.killed) == 2
     assert not shell.finishes
-    shell.brain.kill(job_id(), "once more", shell.now_s)
+    shell.core.kill(job_id(), "once more", shell.now_s)
     shell.end_killed()
     assert shell.finishes == [FinishJob(job_id(), "killed", None)]
     shell.complete()
-    assert shell.brain.view(job_id()).why == "no longer wanted"
+    assert shell.core.view(job_id()).why == "no longer wanted"
 
 
 def test_a_killed_job_ends_when_its_commits_have_been_answered():
@@ -186,7 +186,7 @@ def test_a_killed_job_ends_when_its_commits_have_been_answered():
     shell.offer()
     first, second = shell.running()
     shell.finish(first)
-    shell.brain.kill(job_id(), "", shell.now_s)
+    shell.core.kill(job_id(), "", shell.now_s)
     shell.drain()
     shell.end(second, Killed("by us"))
     assert not shell.finishes
@@ -198,7 +198,7 @@ def test_a_job_does_not_wait_for_ever_for_its_attempts_to_end():
     shell = shell_with()
     shell.submit(spec(), splits(1))
     shell.offer()
-    shell.brain.kill(job_id(), "", shell.now_s)
+    shell.core.kill(job_id(), "", shell.now_s)
     shell.drain()
     shell.tick(shell.options.stop_s - 1)
     assert not shell.finishes
@@ -213,13 +213,13 @@ def test_a_part_that_is_not_there_is_made_once_more():
     shell.finish(*shell.running())
     [order] = shell.commits
     shell.commits.clear()
-    shell.brain.commit_failed(job_id(), "map", 0, "no such file", shell.now_s)
+    shell.core.commit_failed(job_id(), "map", 0, "no such file", shell.now_s)
     shell.drain()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert (view.maps.waiting, view.maps.attempts_failed) == (1, 1)
-    shell.brain.committed(order.job_id, order.kind, order.task, shell.now_s)
+    shell.core.committed(order.job_id, order.kind, order.task, shell.now_s)
     shell.run()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
     assert shell.launched[-1].endswith("_1")
 
 
@@ -230,7 +230,7 @@ def without_part(shell: Shell, lazy: bool) -> JobView:
     [name] = shell.running()
     shell.end(name, Finished(MapDone(part=-1)))
     assert shell.commits == []
-    return shell.brain.view(job_id())
+    return shell.core.view(job_id())
 
 
 def test_where_output_is_lazy_a_task_without_a_part_is_done():
@@ -254,10 +254,10 @@ def test_results_that_contradict_the_job_are_failures_of_the_place():
     [name] = shell.running()
     other = Shell(options())
     other.agent_of[name] = "a0"
-    other.brain.submit(spec(reduces=3), splits(1), 0)
+    other.core.submit(spec(reduces=3), splits(1), 0)
     shell.done = other.done  # type: ignore[method-assign]
     shell.finish(name)
-    [task] = shell.brain.tasks(job_id(), kind="map")
+    [task] = shell.core.tasks(job_id(), kind="map")
     failure = task.attempts[0].failure
     assert failure is not None
     assert failure.message == "the worker's output has 3 partitions, not 2"
@@ -270,8 +270,8 @@ def test_each_offer_of_an_agent_is_used_together_and_answered_once():
     [room] = shell.rooms()
     half = type(room)("h1", "a0", room.hostname, "", shell.options.worker_needs)
     rest = type(room)("h2", "a0", room.hostname, "", room.resources - half.resources)
-    shell.brain.offers([half, rest, half], shell.now_s)
-    orders = [order for order in shell.brain.take_orders() if isinstance(order, Launch)]
+    shell.core.offers([half, rest, half], shell.now_s)
+    orders = [order for order in shell.core.take_effects() if isinstance(order, Launch)]
     assert [order.offer_ids for order in orders] == [("h1", "h2")]
     assert len(orders[0].starts) == 2
 
@@ -284,26 +284,26 @@ def test_few_tasks_spread_over_agents():
 
 
 def test_what_was_submitted_wrongly_is_refused_and_leaves_nothing():
-    brain = Brain(options())
+    core = SchedulerCore(options())
     with pytest.raises(InvalidValue, match="maxattempts"):
-        brain.submit(spec(mapreduce__map__maxattempts="none"), splits(1), 0)
-    assert brain.views() == []
-    assert brain.take_orders() == []
-    brain.submit(spec(), splits(1), 0)
+        core.submit(spec(mapreduce__map__maxattempts="none"), splits(1), 0)
+    assert core.views() == []
+    assert core.take_effects() == []
+    core.submit(spec(), splits(1), 0)
     with pytest.raises(AlreadyExists):
-        brain.submit(spec(), splits(1), 0)
+        core.submit(spec(), splits(1), 0)
     with pytest.raises(NotFound):
-        brain.view(job_id(2))
+        core.view(job_id(2))
     with pytest.raises(Conflict):
-        brain.drop(job_id())
+        core.drop(job_id())
 
 
 def test_a_dropped_job_is_forgotten():
     shell = shell_with()
     shell.submit(spec(), [])
     shell.run()
-    shell.brain.drop(job_id())
-    assert shell.brain.views() == []
+    shell.core.drop(job_id())
+    assert shell.core.views() == []
     shell.submit(spec(), [])
 
 
@@ -368,7 +368,7 @@ def test_of_jobs_submitted_in_a_burst_none_is_left_behind():
         shell.commit()
         shell.complete()
         shell.tick(0.5)
-    assert {view.state for view in shell.brain.views()} == {"succeeded"}
+    assert {view.state for view in shell.core.views()} == {"succeeded"}
     assert not shell.asks
 
 

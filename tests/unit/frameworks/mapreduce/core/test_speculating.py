@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from frameworks.mapreduce.model.messages import Progress, Running
+from frameworks.mapreduce.model.messages import AttemptReport, Progress
 from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 
 
@@ -28,8 +28,8 @@ def straggling(maps: int = 4, reduces: int = 1, **conf: str) -> Shell:
 
 def said(shell: Shell, name: str, progress: float, counted: int = 1) -> None:
     counters = {"g": {"maps": counted}}
-    message = Progress(attempts={name: Running(progress, "map", "line 7", counters)})
-    shell.brain.said(shell.agent_of[name], message, shell.now_s)
+    message = Progress(attempts={name: AttemptReport(progress, "map", "line 7", counters)})
+    shell.core.on_message(shell.agent_of[name], message, shell.now_s)
     shell.drain()
 
 
@@ -48,13 +48,13 @@ def test_a_straggler_gets_a_twin_on_another_agent_and_the_first_is_the_one():
     assert shell.killed == [first]
     # The first ends well before its kill gets there: that changes nothing.
     shell.finish(first)
-    [task] = [task for task in shell.brain.tasks(job_id(), "map") if task.number == 0]
+    [task] = [task for task in shell.core.tasks(job_id(), "map") if task.number == 0]
     assert [(one.state, one.twin, one.why) for one in task.attempts] == [
-        ("killed", False, f"{twin} was first"),
+        ("killed", False, f"{twin} finished first"),
         ("done", True, ""),
     ]
     shell.run()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert (view.state, view.maps.twins, view.maps.attempts_failed) == ("succeeded", 1, 0)
     assert view.counters["g"]["maps"] == 4
 
@@ -101,9 +101,9 @@ def test_one_that_hangs_gets_no_twin_where_they_are_not_wanted():
 
 def test_what_could_not_be_heard_is_not_stuck():
     shell, name = all_read()
-    shell.brain.link(False, shell.now_s)
+    shell.core.link(False, shell.now_s)
     shell.tick(30)
-    shell.brain.link(True, shell.now_s)
+    shell.core.link(True, shell.now_s)
     shell.tick(1)
     shell.offer_all()
     assert shell.running() == [name]
@@ -165,7 +165,7 @@ def test_one_that_has_ended_since_gets_no_twin():
     shell.finish(attempt("m", 0))
     shell.offer_all()
     assert attempt("m", 0, 1) not in shell.launched
-    maps = shell.brain.view(job_id()).maps
+    maps = shell.core.view(job_id()).maps
     assert (maps.done, maps.running, maps.waiting) == (4, 0, 0)
 
 
@@ -182,19 +182,19 @@ def test_one_that_is_ended_and_says_that_it_has_failed_was_killed():
     shell.offer_all()
     shell.finish(attempt("m", 0, 1))
     shell.fail(attempt("m", 0), message="Broken pipe")
-    [task] = [task for task in shell.brain.tasks(job_id(), "map") if task.number == 0]
+    [task] = [task for task in shell.core.tasks(job_id(), "map") if task.number == 0]
     assert (task.failures, task.attempts[0].state) == (0, "killed")
-    assert shell.brain.view(job_id()).excluded == ()
+    assert shell.core.view(job_id()).excluded == ()
 
 
 def test_a_twin_that_fails_leaves_the_other_one_running():
     shell = straggling(mapreduce__map__maxattempts="2")
     shell.offer_all()
     shell.fail(attempt("m", 0, 1))
-    assert shell.brain.view(job_id()).maps.running == 1
+    assert shell.core.view(job_id()).maps.running == 1
     shell.finish(attempt("m", 0))
     shell.run()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 def test_no_twins_where_they_are_not_wanted():
@@ -215,25 +215,25 @@ def test_no_twins_while_tasks_wait():
 
 def test_what_runs_is_shown():
     shell = straggling()
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert view.maps.progress == 0.775
     assert view.maps.eta_s == 9.0
     assert view.counters["g"] == {"maps": 4}
-    [task] = shell.brain.tasks(job_id(), state="running")
+    [task] = shell.core.tasks(job_id(), state="running")
     [one] = task.attempts
     assert (one.progress, one.phase, one.status, one.state) == (0.1, "map", "line 7", "running")
     assert task.where == "/in/a:0+10"
-    waiting = shell.brain.tasks(job_id(), state="waiting")
+    waiting = shell.core.tasks(job_id(), state="waiting")
     assert [(task.kind, task.where, task.attempts) for task in waiting] == [("reduce", "", ())]
 
 
 def test_pages_of_tasks():
     shell = Shell(options())
     shell.submit(spec(reduces=2), splits(3))
-    brain = shell.brain
-    ids = [task.task_id[-8:] for task in brain.tasks(job_id(), since=2, limit=2)]
+    core = shell.core
+    ids = [task.task_id[-8:] for task in core.tasks(job_id(), since=2, limit=2)]
     assert ids == ["m_000002", "r_000000"]
-    assert [task.number for task in brain.tasks(job_id(), "reduce")] == [0, 1]
+    assert [task.number for task in core.tasks(job_id(), "reduce")] == [0, 1]
 
 
 def test_a_failed_job_shows_where_it_failed():
@@ -242,6 +242,6 @@ def test_a_failed_job_shows_where_it_failed():
     shell.submit(spec(), splits(1))
     shell.offer()
     shell.fail(attempt("m", 0), blame="job", message="SyntaxError")
-    view = shell.brain.view(job_id())
+    view = shell.core.view(job_id())
     assert (view.failed_attempt, view.failed_host) == (attempt("m", 0), "a0.example")
     assert view.why == "SyntaxError"

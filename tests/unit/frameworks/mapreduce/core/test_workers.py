@@ -2,9 +2,9 @@
 
 import pytest
 
-from frameworks.mapreduce.core.effects import Failed, Launch, Room
+from frameworks.mapreduce.core.effects import AgentOffer, Failed, Launch
 from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.model.messages import Forget, Forgotten, Progress
+from frameworks.mapreduce.model.messages import JobPurged, Progress, PurgeJob
 from frameworks.mapreduce.model.work import Failure
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -20,10 +20,10 @@ def test_a_worker_stays_for_several_tasks_and_is_released_when_idle():
     shell.agent("a0", cpus=1.1)
     shell.submit(spec(reduces=0), splits(3))
     shell.run()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
     assert len(shell.launched) == 3
     assert shell.agents["a0"].workers == {"worker-1"}
-    shell.brain.said("a0", Forgotten(job_id()), shell.now_s)
+    shell.core.on_message("a0", JobPurged(job_id()), shell.now_s)
     shell.tick(8)
     assert shell.released == []
     shell.tick(1)
@@ -67,19 +67,19 @@ def test_where_a_worker_ended_unheard_there_must_be_room_for_another_one():
     shell.finish(*shell.running())
     shell.commit()
     agent.workers.clear()
-    room = Room("o", "a0", "a0.example", "", Resources.of(cpus=1, mem=1024))
-    shell.brain.offers([room], shell.now_s)
-    [last] = [o for o in shell.brain.take_orders() if isinstance(o, Launch)]
+    room = AgentOffer("o", "a0", "a0.example", "", Resources.of(cpus=1, mem=1024))
+    shell.core.offers([room], shell.now_s)
+    [last] = [o for o in shell.core.take_effects() if isinstance(o, Launch)]
     # The master refuses it: there is no such worker, and no room for one.
     refused = Failure(blame="place", message="resources.cpus: 1.1 wanted, the offers have 1 left")
-    shell.brain.ended(last.starts[0].attempt, Failed(refused), shell.now_s)
+    shell.core.ended(last.starts[0].attempt, Failed(refused), shell.now_s)
     shell.sleep(20)
-    shell.brain.offers([room], shell.now_s)
-    assert not any(isinstance(order, Launch) for order in shell.brain.take_orders())
-    enough = Room("p", "a0", "a0.example", "", Resources.of(cpus=1.1, mem=1088))
-    shell.brain.offers([enough], shell.now_s)
-    assert any(isinstance(order, Launch) for order in shell.brain.take_orders())
-    assert shell.brain.view(job_id()).state == "running"
+    shell.core.offers([room], shell.now_s)
+    assert not any(isinstance(order, Launch) for order in shell.core.take_effects())
+    enough = AgentOffer("p", "a0", "a0.example", "", Resources.of(cpus=1.1, mem=1088))
+    shell.core.offers([enough], shell.now_s)
+    assert any(isinstance(order, Launch) for order in shell.core.take_effects())
+    assert shell.core.view(job_id()).state == "running"
 
 
 def test_no_more_agents_are_used_than_is_allowed():
@@ -89,8 +89,8 @@ def test_no_more_agents_are_used_than_is_allowed():
     shell.submit(spec(reduces=0), splits(4))
     shell.offer()
     assert len({shell.agent_of[name] for name in shell.running()}) == 2
-    said = shell.brain.view(job_id()).waiting_for
-    assert said == "room on the 2 agents that may be used at a time"
+    said = shell.core.view(job_id()).waiting_for
+    assert said == "resources on the 2 agents allowed by --max-workers"
     shell.run()
     assert len(set(shell.agent_of.values())) == 2
 
@@ -102,11 +102,11 @@ def test_workers_are_told_to_forget_a_job_until_they_answer():
     shell.run()
     for _ in range(6):
         shell.tick(1)
-    told = [message for message in shell.messages() if message == Forget(job_id())]
+    told = [message for message in shell.messages() if message == PurgeJob(job_id())]
     assert len(told) == 4
     # Until then it is not released.
     assert shell.released == []
-    shell.brain.said("a0", Forgotten(job_id()), shell.now_s)
+    shell.core.on_message("a0", JobPurged(job_id()), shell.now_s)
     shell.tick(1)
     assert shell.released == ["worker-1"]
 
@@ -157,7 +157,7 @@ def test_a_worker_with_outputs_that_are_to_be_removed_is_kept_as_long():
     for _ in range(20):
         shell.tick(1)
     assert shell.released == []
-    shell.brain.kill(job_id(), "", shell.now_s)
+    shell.core.kill(job_id(), "", shell.now_s)
     shell.drain()
     shell.complete()
     for _ in range(30):
@@ -174,43 +174,43 @@ def test_what_runs_in_a_worker_that_ends_has_failed_there():
         [name] = shell.running()
         shell.agents["a0"].running.clear()
         shell.agents["a0"].workers.clear()
-        worker_id = shell.brain.agents()[0].worker_id
+        worker_id = shell.core.agents()[0].worker_id
         assert worker_id == f"worker-{number + 1}"
-        shell.brain.worker_lost("a0", worker_id, "signal 9", shell.now_s)
+        shell.core.worker_lost("a0", worker_id, "signal 9", shell.now_s)
         shell.drain()
         # The status that follows says nothing new.
         shell.end(name, Failed(Failure(blame="place", message="executor terminated")))
-        shell.brain.worker_lost("a0", worker_id, "signal 9", shell.now_s)
-    failure = shell.brain.view(job_id()).failure
+        shell.core.worker_lost("a0", worker_id, "signal 9", shell.now_s)
+    failure = shell.core.view(job_id()).failure
     assert failure is not None
-    assert failure.message == "its worker has ended: signal 9"
+    assert failure.message == "the worker exited: signal 9"
 
 
 def test_a_worker_that_says_nothing_any_more_is_given_up():
-    shell = Shell(options(silence_s=100.0))
+    shell = Shell(options(heartbeat_timeout_s=100.0))
     shell.agent("a0")
     shell.submit(spec(reduces=0), splits(1))
     shell.offer()
     [name] = shell.running()
     shell.tick(99)
-    shell.brain.said("a0", Progress(attempts={}), shell.now_s)
+    shell.core.on_message("a0", Progress(attempts={}), shell.now_s)
     shell.tick(99)
     # While there is no link nobody can be heard.
-    shell.brain.link(False, shell.now_s)
+    shell.core.link(False, shell.now_s)
     shell.tick(1000)
-    shell.brain.link(True, shell.now_s)
+    shell.core.link(True, shell.now_s)
     shell.tick(100)
     assert shell.released == []
     shell.tick(1)
     assert shell.released == ["worker-1"]
-    [task] = shell.brain.tasks(job_id())
+    [task] = shell.core.tasks(job_id())
     assert (task.attempts[0].attempt, task.failures) == (name, 1)
     shell.offer_all()
-    assert shell.brain.agents()[0].worker_id == "worker-2"
+    assert shell.core.agents()[0].worker_id == "worker-2"
 
 
 def test_a_worker_that_had_nothing_to_say_is_not_taken_to_hang():
-    shell = Shell(options(silence_s=100.0, idle_s=1000.0))
+    shell = Shell(options(heartbeat_timeout_s=100.0, idle_s=1000.0))
     shell.agent("a0")
     shell.submit(spec(1, 0), splits(1))
     shell.run()
@@ -220,7 +220,7 @@ def test_a_worker_that_had_nothing_to_say_is_not_taken_to_hang():
     shell.offer_all()
     shell.tick(1)
     assert len(shell.running()) == 1
-    assert shell.brain.agents()[0].running == 1
+    assert shell.core.agents()[0].running == 1
 
 
 # ---- Offers for short tasks ----------------------------------------------------------------
@@ -229,9 +229,9 @@ def test_a_worker_that_had_nothing_to_say_is_not_taken_to_hang():
 def short(shell: Shell, seconds: float) -> bool:
     """Whether an offer for tasks of so many seconds is used."""
     agent = shell.agents["a0"]
-    room = Room("short", "a0", agent.hostname, "", Resources.of(cpus=1, mem=256), seconds)
-    shell.brain.offers([room], shell.now_s)
-    return any(isinstance(order, Launch) for order in shell.brain.take_orders())
+    room = AgentOffer("short", "a0", agent.hostname, "", Resources.of(cpus=1, mem=256), seconds)
+    shell.core.offers([room], shell.now_s)
+    return any(isinstance(order, Launch) for order in shell.core.take_effects())
 
 
 def test_offers_for_short_tasks_are_used_once_it_is_known_that_tasks_are_short():
@@ -261,7 +261,7 @@ def test_a_task_that_has_failed_is_tried_on_another_agent():
     shell.fail(attempt("m", 0))
     shell.offer(*shell.rooms(["a0"]))
     assert shell.running() == []
-    assert "another agent" in shell.brain.view(job_id()).waiting_for
+    assert "another agent" in shell.core.view(job_id()).waiting_for
     shell.offer_all()
     assert shell.agent_of[attempt("m", 0, 1)] == "a1"
 
@@ -288,7 +288,7 @@ def test_an_agent_on_which_much_has_failed_is_not_used_for_the_job_for_a_while()
     for name in [name for name in shell.running() if shell.agent_of[name] == "a0"]:
         shell.fail(name)
         shell.sleep(1)
-    assert shell.brain.view(job_id()).excluded == ("a0.example",)
+    assert shell.core.view(job_id()).excluded == ("a0.example",)
     shell.offer_all()
     assert shell.agents["a0"].running == {}
     # Other jobs use it.
@@ -297,7 +297,7 @@ def test_an_agent_on_which_much_has_failed_is_not_used_for_the_job_for_a_while()
     assert len(shell.agents["a0"].running) == 1
     for _ in range(11):
         shell.tick(10)
-    assert shell.brain.view(job_id()).excluded == ()
+    assert shell.core.view(job_id()).excluded == ()
     shell.offer_all()
     assert len(shell.agents["a0"].running) == 2
 
@@ -315,7 +315,7 @@ def test_an_agent_that_is_at_fault_is_not_used_for_any_job():
     shell.finish(*shell.running())
     shell.offer_all()
     assert shell.agents["a0"].running == {}
-    [agent] = [agent for agent in shell.brain.agents() if agent.agent_id == "a0"]
+    [agent] = [agent for agent in shell.core.agents() if agent.agent_id == "a0"]
     assert agent.excluded_until_s == shell.now_s + 100
 
 
@@ -327,7 +327,7 @@ def test_what_is_wrong_with_data_is_no_fault_of_the_agent():
     shell.submit(made, splits(2))
     shell.offer()
     shell.fail(shell.running()[0], blame="data", message="not in gzip format")
-    assert shell.brain.view(job_id()).excluded == ()
+    assert shell.core.view(job_id()).excluded == ()
 
 
 def test_if_all_agents_are_left_alone_they_are_used_rather_than_none():
@@ -345,7 +345,7 @@ def test_if_all_agents_are_left_alone_they_are_used_rather_than_none():
         shell.started(name)
         shell.fail(name, blame="place")
     shell.run()
-    assert shell.brain.view(job_id()).state == "succeeded"
+    assert shell.core.view(job_id()).state == "succeeded"
 
 
 # ---- What is shown -------------------------------------------------------------------------
@@ -355,13 +355,13 @@ def test_what_fits_nowhere_is_told():
     shell = Shell(options())
     shell.agent("a0", cpus=4.1, mem=4096)
     shell.submit(spec(mapreduce__map__memory__mb="8192"), splits(1))
-    assert shell.brain.view(job_id()).waiting_for == "no offers yet"
+    assert shell.core.view(job_id()).waiting_for == "no offers yet"
     shell.offer()
     expected = "needs 8256 MB, largest offer seen 4096 MB"
-    assert shell.brain.view(job_id()).waiting_for == expected
+    assert shell.core.view(job_id()).waiting_for == expected
     shell.tick(61)
-    assert shell.brain.view(job_id()).waiting_for == "no offers for a minute"
-    [waiting] = shell.brain.waiting()
+    assert shell.core.view(job_id()).waiting_for == "no offers for a minute"
+    [waiting] = shell.core.waiting()
     # A worker comes with it.
     assert (waiting.count, waiting.resources) == (1, Resources.of(cpus=1.1, mem=8192 + 64))
 

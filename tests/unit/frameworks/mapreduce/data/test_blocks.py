@@ -2,9 +2,9 @@
 
 import pytest
 
-from frameworks.mapreduce.data.blocks import lines_in
+from frameworks.mapreduce.data.blocks import count_lines
 
 
 @pytest.mark.parametrize("block", [b"", b"a", b"\n", b"a\nb\n\n", b"a" * 1000 + b"\n"])
 def test_lines_are_counted(block):
-    assert lines_in(block) == block.count(b"\n")
+    assert count_lines(block) == block.count(b"\n")

@@ -68,7 +68,7 @@ def test_the_environment_says_what_no_property_says(monkeypatch):
     "path", ["hdfs:///..", "hdfs:///a/../../etc", "hdfs:/../x", "hdfs:///a/.."]
 )
 def test_no_way_out_of_the_default_file_system(path):
-    with pytest.raises(InvalidValue, match=r"^output: .* must not have \.\. in it"):
+    with pytest.raises(InvalidValue, match=r"^output: .* must not contain \.\."):
         files.absolute(path, ROOT, "output")
 
 
@@ -203,7 +203,7 @@ def test_what_a_file_system_has_only_said_to_have_moved_is_not_taken_for_moved(u
     fs.pipe_file("/d/new", b"whole")
     fs.pipe_file("/d/part", b"old one")
     fs.silent = True
-    with pytest.raises(OSError, match="is not there"):
+    with pytest.raises(OSError, match="missing after the move"):
         files.move(fs, "/d/new", "/d/part")
     fs.silent = False
     files.move(fs, "/d/new", "/d/part")
@@ -224,7 +224,7 @@ def test_a_directory_is_not_replaced(tmp_path, memory):
 @pytest.mark.parametrize(
     ("error", "text"),
     [
-        (FileNotFoundError("x"), "is not there"),
+        (FileNotFoundError("x"), "does not exist"),
         (PermissionError("x"), "permission denied"),
         (OSError(errno.EIO, "Input/output error"), "Input/output error"),
         (ValueError("two\n lines"), "ValueError: two lines"),
@@ -233,4 +233,4 @@ def test_a_directory_is_not_replaced(tmp_path, memory):
     ],
 )
 def test_errors_in_words(error, text):
-    assert files.why(error) == text
+    assert files.describe_error(error) == text

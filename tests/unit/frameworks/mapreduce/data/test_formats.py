@@ -10,7 +10,7 @@ import pytest
 
 from frameworks.mapreduce.data.formats import InputFormat
 from frameworks.mapreduce.data.input import nline_splits
-from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.data.input.listing import InputFile
 from frameworks.mapreduce.model.job import Piece
 
@@ -19,7 +19,7 @@ LINES = {"mesos.streaming.records": "lines"}
 
 def read(pieces, conf=LINES, name="text", chunk=None):
     with os.fdopen(os.memfd_create("mapper"), "w+b") as file:
-        reader = Reader(pieces, conf, chunk=chunk, form=InputFormat.of(name, conf))
+        reader = LineReader(pieces, conf, chunk=chunk, form=InputFormat.of(name, conf))
         reader.copy_to(file.fileno(), lambda _: None)
         file.seek(0)
         return file.read()

@@ -9,7 +9,7 @@ from aiohttp import web
 
 from frameworks.mapreduce.data.files import Unreadable
 from frameworks.mapreduce.data.input import listing, splits
-from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.model.job import JobSpec, Piece, Program
 from mesos_py.errors import InvalidValue, NotFound
 
@@ -86,14 +86,14 @@ async def test_what_a_task_has_published(server):
     ]
     assert {split.hosts for split in made} == {("127.0.0.1",)}
     for some in (pieces[:2], pieces[2:]):
-        found = await asyncio.to_thread(list, Reader(some, conf).blocks())
+        found = await asyncio.to_thread(list, LineReader(some, conf).blocks())
         assert b"".join(found) == TEXT
 
 
 async def test_a_file_of_unknown_length(server):
     found = await asyncio.to_thread(listing.find, [f"{server}/stream?x=[1],2"], {})
     assert found == [listing.InputFile(f"{server}/stream?x=[1],2", -1, False)]
-    reader = Reader([Piece(found[0].url, 0, -1)], {})
+    reader = LineReader([Piece(found[0].url, 0, -1)], {})
     assert await asyncio.to_thread(lambda: b"".join(reader.blocks())) == TEXT
     assert reader.position == len(TEXT)
 
@@ -101,9 +101,9 @@ async def test_a_file_of_unknown_length(server):
 @pytest.mark.parametrize(
     ("path", "error", "text"),
     [
-        ("/files/none", NotFound, "is not there"),
-        (BASE + "/none", NotFound, "is not there"),
-        ("/page/", InvalidValue, "is no directory of an agent's file server"),
+        ("/files/none", NotFound, "does not exist"),
+        (BASE + "/none", NotFound, "does not exist"),
+        ("/page/", InvalidValue, "is not a directory on an agent's file server"),
         (BASE + "/?more=1/", InvalidValue, "has more than 3 entries"),
     ],
 )
@@ -115,6 +115,6 @@ async def test_what_is_no_input(server, path, error, text):
 async def test_a_server_that_has_gone():
     with pytest.raises(Unreadable, match=r"^input http://127\.0\.0\.1:1/x: "):
         await asyncio.to_thread(
-            lambda: list(Reader([Piece("http://127.0.0.1:1/x", 0, 9)], {}).lines())
+            lambda: list(LineReader([Piece("http://127.0.0.1:1/x", 0, 9)], {}).lines())
         )
     fsspec.get_filesystem_class("http").clear_instance_cache()

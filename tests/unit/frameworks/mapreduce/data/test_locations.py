@@ -79,5 +79,5 @@ def test_a_plug_in(installed):
 
 def test_a_plug_in_that_is_none(installed):
     installed("builtins:zip")
-    with pytest.raises(InvalidValue, match="ours makes a zip, not a Locator"):
+    with pytest.raises(InvalidValue, match="ours returned a zip, not a Locator"):
         made("ours://x")

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from frameworks.mapreduce.core.views import AttemptView, JobView, PhaseView, TaskView
-from frameworks.mapreduce.hadoop.log4j import Log, displayed
+from frameworks.mapreduce.hadoop.log4j import Log, display_names
 from frameworks.mapreduce.hadoop.tasklogs import TaskLogs
 from frameworks.mapreduce.model.work import Failure
 from tests.kit.mapreduce.mrjob_logs import pick_error, read_step, read_task_stderr, read_task_syslog
@@ -107,7 +107,7 @@ def test_counters_are_found_by_the_names_that_hadoop_shows():
 
 
 def test_only_our_own_counters_are_reworded():
-    assert displayed({"words": {"MAP_INPUT_RECORDS": 1}}) == {"words": {"MAP_INPUT_RECORDS": 1}}
+    assert display_names({"words": {"MAP_INPUT_RECORDS": 1}}) == {"words": {"MAP_INPUT_RECORDS": 1}}
 
 
 def test_a_failure_is_found_with_the_traceback():

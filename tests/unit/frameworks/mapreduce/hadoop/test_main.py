@@ -47,13 +47,13 @@ def test_a_jar_that_is_not_streamings_is_refused(tmp_path):
     jar.touch()
     code, _, err = run("jar", str(jar))
     assert code == 255
-    assert "no Java here" in err
+    assert "Java is not supported" in err
 
 
 def test_a_bad_option_fails_as_hadoop_streaming_does():
     code, _, err = run("jar", "hadoop-streaming.jar", "-maper", "x")
     assert code == 1
-    assert "the nearest is -mapper" in err
+    assert "did you mean -mapper" in err
     assert err.endswith("Streaming Command Failed!\n")
 
 

@@ -4,7 +4,14 @@ import pytest
 
 from frameworks.mapreduce.model.codec import decode, encode, from_worker, to_worker
 from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
-from frameworks.mapreduce.model.messages import Forget, MapOutput, Maps, Progress, Running, WantMaps
+from frameworks.mapreduce.model.messages import (
+    AttemptReport,
+    GetMapOutputs,
+    MapOutput,
+    MapOutputs,
+    Progress,
+    PurgeJob,
+)
 from frameworks.mapreduce.model.work import Segment, Work
 from mesos_py.errors import InvalidValue
 
@@ -26,15 +33,15 @@ def test_what_is_written_is_read():
 
 
 def test_messages_know_what_they_are():
-    progress = Progress(attempts={"a": Running(0.5, "map", "s", {"g": {"n": 1}})})
+    progress = Progress(attempts={"a": AttemptReport(0.5, "map", "s", {"g": {"n": 1}})})
     assert from_worker(encode(progress)) == progress
-    assert from_worker(encode(WantMaps("a", 3))) == WantMaps("a", 3)
-    maps = Maps("a", 0, (MapOutput(1, "m", "s", "u", "p", Segment(1, 2, 3, 4)),))
+    assert from_worker(encode(GetMapOutputs("a", 3))) == GetMapOutputs("a", 3)
+    maps = MapOutputs("a", 0, (MapOutput(1, "m", "s", "u", "p", Segment(1, 2, 3, 4)),))
     assert to_worker(encode(maps)) == maps
     with pytest.raises(InvalidValue):
         to_worker(encode(progress))
     with pytest.raises(InvalidValue):
-        from_worker(encode(Forget("job_1_0001")))
+        from_worker(encode(PurgeJob("job_1_0001")))
 
 
 def test_what_is_unknown_in_a_later_record_is_passed_over():

@@ -8,7 +8,7 @@ import pytest
 
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.state import journal
-from frameworks.mapreduce.tracker.state.directory import Place
+from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import Resources
 from mesos_py.errors import MesosPyError
@@ -29,9 +29,9 @@ class Writes:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.left = NEVER
         self.after = False
-        create = Place.create
+        create = StateDirectory.create
 
-        def counted(place: Place, name: str, data: bytes) -> None:
+        def counted(place: StateDirectory, name: str, data: bytes) -> None:
             if name.startswith("journal/"):
                 self.left -= 1
                 if self.left < 0 or (self.left == 0 and not self.after):
@@ -40,7 +40,7 @@ class Writes:
             if name.startswith("journal/") and self.left == 0:
                 raise Died(name)
 
-        monkeypatch.setattr(Place, "create", counted)
+        monkeypatch.setattr(StateDirectory, "create", counted)
         monkeypatch.setattr(journal, "PAUSES", ())
 
 

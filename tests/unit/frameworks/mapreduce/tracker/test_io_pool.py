@@ -9,14 +9,14 @@ import pytest
 
 from frameworks.mapreduce.core.views import Trouble
 from frameworks.mapreduce.tracker import io_pool as module
-from frameworks.mapreduce.tracker.io_pool import THREADS, Labour
+from frameworks.mapreduce.tracker.io_pool import THREADS, IoPool
 from mesos_py.errors import NotFound
 
 
 @pytest.fixture
-def labour(monkeypatch: pytest.MonkeyPatch) -> Iterator[Labour]:
+def labour(monkeypatch: pytest.MonkeyPatch) -> Iterator[IoPool]:
     monkeypatch.setattr(module, "PAUSES", (0.0,))
-    made = Labour()
+    made = IoPool()
     yield made
     made.close()
 
@@ -54,7 +54,7 @@ def test_what_must_be_done_is_tried_until_it_is(labour):
 def test_what_may_fail_is_tried_as_long_as_there_is_patience(labour):
     work = Work(5)
     troubles: list[Trouble] = []
-    labour.attempt("x", work, work.told.set, work.fail, patience_s=3600, trouble=troubles.append)
+    labour.attempt("x", work, work.told.set, work.fail, timeout_s=3600, trouble=troubles.append)
     assert work.told.wait(30)
     assert (work.tries, work.failed) == (6, "")
     assert [each.tries for each in troubles] == [1, 2, 3, 4, 5]
@@ -66,7 +66,7 @@ def test_what_may_fail_is_tried_as_long_as_there_is_patience(labour):
 
 def test_what_fails_when_patience_has_ended_is_given_up(labour):
     work = Work(5)
-    labour.attempt("x", work, work.told.set, work.fail, patience_s=0)
+    labour.attempt("x", work, work.told.set, work.fail, timeout_s=0)
     assert work.told.wait(30)
     assert (work.tries, work.failed) == (1, "OSError: [Errno 28] No space left on device")
     assert work.given_up is not None
@@ -74,15 +74,15 @@ def test_what_fails_when_patience_has_ended_is_given_up(labour):
 
 
 def test_what_cannot_be_is_not_tried_again(labour):
-    work = Work(5, NotFound("file", "/x", "is not there"))
-    labour.attempt("x", work, work.told.set, work.fail, patience_s=3600)
+    work = Work(5, NotFound("file", "/x", "does not exist"))
+    labour.attempt("x", work, work.told.set, work.fail, timeout_s=3600)
     assert work.told.wait(30)
-    assert (work.tries, work.failed) == (1, "file '/x': is not there")
+    assert (work.tries, work.failed) == (1, "file '/x': does not exist")
     assert work.given_up is None
 
 
 def test_one_that_goes_on_failing_does_not_keep_the_end_waiting():
-    labour = Labour()
+    labour = IoPool()
     begun = threading.Event()
 
     def work() -> None:

@@ -131,7 +131,7 @@ def test_numbers_are_there_for_prometheus(served, tmp_path):
         ("POST", f"/v1/jobs/{JOB}/kill", b"", 404, JOB),
         ("GET", f"/v1/jobs/{JOB}", b"", 404, JOB),
         ("GET", f"/v1/jobs/{JOB}/tasks", b"", 404, JOB),
-        ("GET", "/v1/jobs/..%2F..%2Fetc", b"", 400, "is not the id of a job"),
+        ("GET", "/v1/jobs/..%2F..%2Fetc", b"", 400, "is not a valid job id"),
         ("GET", "/v1/jobs?ended=many", b"", 400, "ended"),
         ("GET", "/v1/jobs?ended=-1", b"", 400, "ended"),
         ("GET", f"/v1/jobs?ended={'9' * 5000}", b"", 400, "ended"),
@@ -160,7 +160,7 @@ def test_refusals_of_jobs_name_what_is_at_fault(served, tmp_path):
     status, message = refused(inputs=("/not/there",))
     assert (status, "/not/there" in message) == (404, True)
     status, message = refused(output=str(tmp_path))
-    assert (status, "exists already" in message) == (409, True)
+    assert (status, "already exists" in message) == (409, True)
     status, message = refused(output="gopher://x/y")
     assert (status, "gopher" in message) == (400, True)
 

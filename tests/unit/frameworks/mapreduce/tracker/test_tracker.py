@@ -18,7 +18,7 @@ from frameworks.mapreduce.model.messages import Progress
 from frameworks.mapreduce.model.work import Failure, Work
 from frameworks.mapreduce.tracker.cleanup import sweep
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.output.committer import Output
+from frameworks.mapreduce.tracker.output.committer import OutputCommitter
 from frameworks.mapreduce.tracker.tracker import Tracker
 from mesos_py import Resources
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound, Superseded, Unavailable
@@ -273,12 +273,12 @@ def test_a_part_whose_commit_was_cut_off_is_committed_by_the_next_tracker(cluste
     spec = job(tmp_path, maps=2, reduces=0)
     stuck = threading.Event()
 
-    def commit(self: Output, part_url: str) -> None:
+    def commit(self: OutputCommitter, part_url: str) -> None:
         stuck.set()
         raise OSError(5, "Input/output error")
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Output, "commit", commit)
+        patch.setattr(OutputCommitter, "commit", commit)
         with running(cluster, tmp_path, end=False) as first:
             first.submit(spec)
             assert stuck.wait(30)
@@ -299,7 +299,7 @@ def test_an_output_that_was_made_for_a_job_and_the_job_not_begun_is_used(cluster
         for made in (again, msgspec.structs.replace(mine, job_id="job_20261128141500_0003")):
             spec = msgspec.structs.replace(made, staging=tracker.staging(made.job_id))
             tracker.store.put_job(spec)
-            Output(spec).prepare(state=tracker.store.place.url)
+            OutputCommitter(spec).prepare(state=tracker.store.directory.url)
         tracker.submit(again)
         tracker.submit(mine)
         assert ended(tracker).state == "succeeded"
@@ -336,7 +336,7 @@ def test_an_output_that_cannot_be_completed_is_shown_until_it_can(tmp_path):
         view = tracker.view(JOB)
         assert view.state == "finishing"
         assert view.trouble is not None
-        assert view.trouble.what == "completing it"
+        assert view.trouble.what == "committing the job"
         assert "IsADirectoryError" in view.trouble.why
         assert view.trouble.tries >= 1
         assert view.trouble.until_s == pytest.approx(view.trouble.since_s + 600)
@@ -353,7 +353,7 @@ def test_a_job_whose_output_cannot_be_completed_for_long_fails_and_says_why(tmp_
         view = ended(tracker)
         assert view.state == "failed"
         assert view.failure is not None
-        assert "completing it has failed: IsADirectoryError" in view.failure.message
+        assert "committing the job failed: IsADirectoryError" in view.failure.message
         assert "(2 tries in " in view.failure.message
         resting(tracker)
         assert tracker.view(JOB).failure == view.failure

@@ -8,13 +8,13 @@ import pytest
 from frameworks.mapreduce.core.effects import Launch, Start
 from frameworks.mapreduce.model.work import Work
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.state.store import WorkerStart
-from frameworks.mapreduce.tracker.workers import Workers, epoch_of, prefix, start_of
+from frameworks.mapreduce.tracker.state.store import WorkerConfig
+from frameworks.mapreduce.tracker.workers import Workers, epoch_of, prefix, worker_config
 from mesos_py import Resources
 from mesos_py.errors import InvalidValue
 
-OWN = WorkerStart(("python3", "-m", "w"), {"A": "new"}, 0.1, 64.0)
-OLD = WorkerStart(("python2", "-m", "w"), {"A": "old"}, 0.2, 32.0, "somebody")
+OWN = WorkerConfig(("python3", "-m", "w"), {"A": "new"}, 0.1, 64.0)
+OLD = WorkerConfig(("python2", "-m", "w"), {"A": "old"}, 0.2, 32.0, "somebody")
 
 
 @pytest.fixture
@@ -68,6 +68,6 @@ def test_options_that_cannot_be_are_named(field, value):
 
 
 def test_workers_find_this_package_where_the_tracker_has_it():
-    start = start_of(TrackerOptions(master="m:1", state="/s", worker_python="python3"))
+    start = worker_config(TrackerOptions(master="m:1", state="/s", worker_python="python3"))
     assert start.command == ("python3", "-P", "-m", "frameworks.mapreduce.worker")
     assert "PYTHONPATH" in start.env

@@ -6,9 +6,9 @@ import threading
 import msgspec
 import pytest
 
-from frameworks.mapreduce.model.messages import Maps, Running, WantMaps
+from frameworks.mapreduce.model.messages import AttemptReport, GetMapOutputs, MapOutputs
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
-from frameworks.mapreduce.worker.channel import Ended, Said, for_attempt, for_worker
+from frameworks.mapreduce.worker.channel import Ended, ProgressUpdate, for_attempt, for_worker
 
 
 @pytest.fixture
@@ -20,11 +20,14 @@ def ends():
 
 def test_records_come_as_they_were_sent(ends):
     worker, attempt = ends
-    attempt.send(Said(Running(0.5, "map", "so", {"g": {"n": 1}})))
-    attempt.send(WantMaps("a", 3))
-    assert worker.receive() == [Said(Running(0.5, "map", "so", {"g": {"n": 1}})), WantMaps("a", 3)]
-    worker.send(Maps("a", 0, ()))
-    assert attempt.receive() == [Maps("a", 0, ())]
+    attempt.send(ProgressUpdate(AttemptReport(0.5, "map", "so", {"g": {"n": 1}})))
+    attempt.send(GetMapOutputs("a", 3))
+    assert worker.receive() == [
+        ProgressUpdate(AttemptReport(0.5, "map", "so", {"g": {"n": 1}})),
+        GetMapOutputs("a", 3),
+    ]
+    worker.send(MapOutputs("a", 0, ()))
+    assert attempt.receive() == [MapOutputs("a", 0, ())]
 
 
 def test_large_records_come_in_pieces(ends):
@@ -40,7 +43,7 @@ def test_large_records_come_in_pieces(ends):
 
 def test_the_end_is_none(ends):
     worker, attempt = ends
-    attempt.send(Said(Running(1.0)))
+    attempt.send(ProgressUpdate(AttemptReport(1.0)))
     attempt.close()
     assert len(worker.receive()) == 1
     assert worker.receive() is None

@@ -28,7 +28,9 @@ def properties(attempt, **work):
 
 
 def of(given=None, found=None, env=None):
-    return environment.of_program(given or {}, found or {}, env or {}, cwd="/cwd", tmp="/tmp/x")
+    return environment.program_environment(
+        given or {}, found or {}, env or {}, cwd="/cwd", tmp="/tmp/x"
+    )
 
 
 def test_a_map_finds_its_split():

@@ -34,29 +34,31 @@ IMPORTED = f"""Traceback (most recent call last):
 
 
 def test_a_traceback_is_first_and_its_error_says_most():
-    details, last = failures.told(f"before\n{PLAIN}after\n")
+    details, last = failures.summarize_stderr(f"before\n{PLAIN}after\n")
     assert details == f"{PLAIN}\nafter\n\nbefore"
     assert last == "ValueError: invalid literal for int() with base 10: 'x'"
 
 
 def test_of_two_tracebacks_the_last_is_first():
-    details, last = failures.told(f"{PLAIN}and then\n{CHAINED.replace('KeyError: 1', 'E: 2')}")
+    details, last = failures.summarize_stderr(
+        f"{PLAIN}and then\n{CHAINED.replace('KeyError: 1', 'E: 2')}"
+    )
     assert last == "E: 2"
     assert details.startswith(CHAINED.replace("KeyError: 1", "E: 2").rstrip("\n"))
 
 
 def test_exceptions_that_were_chained_stay_together():
-    assert failures.told(CHAINED) == (CHAINED.rstrip("\n"), "KeyError: 1")
+    assert failures.summarize_stderr(CHAINED) == (CHAINED.rstrip("\n"), "KeyError: 1")
 
 
 @pytest.mark.parametrize("tail", ["", "\n\n"])
 def test_nothing_was_said(tail):
-    assert failures.told(tail) == ("", "")
+    assert failures.summarize_stderr(tail) == ("", "")
 
 
 def test_a_traceback_that_was_cut_is_no_fault():
     cut = "Traceback (most recent call last):\n  File"
-    assert failures.told(cut) == (cut, "File")
+    assert failures.summarize_stderr(cut) == (cut, "File")
 
 
 @pytest.mark.parametrize(
@@ -95,13 +97,13 @@ def test_a_message_is_one_line_and_not_too_long():
     ],
 )
 def test_errors_become_failures(error, blame, message):
-    found = failures.of(error, "data", "doing it")
+    found = failures.classify(error, "data", "doing it")
     assert (found.blame, found.message) == (blame, message)
 
 
 def test_a_wrong_property_is_as_wrong_elsewhere():
     error = InvalidValue("mapreduce.job.maps", "x", "must be a number")
-    assert failures.of(error, "place", "sorting").blame == "job"
+    assert failures.classify(error, "place", "sorting").blame == "job"
 
 
 def test_what_the_place_lacks_is_seen_behind_other_errors():
@@ -133,5 +135,5 @@ def test_a_failure_stays_what_it_is():
     ],
 )
 def test_a_split_in_words(pieces, words):
-    assert failures.split_worded(Split(pieces, 10)) == words
-    assert failures.split_worded(None) == ""
+    assert failures.describe_split(Split(pieces, 10)) == words
+    assert failures.describe_split(None) == ""

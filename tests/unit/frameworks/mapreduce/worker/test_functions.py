@@ -10,7 +10,7 @@ import pytest
 from frameworks.mapreduce.functions import encoded_key, encoded_value, text_line
 from frameworks.mapreduce.model.job import JobSpec, Program
 from frameworks.mapreduce.worker import functions
-from frameworks.mapreduce.worker.functions import Form, Records, write_all
+from frameworks.mapreduce.worker.functions import RecordFormat, Records, write_all
 from mesos_py.errors import InvalidValue
 
 FUNCTION = Program(function=b"f")
@@ -43,7 +43,7 @@ def spec(mapper, reducer, combiner=None, reduces=1):
     ],
 )
 def test_records_are_coded_where_only_functions_see_them(job, coded):
-    assert Form.of(job).coded == coded
+    assert RecordFormat.of(job).coded == coded
 
 
 def lines(*pairs):
@@ -87,7 +87,7 @@ def test_the_last_record_is_known():
     assert records.where == ""
     made = records.mapped(lambda line: [(line, 1)])
     next(made)
-    assert records.where == "in line 1 that was read: b'x\\n'"
+    assert records.where == "at input line 1: b'x\\n'"
 
 
 @pytest.mark.parametrize("made", ["ab", ("a",), 3, None])
@@ -107,15 +107,15 @@ VALUES = ["a", b"a", 1, True, 1.0, 0, False, -7, 10**100, None, [1], {"a": (1,)}
 
 
 def test_what_is_kept_is_written_as_if_it_were_not(monkeypatch):
-    monkeypatch.setattr(functions, "_KEPT", 2)
-    line = functions.coded_lines()
+    monkeypatch.setattr(functions, "_CACHE_ENTRIES", 2)
+    line = functions.caching_encoder()
     for _ in range(2):
         for key, value in itertools.product(KEYS, VALUES):
             assert line(key, value) == encoded_key(key) + b"\t" + encoded_value(value) + b"\n"
 
 
 def test_what_is_kept_is_read_as_if_it_were_not(monkeypatch):
-    monkeypatch.setattr(functions, "_KEPT", 2)
+    monkeypatch.setattr(functions, "_CACHE_ENTRIES", 2)
     coded = [(value, b"a\t" + encoded_value(value) + b"\n") for value in VALUES * 2]
     stdin = io.BytesIO(b"".join(line for _, line in coded))
 

@@ -62,6 +62,6 @@ def test_nothing_is_written_outside(tmp_path):
 def test_what_is_no_archive_is_the_job_s_fault(tmp_path):
     packed = tmp_path / "a"
     packed.write_text("no archive")
-    with pytest.raises(AttemptFailed, match="is no zip and no tar") as caught:
+    with pytest.raises(AttemptFailed, match="is not a zip or tar") as caught:
         unpack(packed, tmp_path / "to")
     assert caught.value.blame == "job"

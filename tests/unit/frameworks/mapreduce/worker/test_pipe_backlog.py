@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from frameworks.mapreduce.worker.pipe_backlog import Unread
+from frameworks.mapreduce.worker.pipe_backlog import PipeBacklog
 from frameworks.mapreduce.worker.programs import pipe
 
 
@@ -27,7 +27,7 @@ def program(ends) -> Iterator[subprocess.Popen[bytes]]:
 
 def test_what_was_written_and_not_read_yet_is_counted_and_reading_is_told(ends, program):
     told: list[int] = []
-    unread = Unread(ends[1], lambda: told.append(1))
+    unread = PipeBacklog(ends[1], lambda: told.append(1))
     assert unread.bytes_at(program.pid) == 0
     os.write(ends[1], b"x" * 250)
     assert unread.bytes_at(program.pid) == 250
@@ -43,11 +43,11 @@ def test_of_another_pipe_or_a_process_that_has_ended_nothing_is_said(ends, progr
     os.write(ends[1], b"x" * 250)
     other, write = pipe()
     try:
-        assert Unread(other, lambda: None).bytes_at(program.pid) == 0
+        assert PipeBacklog(other, lambda: None).bytes_at(program.pid) == 0
     finally:
         os.close(other)
         os.close(write)
-    unread = Unread(ends[0], lambda: None)
+    unread = PipeBacklog(ends[0], lambda: None)
     assert unread.bytes_at(program.pid) == 250
     program.kill()
     program.wait()
@@ -58,7 +58,7 @@ def test_no_end_is_kept_who_writes_learns_that_nobody_reads():
     read, write = pipe()
     with subprocess.Popen(["sleep", "600"], stdin=read) as reader:
         os.close(read)
-        unread = Unread(write, lambda: None)
+        unread = PipeBacklog(write, lambda: None)
         os.write(write, b"x")
         assert unread.bytes_at(reader.pid) == 1
         reader.kill()

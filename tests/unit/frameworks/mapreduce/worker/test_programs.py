@@ -9,14 +9,14 @@ import pytest
 
 from frameworks.mapreduce.model.job import Program
 from frameworks.mapreduce.worker.failures import AttemptFailed
-from frameworks.mapreduce.worker.functions import Form
+from frameworks.mapreduce.worker.functions import RecordFormat
 from frameworks.mapreduce.worker.programs import Launcher
 
 
 def failure(cwd: Path, command: str) -> AttemptFailed:
     launcher = Launcher(cwd, {"PATH": os.environ["PATH"]})
     with pytest.raises(AttemptFailed) as caught:
-        launcher.start(Program(command=command), "mapper", Form(coded=False))
+        launcher.start(Program(command=command), "mapper", RecordFormat(coded=False))
     return caught.value
 
 

@@ -3,12 +3,12 @@ from __future__ import annotations
 import pytest
 
 from frameworks.mapreduce.worker import reports
-from frameworks.mapreduce.worker.reports import Reports, Tally
+from frameworks.mapreduce.worker.reports import Reports, TaskCounters
 
 
 @pytest.fixture
 def tally():
-    return Tally()
+    return TaskCounters()
 
 
 @pytest.fixture
@@ -88,9 +88,7 @@ def test_a_log_has_a_limit_which_is_said_once_and_the_tail_goes_on(taken, log, m
     monkeypatch.setattr(reports, "MAX_LOG", 25)
     for number in range(10):
         taken.feed(b"line %d\n" % number)
-    assert b"".join(log) == (
-        b"line 0\nline 1\nline 2\n[mapreduce] more than 25 bytes: the rest is not kept\n"
-    )
+    assert b"".join(log) == (b"line 0\nline 1\nline 2\n[mapreduce] log truncated after 25 bytes\n")
     assert heard.tail.endswith("line 9\n")
 
 

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import pytest
 
-from frameworks.mapreduce.worker.work_dir import Place
+from frameworks.mapreduce.worker.work_dir import WorkDir
 from mesos_py.errors import InvalidValue
 
 JOB = "job_1_0001"
@@ -11,7 +11,7 @@ ATTEMPT = "attempt_1_0001_m_000000_0"
 
 @pytest.fixture
 def place(tmp_path):
-    return Place(tmp_path, "http://agent:5051/files/f/e/r")
+    return WorkDir(tmp_path, "http://agent:5051/files/f/e/r")
 
 
 def published(attempt):
@@ -49,7 +49,7 @@ def test_making_it_again_begins_with_nothing(place):
 def test_the_url_is_where_the_agent_serves_it_or_the_path(place, tmp_path):
     out = place.attempt(ATTEMPT).out
     assert place.url(out) == f"http://agent:5051/files/f/e/r/published/{JOB}/{ATTEMPT}.out"
-    assert Place(tmp_path).url(out) == str(out)
+    assert WorkDir(tmp_path).url(out) == str(out)
 
 
 @pytest.mark.parametrize("name", ["../../etc", "attempt_1_0001_m_000000", "", "a/b"])

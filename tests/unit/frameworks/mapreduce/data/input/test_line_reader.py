@@ -7,7 +7,7 @@ import pytest
 
 from frameworks.mapreduce.data.codecs import ALL, Gzip
 from frameworks.mapreduce.data.files import Unreadable
-from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.model.job import Piece
 
 
@@ -30,7 +30,7 @@ def written(tmp_path, data, name="in.txt"):
 
 
 def lines(*pieces, **options):
-    return list(Reader(pieces, {}, **options).lines())
+    return list(LineReader(pieces, {}, **options).lines())
 
 
 def through(reader, make=os.pipe):
@@ -89,7 +89,7 @@ def test_pieces_of_several_files(tmp_path):
         piece(written(tmp_path, text, name))
         for name, text in [("a", b"1\n2"), ("b", b""), ("c", b"3\n"), ("d", b"4")]
     ]
-    reader = Reader(pieces, {})
+    reader = LineReader(pieces, {})
     assert b"".join(reader.blocks()) == b"1\n2\n3\n4\n"
     assert (reader.records, reader.position) == (4, 6)
 
@@ -97,25 +97,27 @@ def test_pieces_of_several_files(tmp_path):
 @pytest.mark.parametrize("codec", ALL, ids=lambda codec: codec.name)
 def test_packed_files(tmp_path, codec):
     text = b"".join(b"%d\n" % i for i in range(100_000)) + b"last"
-    path = written(tmp_path, codec.pack(text) + codec.pack(b" of all"), f"in{codec.extension}")
-    reader = Reader([piece(path, 0, -1)], {})
+    path = written(
+        tmp_path, codec.compress(text) + codec.compress(b" of all"), f"in{codec.extension}"
+    )
+    reader = LineReader([piece(path, 0, -1)], {})
     assert b"".join(reader.blocks()) == text + b" of all\n"
     assert (reader.records, reader.position) == (100_001, path.stat().st_size)
-    data, told = through(Reader([piece(path, 0, -1)], {}))
+    data, told = through(LineReader([piece(path, 0, -1)], {}))
     assert data == text + b" of all\n"
     assert sum(told) == len(data)
 
 
 def test_a_packed_file_that_is_cut_off(tmp_path):
-    packed = Gzip().pack(os.urandom(300_000))
+    packed = Gzip().compress(os.urandom(300_000))
     path = written(tmp_path, packed[:200_000], "in.gz")
-    with pytest.raises(Unreadable, match=r"in\.gz at byte 200000: is cut off"):
+    with pytest.raises(Unreadable, match=r"in\.gz at byte 200000: is truncated"):
         lines(piece(path, 0, -1))
 
 
 def test_a_packed_file_that_is_damaged(tmp_path):
     path = written(tmp_path, b"this is text", "in.gz")
-    with pytest.raises(Unreadable, match=r"in\.gz at byte 0: is no gzip data"):
+    with pytest.raises(Unreadable, match=r"in\.gz at byte 0: is not valid gzip data"):
         lines(piece(path, 0, -1))
 
 
@@ -124,7 +126,7 @@ def test_a_large_file_goes_to_a_pipe(tmp_path, count):
     text = b"".join(b"line %d\r\n" % i for i in range(200_000)) + b"end"
     path = written(tmp_path, text)
     cut = text.index(b"\r\nline 7\r") + 3
-    reader = Reader([piece(path, cut)], {}, count=count)
+    reader = LineReader([piece(path, cut)], {}, count=count)
     data, told = through(reader)
     assert data == text[text.index(b"line 8\r") :] + b"\n"
     assert sum(told) == len(data)
@@ -138,14 +140,16 @@ def test_a_large_file_goes_to_a_socket(tmp_path):
         return one.detach(), two.detach()
 
     text = b"0123456\n" * 100_000
-    assert through(Reader([piece(written(tmp_path, text))], {}), pair)[0] == text
+    assert through(LineReader([piece(written(tmp_path, text))], {}), pair)[0] == text
 
 
 @pytest.mark.parametrize("name", ["in.txt", "in.gz"])
 def test_who_stops_reading_gets_no_more(tmp_path, name):
     text = os.urandom(4_000_000)
-    data = Gzip().pack(text) if name.endswith("gz") else text
-    reader = Reader([piece(written(tmp_path, data, name), 0, -1 if name == "in.gz" else None)], {})
+    data = Gzip().compress(text) if name.endswith("gz") else text
+    reader = LineReader(
+        [piece(written(tmp_path, data, name), 0, -1 if name == "in.gz" else None)], {}
+    )
     incoming, outgoing = os.pipe()
     os.close(incoming)
     try:
@@ -161,7 +165,7 @@ def test_a_descriptor_that_cannot_be_sent_to_is_written(tmp_path):
     text = b"0123456\n" * 100_000 + b"end"
     out = tmp_path / "out"
     fd = os.open(out, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
-    reader = Reader([piece(written(tmp_path, text))], {})
+    reader = LineReader([piece(written(tmp_path, text))], {})
     try:
         reader.copy_to(fd, lambda size: None)
     finally:
@@ -174,21 +178,21 @@ def test_other_errors_of_the_pipe_are_told(tmp_path):
     fd = os.open("/dev/full", os.O_WRONLY)
     try:
         with pytest.raises(OSError, match="No space left"):
-            Reader([piece(written(tmp_path, b"a\n"))], {}).copy_to(fd, lambda size: None)
+            LineReader([piece(written(tmp_path, b"a\n"))], {}).copy_to(fd, lambda size: None)
     finally:
         os.close(fd)
 
 
 def test_a_store(memory):
     memory.pipe_file("/in/x", b"one\ntwo\nthree")
-    reader = Reader([Piece("memory:///in/x", 4, 9)], {}, chunk=2)
+    reader = LineReader([Piece("memory:///in/x", 4, 9)], {}, chunk=2)
     assert list(reader.lines()) == [b"two", b"three"]
-    assert through(Reader([Piece("memory:///in/x", 0, 4)], {}))[0] == b"one\n"
+    assert through(LineReader([Piece("memory:///in/x", 0, 4)], {}))[0] == b"one\n"
 
 
 @pytest.mark.parametrize("url", ["file:///{}/gone", "memory:///gone"])
 def test_a_file_that_has_gone(tmp_path, url):
-    with pytest.raises(Unreadable, match=r"gone: is not there"):
+    with pytest.raises(Unreadable, match=r"gone: does not exist"):
         lines(Piece(url.format(tmp_path), 0, 5))
 
 
@@ -196,13 +200,13 @@ def test_a_file_that_has_gone(tmp_path, url):
 def test_a_file_that_has_become_shorter(tmp_path, memory, place):
     url = f"file://{written(tmp_path, b'abc')}" if place == "file" else "memory:///in"
     memory.pipe_file("/in", b"abc")
-    with pytest.raises(Unreadable, match="has 3 bytes, and had 5 or more when the job was"):
+    with pytest.raises(Unreadable, match="has 3 bytes, but had at least 5 when the job was"):
         lines(Piece(url, 2, 3))
 
 
 def test_a_pipe_as_input_does_not_hang(tmp_path):
     os.mkfifo(tmp_path / "in")
-    with pytest.raises(Unreadable, match="is no regular file"):
+    with pytest.raises(Unreadable, match="is not a regular file"):
         lines(Piece(f"file://{tmp_path}/in", 0, 5))
 
 
@@ -215,6 +219,6 @@ def test_a_file_that_grows_has_its_lines_once(tmp_path):
 
 def test_reading_that_ends_early_closes_the_file(tmp_path):
     # The leak check sees to the descriptor.
-    found = Reader([piece(written(tmp_path, b"a\nb\n"))], {}).lines()
+    found = LineReader([piece(written(tmp_path, b"a\nb\n"))], {}).lines()
     assert next(found) == b"a"
     found.close()

@@ -69,7 +69,7 @@ def test_names_in_their_order(tree):
 
 
 def test_directories_in_directories_are_not_passed_over(tree):
-    with pytest.raises(InvalidValue, match=r"has directories in it .*recursive=true"):
+    with pytest.raises(InvalidValue, match=r"has subdirectories .*recursive=true"):
         names(tree, "$")
     wanted = ["a.txt", "b.txt", "c.log", "sub/d.txt", "sub/deep/e.txt"]
     assert names(tree, "$", recursive=True) == wanted
@@ -83,13 +83,13 @@ def test_hidden_directories_are_passed_over(tree):
 @pytest.mark.parametrize(
     ("pattern", "text"),
     [
-        ("$/nothing", "is not there"),
-        ("$/a.txt/below", "is not there"),
+        ("$/nothing", "does not exist"),
+        ("$/a.txt/below", "does not exist"),
         ("$/nothing/*", "matches nothing"),
         ("$/*.gz", "matches nothing"),
         ("$/a.txt/*", "matches nothing"),
         ("$/{x,y}.txt", "matches nothing"),
-        ("$/a.txt,$/x.txt", "/x.txt': is not there"),
+        ("$/a.txt,$/x.txt", "/x.txt': does not exist"),
     ],
 )
 def test_nothing_there(tree, pattern, text):
@@ -102,12 +102,12 @@ def test_nothing_there(tree, pattern, text):
     ("name", "text"),
     [
         ("", "empty name"),
-        ("$/a\0b", "is not the name of a file"),
+        ("$/a\0b", "is not a valid file name"),
         ("$/a.txt,,$/b.txt", "empty name"),
         ("nosuch://x/y", "nosuch: cannot be used"),
         ("$/" + "{a,b}" * 15, "more than 10000 alternatives"),
-        ("file://elsewhere/x", "is a file of another host"),
-        ("hdfs:///a/../../etc/passwd", "must not have .. in it"),
+        ("file://elsewhere/x", "refers to another host"),
+        ("hdfs:///a/../../etc/passwd", "must not contain .."),
         ("memory://a::file:///b", "chains of file systems"),
     ],
 )
@@ -164,7 +164,7 @@ def test_a_pipe_is_no_input(tmp_path):
 
 def test_a_name_that_is_no_text(tmp_path):
     (tmp_path / os.fsdecode(b"\xff")).touch()
-    with pytest.raises(InvalidValue, match="no UTF-8"):
+    with pytest.raises(InvalidValue, match="not valid UTF-8"):
         names(tmp_path, "$")
 
 

@@ -72,15 +72,18 @@ def test_a_manifest_by_its_kind(manifest):
 @pytest.mark.parametrize(
     ("given", "text"),
     [
-        ("{", "is no location manifest"),
-        ({"files": []}, "is no location manifest: Expected `object`, got `array` - at `$.files`"),
+        ("{", "is not a valid location manifest"),
+        (
+            {"files": []},
+            "is not a valid location manifest: Expected `object`, got `array` - at `$.files`",
+        ),
         (
             {"files": {"a": [{"start": 0}]}},
             "missing required field `length` - at `$.files[...][0]`",
         ),
         ({"files": {}, "more": 1}, "unknown field `more`"),
         ({"files": {"a": ["h", {"start": 0, "length": 1, "hosts": []}]}}, "a has both hosts and"),
-        ({"files": {}, "version": 2}, "has version 2; known is 1"),
+        ({"files": {}, "version": 2}, "has unsupported version 2; expected 1"),
     ],
 )
 def test_a_manifest_that_is_no_good(manifest, given, text):
@@ -92,5 +95,7 @@ def test_a_manifest_that_is_no_good(manifest, given, text):
 @pytest.mark.parametrize("name", ["gone.json", "ceph"])
 def test_no_manifest(tmp_path, monkeypatch, name):
     monkeypatch.chdir(tmp_path)
-    with pytest.raises(InvalidValue, match=rf"^mesos\.locations: '{name}': cannot be read: is not"):
+    with pytest.raises(
+        InvalidValue, match=rf"^mesos\.locations: '{name}': cannot be read: does not"
+    ):
         made(name)

@@ -5,7 +5,7 @@ import gzip
 import pytest
 
 from frameworks.mapreduce.data.input import nline_splits
-from frameworks.mapreduce.data.input.line_reader import Reader
+from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.data.input.listing import InputFile
 from mesos_py.errors import InvalidValue
 
@@ -19,7 +19,7 @@ def divided(path, lines=None, most=1000):
 
 
 def read(split):
-    return list(Reader(split.pieces, {}).lines())
+    return list(LineReader(split.pieces, {}).lines())
 
 
 @pytest.mark.parametrize("lines", [1, 2, 3, 7, 100_000, 200_000])
@@ -47,12 +47,12 @@ def test_an_empty_file_has_no_map(tmp_path):
 def test_a_packed_file_is_refused(tmp_path):
     path = tmp_path / "in.gz"
     path.write_bytes(gzip.compress(b"a\nb\n"))
-    with pytest.raises(InvalidValue, match=r"input: .*in.gz.*NLineInputFormat cannot part it"):
+    with pytest.raises(InvalidValue, match=r"input: .*in.gz.*NLineInputFormat cannot split it"):
         divided(path)
 
 
 def test_more_maps_than_can_be_meant(tmp_path):
     path = tmp_path / "in.txt"
     path.write_bytes(b"\n" * 11)
-    with pytest.raises(InvalidValue, match=r"linespermap: '1': makes more than 10 splits"):
+    with pytest.raises(InvalidValue, match=r"linespermap: '1': would create more than 10 splits"):
         divided(path, most=10)

@@ -154,7 +154,7 @@ async def test_a_file_that_is_not_there_does_not_hide_others(serve, caplog):
 async def test_what_nobody_answers_is_not_known(caplog):
     found = await located(WebHdfs("webhdfs://127.0.0.1:1", {}), hdfs("/data/a b.txt"))
     assert found == [[]]
-    assert "block locations are not known" in caplog.text
+    assert "failed to get block locations" in caplog.text
 
 
 async def test_who_is_no_namenode(serve, caplog):

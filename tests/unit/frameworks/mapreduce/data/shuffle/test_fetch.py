@@ -16,7 +16,7 @@ from frameworks.mapreduce.data.shuffle.partitions import Partitioner
 from frameworks.mapreduce.data.sort import runs
 from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.model.job import JobSpec, Program
-from frameworks.mapreduce.model.messages import MapOutput, Maps
+from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
 from mesos_py.errors import InvalidValue, Unavailable
 from tests.kit.mapreduce.map_server import MapServer
 
@@ -35,7 +35,7 @@ class Job:
     def __init__(self, directory: Path, server: MapServer, codec: str = "") -> None:
         self.server = server
         self.directory = directory
-        self.codec = codecs.named("codec", codec) if codec else None
+        self.codec = codecs.by_name("codec", codec) if codec else None
         conf = {"mapreduce.map.output.compress": "true" if codec else "false"}
         conf["mapreduce.map.output.compress.codec"] = codec or "zstd"
         self.spec = JobSpec(
@@ -57,8 +57,8 @@ class Job:
 
     def map(self, number: int, lines: int = 200, attempt: int = 0) -> MapOutput:
         """Run it, put it onto the server, tell the tracker."""
-        dice = random.Random(number)
-        given = [b"%d\t%d\n" % (dice.randrange(1000), number) for _ in range(lines)]
+        rng = random.Random(number)
+        given = [b"%d\t%d\n" % (rng.randrange(1000), number) for _ in range(lines)]
         name = f"m{number}_{attempt}"
         path = self.directory / name
         file = MapFile(path, self.spec, LARGE, self.directory)
@@ -83,14 +83,14 @@ class Job:
     def ask(self, since: int) -> None:
         self.asked.append(since)
         outputs = tuple(self.outputs[since : since + self.at_once])
-        self.shuffle.offer(Maps("r", since, outputs))
+        self.shuffle.offer(MapOutputs("r", since, outputs))
 
     def report(self, attempts: tuple[str, ...], why: str) -> None:
         assert why
         self.lost.append(attempts)
 
     def made(self, spills: Path, memory: int, maps: int, **given: Any) -> Shuffle:
-        quick: dict[str, Any] = {"dice": random.Random(1), "retry_s": 0.01, "ask_s": 0.01}
+        quick: dict[str, Any] = {"rng": random.Random(1), "retry_s": 0.01, "ask_s": 0.01}
         found = Shuffle(Keys(), memory, spills, 3, maps, self.ask, **(quick | given))
         self.shuffle = found
         return found
@@ -261,8 +261,8 @@ def test_entries_come_in_portions_late_and_twice(job):
     answer = job.ask
 
     def ask(since):
-        job.shuffle.offer(Maps("r", 0, tuple(job.outputs[:3])))
-        job.shuffle.offer(Maps("r", since + 5, tuple(job.outputs[since + 5 :])))
+        job.shuffle.offer(MapOutputs("r", 0, tuple(job.outputs[:3])))
+        job.shuffle.offer(MapOutputs("r", since + 5, tuple(job.outputs[since + 5 :])))
         answer(since)
 
     job.at_once = 2

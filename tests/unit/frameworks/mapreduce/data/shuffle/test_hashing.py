@@ -27,8 +27,8 @@ def test_the_hash_is_what_the_documentation_says(key, value):
 
 
 def test_a_block_of_keys_has_the_hashes_of_each():
-    dice = random.Random(1)
-    keys = [dice.randbytes(size) for size in range(40) for _ in range(3)]
+    rng = random.Random(1)
+    keys = [rng.randbytes(size) for size in range(40) for _ in range(3)]
     edges = np.cumsum([0] + [len(key) for key in keys])
     hashes = hashing.of_spans(b"".join(keys) + bytes(WORD), [(edges[:-1], edges[1:])])
     assert hashes.tolist() == [hashing.of_bytes(key) for key in keys]

@@ -11,7 +11,7 @@ from frameworks.mapreduce.data.shuffle import map_output
 from frameworks.mapreduce.data.shuffle import spills as spilling
 from frameworks.mapreduce.data.shuffle.map_output import MapOutput
 from frameworks.mapreduce.data.shuffle.partitions import Partitioner
-from frameworks.mapreduce.data.shuffle.segments import Damaged, codec_of, read_segment
+from frameworks.mapreduce.data.shuffle.segments import CorruptSegment, codec_of, read_segment
 from frameworks.mapreduce.data.shuffle.spills import Spills
 from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.data.sort.runs import whole_lines
@@ -34,8 +34,8 @@ def spec(reduces=1, **conf):
 
 
 def words(count: int) -> list[bytes]:
-    dice = random.Random(3)
-    return [b"word%d\t1\n" % int(dice.paretovariate(0.5)) for _ in range(count)]
+    rng = random.Random(3)
+    return [b"word%d\t1\n" % int(rng.paretovariate(0.5)) for _ in range(count)]
 
 
 def blocks(lines: list[bytes], size: int = 100) -> Iterator[bytes]:
@@ -105,7 +105,7 @@ def test_each_partition_has_its_lines_sorted(places, memory, reduces, codec):
 @pytest.mark.parametrize("combine", [None, counted])
 @pytest.mark.long
 def test_lines_that_come_again_are_kept_once(places, monkeypatch, memory, combine):
-    monkeypatch.setattr(MapOutput, "SHOWN", 10_000)
+    monkeypatch.setattr(MapOutput, "SAMPLE_BYTES", 10_000)
     path, spills = places
     job = spec(3)
     often = [b"%d\t1\n" % (number * number % 17) for number in range(20_000)]
@@ -153,7 +153,7 @@ def test_large_partitions_are_merged_alone_and_small_ones_together(places, monke
 
 
 def test_many_spills_are_merged_on_the_way(places, monkeypatch):
-    monkeypatch.setattr(Spills, "AT_ONCE", 3)
+    monkeypatch.setattr(Spills, "MERGE_FACTOR", 3)
     path, spills = places
     job = spec(2)
     lines = words(1500)
@@ -266,5 +266,5 @@ def test_damage_is_noticed(places, change):
     wrong = type(segment)(
         **{**{n: getattr(segment, n) for n in segment.__struct_fields__}, **change}
     )
-    with pytest.raises(Damaged):
+    with pytest.raises(CorruptSegment):
         list(read_segment(path, wrong, None))

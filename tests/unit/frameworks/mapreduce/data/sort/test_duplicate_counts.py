@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 
 from frameworks.mapreduce.data.sort import duplicate_counts
-from frameworks.mapreduce.data.sort.duplicate_counts import Repeats, repeated
+from frameworks.mapreduce.data.sort.duplicate_counts import LineCounts, expand_counts
 
 LINES = [b"", b"a", b"a\x00", b"\x00\x01\t", b"b" * 50]
 
@@ -16,16 +16,16 @@ def block(lines) -> bytes:
 
 
 def test_each_line_is_there_once_with_its_count():
-    found = Repeats()
+    found = LineCounts()
     for part in (LINES * 3, LINES[1:3], [], [b"a"]):
         found.add(block(part))
-    lines, times = found.taken()
+    lines, times = found.drain()
     assert bytes(lines.data) == block(LINES)
     assert times.tolist() == [3, 5, 4, 3, 3]
 
 
 def test_only_what_is_new_takes_memory():
-    found = Repeats()
+    found = LineCounts()
     found.add(block(LINES))
     cost = found.cost
     found.add(block(LINES * 9))
@@ -36,18 +36,18 @@ def test_only_what_is_new_takes_memory():
 
 def test_lines_that_seldom_come_again_are_not_for_it():
     numbers = [b"%d" % number for number in range(100)]
-    assert Repeats.of([block(numbers), block(numbers * 2)]) is None
-    assert Repeats.of([block(numbers), block(numbers * 3)]) is not None
+    assert LineCounts.of([block(numbers), block(numbers * 2)]) is None
+    assert LineCounts.of([block(numbers), block(numbers * 3)]) is not None
 
 
 @pytest.mark.parametrize("size", [1, 7, 100, 1 << 20])
 def test_they_come_back_as_often_as_they_were_there(monkeypatch, size):
     monkeypatch.setattr(duplicate_counts, "_BLOCK", size)
-    found = Repeats()
+    found = LineCounts()
     found.add(block(line for number, line in enumerate(LINES, 1) for _ in range(number * number)))
-    lines, times = found.taken()
+    lines, times = found.drain()
     groups = np.array([0, 0, 2, 2, 7], np.uint32)
-    pieces = list(repeated(lines, np.arange(5), groups, times))
+    pieces = list(expand_counts(lines, np.arange(5), groups, times))
     whole = b"".join(piece for _, piece in pieces)
     assert Counter(whole.split(b"\n")[:-1]) == {
         line: number * number for number, line in enumerate(LINES, 1)
@@ -61,8 +61,8 @@ def test_they_come_back_as_often_as_they_were_there(monkeypatch, size):
 
 
 def test_no_lines():
-    found = Repeats.of([b""])
+    found = LineCounts.of([b""])
     assert found is not None
-    lines, times = found.taken()
+    lines, times = found.drain()
     assert (len(lines), len(times)) == (0, 0)
-    assert list(repeated(lines, times, times.astype(np.uint32), times)) == []
+    assert list(expand_counts(lines, times, times.astype(np.uint32), times)) == []

@@ -25,8 +25,8 @@ def in_order(line: Any) -> tuple[bytes, bytes]:
 
 
 def lines(count: int) -> list[bytes]:
-    dice = random.Random(7)
-    return [b"%d\t%d\n" % (dice.randrange(100), dice.randrange(100)) for _ in range(count)]
+    rng = random.Random(7)
+    return [b"%d\t%d\n" % (rng.randrange(100), rng.randrange(100)) for _ in range(count)]
 
 
 @pytest.mark.parametrize("memory", [1, 3000, 10**9])

@@ -85,7 +85,7 @@ def test_where_the_worker_is_a_link_nothing_is_removed(executors, tmp_path):
     (executors / WORKER).symlink_to(elsewhere.parents[1])
     found = swept(executors)
     assert found.returncode == 1
-    assert found.stderr.startswith("a link: ")
+    assert found.stderr.startswith("refusing to follow a symlink: ")
     assert all((elsewhere / name).exists() for name in NAMES)
 
 
@@ -94,5 +94,5 @@ def test_where_sandboxes_lie_otherwise_nothing_is_removed_and_it_is_said(executo
     (executors / "other" / "runs" / "own").mkdir(parents=True)
     found = swept(executors, "other/runs/own")
     assert found.returncode == 1
-    assert found.stderr.startswith("sandboxes do not lie as expected: ")
+    assert found.stderr.startswith("unexpected sandbox layout: ")
     assert all((mine / name).exists() for name in NAMES)

@@ -8,7 +8,7 @@ import pytest
 
 from frameworks.mapreduce.tracker.output.abandoned import is_abandoned
 from frameworks.mapreduce.tracker.output.committer import Owner
-from frameworks.mapreduce.tracker.state.directory import Place, beside
+from frameworks.mapreduce.tracker.state.directory import StateDirectory, temporary_state_url
 from frameworks.mapreduce.tracker.state.journal import Entry, Journal
 from mesos_py.errors import Superseded
 
@@ -20,7 +20,7 @@ def asked(state: str, ours: bool = False) -> bool:
     return is_abandoned(Owner(JOB, state), OURS, lambda _: ours, "asker")
 
 
-def journal(place: Place, *owners: str) -> Journal:
+def journal(place: StateDirectory, *owners: str) -> Journal:
     made, _ = Journal.take_over(place, "w")
     made.begin([])
     made.append([Entry(owner, b"{}") for owner in owners])
@@ -28,9 +28,9 @@ def journal(place: Place, *owners: str) -> Journal:
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Place:
+def place(tmp_path: Path) -> StateDirectory:
     """Of a tracker of one job."""
-    return Place(beside(str(tmp_path / "out"), JOB))
+    return StateDirectory(temporary_state_url(str(tmp_path / "out"), JOB))
 
 
 @pytest.mark.parametrize("ours", [True, False])
@@ -40,7 +40,7 @@ def test_of_our_own_jobs_we_know(tmp_path, ours):
 
 
 def test_in_a_state_of_others_the_job_may_yet_be_begun(tmp_path):
-    place = Place(str(tmp_path / "shared"))
+    place = StateDirectory(str(tmp_path / "shared"))
     writer = journal(place)
     assert not asked(place.url)
     # And they are left alone.

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from frameworks.mapreduce.model.job import JobSpec, Program
-from frameworks.mapreduce.tracker.output.committer import Output, Owner
+from frameworks.mapreduce.tracker.output.committer import OutputCommitter, Owner
 from mesos_py.errors import AlreadyExists, NotFound
 
 JOB = "job_20261128141500_0001"
@@ -28,8 +28,8 @@ def there(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def output(there: Path) -> Output:
-    return Output(spec(str(there)))
+def output(there: Path) -> OutputCommitter:
+    return OutputCommitter(spec(str(there)))
 
 
 def write(there: Path, attempt: str, text: str = "x\n", name: str = "part-00000") -> str:
@@ -61,7 +61,7 @@ def test_an_output_that_exists_is_refused_and_left_alone(
 ):
     there.parent.mkdir()
     made(there)
-    with pytest.raises(AlreadyExists, match="exists already"):
+    with pytest.raises(AlreadyExists, match="already exists"):
         output.prepare()
     output.undo()
     assert there.exists()
@@ -70,8 +70,8 @@ def test_an_output_that_exists_is_refused_and_left_alone(
 def test_of_two_jobs_with_the_same_output_one_is_refused_by_name(output, there):
     output.prepare()
     with pytest.raises(AlreadyExists, match=f"{JOB} is writing it"):
-        Output(spec(str(there), OTHER)).prepare(again=True)
-    Output(spec(str(there), OTHER)).undo()
+        OutputCommitter(spec(str(there), OTHER)).prepare(again=True)
+    OutputCommitter(spec(str(there), OTHER)).undo()
     assert content(there) == {"_temporary/_job": f"{JOB}\n"}
 
 
@@ -96,12 +96,12 @@ def test_the_output_of_a_job_that_was_never_begun_is_used(output, there):
         asked.append(owner)
         return True
 
-    after = Output(spec(str(there), OTHER))
+    after = OutputCommitter(spec(str(there), OTHER))
     after.prepare(state="file:///t", is_abandoned=is_abandoned)
     assert asked == [Owner(JOB, "file:///s")]
     # It is told again after a crash, and only one can have it.
     after.prepare(again=True)
-    third = Output(spec(str(there), OTHER[:-1] + "3"))
+    third = OutputCommitter(spec(str(there), OTHER[:-1] + "3"))
     with pytest.raises(AlreadyExists, match=rf"{OTHER} is writing it \(.* file:///t\)"):
         third.prepare(is_abandoned=lambda owner: owner.job_id == JOB)
     # Nor does the first one get it back, or remove it.
@@ -115,7 +115,7 @@ def test_the_output_of_a_job_that_was_never_begun_is_used(output, there):
 
 
 def test_a_job_may_have_its_output_back_from_one_that_was_never_begun_either(output, there):
-    after = Output(spec(str(there), OTHER))
+    after = OutputCommitter(spec(str(there), OTHER))
     output.prepare()
     after.prepare(is_abandoned=lambda owner: owner.job_id == JOB)
     output.prepare(is_abandoned=lambda owner: owner.job_id == OTHER)
@@ -126,7 +126,7 @@ def test_a_job_may_have_its_output_back_from_one_that_was_never_begun_either(out
 
 
 def test_what_is_left_of_owners_when_their_removal_was_cut_off_is_removed(output, there):
-    after = Output(spec(str(there), OTHER))
+    after = OutputCommitter(spec(str(there), OTHER))
     output.prepare()
     after.prepare(is_abandoned=lambda _: True)
     (there / "_temporary" / "_job").unlink()
@@ -141,13 +141,13 @@ def test_an_output_in_which_anything_was_written_is_nobody_elses(output, there, 
     (there / name).write_text("mine")
     before = content(there)
     with pytest.raises(AlreadyExists, match=JOB):
-        Output(spec(str(there), OTHER)).prepare(is_abandoned=lambda _: True)
+        OutputCommitter(spec(str(there), OTHER)).prepare(is_abandoned=lambda _: True)
     assert content(there) == before
 
 
 def test_an_empty_output_is_refused_as_such(output, there):
     there.mkdir(parents=True)
-    with pytest.raises(AlreadyExists, match="is empty: it would have to be removed first"):
+    with pytest.raises(AlreadyExists, match="is empty: remove it first"):
         output.prepare()
 
 
@@ -177,9 +177,11 @@ def test_a_copy_that_was_cut_off_is_done_again(output, there):
     assert content(there)["part-00000"] == "whole\n"
 
 
-@pytest.mark.parametrize("end", [Output.succeed, Output.fail], ids=["succeed", "fail"])
+@pytest.mark.parametrize(
+    "end", [OutputCommitter.succeed, OutputCommitter.fail], ids=["succeed", "fail"]
+)
 def test_an_end_that_was_cut_off_is_gone_through_again(
-    output, there, end: Callable[[Output], None], monkeypatch: pytest.MonkeyPatch
+    output, there, end: Callable[[OutputCommitter], None], monkeypatch: pytest.MonkeyPatch
 ):
     """Stopped before each call that changes something, then once more."""
 
@@ -215,10 +217,12 @@ def test_an_end_that_was_cut_off_is_gone_through_again(
     number = 0
     while not steps_before_death(number):
         number += 1
-        assert (end is Output.succeed) or "_SUCCESS" not in content(there)
+        assert (end is OutputCommitter.succeed) or "_SUCCESS" not in content(there)
         assert content(there)["part-00000"] == "one\n"
     assert number > 3
-    expected = {"part-00000": "one\n"} | ({"_SUCCESS": ""} if end is Output.succeed else {})
+    expected = {"part-00000": "one\n"} | (
+        {"_SUCCESS": ""} if end is OutputCommitter.succeed else {}
+    )
     assert content(there) == expected
 
 
@@ -227,7 +231,7 @@ def test_a_job_that_failed_before_any_part_can_be_run_again(output, there):
     write(there, "a0")
     output.fail()
     output.fail()
-    Output(spec(str(there), OTHER)).prepare()
+    OutputCommitter(spec(str(there), OTHER)).prepare()
 
 
 def test_what_a_late_attempt_leaves_is_removed_later(output, there):
@@ -239,16 +243,18 @@ def test_what_a_late_attempt_leaves_is_removed_later(output, there):
     assert content(there) == {"part-00000": "one\n", "_SUCCESS": ""}
 
 
-@pytest.mark.parametrize("end", [Output.succeed, Output.fail, Output.tidy])
+@pytest.mark.parametrize(
+    "end", [OutputCommitter.succeed, OutputCommitter.fail, OutputCommitter.tidy]
+)
 def test_the_next_job_with_the_same_output_loses_nothing(
-    output, there, end: Callable[[Output], None]
+    output, there, end: Callable[[OutputCommitter], None]
 ):
     """Its user removed what this one had made, and ran another one at once."""
     output.prepare()
     output.succeed()
     (there / "_SUCCESS").unlink()
     there.rmdir()
-    other = Output(spec(str(there), OTHER))
+    other = OutputCommitter(spec(str(there), OTHER))
     other.prepare()
     write(there, "a1", "late\n")
     theirs = there / "_temporary" / "attempt_20261128141500_0002_r_000000_0" / "part-00000"
@@ -262,8 +268,8 @@ def test_the_next_job_with_the_same_output_loses_nothing(
 
 
 def test_also_where_directories_are_nothing():
-    output = Output(spec("memory://committing/out"))
+    output = OutputCommitter(spec("memory://committing/out"))
     output.prepare()
     with pytest.raises(AlreadyExists):
-        Output(spec("memory://committing/out", OTHER)).prepare()
+        OutputCommitter(spec("memory://committing/out", OTHER)).prepare()
     output.fail()

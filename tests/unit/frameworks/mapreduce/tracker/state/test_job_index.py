@@ -13,7 +13,7 @@ from frameworks.mapreduce.core.journal import (
 )
 from frameworks.mapreduce.model.job import JobSpec, Program
 from frameworks.mapreduce.model.work import MapDone
-from frameworks.mapreduce.tracker.state.job_index import Roster, replayed
+from frameworks.mapreduce.tracker.state.job_index import JobIndex, build_index
 from frameworks.mapreduce.tracker.state.store import WorkerKept
 from mesos_py import Resources
 
@@ -29,7 +29,7 @@ def launched(number: int, agent: str = "a", worker: str = "w") -> Launched:
 
 
 @pytest.fixture
-def roster() -> Roster:
+def roster() -> JobIndex:
     conf = {"mapreduce.map.memory.mb": "100", "mapreduce.map.cpu.vcores": "1"}
     spec = JobSpec(
         job_id=JOB,
@@ -40,7 +40,7 @@ def roster() -> Roster:
         mapper=Program(command="m"),
         conf=conf,
     )
-    return replayed([Submitted(spec, (), 0.0), *(launched(number) for number in range(4))])
+    return build_index([Submitted(spec, (), 0.0), *(launched(number) for number in range(4))])
 
 
 def test_attempts_live_from_their_launch_to_their_end(roster):
@@ -49,17 +49,17 @@ def test_attempts_live_from_their_launch_to_their_end(roster):
     roster.note(MapOutputKept(attempt(2), MapDone(), 2.0))
     assert roster.on_worker(("a", "w")) == [attempt(0), attempt(3)]
     # Files of it may be there, however they have ended.
-    assert roster.spots(JOB) == {("a", "w"): "host-a"}
+    assert roster.workers_of(JOB) == {("a", "w"): "host-a"}
     roster.drop(JOB)
-    assert (roster.live, roster.spots(JOB), roster.specs) == ({}, {}, {})
+    assert (roster.live, roster.workers_of(JOB), roster.specs) == ({}, {}, {})
 
 
 def test_the_youngest_are_given_up_and_no_more_than_it_takes(roster):
     roster.note(launched(9, "b"))
-    assert roster.youngest("a", Resources.of(cpus=1)) == [attempt(3)]
-    assert roster.youngest("a", Resources.of(mem=150)) == [attempt(3), attempt(2)]
-    assert len(roster.youngest("a", Resources.of(cpus=9))) == 4
-    assert roster.youngest("c", Resources.of(cpus=1)) == []
+    assert roster.newest_attempts("a", Resources.of(cpus=1)) == [attempt(3)]
+    assert roster.newest_attempts("a", Resources.of(mem=150)) == [attempt(3), attempt(2)]
+    assert len(roster.newest_attempts("a", Resources.of(cpus=9))) == 4
+    assert roster.newest_attempts("c", Resources.of(cpus=1)) == []
 
 
 def test_workers_are_there_until_they_are_gone(roster):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from frameworks.mapreduce.tracker.state import journal as module
-from frameworks.mapreduce.tracker.state.directory import Place
+from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from frameworks.mapreduce.tracker.state.journal import Entry, Journal
 from mesos_py.errors import AlreadyExists, Superseded
 
@@ -16,22 +16,22 @@ def entry(owner: str, number: int) -> Entry:
     return Entry(owner, b'{"n":%d}' % number)
 
 
-def begun(place: Place, writer: str) -> tuple[Journal, list[Entry]]:
+def begun(place: StateDirectory, writer: str) -> tuple[Journal, list[Entry]]:
     journal, found = Journal.take_over(place, writer, pause=lambda _: None)
     journal.begin(found)
     return journal, found
 
 
 def is_long(journal: Journal) -> bool:
-    return journal.is_long
+    return journal.needs_compaction
 
 
 @pytest.fixture
-def place(tmp_path: Path) -> Place:
-    return Place(str(tmp_path / "state"))
+def place(tmp_path: Path) -> StateDirectory:
+    return StateDirectory(str(tmp_path / "state"))
 
 
-class Failing(Place):
+class Failing(StateDirectory):
     """Fails to create as often as it is told, before or after the file is there."""
 
     def __init__(self, url: str) -> None:
@@ -64,9 +64,9 @@ def test_the_next_tracker_reads_what_was_written_in_order(place):
 def test_a_tracker_that_was_replaced_cannot_write_any_more(place):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
-    assert not first.is_over()
+    assert not first.is_superseded()
     second, _ = begun(place, "two")
-    assert first.is_over()
+    assert first.is_superseded()
     with pytest.raises(Superseded) as refused:
         first.append([entry("a", 2)])
     assert (refused.value.epoch, refused.value.newer) == (1, 2)
@@ -185,7 +185,7 @@ def test_of_former_epochs_only_seals_are_kept(place, tmp_path):
 
 
 def test_also_where_files_are_made_otherwise():
-    place = Place("memory://journal-test")
+    place = StateDirectory("memory://journal-test")
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     assert begun(place, "two")[1] == [entry("a", 1)]

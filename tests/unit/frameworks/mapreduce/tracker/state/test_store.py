@@ -12,15 +12,15 @@ from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
 from frameworks.mapreduce.tracker.state.journal import Entry
 from frameworks.mapreduce.tracker.state.store import (
     Cleaned,
-    Line,
+    JournalRecord,
     Store,
     Summary,
     TrackerRecord,
+    WorkerConfig,
     WorkerKept,
-    WorkerStart,
-    entries_of,
-    lines_of,
-    living,
+    decode_entries,
+    encode_entries,
+    live_records,
 )
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
 
@@ -121,7 +121,7 @@ def test_history_is_read_as_it_was_written(store, tmp_path):
 
 
 def test_a_tracker_says_how_it_starts_its_workers(store):
-    start = WorkerStart(("python", "-m", "w"), {"A": "b"}, 0.1, 64.0)
+    start = WorkerConfig(("python", "-m", "w"), {"A": "b"}, 0.1, 64.0)
     store.add_tracker(TrackerRecord(3, "w", "h", 1.0, start))
     found = store.tracker(3)
     assert found is not None
@@ -130,7 +130,7 @@ def test_a_tracker_says_how_it_starts_its_workers(store):
 
 
 def test_records_are_read_as_they_were_written():
-    lines: list[Line] = [
+    lines: list[JournalRecord] = [
         Submitted(spec(), (Split((Piece("u", 0, 1),), 1),), 1.0),
         launched(JOB, "w1"),
         JobEnded(JOB, 2.0),
@@ -138,15 +138,15 @@ def test_records_are_read_as_they_were_written():
         WorkerKept("a", "w2"),
         Cleaned(JOB),
     ]
-    entries = entries_of(lines)
+    entries = encode_entries(lines)
     assert [each.owner for each in entries] == [JOB, JOB, JOB, "-", "-", JOB]
-    assert lines_of(entries) == lines
+    assert decode_entries(entries) == lines
     with pytest.raises(InvalidValue):
-        lines_of([Entry(JOB, b'{"type":"Unheard"}')])
+        decode_entries([Entry(JOB, b'{"type":"Unheard"}')])
 
 
 def test_of_jobs_that_are_over_only_their_workers_are_kept():
-    lines: list[Line] = [
+    lines: list[JournalRecord] = [
         Submitted(spec(), (), 1.0),
         launched(JOB, "w1"),
         launched(JOB, "w2"),
@@ -158,4 +158,4 @@ def test_of_jobs_that_are_over_only_their_workers_are_kept():
         WorkerGone("a", "w1", 2.0),
         WorkerGone("a", "w3", 2.0),
     ]
-    assert living(lines) == [*lines[3:5], lines[6], lines[9]]
+    assert live_records(lines) == [*lines[3:5], lines[6], lines[9]]
