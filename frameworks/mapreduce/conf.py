@@ -70,12 +70,12 @@ def _number(minimum: float, maximum: float) -> Callable[[str, str], float]:
     return parse
 
 
-def _one_of(*words: str) -> Callable[[str, str], str]:
+def _one_of(*choices: str) -> Callable[[str, str], str]:
     def parse(name: str, text: str) -> str:
-        if text.lower() not in words:
-            near = difflib.get_close_matches(text.lower(), words, n=1)
+        if text.lower() not in choices:
+            near = difflib.get_close_matches(text.lower(), choices, n=1)
             hint = f"; did you mean {near[0]}?" if near else ""
-            raise InvalidValue(name, text, f"must be one of {', '.join(words)}{hint}")
+            raise InvalidValue(name, text, f"must be one of {', '.join(choices)}{hint}")
         return text.lower()
 
     return parse
@@ -95,7 +95,7 @@ def _declare(
     return found
 
 
-# ---- The job -------------------------------------------------------------------------------
+# --- The job -------------------------------------------------------------------------------------
 
 JOB_NAME = _declare("mapreduce.job.name", _text, "", "Display name of the job.", "mapred.job.name")
 PRIORITY = _declare(
@@ -142,7 +142,7 @@ FAILURES_PER_AGENT = _declare(
     "mapred.max.tracker.failures",
 )
 
-# ---- Tasks ---------------------------------------------------------------------------------
+# --- Tasks ---------------------------------------------------------------------------------------
 
 MAP_MEMORY_MB = _declare(
     "mapreduce.map.memory.mb",
@@ -228,7 +228,7 @@ REDUCE_ENV = _declare(
     "mapred.reduce.child.env",
 )
 
-# ---- Input and output ----------------------------------------------------------------------
+# --- Input and output ----------------------------------------------------------------------------
 
 SPLIT_MIN = _declare(
     "mapreduce.input.fileinputformat.split.minsize",
@@ -342,7 +342,7 @@ MAP_CODEC = _declare(
     "mapred.map.output.compression.codec",
 )
 
-# ---- Keys ----------------------------------------------------------------------------------
+# --- Keys ----------------------------------------------------------------------------------------
 
 MAP_SEPARATOR = _declare(
     "stream.map.output.field.separator", _text, "\t", "Field separator in mapper output."
@@ -405,11 +405,11 @@ ORDER_FIELDS = _declare(
     "mapred.text.key.comparator.options",
 )
 
-# ---- Streaming -----------------------------------------------------------------------------
+# --- Streaming -----------------------------------------------------------------------------------
 
 HADOOP: Final = "hadoop"
 RAW: Final = "raw"
-# Submission always stores this property.  Job files without it predate it and run as raw.
+# Submission always stores this property. Job files without it predate it and run as raw.
 RECORDS = _declare(
     "mesos.streaming.records",
     _one_of("lines", HADOOP, RAW),
@@ -430,7 +430,7 @@ EXIT_IS_FAILURE = _declare(
     "Treat a non-zero exit code as a failure.",
 )
 
-# ---- Locality and the cluster --------------------------------------------------------------
+# --- Locality and the cluster --------------------------------------------------------------------
 
 WAIT_HOST_S = _declare(
     "mesos.locality.wait.host",

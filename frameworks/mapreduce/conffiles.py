@@ -9,7 +9,7 @@ from mesos_py.errors import InvalidValue
 
 
 def read_properties(option: str, path: str) -> dict[str, str]:
-    """Read the properties of a `<configuration>` document.  Raises InvalidValue."""
+    """Read the properties of a `<configuration>` document. Raises InvalidValue."""
     text = read_text(option, path)
     if "<!ENTITY" in text:
         raise InvalidValue(option, path, "must not declare XML entities")

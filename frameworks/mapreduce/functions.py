@@ -112,7 +112,7 @@ def set_status(text: str) -> None:
     sys.stderr.write(f"reporter:status:{text}\n".replace("\n", " ").rstrip() + "\n")
 
 
-# ---- Between functions -----------------------------------------------------------------------
+# --- Between functions ---------------------------------------------------------------------------
 
 
 def encoded_key(key: Key) -> bytes:

@@ -9,7 +9,7 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-# The zygote needs it.  Importing it here reports a missing extra before the job starts.
+# The zygote needs it. Importing it here reports a missing extra before the job starts.
 import cloudpickle  # noqa: F401
 
 from frameworks.mapreduce.client import submission

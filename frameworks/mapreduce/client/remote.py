@@ -64,7 +64,7 @@ class RemoteClient(Client):
     def close(self) -> None:
         """Do nothing, because connections last for only one request."""
 
-    # ---- HTTP ------------------------------------------------------------------------------
+    # --- HTTP ------------------------------------------------------------------------------------
 
     def _call(self, method: str, path: str, kind: type[T], body: bytes = b"") -> T:
         host, data = self._request_any(method, path, body)

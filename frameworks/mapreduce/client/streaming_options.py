@@ -377,7 +377,7 @@ def take_generic_options(argv: list[str]) -> dict[str, str]:
 
 
 def chosen_partitioner(conf: Mapping[str, str], option: str | None = None) -> str:
-    """Return the partitioner that -partitioner or the property names.  Raises InvalidValue."""
+    """Return the partitioner that -partitioner or the property names. Raises InvalidValue."""
     if option is not None:
         return _lookup_class("-partitioner", option, _PARTITIONERS)
     text = properties.PARTITIONER.of(conf)

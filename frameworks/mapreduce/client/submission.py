@@ -143,17 +143,17 @@ def _default_name(options: Options, programs: Programs) -> str:
     return PurePosixPath(named).name or "mapreduce"
 
 
-# ---- Shipping ------------------------------------------------------------------------------
+# --- Shipping ------------------------------------------------------------------------------------
 
 
-def ship(spec: JobSpec, given: Sequence[FileToShip]) -> JobSpec:
+def ship(spec: JobSpec, to_ship: Sequence[FileToShip]) -> JobSpec:
     """Copy files to `spec.staging` and return the spec updated with their URLs.
 
     Safe to retry. Raises NotFound, InvalidValue or, for file system errors, MesosPyError.
     """
-    if not given:
+    if not to_ship:
         return spec
-    shipped = tuple(_ship_file(each, spec, number) for number, each in enumerate(given))
+    shipped = tuple(_ship_file(each, spec, number) for number, each in enumerate(to_ship))
     return msgspec.structs.replace(spec, shipped=shipped)
 
 

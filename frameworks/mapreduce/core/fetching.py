@@ -47,7 +47,7 @@ def _reply(state: State, job: Job, attempt: Attempt) -> None:
         state.emit(Send(attempt.agent_id, attempt.worker_id, message))
 
 
-# ---- Lost outputs --------------------------------------------------------------------------
+# --- Lost outputs --------------------------------------------------------------------------------
 
 
 def on_fetch_failure(

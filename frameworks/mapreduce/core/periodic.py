@@ -123,7 +123,7 @@ def _choose_victims(state: State, job: Job, reduces: list[Attempt]) -> list[Atte
     return chosen[:count]
 
 
-# ---- Agents and workers --------------------------------------------------------------------
+# --- Agents and workers --------------------------------------------------------------------------
 
 
 def _expire(state: State) -> None:

@@ -220,7 +220,7 @@ def _end_without_result(
     state.revive = True
 
 
-# ---- Output --------------------------------------------------------------------------------
+# --- Output --------------------------------------------------------------------------------------
 
 
 def emit_commit(state: State, job: Job, kind: Kind, task: int, attempt: str) -> None:

@@ -59,7 +59,7 @@ class SchedulerCore:
     def __init__(self, options: Options) -> None:
         self._state = State(options)
 
-    # ---- Jobs ------------------------------------------------------------------------------
+    # --- Jobs ------------------------------------------------------------------------------------
 
     def submit(self, spec: JobSpec, splits: Sequence[Split], now_s: float) -> None:
         """Add a job.
@@ -142,7 +142,7 @@ class SchedulerCore:
             worker.last_message_s = self._state.now_s
         periodic.reset_stall_timers(self._state)
 
-    # ---- Output ----------------------------------------------------------------------------
+    # --- Output ----------------------------------------------------------------------------------
 
     def committed(self, job_id: str, kind: Kind, task: int, now_s: float) -> None:
         """Record that a part file was committed. Ignored if no commit is pending."""
@@ -175,7 +175,7 @@ class SchedulerCore:
         self._state.advance_clock(now_s)
         job_completion.output_failed(self._state, job_id, trouble)
 
-    # ---- Time ------------------------------------------------------------------------------
+    # --- Time ------------------------------------------------------------------------------------
 
     def tick(self, now_s: float) -> float | None:
         """Run periodic checks and return the next deadline, or None if idle.
@@ -238,7 +238,7 @@ class SchedulerCore:
     def agents(self) -> list[AgentView]:
         return view_builders.agent_views(self._state)
 
-    # ---- Failover --------------------------------------------------------------------------
+    # --- Failover --------------------------------------------------------------------------------
 
     def restore(self, records: Iterable[Record], now_s: float) -> None:
         """Rebuild the state from journal records. Call this once, before any other method.

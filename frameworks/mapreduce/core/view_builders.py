@@ -161,7 +161,7 @@ def _attempt(job: Job, name: str) -> Attempt | None:
     return None if parsed is None or task is None else task.attempt(parsed.attempt)
 
 
-# ---- Tasks ---------------------------------------------------------------------------------
+# --- Tasks ---------------------------------------------------------------------------------------
 
 
 def task_views(

@@ -138,7 +138,7 @@ def _under_default_fs(url: str, path: str, conf: Mapping[str, str], field: str) 
     return absolute(root, {}, properties.DEFAULT_FS.name).removesuffix("/") + path
 
 
-# ---- File systems --------------------------------------------------------------------------
+# --- File systems --------------------------------------------------------------------------------
 
 
 def resolve(url: str, conf: Mapping[str, str], field: str = "url") -> tuple[FileSystem, str]:
@@ -311,7 +311,7 @@ def _kind(text: str) -> Kind:
     return "directory" if text == "directory" else "other"
 
 
-# ---- Moving --------------------------------------------------------------------------------
+# --- Moving --------------------------------------------------------------------------------------
 
 
 def move(fs: FileSystem, src: str, dst: str) -> None:

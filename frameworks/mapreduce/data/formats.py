@@ -34,7 +34,7 @@ class InputFormat:
 
     @classmethod
     def of(cls, name: str, conf: Mapping[str, str]) -> InputFormat:
-        """Build the format for `JobSpec.input_format`.  Raises InvalidValue."""
+        """Build the format for `JobSpec.input_format`. Raises InvalidValue."""
         with_key = not properties.IGNORE_KEY.of(conf)
         if is_raw(conf):
             return cls(with_key=with_key and name != TEXT)
@@ -75,12 +75,12 @@ def pads_keys(conf: Mapping[str, str]) -> bool:
 
 
 def reducer_keys(conf: Mapping[str, str]) -> Keys:
-    """Return how a reducer's output splits into key and value.  Raises InvalidValue."""
+    """Return how a reducer's output splits into key and value. Raises InvalidValue."""
     return Keys(separator(properties.REDUCE_SEPARATOR, conf), properties.REDUCE_KEY_FIELDS.of(conf))
 
 
 def output_separator(conf: Mapping[str, str]) -> bytes:
-    """Return what joins key and value in part files.  It may be empty."""
+    """Return what joins key and value in part files. It may be empty."""
     return properties.OUTPUT_SEPARATOR.of(conf).encode("utf-8", "surrogateescape")
 
 

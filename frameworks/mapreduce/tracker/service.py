@@ -189,10 +189,10 @@ def _json(record: msgspec.Struct, status: int = 200) -> web.Response:
     return web.Response(body=encode(record), status=status, content_type="application/json")
 
 
-def _choice(request: web.Request, name: str, words: tuple[str, ...]) -> str | None:
+def _choice(request: web.Request, name: str, choices: tuple[str, ...]) -> str | None:
     text = request.query.get(name)
-    if text is not None and text not in words:
-        raise InvalidValue(name, text, f"must be one of {', '.join(words)}")
+    if text is not None and text not in choices:
+        raise InvalidValue(name, text, f"must be one of {', '.join(choices)}")
     return text
 
 

@@ -306,7 +306,7 @@ class LeaderTerm:
         if (agent_id, worker_id) in self._index.workers:
             self._exited_workers[agent_id, worker_id] = (self._now() + FINAL_STATUS_WAIT_S, why)
 
-    # ---- Clients ---------------------------------------------------------------------------
+    # --- Clients ---------------------------------------------------------------------------------
 
     @property
     def core(self) -> SchedulerCore:

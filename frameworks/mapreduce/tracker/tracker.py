@@ -161,7 +161,7 @@ class Tracker:
             version=__version__,
         )
 
-    # ---- Jobs ------------------------------------------------------------------------------
+    # --- Jobs ------------------------------------------------------------------------------------
 
     def staging(self, job_id: str) -> str:
         """Return the URL of the directory for a job's shipped files."""

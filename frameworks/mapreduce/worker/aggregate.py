@@ -19,7 +19,7 @@ _BLOCK_BYTES: Final = 1 << 18
 
 
 def aggregate(records: Iterable[tuple[bytes, bytes | None]], separator: bytes) -> Iterator[bytes]:
-    """Reduce sorted records to blocks of output lines.  Raises AttemptFailed."""
+    """Reduce sorted records to blocks of output lines. Raises AttemptFailed."""
     block = bytearray()
     for key, group in itertools.groupby(records, key=lambda record: record[0]):
         prefix, colon, name = key.partition(b":")

@@ -190,8 +190,8 @@ class Attempt:
     def add_usage(self) -> None:
         """Add the CPU time of this process and its children to the counters."""
         total = 0.0
-        for who in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN):
-            used = resource.getrusage(who)
+        for scope in (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN):
+            used = resource.getrusage(scope)
             total += used.ru_utime + used.ru_stime
         self.counters.task("CPU_MILLISECONDS", int(total * 1000))
 

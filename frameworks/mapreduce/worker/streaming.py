@@ -20,7 +20,7 @@ def counted(blocks: Iterator[bytes], count: Callable[[int, int], None]) -> Itera
 def rejoined(
     blocks: Iterator[bytes], keys: Keys, separator: bytes, *, pad: bool = False
 ) -> Iterator[bytes]:
-    """Put `separator` between key and value.  A key-only line gets it only with `pad`."""
+    """Put `separator` between key and value. A key-only line gets it only with `pad`."""
     alone = separator + b"\n" if pad else b"\n"
     for block in blocks:
         if separator == keys.separator and not (pad and _has_bare_keys(block, keys)):

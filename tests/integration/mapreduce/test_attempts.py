@@ -173,7 +173,7 @@ def test_an_attempt_that_is_killed_by_others_is_a_failure_of_the_place(attempts)
 
 def test_an_attempt_that_hangs_is_ended_in_the_end(tmp_path):
     (tmp_path / "patience").mkdir()
-    impatient = Attempts(tmp_path / "patience", silent_s=5)
+    impatient = Attempts(tmp_path / "patience", hang_timeout_s=5)
     try:
         # The zygote may take its time to load all; this is not about that.
         number = 0

@@ -177,7 +177,7 @@ def _weights(blocks: Iterable[Block]) -> dict[str, int]:
     return dict(weights)
 
 
-# ---- Combining files -----------------------------------------------------------------------
+# --- Combining files -----------------------------------------------------------------------------
 
 
 def _cost(part: _Part) -> int:

@@ -189,23 +189,23 @@ class MapOutput:
         self._spill()
         merge = self._spills.merge()
         try:
-            for of in merge.ranges():
+            for span in merge.ranges():
                 again = self._combine is not None and len(self._spills) >= COMBINED_SPILLS
                 combined = None
-                if again and of.size >= COMBINED_BYTES:
-                    combined = self._combined(merge, of)
-                self._write(writer, combined or merge.pieces(of), segments)
+                if again and span.size >= COMBINED_BYTES:
+                    combined = self._combined(merge, span)
+                self._write(writer, combined or merge.pieces(span), segments)
         finally:
             merge.close()
         return tuple(segments)
 
-    def _combined(self, merge: Merge, of: Range) -> Iterator[Piece] | None:
+    def _combined(self, merge: Merge, span: Range) -> Iterator[Piece] | None:
         """Run the combiner over a merged range of partitions.
 
         Return None if its output exceeds the memory budget or has keys outside the range.
         """
         assert self._combine is not None
-        pieces = merge.pieces(of)
+        pieces = merge.pieces(span)
         blocks = self._combine(self._keys.plain(block) for _, block in pieces)
         try:
             lines = next(portions := self._batches(blocks), Lines.of())
@@ -216,7 +216,7 @@ class MapOutput:
                 if isinstance(used, Generator):
                     used.close()
         numbers = self._partitioner.numbers(lines, self._keys.ends(lines))
-        if ((numbers < of.first) | (numbers >= of.end)).any():
+        if ((numbers < span.first) | (numbers >= span.end)).any():
             return None
         return self._sorted(lines)
 

@@ -92,27 +92,27 @@ class Merge:
             yield Range(first, end, small[first], sum(sizes[first:end]))
             first = end
 
-    def pieces(self, of: Range) -> Iterator[Piece]:
+    def pieces(self, span: Range) -> Iterator[Piece]:
         """Yield the merged (partition, block) pairs of a range. Raises OSError."""
-        if not of.small:
-            blocks = self._large(of.first)
+        if not span.small:
+            blocks = self._large(span.first)
             try:
-                yield from ((of.first, block) for block in blocks)
+                yield from ((span.first, block) for block in blocks)
             finally:
                 blocks.close()
-        elif of.size:
-            yield from self._small(of)
+        elif span.size:
+            yield from self._small(span)
 
-    def _small(self, of: Range) -> Iterator[Piece]:
+    def _small(self, span: Range) -> Iterator[Piece]:
         blocks = []
         numbers = []
-        which = np.arange(of.first, of.end, dtype=np.uint32)
+        which = np.arange(span.first, span.end, dtype=np.uint32)
         for file, begins, sizes, lines in zip(
             self._files, self._begins, self._sizes, self._lines, strict=True
         ):
-            size = int(sizes[of.first : of.end].sum())
-            blocks.append(_read(file, int(begins[of.first]), size))
-            numbers.append(np.repeat(which, lines[of.first : of.end]))
+            size = int(sizes[span.first : span.end].sum())
+            blocks.append(_read(file, int(begins[span.first]), size))
+            numbers.append(np.repeat(which, lines[span.first : span.end]))
         merged = Lines.of(*blocks)
         blocks.clear()
         groups = np.concatenate(numbers)
@@ -177,7 +177,7 @@ class Spills:
             full = self._levels[level]
             merge = Merge(full, self._memory, self._directory)
             try:
-                self._put(level + 1, (p for of in merge.ranges() for p in merge.pieces(of)))
+                self._put(level + 1, (p for span in merge.ranges() for p in merge.pieces(span)))
             finally:
                 merge.close()
             runs.remove(spill.path for spill in full)

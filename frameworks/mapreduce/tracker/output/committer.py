@@ -135,7 +135,7 @@ class OutputCommitter:
         """Remove files written by late attempts, without touching those of a newer job."""
         self._remove_temporary()
 
-    # ---- Steps -----------------------------------------------------------------------------
+    # --- Steps -----------------------------------------------------------------------------------
 
     def _make(self) -> None:
         directory = self._path.rpartition("/")[0]

@@ -44,7 +44,7 @@ class StateDirectory:
     def below(self, name: str) -> StateDirectory:
         return StateDirectory(self.url_of(name))
 
-    # ---- Writing ---------------------------------------------------------------------------
+    # --- Writing ---------------------------------------------------------------------------------
 
     def create(self, name: str, data: bytes) -> None:
         """Create a file exclusively, along with its parents. Raises AlreadyExists.
@@ -90,7 +90,7 @@ class StateDirectory:
             temporary.unlink()
         files.sync_directory(target.parent)
 
-    # ---- Reading ---------------------------------------------------------------------------
+    # --- Reading ---------------------------------------------------------------------------------
 
     def read(self, name: str) -> bytes:
         """Return a file's contents. Raises NotFound."""
@@ -109,7 +109,7 @@ class StateDirectory:
             return []
         return [one.name for one in found if not one.name.startswith(".")]
 
-    # ---- Removing --------------------------------------------------------------------------
+    # --- Removing --------------------------------------------------------------------------------
 
     def remove(self, name: str) -> None:
         """Delete a file if it exists."""

@@ -129,7 +129,7 @@ class Journal:
         """Return whether another tracker has claimed a later epoch."""
         return _epochs(self._directory)[-1] != self.epoch
 
-    # ---- Writing ---------------------------------------------------------------------------
+    # --- Writing ---------------------------------------------------------------------------------
 
     def _write(self, kind: Literal["snapshot", "log"], entries: Sequence[Entry]) -> int:
         data = _encode_file(_Header(kind, self._writer), entries)
@@ -188,7 +188,7 @@ def has_entries(directory: StateDirectory, owner: str) -> bool:
     )
 
 
-# ---- Taking over ---------------------------------------------------------------------------
+# --- Taking over ---------------------------------------------------------------------------------
 
 
 def _check_format(directory: StateDirectory) -> None:
@@ -247,7 +247,7 @@ def _entries(directory: StateDirectory, epoch: int) -> list[Entry] | None:
     return None
 
 
-# ---- Files ---------------------------------------------------------------------------------
+# --- Files ---------------------------------------------------------------------------------------
 
 
 def _name(epoch: int, number: int) -> str:

@@ -88,7 +88,7 @@ class Store:
         """Open the state directory. Raises InvalidValue for an invalid URL."""
         self.directory = StateDirectory(url)
 
-    # ---- The framework and its trackers ----------------------------------------------------
+    # --- The framework and its trackers ----------------------------------------------------------
 
     def framework_id(self) -> str:
         """Return the stored framework id, creating one on first use."""
@@ -115,7 +115,7 @@ class Store:
         except NotFound:
             return None
 
-    # ---- Jobs ------------------------------------------------------------------------------
+    # --- Jobs ------------------------------------------------------------------------------------
 
     def staging(self, job_id: str) -> str:
         """Return the URL of a job's staging directory."""
@@ -148,7 +148,7 @@ class Store:
         """Delete a rejected job's specification, leaving its shipped files to the client."""
         self.directory.remove(f"jobs/{job_id}/job.json")
 
-    # ---- History ---------------------------------------------------------------------------
+    # --- History ---------------------------------------------------------------------------------
 
     def put_history(self, summary: Summary, tasks: Sequence[TaskView]) -> None:
         job_id = summary.view.job_id
