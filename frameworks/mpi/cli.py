@@ -91,8 +91,7 @@ def command() -> None:
     "--prefix/",
     "prefix",
     default=True,
-    show_default=True,
-    help="Prefix each output line with its rank, such as [3].",
+    help="Prefix each output line with its rank, such as [3].  [default: prefix]",
 )
 @click.option(
     "-e",

@@ -66,7 +66,7 @@ def test_a_job_that_does_not_get_done_is_ended(cluster, program):
     )
     assert (late.code, "timed out after 5 s" in late.err) == (124, True), late.err
     assert early.code == 1, early.err
-    assert re.search(r"rank 3 on [ab] has ended \(exit code 0\) without", early.err), early.err
+    assert re.search(r"rank 3 on [ab] exited with code 0 without", early.err), early.err
 
 
 def test_a_job_is_within_the_limit_and_the_guarantee_of_its_role(cluster):

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 def command(
     client: OperatorClient, *, subject: str | None, role: str | None, as_json: bool
 ) -> None:
-    """Explain why a framework, task or role is or is not getting resources.
+    """Explain why a framework, task or role is waiting.
 
     Without an argument, explain all frameworks. Identify a task that has not been launched yet by
     the name of its resource request, such as the --name of `mesos-py run`.

@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 @json_option
 @with_master
 def command(client: OperatorClient, *, everything: bool, as_json: bool) -> None:
-    """List frameworks, including disconnected ones that may still fail over."""
+    """List frameworks.
+
+    Disconnected frameworks are included until their failover timeout expires.
+    """
     from mesos_py.cli import rows
 
     listed = [

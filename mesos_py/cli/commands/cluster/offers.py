@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 @json_option
 @with_master
 def command(client: OperatorClient, *, as_json: bool) -> None:
-    """List offers that frameworks have not yet accepted or declined."""
+    """List outstanding offers, which frameworks have not yet accepted or declined."""
     from mesos_py.cli import rows
 
     listed = rows.offer_rows(client.frameworks())
