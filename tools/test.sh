@@ -51,7 +51,7 @@ process_suite() {
     local parallel=()
     if tools/isolated.sh true; then
         # A file stays on one worker, so that its tests can share a cluster.
-        parallel=(--dist loadfile --no-loadscope-reorder
+        parallel=(--dist loadfile --no-loadscope-reorder --max-worker-restart 0
                   --tx "$workers*popen//python=tools/isolated.sh .venv/bin/python")
     else
         echo "test: network namespaces are unavailable, so real-process tests run serially"
