@@ -47,7 +47,7 @@ COMPLEX_ACCUMULATOR_PARAM = AddingAccumulatorParam(0.0j)
 _ids = itertools.count()
 _lock = threading.Lock()
 _registered: weakref.WeakValueDictionary[int, Accumulator[Any]] = weakref.WeakValueDictionary()
-_of_task: dict[int, Accumulator[Any]] = {}
+_task_accumulators: dict[int, Accumulator[Any]] = {}
 
 
 class Accumulator(Generic[T]):
@@ -66,7 +66,7 @@ class Accumulator(Generic[T]):
 
     def __reduce__(self) -> tuple[Any, ...]:
         zero = self.accum_param.zero(self._value)
-        return _in_task, (self.aid, zero, self.accum_param)
+        return _restore, (self.aid, zero, self.accum_param)
 
     @property
     def value(self) -> T:
@@ -83,8 +83,8 @@ class Accumulator(Generic[T]):
 
     def add(self, term: T) -> None:
         """Add `term` to the value. `+=` does the same."""
-        if self._in_task and self.aid not in _of_task:
-            _of_task[self.aid] = self
+        if self._in_task and self.aid not in _task_accumulators:
+            _task_accumulators[self.aid] = self
             self._value = self.accum_param.zero(self._zero)
         self._value = self.accum_param.addInPlace(self._value, term)
 
@@ -99,7 +99,7 @@ class Accumulator(Generic[T]):
         return f"Accumulator<id={self.aid}, value={self._value}>"
 
 
-def registered(value: T, accum_param: AccumulatorParam[T] | None) -> Accumulator[T]:
+def create(value: T, accum_param: AccumulatorParam[T] | None) -> Accumulator[T]:
     """Create and register an accumulator in the driver.
 
     Raises TypeError if `accum_param` is None and `value` is not a number.
@@ -114,10 +114,10 @@ def registered(value: T, accum_param: AccumulatorParam[T] | None) -> Accumulator
             param = COMPLEX_ACCUMULATOR_PARAM
         else:
             raise TypeError(f"No default accumulator param for type {type(value)}")
-    made = Accumulator(next(_ids), value, param)
+    result = Accumulator(next(_ids), value, param)
     with _lock:
-        _registered[made.aid] = made
-    return made
+        _registered[result.aid] = result
+    return result
 
 
 def merge(updates: Mapping[int, Any]) -> None:
@@ -132,7 +132,7 @@ def merge(updates: Mapping[int, Any]) -> None:
                 found.add(update)
 
 
-def _in_task(aid: int, zero: Any, param: AccumulatorParam[Any]) -> Accumulator[Any]:
+def _restore(aid: int, zero: Any, param: AccumulatorParam[Any]) -> Accumulator[Any]:
     with _lock:
         here = _registered.get(aid)
         if here is None:
@@ -143,11 +143,11 @@ def _in_task(aid: int, zero: Any, param: AccumulatorParam[Any]) -> Accumulator[A
         return here
 
 
-def begin() -> None:
+def begin_task() -> None:
     """Reset the worker's accumulator updates before a task starts."""
-    _of_task.clear()
+    _task_accumulators.clear()
 
 
-def added() -> dict[int, Any]:
+def task_updates() -> dict[int, Any]:
     """Return the current task's updates by accumulator id."""
-    return {aid: each._value for aid, each in _of_task.items()}
+    return {aid: each._value for aid, each in _task_accumulators.items()}

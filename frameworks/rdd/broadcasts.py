@@ -12,7 +12,7 @@ from typing import Any, Generic, Protocol, TypeVar
 
 T = TypeVar("T")
 
-_GONE = object()
+_NO_VALUE = object()
 
 # Fetches a value by id. Each worker sets it before its first task.
 source: Callable[[int], Any] | None = None
@@ -38,9 +38,9 @@ class Broadcast(Generic[T]):
             weakref.finalize(self, runner.release, id).atexit = False
 
     def __reduce__(self) -> tuple[Any, ...]:
-        if self._runner is not None and self._value is _GONE:
+        if self._runner is not None and self._value is _NO_VALUE:
             raise RuntimeError(f"Broadcast {self.id} was destroyed")
-        return _in_task, (self.id,)
+        return _restore, (self.id,)
 
     def __repr__(self) -> str:
         return f"Broadcast<id={self.id}>"
@@ -49,7 +49,7 @@ class Broadcast(Generic[T]):
     def value(self) -> T:
         """The broadcast value. Tasks fetch it from other executors or the driver on first use."""
         with self._lock:
-            if self._value is _GONE:
+            if self._value is _NO_VALUE:
                 if self._runner is not None:
                     raise RuntimeError(f"Broadcast {self.id} was destroyed")
                 assert source is not None, "not running in a task"
@@ -59,22 +59,22 @@ class Broadcast(Generic[T]):
 
     def unpersist(self, blocking: bool = False) -> None:
         """Do nothing: executors manage their cached copies, and the broadcast remains usable."""
-        self._only_in_driver()
+        self._require_driver()
 
     def destroy(self, blocking: bool = False) -> None:
         """Delete all copies of the value. The broadcast cannot be used afterwards."""
-        runner = self._only_in_driver()
+        runner = self._require_driver()
         with self._lock:
-            if self._value is _GONE:
+            if self._value is _NO_VALUE:
                 return
-            self._value = _GONE
+            self._value = _NO_VALUE
         runner.destroy(self.id)
 
-    def _only_in_driver(self) -> BroadcastOwner:
+    def _require_driver(self) -> BroadcastOwner:
         if self._runner is None:
             raise RuntimeError("Broadcast can only be unpersisted or destroyed in the driver")
         return self._runner
 
 
-def _in_task(id: int) -> Broadcast[Any]:
-    return Broadcast(id, _GONE)
+def _restore(id: int) -> Broadcast[Any]:
+    return Broadcast(id, _NO_VALUE)

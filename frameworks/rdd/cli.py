@@ -24,7 +24,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 # -P keeps the working directory off sys.path while our modules load.
 _LAUNCHER: Final = ("-P", "-m", "frameworks.rdd.launcher")
 # (option, property, metavar, help)
-_SHORT: Final = (
+_PROPERTY_OPTIONS: Final = (
     ("--name", "spark.app.name", "TEXT", "Application name."),
     (
         "--executor-cores",
@@ -89,7 +89,10 @@ def _options(function: F) -> F:
             help="Where to run: on this machine in N processes, or on a cluster.  "
             f"[environment: {MASTER_VARIABLE}; default: local[*]]",
         ),
-        *(click.option(option, metavar=metavar, help=text) for option, _, metavar, text in _SHORT),
+        *(
+            click.option(option, metavar=metavar, help=text)
+            for option, _, metavar, text in _PROPERTY_OPTIONS
+        ),
         click.option(
             "--num-executors",
             type=click.IntRange(1),
@@ -172,7 +175,7 @@ def submit(script: Path, arguments: Sequence[str], **options: Any) -> None:
     if script.suffix in (".jar", ".R"):
         raise InvalidValue("SCRIPT", str(script), _SPARK_REFUSED["--class"])
     conf = {"spark.app.name": script.name} | _settings(options)
-    _become([sys.executable, *_LAUNCHER, str(script), *arguments], conf)
+    _exec_driver([sys.executable, *_LAUNCHER, str(script), *arguments], conf)
 
 
 @command.command("shell")
@@ -182,7 +185,9 @@ def shell(**options: Any) -> None:
 
     Ctrl-C cancels the running job; Ctrl-D exits.
     """
-    _become([sys.executable, "-i", *_LAUNCHER], {"spark.app.name": "shell"} | _settings(options))
+    _exec_driver(
+        [sys.executable, "-i", *_LAUNCHER], {"spark.app.name": "shell"} | _settings(options)
+    )
 
 
 def _settings(options: dict[str, Any]) -> dict[str, str]:
@@ -205,9 +210,9 @@ def _settings(options: dict[str, Any]) -> dict[str, str]:
     for option, name in _FILE_LISTS.items():
         if paths := _paths(option, options[_key(option)]):
             conf[name] = ",".join(paths)
-    submission.checked(conf)
+    submission.check_conf(conf)
     master_url.check(conf.get("spark.master", "local"))
-    scheduler_config.rules_of(conf)
+    scheduler_config.scheduler_options(conf)
     for variable in ("PYSPARK_PYTHON", "PYSPARK_DRIVER_PYTHON"):
         if os.environ.get(variable, sys.executable) != sys.executable:
             _warn(f"{variable} has no effect; --python selects the interpreter on agents")
@@ -230,7 +235,7 @@ def _spark_defaults(load: bool) -> dict[str, str]:
 
 
 def _option_properties(options: dict[str, Any]) -> dict[str, str]:
-    names = {option: name for option, name, _, _ in _SHORT} | _SPARK_PROPERTIES
+    names = {option: name for option, name, _, _ in _PROPERTY_OPTIONS} | _SPARK_PROPERTIES
     conf = {name: options[_key(option)] for option, name in names.items()} | {
         "spark.master": options["master"] or None,
         "spark.dynamicAllocation.minExecutors": options["num_executors"],
@@ -266,7 +271,7 @@ def _paths(option: str, given: Sequence[str]) -> list[str]:
     return paths
 
 
-def _become(argv: Sequence[str], conf: dict[str, str]) -> None:
+def _exec_driver(argv: Sequence[str], conf: dict[str, str]) -> None:
     """Replace this process with the driver, which then owns signals, terminal and exit code."""
     from frameworks.rdd import submission
 

@@ -70,16 +70,16 @@ BYTES: Final = _size("b")
 MEBIBYTES: Final = _size("m")
 
 
-_some = types.at_least(1)
-_none_or_more = types.at_least(0)
+_at_least_one = types.at_least(1)
+_non_negative = types.at_least(0)
 
 
-def _least_memory(value: int) -> None:
+def _min_memory(value: int) -> None:
     if value < 64 << 20:
         raise ValueError("must be at least 64m")
 
 
-def _share(value: float) -> None:
+def _fraction(value: float) -> None:
     if not 0 < value <= 1:
         raise ValueError("must be above 0 and at most 1")
 
@@ -105,21 +105,21 @@ PARALLELISM: Final = Property(
     types.integer,
     0,
     "Default number of partitions; 0: the number of slots",
-    _none_or_more,
+    _non_negative,
 )
 MAX_FAILURES: Final = Property(
     "spark.task.maxFailures",
     types.integer,
     4,
     "Failures of one task that fail its job; 1 with local[N], F with local[N,F]",
-    _some,
+    _at_least_one,
 )
 STAGE_ATTEMPTS: Final = Property(
     "spark.stage.maxConsecutiveAttempts",
     types.integer,
     4,
     "Maximum consecutive attempts of a stage when map outputs are lost",
-    _some,
+    _at_least_one,
 )
 SCHEDULER_MODE: Final = Property(
     "spark.scheduler.mode",
@@ -147,7 +147,7 @@ SPECULATION_QUANTILE: Final = Property(
     DOUBLE,
     0.9,
     "Fraction of a stage's tasks that must finish before speculation",
-    _share,
+    _fraction,
 )
 SPECULATION_MULTIPLIER: Final = Property(
     "spark.speculation.multiplier",
@@ -167,7 +167,7 @@ MAX_RESULT_BYTES: Final = Property(
     BYTES,
     1 << 30,
     "Maximum total size of one job's results; 0: unlimited",
-    _none_or_more,
+    _non_negative,
 )
 
 # --- Memory and files ----------------------------------------------------------------------------
@@ -177,14 +177,14 @@ MEMORY_FRACTION: Final = Property(
     DOUBLE,
     0.6,
     "Fraction of executor memory for persisted partitions",
-    _share,
+    _fraction,
 )
 WORKER_MEMORY: Final = Property(
     "spark.python.worker.memory",
     MEBIBYTES,
     512 << 20,
     "Memory per task for aggregation and sorting before spilling to disk",
-    _some,
+    _at_least_one,
 )
 WORKER_REUSE: Final = Property(
     "spark.python.worker.reuse", types.boolean, True, "Reuse worker processes across tasks"
@@ -233,35 +233,35 @@ UI_PORT: Final = Property(
 # --- Executors on a cluster ----------------------------------------------------------------------
 
 EXECUTOR_CORES: Final = Property(
-    "spark.executor.cores", types.integer, 1, "Concurrent tasks per executor", _some
+    "spark.executor.cores", types.integer, 1, "Concurrent tasks per executor", _at_least_one
 )
 EXECUTOR_MEMORY: Final = Property(
     "spark.executor.memory",
     MEBIBYTES,
     1 << 30,
     "Memory per executor for tasks and persisted partitions",
-    _least_memory,
+    _min_memory,
 )
 EXECUTOR_OVERHEAD: Final = Property(
     "spark.executor.memoryOverhead",
     MEBIBYTES,
     0,
     "Additional memory per executor; 0: the larger of 64m x (cores + 1) and 10% of its memory",
-    _none_or_more,
+    _non_negative,
 )
 MAX_CORES: Final = Property(
     "spark.cores.max",
     types.integer,
     0,
     "Maximum CPUs across all executors; 0: unlimited",
-    _none_or_more,
+    _non_negative,
 )
 INSTANCES: Final = Property(
     "spark.executor.instances",
     types.integer,
     0,
     "A fixed number of executors, unless dynamic allocation is configured; 0: dynamic",
-    _none_or_more,
+    _non_negative,
 )
 DYNAMIC: Final = Property(
     "spark.dynamicAllocation.enabled",
@@ -274,14 +274,14 @@ MIN_EXECUTORS: Final = Property(
     types.integer,
     0,
     "Minimum number of executors, even when idle",
-    _none_or_more,
+    _non_negative,
 )
 MAX_EXECUTORS: Final = Property(
     "spark.dynamicAllocation.maxExecutors",
     types.integer,
     10_000,
     "Maximum number of executors",
-    _some,
+    _at_least_one,
 )
 IDLE_S: Final = Property(
     "spark.dynamicAllocation.executorIdleTimeout",

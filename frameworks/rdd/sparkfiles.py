@@ -12,7 +12,7 @@ import zipfile
 from pathlib import Path
 from typing import ClassVar, Final
 
-PACKED: Final = ".archive-"
+ARCHIVE_PREFIX: Final = ".archive-"
 
 
 class SparkFiles:
@@ -27,7 +27,7 @@ class SparkFiles:
         directory.
         """
         path = Path(cls.getRootDirectory()) / filename
-        packed = path.with_name(PACKED + path.name)
+        packed = path.with_name(ARCHIVE_PREFIX + path.name)
         if not path.exists() and packed.exists():
             _unpack(packed, path)
         return str(path)
@@ -46,17 +46,17 @@ def is_archive(path: Path) -> bool:
 
 def _unpack(packed: Path, path: Path) -> None:
     """Extract an archive atomically. Safe if several processes do so concurrently."""
-    made = Path(tempfile.mkdtemp(prefix=".unpacking-", dir=path.parent))
+    staging = Path(tempfile.mkdtemp(prefix=".unpacking-", dir=path.parent))
     try:
         if zipfile.is_zipfile(packed):
             with zipfile.ZipFile(packed) as archive:
-                archive.extractall(made)
+                archive.extractall(staging)
         else:
             with tarfile.open(packed) as tar:
-                tar.extractall(made, filter="data")
-        made.rename(path)
+                tar.extractall(staging, filter="data")
+        staging.rename(path)
     except OSError:
         if not path.is_dir():
             raise
     finally:
-        shutil.rmtree(made, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)

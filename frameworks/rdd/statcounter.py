@@ -30,8 +30,8 @@ class StatCounter:
         delta = value - self.mu
         self.mu = self.mu + delta / self.n
         self.m2 = self.m2 + delta * (value - self.mu)
-        self.maxValue = _picked(max, "maximum", self.maxValue, value)
-        self.minValue = _picked(min, "minimum", self.minValue, value)
+        self.maxValue = _extremum(max, "maximum", self.maxValue, value)
+        self.minValue = _extremum(min, "minimum", self.minValue, value)
         return self
 
     def mergeStats(self, other: StatCounter) -> StatCounter:
@@ -45,8 +45,8 @@ class StatCounter:
             delta = other.mu - self.mu
             self.mu = self.mu + delta * (other.n / total)
             self.m2 = self.m2 + other.m2 + delta * delta * (self.n * other.n / total)
-            self.maxValue = _picked(max, "maximum", self.maxValue, other.maxValue)
-            self.minValue = _picked(min, "minimum", self.minValue, other.minValue)
+            self.maxValue = _extremum(max, "maximum", self.maxValue, other.maxValue)
+            self.minValue = _extremum(min, "minimum", self.minValue, other.minValue)
             self.n = total
         return self
 
@@ -109,11 +109,11 @@ class StatCounter:
         )
 
 
-def _picked(plain: Any, of_numpy: str, one: Any, other: Any) -> Any:
+def _extremum(plain: Any, numpy_name: str, one: Any, other: Any) -> Any:
     if hasattr(one, "shape") or hasattr(other, "shape"):
         import numpy as np
 
-        return getattr(np, of_numpy)(one, other)
+        return getattr(np, numpy_name)(one, other)
     # NaN propagates, as in numpy.
     return other if other != other else plain(one, other)  # noqa: PLR0124
 

@@ -36,13 +36,13 @@ class StorageLevel:
         return f"StorageLevel({', '.join(map(str, parts))})"
 
     def __str__(self) -> str:
-        words = [
+        description = [
             "Disk " if self.useDisk else "",
             "Memory " if self.useMemory else "",
             "OffHeap " if self.useOffHeap else "",
             "Deserialized " if self.deserialized else "Serialized ",
         ]
-        return f"{''.join(words)}{self.replication}x Replicated"
+        return f"{''.join(description)}{self.replication}x Replicated"
 
     def __bool__(self) -> bool:
         return self.useDisk or self.useMemory

@@ -82,7 +82,7 @@ def _unescape(text: str) -> str:
     return _ESCAPE.sub(character, text).encode("utf-16", "surrogatepass").decode("utf-16")
 
 
-def checked(conf: Mapping[str, str]) -> None:
+def check_conf(conf: Mapping[str, str]) -> None:
     """Raise InvalidValue unless the properties are valid and fit in the environment."""
     validation.check(conf)
     if (size := len(json.dumps(dict(conf)))) > MAX_CONF_BYTES:
@@ -105,8 +105,8 @@ def environment(
     environ: Mapping[str, str], conf: Mapping[str, str], py_files: Sequence[str] = ()
 ) -> dict[str, str]:
     """Build the driver's environment, with the properties and `py_files` on PYTHONPATH."""
-    made = {**environ, CONF_VARIABLE: json.dumps(dict(conf), sort_keys=True)}
+    result = {**environ, CONF_VARIABLE: json.dumps(dict(conf), sort_keys=True)}
     if py_files:
         names = [*import_path(py_files), environ.get("PYTHONPATH", "")]
-        made["PYTHONPATH"] = os.pathsep.join(filter(None, dict.fromkeys(names)))
-    return made
+        result["PYTHONPATH"] = os.pathsep.join(filter(None, dict.fromkeys(names)))
+    return result

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from frameworks.rdd.compute.lineage import Node
 
 
-_AGAIN_S: Final = 0.1
+_CANCEL_RETRY_S: Final = 0.1
 
 
 class BoundedFloat(float):
@@ -30,22 +30,22 @@ class BoundedFloat(float):
     high: float
 
     def __new__(cls, mean: float, confidence: float, low: float, high: float) -> BoundedFloat:
-        made = super().__new__(cls, mean)
-        made.confidence, made.low, made.high = confidence, low, high
-        return made
+        result = super().__new__(cls, mean)
+        result.confidence, result.low, result.high = confidence, low, high
+        return result
 
     def __getnewargs__(self) -> tuple[float, float, float, float]:  # type: ignore[override]
         return float(self), self.confidence, self.low, self.high
 
 
-def checked(timeout_ms: float, confidence: float) -> None:
+def check_arguments(timeout_ms: float, confidence: float) -> None:
     if timeout_ms < 0:
         raise InvalidValue("timeout", timeout_ms, "must not be negative")
     if not 0 <= confidence <= 1:
         raise InvalidValue("confidence", confidence, "must be between 0 and 1")
 
 
-def within(
+def run_with_timeout(
     ctx: JobContext,
     node: Node,
     function: Callable[[int, Iterator[Any]], Any],
@@ -74,28 +74,28 @@ def within(
     try:
         while True:
             try:
-                came = arrived.get(timeout=max(0.0, until - time.monotonic()))
+                item = arrived.get(timeout=max(0.0, until - time.monotonic()))
             except queue.Empty:
                 return found
-            if came is None:
+            if item is None:
                 return found
-            if isinstance(came, BaseException):
-                raise came
-            found.append(came[0])
+            if isinstance(item, BaseException):
+                raise item
+            found.append(item[0])
     finally:
         # Retry, because the job may not have been submitted at the first cancellation.
         while job.is_alive():
             ctx.runner.cancel(group, "the timeout expired")
-            job.join(_AGAIN_S)
+            job.join(_CANCEL_RETRY_S)
 
 
-def total(stats: StatCounter, done: int, of: int, confidence: float) -> BoundedFloat:
+def estimate_sum(stats: StatCounter, done: int, total: int, confidence: float) -> BoundedFloat:
     """Estimate the sum from `done` finished partitions; count and mean are both uncertain."""
-    if done == of:
+    if done == total:
         return BoundedFloat(stats.sum(), 1.0, stats.sum(), stats.sum())
     if not stats.n or not done:
         return BoundedFloat(0.0, 0.0, -math.inf, math.inf)
-    share = done / of
+    share = done / total
     expected = stats.n / share
     count_variance = expected * (1 - share) / share
     mean_variance = stats.sampleVariance() / stats.n if stats.n > 1 else math.inf
@@ -107,9 +107,9 @@ def total(stats: StatCounter, done: int, of: int, confidence: float) -> BoundedF
     return _bounded(expected * stats.mean(), variance, confidence)
 
 
-def mean(stats: StatCounter, done: int, of: int, confidence: float) -> BoundedFloat:
+def estimate_mean(stats: StatCounter, done: int, total: int, confidence: float) -> BoundedFloat:
     """Estimate the mean from the statistics of `done` finished partitions."""
-    if done == of:
+    if done == total:
         return BoundedFloat(stats.mean(), 1.0, stats.mean(), stats.mean())
     if not stats.n:
         return BoundedFloat(0.0, 0.0, -math.inf, math.inf)

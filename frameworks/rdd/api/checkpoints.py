@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 def write(ctx: JobContext, node: Node, directory: str) -> None:
     """Save all partitions of `node` to `directory` and truncate its lineage."""
-    output_commit.save(ctx, node, directory, partial(output_commit.pickles, 0), "")
+    output_commit.save(ctx, node, directory, partial(output_commit.write_pickles, 0), "")
     node.checkpoint = directory
     node.parents = ()
     node.shuffle = None
@@ -25,10 +25,10 @@ def write(ctx: JobContext, node: Node, directory: str) -> None:
 def read(directory: str, split: int) -> Iterator[Any]:
     """Read the elements of one checkpointed partition."""
     url = f"{directory}/{output_commit.part_name(split)}"
-    return file_input.unpickled(file_input.Piece(url, 0, 0))
+    return file_input.read_pickles(file_input.FileSplit(url, 0, 0))
 
 
-def marked(node: Node, wanted: set[int]) -> list[Node]:
+def find_marked(node: Node, wanted: set[int]) -> list[Node]:
     """Return the nodes in the lineage of `node` whose ids are in `wanted`, oldest first."""
     found, seen = [], set()
     pending = [node]

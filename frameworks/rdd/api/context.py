@@ -23,21 +23,21 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, NoReturn, TypeVar
 from frameworks.rdd import accumulators, properties, usermodules, validation
 from frameworks.rdd.accumulators import Accumulator, AccumulatorParam
 from frameworks.rdd.api import checkpoints, master_url
-from frameworks.rdd.api.call_site import caller, place
-from frameworks.rdd.api.jobs import Coming
+from frameworks.rdd.api.call_site import call_site, caller
+from frameworks.rdd.api.jobs import JobResults
 from frameworks.rdd.api.rdd import RDD
 from frameworks.rdd.api.status import StatusTracker
 from frameworks.rdd.broadcasts import Broadcast
 from frameworks.rdd.compute import file_input, paths
 from frameworks.rdd.compute.actions import RunJobFunction
-from frameworks.rdd.compute.lineage import Node, Slices, Together, Union
+from frameworks.rdd.compute.lineage import Node, PartitionerAwareUnion, Slices, Union
 from frameworks.rdd.compute.parallelize import slices
-from frameworks.rdd.compute.paths import opened, url_of
+from frameworks.rdd.compute.paths import resolve, url_of
 from frameworks.rdd.compute.transformations import flatten
 from frameworks.rdd.conf import SparkConf
 from frameworks.rdd.core.runner import TAGS, Job, Runner
 from frameworks.rdd.errors import NotPicklable, Unsupported
-from frameworks.rdd.sparkfiles import PACKED, SparkFiles, is_archive
+from frameworks.rdd.sparkfiles import ARCHIVE_PREFIX, SparkFiles, is_archive
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.telemetry import logs
 
@@ -108,7 +108,7 @@ class SparkContext:
         self._thread = threading.local()
         self._checkpoint_dir: str | None = None
         self._marked: dict[int, Node] = {}
-        self._marking = threading.RLock()
+        self._checkpoint_lock = threading.RLock()
         self._ids = itertools.count()
         self._shuffle_ids = itertools.count()
         self.conf = SparkConf(False).setAll((conf or SparkConf()).getAll())
@@ -123,29 +123,29 @@ class SparkContext:
         self.appName = self._text("spark.app.name")
         self.sparkHome = self.conf.get("spark.home")
         self.startTime = int(time.time() * 1000)
-        here = master_url.local(self.master) is not None
+        local = master_url.parse_local(self.master) is not None
         values = dict(self.conf.getAll())
-        validation.check_and_report(values, local=here)
+        validation.check_and_report(values, local=local)
         if serializer is not None:
             log.warning("serializer has no effect: elements are always pickled")
         if properties.LOG_LEVEL.name in values:
             self.setLogLevel(properties.LOG_LEVEL.of(values))
-        name = f"local-{self.startTime}" if here else f"rdd-{uuid.uuid4().hex[:12]}"
+        name = f"local-{self.startTime}" if local else f"rdd-{uuid.uuid4().hex[:12]}"
         self.conf.setIfMissing("spark.app.id", name)
         self._batch = batchSize
-        self._made_at = place()
+        self._created_at = call_site()
         self._stopped = threading.Event()
-        self._stopper = 0
+        self._stopping_thread = 0
         self._files: Path | None = None
         self._added: list[str] = []
         self._archives: list[str] = []
         with SparkContext._lock:
-            self._only_one()
+            self._check_no_active_context()
             self._runner: Runner | None = runner or master_url.start(self.conf)
             SparkContext._active = self
         try:
-            self._add_given(pyFiles or (), values)
-            if usermodules.script is not None and not here:
+            self._add_initial_files(pyFiles or (), values)
+            if usermodules.script is not None and not local:
                 self._add_script_modules(usermodules.script)
         except BaseException:
             self.stop()
@@ -154,15 +154,15 @@ class SparkContext:
     def _text(self, key: str) -> str:
         return str(self.conf.get(key, ""))
 
-    def _only_one(self) -> None:
+    def _check_no_active_context(self) -> None:
         other = SparkContext._active
         if other is not None:
             raise ValueError(
                 "Cannot run multiple SparkContexts at once; existing SparkContext"
-                f"(app={other.appName}, master={other.master}) created by {other._made_at}"
+                f"(app={other.appName}, master={other.master}) created by {other._created_at}"
             )
 
-    def _add_given(self, py_files: Sequence[str], conf: Mapping[str, str]) -> None:
+    def _add_initial_files(self, py_files: Sequence[str], conf: Mapping[str, str]) -> None:
         for path in filter(None, [*py_files, *properties.PY_FILES.of(conf)]):
             self.addPyFile(path)
         for path in properties.FILES.of(conf):
@@ -173,7 +173,7 @@ class SparkContext:
     def _add_script_modules(self, script: Path) -> None:
         with tempfile.NamedTemporaryFile() as file:
             if usermodules.bundle(script, Path(file.name)):
-                copy = self._copied(*opened(file.name), usermodules.BUNDLE)
+                copy = self._copy_file(*resolve(file.name), usermodules.BUNDLE)
                 self.runner.add_file(str(copy), python=True)
 
     @classmethod
@@ -185,22 +185,24 @@ class SparkContext:
         """
         while True:
             with SparkContext._lock:
-                there = SparkContext._active
-                if there is None:
+                existing = SparkContext._active
+                if existing is None:
                     return cls(conf=conf)
-                if there._runner is not None:
+                if existing._runner is not None:
                     if conf is not None:
                         given = dict(set(conf.getAll()) - set(SparkConf().getAll()))
-                        validation.report_late(given, dict(there.conf.getAll()))
-                    return there
-            if not there._await_end():
-                raise Conflict("this thread is currently stopping the context", app=there.appName)
+                        validation.report_late(given, dict(existing.conf.getAll()))
+                    return existing
+            if not existing._await_stop():
+                raise Conflict(
+                    "this thread is currently stopping the context", app=existing.appName
+                )
 
     @classmethod
     def active(cls) -> SparkContext | None:
         """Return the active context, or None if there is none or it is stopping."""
-        there = SparkContext._active
-        return None if there is None or there._runner is None else there
+        existing = SparkContext._active
+        return None if existing is None or existing._runner is None else existing
 
     @classmethod
     def setSystemProperty(cls, key: str, value: str) -> None:
@@ -220,9 +222,9 @@ class SparkContext:
         with SparkContext._lock:
             runner, self._runner = self._runner, None
             if runner is not None:
-                self._stopper = threading.get_ident()
+                self._stopping_thread = threading.get_ident()
         if runner is None:
-            self._await_end()
+            self._await_stop()
             return
         try:
             runner.stop()
@@ -236,12 +238,12 @@ class SparkContext:
                     shutil.rmtree(files, ignore_errors=True)
             self._stopped.set()
 
-    def _await_end(self) -> bool:
+    def _await_stop(self) -> bool:
         """Wait for `stop` to finish.
 
         Returns False immediately if this thread is inside `stop`, for example in a signal handler.
         """
-        return self._stopper != threading.get_ident() and self._stopped.wait()
+        return self._stopping_thread != threading.get_ident() and self._stopped.wait()
 
     @property
     def runner(self) -> Runner:
@@ -350,10 +352,10 @@ class SparkContext:
 
         The elements are pickled immediately. Raises NotPicklable, naming the offending element.
         """
-        count = _count("numSlices", numSlices, self.defaultParallelism)
+        count = _positive_count("numSlices", numSlices, self.defaultParallelism)
         parts = slices(c, count, self._batch)
-        made = self.rdd(Slices(self.next_id(), count, place=place(), slices=parts))
-        return made.mapPartitions(flatten) if isinstance(c, range) else made
+        result = self.rdd(Slices(self.next_id(), count, place=call_site(), slices=parts))
+        return result.mapPartitions(flatten) if isinstance(c, range) else result
 
     def range(
         self, start: int, end: int | None = None, step: int = 1, numSlices: int | None = None
@@ -364,7 +366,7 @@ class SparkContext:
 
     def emptyRDD(self) -> RDD[Any]:
         """Create an RDD with no elements and no partitions."""
-        return self.rdd(Slices(self.next_id(), 0, place=place(), slices=()))
+        return self.rdd(Slices(self.next_id(), 0, place=call_site(), slices=()))
 
     def union(self, rdds: Sequence[RDD[Any]]) -> RDD[Any]:
         """Concatenate RDDs. If all have the same partitioner, merge them partition by partition."""
@@ -375,10 +377,12 @@ class SparkContext:
         if first is not None and all(each.partitioner == first for each in parents):
             count = first.partitions
             return self.rdd(
-                Together(self.next_id(), count, parents, partitioner=first, place=place())
+                PartitionerAwareUnion(
+                    self.next_id(), count, parents, partitioner=first, place=call_site()
+                )
             )
         count = sum(each.partitions for each in parents)
-        return self.rdd(Union(self.next_id(), count, parents, place=place()))
+        return self.rdd(Union(self.next_id(), count, parents, place=call_site()))
 
     # --- Reading files ---------------------------------------------------------------------------
 
@@ -390,44 +394,46 @@ class SparkContext:
         The input is split into at least `minPartitions` parts, but compressed files are never
         split. With `use_unicode=False`, lines are bytes.
         """
-        files = paths.listed(name)
-        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
-        read = file_input.text if use_unicode else file_input.lines
-        return self._pieces(file_input.split_evenly(files, wanted), read)
+        files = paths.list_files(name)
+        wanted = _positive_count("minPartitions", minPartitions or None, self.defaultMinPartitions)
+        read = file_input.read_text if use_unicode else file_input.read_lines
+        return self._file_rdd(file_input.split_evenly(files, wanted), read)
 
     def wholeTextFiles(
         self, path: str, minPartitions: int | None = None, use_unicode: bool = True
     ) -> RDD[Any]:
         """Read text files as `(path, content)` pairs. Intended for many small files."""
-        files = paths.listed(path, skip_directories=True)
-        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
-        read = file_input.whole_text if use_unicode else file_input.whole_bytes
-        return self._pieces(file_input.whole(files, wanted), read)
+        files = paths.list_files(path, skip_directories=True)
+        wanted = _positive_count("minPartitions", minPartitions or None, self.defaultMinPartitions)
+        read = file_input.read_whole_text if use_unicode else file_input.read_whole_bytes
+        return self._file_rdd(file_input.group_files(files, wanted), read)
 
     def binaryFiles(self, path: str, minPartitions: int | None = None) -> RDD[tuple[str, bytes]]:
         """Read binary files as `(path, bytes)` pairs."""
-        files = paths.listed(path, skip_directories=True)
-        wanted = _count("minPartitions", minPartitions or None, self.defaultMinPartitions)
-        return self._pieces(file_input.whole(files, wanted), file_input.content_of)
+        files = paths.list_files(path, skip_directories=True)
+        wanted = _positive_count("minPartitions", minPartitions or None, self.defaultMinPartitions)
+        return self._file_rdd(file_input.group_files(files, wanted), file_input.read_binary)
 
     def binaryRecords(self, path: str, recordLength: int) -> RDD[bytes]:
         """Read binary files as fixed-length records of `recordLength` bytes."""
-        size = _count("recordLength", recordLength, 1)
-        files = paths.listed(path)
+        size = _positive_count("recordLength", recordLength, 1)
+        files = paths.list_files(path)
         pieces = file_input.split_evenly(files, self.defaultMinPartitions, size)
-        return self._pieces(pieces, partial(file_input.records, size))
+        return self._file_rdd(pieces, partial(file_input.read_records, size))
 
     def pickleFile(self, name: str, minPartitions: int | None = None) -> RDD[Any]:
         """Read the output of `RDD.saveAsPickleFile`, with one partition per file."""
-        return self._pieces(file_input.each_alone(paths.listed(name)), file_input.unpickled)
+        return self._file_rdd(
+            file_input.one_per_file(paths.list_files(name)), file_input.read_pickles
+        )
 
-    def _pieces(
+    def _file_rdd(
         self,
-        pieces: Sequence[Sequence[file_input.Piece]],
-        read: Callable[[file_input.Piece], Iterator[Any]],
+        pieces: Sequence[Sequence[file_input.FileSplit]],
+        read: Callable[[file_input.FileSplit], Iterator[Any]],
     ) -> RDD[Any]:
-        node = file_input.Pieces(
-            self.next_id(), len(pieces), place=place(), pieces=pieces, read=read
+        node = file_input.FileSource(
+            self.next_id(), len(pieces), place=call_site(), pieces=pieces, read=read
         )
         return self.rdd(node)
 
@@ -468,11 +474,11 @@ class SparkContext:
 
     def addJobTag(self, tag: str) -> None:
         """Add a tag to this thread's jobs. Raises ValueError if it is empty or contains a comma."""
-        self._set_tags(self.getJobTags() | {_checked(tag)})
+        self._set_tags(self.getJobTags() | {_check_tag(tag)})
 
     def removeJobTag(self, tag: str) -> None:
         """Remove a tag from this thread's future jobs, if it is set."""
-        self._set_tags(self.getJobTags() - {_checked(tag)})
+        self._set_tags(self.getJobTags() - {_check_tag(tag)})
 
     def getJobTags(self) -> set[str]:
         """Return the tags applied to this thread's jobs."""
@@ -518,7 +524,7 @@ class SparkContext:
 
     def cancelJobsWithTag(self, tag: str) -> None:
         """Cancel the running jobs that have `tag`."""
-        self.runner.cancel_tag(_checked(tag), f"jobs with the tag {tag} were cancelled")
+        self.runner.cancel_tag(_check_tag(tag), f"jobs with the tag {tag} were cancelled")
 
     def cancelAllJobs(self) -> None:
         """Cancel all running jobs."""
@@ -554,7 +560,7 @@ class SparkContext:
         node: Node,
         function: Callable[[int, Iterator[Any]], U],
         splits: Sequence[int] | None = None,
-    ) -> Coming[U]:
+    ) -> JobResults[U]:
         """Start a job and return an iterator over its results in completion order."""
         wanted = list(range(node.partitions) if splits is None else splits)
         for each in wanted:
@@ -575,7 +581,7 @@ class SparkContext:
             local_properties,
         )
         results = self.runner.run(job) if wanted else None
-        return Coming(results, wanted, partial(self._write_checkpoints, node))
+        return JobResults(results, wanted, partial(self._write_checkpoints, node))
 
     # --- Checkpoints -----------------------------------------------------------------------------
 
@@ -584,7 +590,7 @@ class SparkContext:
 
         Each context writes to its own subdirectory. Checkpoints are not deleted.
         """
-        fs, path = opened(dirName)
+        fs, path = resolve(dirName)
         path = f"{path.rstrip('/')}/{uuid.uuid4()}"
         fs.makedirs(path)
         self._checkpoint_dir = url_of(fs, path)
@@ -595,13 +601,13 @@ class SparkContext:
 
     def mark(self, node: Node) -> None:
         """Mark `node` to be checkpointed after the next job that uses it."""
-        with self._marking:
+        with self._checkpoint_lock:
             if not node.checkpoint:
                 self._marked[node.id] = node
 
     def _write_checkpoints(self, node: Node) -> None:
-        with self._marking:
-            found = checkpoints.marked(node, set(self._marked)) if self._marked else []
+        with self._checkpoint_lock:
+            found = checkpoints.find_marked(node, set(self._marked)) if self._marked else []
             for each in found:
                 del self._marked[each.id]
         for each in found:
@@ -620,7 +626,7 @@ class SparkContext:
 
         Raises TypeError if `value` is not a number and `accum_param` is None.
         """
-        return accumulators.registered(value, accum_param)
+        return accumulators.create(value, accum_param)
 
     def addFile(self, path: str, recursive: bool = False) -> None:
         """Distribute a file to the tasks of later jobs, which find it with `SparkFiles.get`.
@@ -628,12 +634,12 @@ class SparkContext:
         `path` is a local path or fsspec URL. Adding it again has no effect. Raises InvalidValue if
         it does not exist or is a directory.
         """
-        fs, source = opened(path)
+        fs, source = resolve(path)
         self._add(fs, source, python=False)
 
     def addPyFile(self, path: str) -> None:
         """Make a module or zip file importable in the driver and in the tasks of later jobs."""
-        fs, source = opened(path)
+        fs, source = resolve(path)
         name = PurePosixPath(source).name
         self._add(fs, source, python=True)
         assert self._files is not None
@@ -650,14 +656,14 @@ class SparkContext:
         part of `path` after `#`. Raises InvalidValue if the file is missing or not an archive.
         """
         url, _, name = path.partition("#")
-        fs, source = opened(url)
+        fs, source = resolve(url)
         listed = url_of(fs, source) + path[len(url) :]
         if listed in self._archives:
             return
-        copy = self._copied(fs, source, PACKED + (name or PurePosixPath(source).name))
+        copy = self._copy_file(fs, source, ARCHIVE_PREFIX + (name or PurePosixPath(source).name))
         if not is_archive(copy):
             raise InvalidValue("path", path, "is not a zip or tar file")
-        self.runner.add_file(self._kept(copy), python=False)
+        self.runner.add_file(self._pin_file(copy), python=False)
         self._archives.append(listed)
 
     @property
@@ -673,11 +679,11 @@ class SparkContext:
     def _add(self, fs: Any, source: str, *, python: bool) -> None:
         url = url_of(fs, source)
         if url not in self._added:
-            copy = self._copied(fs, source, PurePosixPath(source).name)
-            self.runner.add_file(self._kept(copy), python=python)
+            copy = self._copy_file(fs, source, PurePosixPath(source).name)
+            self.runner.add_file(self._pin_file(copy), python=python)
             self._added.append(url)
 
-    def _copied(self, fs: Any, source: str, name: str) -> Path:
+    def _copy_file(self, fs: Any, source: str, name: str) -> Path:
         """Copy `source` into the driver's files directory as `name`, replacing any existing
         file.
         """
@@ -698,21 +704,21 @@ class SparkContext:
             unfinished.rename(copy)
         return copy
 
-    def _kept(self, copy: Path) -> str:
+    def _pin_file(self, copy: Path) -> str:
         """Return a hard link to `copy` that survives replacement by a file of the same name."""
-        kept = Path(tempfile.mkdtemp(prefix=".added-", dir=copy.parent)) / copy.name
-        os.link(copy, kept)
-        return str(kept)
+        link = Path(tempfile.mkdtemp(prefix=".added-", dir=copy.parent)) / copy.name
+        os.link(copy, link)
+        return str(link)
 
     if not TYPE_CHECKING:  # otherwise mypy accepts any attribute
 
         def __getattr__(self, name: str) -> NoReturn:
-            if name in ABSENT:
-                raise Unsupported(f"SparkContext.{name} is not supported: {ABSENT[name]}")
+            if name in UNSUPPORTED:
+                raise Unsupported(f"SparkContext.{name} is not supported: {UNSUPPORTED[name]}")
             raise AttributeError(f"SparkContext has no attribute {name!r}", name=name, obj=self)
 
 
-def _checked(tag: str) -> str:
+def _check_tag(tag: str) -> str:
     if not tag or "," in tag:
         raise ValueError("Spark job tag cannot be an empty string or contain a comma")
     return tag
@@ -722,7 +728,7 @@ def _index(pair: tuple[int, Any]) -> int:
     return pair[0]
 
 
-def _count(name: str, given: int | None, default: int) -> int:
+def _positive_count(name: str, given: int | None, default: int) -> int:
     if given is None:
         return default
     if int(given) < 1:
@@ -739,7 +745,7 @@ def _remove(directory: Path, pid: int) -> None:
 _HADOOP = "it needs Hadoop's classes, and there is no JVM; use textFile or pickleFile"
 
 # Unsupported PySpark attributes -> the reason shown in the error.
-ABSENT = {
+UNSUPPORTED = {
     **dict.fromkeys(("_gateway", "_jsc", "_jvm"), "there is no JVM"),
     "dump_profiles": "tasks are not profiled",
     "show_profiles": "tasks are not profiled",

@@ -31,10 +31,10 @@ class JobContext(Protocol):
         node: Node,
         function: Callable[[int, Iterator[Any]], U],
         splits: Sequence[int] | None = None,
-    ) -> Coming[U]: ...
+    ) -> JobResults[U]: ...
 
 
-class Coming(Iterator[tuple[int, U]]):
+class JobResults(Iterator[tuple[int, U]]):
     """An iterator of (index in `splits`, result) for a running job, in completion order.
 
     `results` is None for a job without partitions. `ended` is called after the last result.

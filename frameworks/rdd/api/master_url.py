@@ -15,27 +15,27 @@ from frameworks.rdd.conf import SparkConf
 from frameworks.rdd.core.runner import Runner
 from frameworks.rdd.driver.backend import Backend
 from frameworks.rdd.driver.engine import Engine
-from frameworks.rdd.driver.scheduler_config import rules_of
-from frameworks.rdd.ui.server import Page
+from frameworks.rdd.driver.scheduler_config import scheduler_options
+from frameworks.rdd.ui.server import StatusServer
 from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
-    from frameworks.rdd.ui.progress import Bars
+    from frameworks.rdd.ui.progress import ProgressBars
 
-_FOREIGN = ("spark://", "k8s://", "sc://")
+_UNSUPPORTED_SCHEMES = ("spark://", "k8s://", "sc://")
 _LOCAL = re.compile(r"local(?:\[\s*(\*|[0-9]{1,9})\s*(?:,\s*([0-9]{1,9})\s*)?\])?")
 
 
 @dataclass(frozen=True, slots=True)
-class Local:
+class LocalMaster:
     """A parsed `local[N, F]` master: N concurrent tasks, and F failures of a task fail its job."""
 
     slots: int
     failures: int = 1
 
 
-def local(master: str) -> Local | None:
-    """Parse `local`, `local[4]`, `local[*]` or `local[4, 2]`; return None for other masters.
+def parse_local(master: str) -> LocalMaster | None:
+    """Parse `parse_local`, `local[4]`, `local[*]` or `local[4, 2]`; return None for other masters.
 
     Raises InvalidValue for a malformed local master.
     """
@@ -48,30 +48,30 @@ def local(master: str) -> Local | None:
     failures = int(found[2] or 1)
     if slots < 1 or failures < 1:
         raise InvalidValue("master", master, "slots and failures must be 1 or more")
-    return Local(slots, failures)
+    return LocalMaster(slots, failures)
 
 
 def check(master: str) -> None:
     """Raise InvalidValue unless `master` is local[...] or the address of a mesos-py cluster."""
-    if master in ("yarn", "yarn-client", "yarn-cluster") or master.startswith(_FOREIGN):
+    if master in ("yarn", "yarn-client", "yarn-cluster") or master.startswith(_UNSUPPORTED_SCHEMES):
         raise InvalidValue("master", master, "is not supported: use local[N], HOST:PORT or zk://")
-    local(master)
+    parse_local(master)
 
 
-def _page(values: Mapping[str, str]) -> Page | None:
+def _status_server(values: Mapping[str, str]) -> StatusServer | None:
     if not properties.UI.of(values):
         return None
     title = properties.APP_NAME.of(values) or "RDD"
-    return Page(title, properties.UI_HOST.of(values), properties.UI_PORT.of(values))
+    return StatusServer(title, properties.UI_HOST.of(values), properties.UI_PORT.of(values))
 
 
-def _bars(values: Mapping[str, str]) -> Bars | None:
+def _progress_bars(values: Mapping[str, str]) -> ProgressBars | None:
     if not properties.PROGRESS.of(values) or sys.stderr is None or not sys.stderr.isatty():
         return None
     # Imported lazily: only terminals need rich.
-    from frameworks.rdd.ui.progress import Bars
+    from frameworks.rdd.ui.progress import ProgressBars
 
-    return Bars()
+    return ProgressBars()
 
 
 def start(conf: SparkConf) -> Runner:
@@ -83,17 +83,17 @@ def start(conf: SparkConf) -> Runner:
     values = dict(conf.getAll())
     master = properties.MASTER.of(values)
     check(master)
-    here = local(master)
+    local = parse_local(master)
     backend: Backend
-    if here is not None:
-        backend = LocalBackend(here.slots, values)
-        rules = rules_of(values, max_failures=here.failures)
+    if local is not None:
+        backend = LocalBackend(local.slots, values)
+        rules = scheduler_options(values, max_failures=local.failures)
     else:
         # Imported lazily: local[N] does not need the scheduler SDK.
         from frameworks.rdd.backends.mesos import MesosBackend
 
         backend = MesosBackend(master.removeprefix("mesos://"), values)
-        rules = rules_of(values)
-    engine = Engine(backend, rules, page=_page(values), bars=_bars(values))
+        rules = scheduler_options(values)
+    engine = Engine(backend, rules, page=_status_server(values), bars=_progress_bars(values))
     engine.start()
     return engine

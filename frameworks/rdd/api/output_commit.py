@@ -16,7 +16,7 @@ from typing import IO, TYPE_CHECKING, Any, Final
 
 import cloudpickle
 
-from frameworks.rdd.compute.paths import opened, wrapped
+from frameworks.rdd.compute.paths import resolve, wrap_codec
 from frameworks.rdd.taskcontext import TaskContext
 from mesos_py.errors import AlreadyExists
 
@@ -37,7 +37,7 @@ def save(ctx: JobContext, node: Node, directory: str, writer: Writer, extension:
 
     Raises AlreadyExists if `directory` exists. If the job fails, the directory is removed.
     """
-    fs, root = opened(directory)
+    fs, root = resolve(directory)
     try:
         if fs.exists(root):
             raise FileExistsError
@@ -79,24 +79,24 @@ def _write(
     elements: Iterator[Any],
 ) -> str:
     """Write a partition to this attempt's temporary file and return its path."""
-    fs, _ = opened(directory)
+    fs, _ = resolve(directory)
     context = TaskContext.get()
     assert context is not None, "not running in a task"
     path = f"{attempts}/{part_name(split)}-{context.taskAttemptId()}{extension}"
     with fs.open(path, "wb") as file:
-        with wrapped(file, extension, "wb") as packed:
+        with wrap_codec(file, extension, "wb") as packed:
             writer(packed, elements)
     return path
 
 
-def text(file: IO[bytes], elements: Iterator[Any]) -> None:
+def write_text(file: IO[bytes], elements: Iterator[Any]) -> None:
     """Write one line per element: bytes unchanged, anything else converted with `str`."""
     for each in elements:
         line = each if isinstance(each, bytes) else str(each).encode()
         file.write(line + b"\n")
 
 
-def pickles(batch: int, file: IO[bytes], elements: Iterator[Any]) -> None:
+def write_pickles(batch: int, file: IO[bytes], elements: Iterator[Any]) -> None:
     """Write the elements as consecutive pickled lists of `batch` elements (0 means 256)."""
     size = batch if batch > 0 else _BATCH
     while items := list(itertools.islice(elements, size)):

@@ -23,9 +23,9 @@ from typing import TYPE_CHECKING, Any, Generic, NoReturn, Protocol, TypeVar
 
 from frameworks.rdd.api import approximate, output_commit
 from frameworks.rdd.api.approximate import BoundedFloat
-from frameworks.rdd.api.call_site import place
+from frameworks.rdd.api.call_site import call_site
 from frameworks.rdd.api.capture import capture
-from frameworks.rdd.api.jobs import Coming, JobContext
+from frameworks.rdd.api.jobs import JobContext, JobResults
 from frameworks.rdd.api.parallelism import inherited_partitions
 from frameworks.rdd.compute import (
     actions,
@@ -39,7 +39,7 @@ from frameworks.rdd.compute import (
     sorting,
     transformations,
 )
-from frameworks.rdd.compute.hashing import one_nan, portable_hash
+from frameworks.rdd.compute.hashing import canonical_key, portable_hash
 from frameworks.rdd.compute.lineage import (
     Aggregator,
     Coalesced,
@@ -92,7 +92,7 @@ class RDD(Generic[T]):
         self._capture: Node | None = None
         self.ctx = ctx
         self.is_checkpointed = False
-        self._locally = False
+        self._locally_checkpointed = False
 
     @property
     def node(self) -> Node:
@@ -137,7 +137,7 @@ class RDD(Generic[T]):
         return self.node.partitions
 
     def __repr__(self) -> str:
-        return _described(self.node)
+        return _describe(self.node)
 
     def __reduce__(self) -> NoReturn:
         raise NotPicklable(
@@ -147,14 +147,16 @@ class RDD(Generic[T]):
             rdd=self.node.id,
         )
 
-    def _mapped(self, function: PartitionFunction, keeps: bool = False) -> RDD[Any]:
+    def _map_partitions(
+        self, function: PartitionFunction, preserves_partitioning: bool = False
+    ) -> RDD[Any]:
         """Return an RDD that applies `function` to each partition."""
         node = Mapped(
             self.ctx.next_id(),
             self.node.partitions,
             (self.node,),
-            partitioner=self.node.partitioner if keeps else None,
-            place=place(),
+            partitioner=self.node.partitioner if preserves_partitioning else None,
+            place=call_site(),
             function=function,
             live=True,
         )
@@ -215,7 +217,7 @@ class RDD(Generic[T]):
         preservesPartitioning: bool = False,
     ) -> RDD[U]:
         """Return an RDD of the results of `f(index, iterator)` for each partition."""
-        return self._mapped(f, preservesPartitioning)
+        return self._map_partitions(f, preservesPartitioning)
 
     def mapPartitionsWithSplit(
         self,
@@ -228,17 +230,19 @@ class RDD(Generic[T]):
             FutureWarning,
             stacklevel=2,
         )
-        return self._mapped(f, preservesPartitioning)
+        return self._map_partitions(f, preservesPartitioning)
 
     def mapPartitions(
         self, f: Callable[[Iterator[T]], Iterable[U]], preservesPartitioning: bool = False
     ) -> RDD[U]:
         """Return an RDD of the results of `f(iterator)` for each partition."""
-        return self._mapped(partial(transformations.map_partition, f), preservesPartitioning)
+        return self._map_partitions(
+            partial(transformations.map_partition, f), preservesPartitioning
+        )
 
     def glom(self) -> RDD[list[T]]:
         """Return an RDD in which each partition becomes a single list."""
-        return self._mapped(transformations.glom)
+        return self._map_partitions(transformations.glom)
 
     def coalesce(self, numPartitions: int, shuffle: bool = False) -> RDD[T]:
         """Merge adjacent partitions into `numPartitions` partitions.
@@ -249,12 +253,12 @@ class RDD(Generic[T]):
         if numPartitions < 1:
             raise ValueError("Number of partitions must be positive.")
         if shuffle:
-            return self._spread(numPartitions)
+            return self._round_robin(numPartitions)
         before = self.node.partitions
         after = min(numPartitions, before)
         groups = [range(i * before // after, (i + 1) * before // after) for i in range(after)]
         node = Coalesced(
-            self.ctx.next_id(), after, (self._captured(),), place=place(), groups=groups
+            self.ctx.next_id(), after, (self._captured(),), place=call_site(), groups=groups
         )
         return self.ctx.rdd(node)
 
@@ -268,41 +272,43 @@ class RDD(Generic[T]):
             env: Variables to add to the executor's environment.
             checkCode: Whether a non-zero exit code fails the task.
         """
-        return self._mapped(partial(pipe.through, command, dict(env or {}), checkCode))
+        return self._map_partitions(
+            partial(pipe.pipe_partition, command, dict(env or {}), checkCode)
+        )
 
     # --- Element transformations -----------------------------------------------------------------
 
     def map(self, f: Callable[[T], U], preservesPartitioning: bool = False) -> RDD[U]:
         """Return an RDD of `f(element)` for each element."""
-        return self._mapped(partial(transformations.map_elements, f), preservesPartitioning)
+        return self._map_partitions(partial(transformations.map_elements, f), preservesPartitioning)
 
     def flatMap(self, f: Callable[[T], Iterable[U]], preservesPartitioning: bool = False) -> RDD[U]:
         """Apply `f` to each element and concatenate the resulting iterables."""
-        return self._mapped(partial(transformations.flat_map, f), preservesPartitioning)
+        return self._map_partitions(partial(transformations.flat_map, f), preservesPartitioning)
 
     def filter(self, f: Callable[[T], Any]) -> RDD[T]:
         """Return an RDD of the elements for which `f` returns a true value."""
-        return self._mapped(partial(transformations.filter_elements, f), True)
+        return self._map_partitions(partial(transformations.filter_elements, f), True)
 
     def keyBy(self, f: Callable[[T], U]) -> RDD[tuple[U, T]]:
         """Return an RDD of `(f(element), element)` pairs."""
-        return self._mapped(partial(transformations.key_by, f))
+        return self._map_partitions(partial(transformations.key_by, f))
 
     def keys(self) -> RDD[Any]:
         """Return an RDD of the key of each pair."""
-        return self._mapped(transformations.keys)
+        return self._map_partitions(transformations.keys)
 
     def values(self) -> RDD[Any]:
         """Return an RDD of the value of each pair."""
-        return self._mapped(transformations.values)
+        return self._map_partitions(transformations.values)
 
     def mapValues(self, f: Callable[[Any], Any]) -> RDD[Any]:
         """Apply `f` to the value of each pair, preserving keys and partitioning."""
-        return self._mapped(partial(transformations.map_values, f), True)
+        return self._map_partitions(partial(transformations.map_values, f), True)
 
     def flatMapValues(self, f: Callable[[Any], Iterable[Any]]) -> RDD[Any]:
         """Pair each key with every item of `f(value)`, preserving partitioning."""
-        return self._mapped(partial(transformations.flat_map_values, f), True)
+        return self._map_partitions(partial(transformations.flat_map_values, f), True)
 
     # --- Combining RDDs --------------------------------------------------------------------------
 
@@ -321,7 +327,7 @@ class RDD(Generic[T]):
             self.ctx.next_id(),
             self.node.partitions * other.node.partitions,
             (self._captured(), other._captured()),
-            place=place(),
+            place=call_site(),
         )
         return self.ctx.rdd(node)
 
@@ -337,7 +343,7 @@ class RDD(Generic[T]):
             self.ctx.next_id(),
             self.node.partitions,
             (capture(self.ctx, self.node), capture(self.ctx, other.node)),
-            place=place(),
+            place=call_site(),
             function=transformations.zip_partitions,
         )
         return self.ctx.rdd(node)
@@ -347,7 +353,7 @@ class RDD(Generic[T]):
 
         The elements of partition k of n get the ids k, k + n, k + 2n and so on.
         """
-        return self._mapped(partial(transformations.with_unique_id, self.node.partitions))
+        return self._map_partitions(partial(transformations.with_unique_id, self.node.partitions))
 
     def zipWithIndex(self) -> RDD[tuple[T, int]]:
         """Pair each element with its zero-based index, in partition order.
@@ -359,7 +365,7 @@ class RDD(Generic[T]):
             before = list(range(self.node.partitions - 1))
             for count in self.ctx.run(self.node, transformations.count_elements, before):
                 starts.append(starts[-1] + count)
-        return self._mapped(partial(transformations.with_index, starts))
+        return self._map_partitions(partial(transformations.with_index, starts))
 
     # --- Collecting actions ----------------------------------------------------------------------
 
@@ -382,16 +388,16 @@ class RDD(Generic[T]):
         return self._iterate(self._captured(), prefetchPartitions)
 
     def _iterate(self, node: Node, prefetchPartitions: bool) -> Generator[T, None, None]:
-        coming: deque[Coming[list[T]]] = deque()
+        pending: deque[JobResults[list[T]]] = deque()
         try:
             for split in range(self.node.partitions):
-                coming.append(self.ctx.results(node, actions.collect, [split]))
-                if len(coming) > int(prefetchPartitions):
-                    yield from _only(coming.popleft())
-            while coming:
-                yield from _only(coming.popleft())
+                pending.append(self.ctx.results(node, actions.collect, [split]))
+                if len(pending) > int(prefetchPartitions):
+                    yield from _single_result(pending.popleft())
+            while pending:
+                yield from _single_result(pending.popleft())
         finally:
-            for each in coming:
+            for each in pending:
                 each.close()
 
     def take(self, num: int) -> list[T]:
@@ -428,7 +434,7 @@ class RDD(Generic[T]):
 
     def top(self, num: int, key: Callable[[T], Any] | None = None) -> list[T]:
         """Return the `num` largest elements in descending order."""
-        return self._extreme(heapq.nlargest, num, key)
+        return self._select_top(heapq.nlargest, num, key)
 
     def takeOrdered(self, num: int, key: Callable[[T], Any] | None = None) -> list[T]:
         """Return the `num` smallest elements in ascending order.
@@ -437,9 +443,9 @@ class RDD(Generic[T]):
         """
         if num < 0:
             raise ValueError("top N cannot be negative.")
-        return self._extreme(heapq.nsmallest, num, key)
+        return self._select_top(heapq.nsmallest, num, key)
 
-    def _extreme(self, pick: Callable[..., list[Any]], num: int, key: Any) -> list[T]:
+    def _select_top(self, pick: Callable[..., list[Any]], num: int, key: Any) -> list[T]:
         parts = self.ctx.run(self.node, partial(actions.select_top, pick, num, key))
         found: list[T] = pick(num, itertools.chain.from_iterable(parts), key=key)
         return found
@@ -492,7 +498,7 @@ class RDD(Generic[T]):
         """
         _check_depth(depth)
         levels = self.mapPartitions(partial(actions.tree_reduce_leaf, f))
-        found = levels._tree(partial(actions.merge_optional, f), depth)
+        found = levels._tree_merge(partial(actions.merge_optional, f), depth)
         if not found:
             raise ValueError("Cannot reduce empty RDD.")
         return found[0]  # type: ignore[no-any-return]
@@ -512,9 +518,9 @@ class RDD(Generic[T]):
         if not self.node.partitions:
             return zeroValue
         levels = self.mapPartitions(partial(actions.tree_aggregate_leaf, zeroValue, seqOp))
-        return levels._tree(partial(actions.merge_optional, combOp), depth)[0]  # type: ignore[no-any-return]
+        return levels._tree_merge(partial(actions.merge_optional, combOp), depth)[0]  # type: ignore[no-any-return]
 
-    def _tree(self, both: Callable[[Any, Any], Any], depth: int) -> list[Any]:
+    def _tree_merge(self, both: Callable[[Any, Any], Any], depth: int) -> list[Any]:
         """Merge per-partition results, each a list of at most one value, in a tree of shuffles."""
         parts = self.node.partitions
         scale = max(math.ceil(parts ** (1 / depth)), 2)
@@ -539,7 +545,7 @@ class RDD(Generic[T]):
         total: dict[Any, int] = defaultdict(int)
         for part in self.ctx.run(self.node, function):
             for key, count in part.items():
-                total[one_nan(key)] += count
+                total[canonical_key(key)] += count
         return total
 
     def collectAsMap(self) -> dict[Any, Any]:
@@ -552,7 +558,7 @@ class RDD(Generic[T]):
         merged: dict[Any, Any] = {}
         for part in self.ctx.run(self.node, partial(actions.reduce_by_key, func)):
             for key, value in part.items():
-                key = one_nan(key)
+                key = canonical_key(key)
                 merged[key] = func(merged[key], value) if key in merged else value
         return merged
 
@@ -568,7 +574,7 @@ class RDD(Generic[T]):
         partitioner = self._partitioner(numPartitions, partitionFunc)
         if self.partitioner == partitioner:
             return self
-        return self._shuffled(partitioner)
+        return self._shuffle(partitioner)
 
     def _partitioner(
         self, numPartitions: int | None, partitionFunc: Callable[[Any], int]
@@ -583,7 +589,7 @@ class RDD(Generic[T]):
             return self.ctx.defaultParallelism
         return inherited_partitions(self.node)
 
-    def _shuffled(
+    def _shuffle(
         self,
         partitioner: lineage.Partitioner,
         aggregator: Aggregator | None = None,
@@ -608,7 +614,7 @@ class RDD(Generic[T]):
             partitioner.partitions,
             shuffle=dependency,
             partitioner=partitioner,
-            place=place(),
+            place=call_site(),
         )
         if aggregator is not None or ordering is not None:
             node.function = partial(replace, aggregator=aggregator, ordering=ordering)
@@ -629,11 +635,11 @@ class RDD(Generic[T]):
         further values, and `mergeCombiners` merges results across partitions. Both merge functions
         may modify and return their first argument.
         """
-        return self._combined(
+        return self._combine(
             Aggregator(createCombiner, mergeValue, mergeCombiners), numPartitions, partitionFunc
         )
 
-    def _combined(
+    def _combine(
         self,
         aggregator: Aggregator,
         numPartitions: int | None,
@@ -644,13 +650,13 @@ class RDD(Generic[T]):
         partitioner = self._partitioner(numPartitions, partitionFunc)
         if self.partitioner == partitioner:
             # All values of a key are in one partition already.
-            return self._mapped(partial(by_key.combine, aggregator), True)
-        return self._shuffled(partitioner, aggregator, map_side=map_side)
+            return self._map_partitions(partial(by_key.combine, aggregator), True)
+        return self._shuffle(partitioner, aggregator, map_side=map_side)
 
-    def _spread(self, numPartitions: int) -> RDD[T]:
+    def _round_robin(self, numPartitions: int) -> RDD[T]:
         """Shuffle elements round-robin, from a different starting point in each input partition."""
-        placed = self._mapped(partial(by_key.round_robin_keys, numPartitions))
-        return placed._shuffled(Partitioner(numPartitions, by_key.identity)).values()
+        placed = self._map_partitions(partial(by_key.round_robin_keys, numPartitions))
+        return placed._shuffle(Partitioner(numPartitions, by_key.identity)).values()
 
     def repartition(self, numPartitions: int) -> RDD[T]:
         """Shuffle the elements evenly into `numPartitions` partitions."""
@@ -702,7 +708,7 @@ class RDD(Generic[T]):
         For aggregations such as sums, `reduceByKey` shuffles much less data.
         """
         lists = Aggregator(by_key.create_list, by_key.append_value, by_key.merge_lists)
-        grouped = self._combined(lists, numPartitions, partitionFunc, map_side=False)
+        grouped = self._combine(lists, numPartitions, partitionFunc, map_side=False)
         return grouped.mapValues(ResultIterable)
 
     def groupBy(
@@ -716,7 +722,11 @@ class RDD(Generic[T]):
 
     def distinct(self, numPartitions: int | None = None) -> RDD[T]:
         """Return the distinct elements, keeping the first of equal ones."""
-        return self._mapped(by_key.as_keys).reduceByKey(by_key.keep_first, numPartitions).keys()
+        return (
+            self._map_partitions(by_key.as_keys)
+            .reduceByKey(by_key.keep_first, numPartitions)
+            .keys()
+        )
 
     def lookup(self, key: Any) -> list[Any]:
         """Return all values of `key`. Scans only one partition if the RDD has a partitioner."""
@@ -726,81 +736,85 @@ class RDD(Generic[T]):
         parts = self.ctx.run(self.node, partial(by_key.lookup, key), splits)
         return [value for part in parts for value in part]
 
-    def _lists(self, others: Sequence[RDD[Any]], numPartitions: int | None) -> RDD[Any]:
+    def _cogroup(self, others: Sequence[RDD[Any]], numPartitions: int | None) -> RDD[Any]:
         """Group values by key into one list per input RDD. All joins are built on this.
 
         Inputs that already have the target partitioner are not shuffled.
         """
         every = [self, *others]
-        tagged = [each._mapped(partial(joins.tag_values, i), True) for i, each in enumerate(every)]
+        tagged = [
+            each._map_partitions(partial(joins.tag_values, i), True) for i, each in enumerate(every)
+        ]
         together = self.ctx.union(tagged)
         partitioner = together._partitioner(numPartitions, portable_hash)
-        if together.partitioner != partitioner and _some_placed(every, partitioner):
+        if together.partitioner != partitioner and _any_partitioned_by(every, partitioner):
             count = partitioner.numPartitions
             together = self.ctx.union([each.partitionBy(count) for each in tagged])
         width = len(every)
         lists = Aggregator(
             partial(joins.create_groups, width), joins.add_to_groups, joins.merge_groups
         )
-        return together._combined(lists, partitioner.numPartitions, portable_hash, map_side=False)
+        return together._combine(lists, partitioner.numPartitions, portable_hash, map_side=False)
 
     # --- Cogroups --------------------------------------------------------------------------------
 
     def groupWith(self, other: RDD[Any], *others: RDD[Any]) -> RDD[Any]:
         """Cogroup this RDD with any number of others."""
-        return self._lists([other, *others], None).mapValues(joins.to_iterables)
+        return self._cogroup([other, *others], None).mapValues(joins.to_iterables)
 
     def cogroup(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
         """Return `(key, (values, other_values))` for each key in either RDD.
 
         Both groups of values are ResultIterables.
         """
-        return self._lists([other], numPartitions).mapValues(joins.to_iterables)
+        return self._cogroup([other], numPartitions).mapValues(joins.to_iterables)
 
     # --- Joins -----------------------------------------------------------------------------------
 
     def join(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
         """Return `(key, (value, other_value))` for every pair of values with the same key."""
-        return self._joined(other, numPartitions, False, False)
+        return self._join(other, numPartitions, False, False)
 
     def leftOuterJoin(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
         """Join with `other`, yielding `(key, (value, None))` for keys that `other` lacks."""
-        return self._joined(other, numPartitions, False, True)
+        return self._join(other, numPartitions, False, True)
 
     def rightOuterJoin(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
         """Join with `other`, yielding `(key, (None, other_value))` for keys that this RDD lacks."""
-        return self._joined(other, numPartitions, True, False)
+        return self._join(other, numPartitions, True, False)
 
     def fullOuterJoin(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
         """Join with `other`, using None for the side that lacks a key."""
-        return self._joined(other, numPartitions, True, True)
+        return self._join(other, numPartitions, True, True)
 
-    def _joined(
-        self, other: RDD[Any], numPartitions: int | None, left_may: bool, right_may: bool
+    def _join(
+        self, other: RDD[Any], numPartitions: int | None, left_optional: bool, right_optional: bool
     ) -> RDD[Any]:
         """Join with `other`, substituting None when an optional side has no values."""
-        lists = self._lists([other], numPartitions)
-        return lists.flatMapValues(partial(joins.join_values, left_may, right_may))
+        lists = self._cogroup([other], numPartitions)
+        return lists.flatMapValues(partial(joins.join_values, left_optional, right_optional))
 
     # --- Set operations --------------------------------------------------------------------------
 
     def intersectByKey(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
         """Return the pairs whose keys also occur in `other`."""
-        return self._lists([other], numPartitions).flatMapValues(partial(joins.filter_left, True))
+        return self._cogroup([other], numPartitions).flatMapValues(partial(joins.filter_left, True))
 
     def subtractByKey(self, other: RDD[Any], numPartitions: int | None = None) -> RDD[Any]:
         """Return the pairs whose keys do not occur in `other`."""
-        return self._lists([other], numPartitions).flatMapValues(partial(joins.filter_left, False))
+        return self._cogroup([other], numPartitions).flatMapValues(
+            partial(joins.filter_left, False)
+        )
 
     def subtract(self, other: RDD[T], numPartitions: int | None = None) -> RDD[T]:
         """Return the elements that do not occur in `other`, keeping duplicates."""
-        here, there = self.map(joins.as_key), other.map(joins.as_key)
-        return here.subtractByKey(there, numPartitions).keys()
+        left, right = self.map(joins.as_key), other.map(joins.as_key)
+        return left.subtractByKey(right, numPartitions).keys()
 
     def intersection(self, other: RDD[T]) -> RDD[T]:
         """Return the distinct elements that occur in both RDDs."""
-        here, there = self.map(joins.as_key), other.map(joins.as_key)
-        return here._lists([there], None).filter(joins.in_all_groups).keys()
+        left, right = self.map(joins.as_key), other.map(joins.as_key)
+        return left._cogroup([right], None).filter(joins.in_all_groups).keys()
 
     # --- Sorting ---------------------------------------------------------------------------------
 
@@ -813,7 +827,7 @@ class RDD(Generic[T]):
     ) -> RDD[Any]:
         """Partition the pairs as `partitionBy` does and sort each partition by `keyfunc(key)`."""
         partitioner = self._partitioner(numPartitions, partitionFunc)
-        return self._shuffled(partitioner, ordering=Ordering(keyfunc, ascending))
+        return self._shuffle(partitioner, ordering=Ordering(keyfunc, ascending))
 
     def sortByKey(
         self,
@@ -831,15 +845,15 @@ class RDD(Generic[T]):
         ordering = Ordering(keyfunc, bool(ascending))
         if numPartitions == 1 or not self.node.partitions:
             # PySpark keeps whole rows here, whatever their type and length.
-            rows = self.keyBy(sorting.pair_key)._shuffled(
+            rows = self.keyBy(sorting.pair_key)._shuffle(
                 Partitioner(1, sorting.single_partition), ordering=ordering
             )
             return rows.map(itemgetter(1), preservesPartitioning=True)
-        bounds = self._bounds(numPartitions, keyfunc)
+        bounds = self._range_bounds(numPartitions, keyfunc)
         if bounds is None:
             return self
         ranges = Ranges(bounds, keyfunc, ordering.ascending)
-        return self._shuffled(Partitioner(numPartitions, ranges), ordering=ordering)
+        return self._shuffle(Partitioner(numPartitions, ranges), ordering=ordering)
 
     def sortBy(
         self,
@@ -850,28 +864,30 @@ class RDD(Generic[T]):
         """Sort the elements by `keyfunc(element)` across all partitions."""
         return self.keyBy(keyfunc).sortByKey(ascending, numPartitions).values()
 
-    def _bounds(self, numPartitions: int, keyfunc: Callable[[Any], Any] | None) -> list[Any] | None:
+    def _range_bounds(
+        self, numPartitions: int, keyfunc: Callable[[Any], Any] | None
+    ) -> list[Any] | None:
         """Sample the keys and return `numPartitions - 1` range boundaries, or None if empty."""
         wanted = sorting.SAMPLES_PER_RANGE * numPartitions
-        most = -(-3 * wanted // self.node.partitions)
-        parts = self.ctx.run(self.node, partial(sorting.sample_keys, most, keyfunc))
+        limit = -(-3 * wanted // self.node.partitions)
+        parts = self.ctx.run(self.node, partial(sorting.sample_keys, limit, keyfunc))
         total = sum(count for count, _ in parts)
         if not total:
             return None
-        weighed = sorted(
+        weighted = sorted(
             ((key, count / len(keys)) for count, keys in parts for key in keys),
             key=sorting.pair_key,
         )
         bounds: list[Any] = []
         passed = 0.0
-        for key, weight in weighed:
+        for key, weight in weighted:
             while len(bounds) < numPartitions - 1 and (
                 passed + weight > total * (len(bounds) + 1) / numPartitions
             ):
                 bounds.append(key)
             passed += weight
         while len(bounds) < numPartitions - 1:  # compensate for rounding
-            bounds.append(weighed[-1][0])
+            bounds.append(weighted[-1][0])
         return bounds
 
     # --- Sampling --------------------------------------------------------------------------------
@@ -884,7 +900,7 @@ class RDD(Generic[T]):
         """
         if not fraction >= 0:
             raise ValueError("Fraction must be nonnegative.")
-        return self._mapped(
+        return self._map_partitions(
             partial(sampling.sample, withReplacement, fraction, sampling.resolve_seed(seed)), True
         )
 
@@ -901,7 +917,7 @@ class RDD(Generic[T]):
         bounds = [sum(weights[:i]) / total for i in range(len(weights))]
         seed = sampling.resolve_seed(seed)
         return [
-            self._mapped(partial(sampling.sample_range, low, high, seed), True)
+            self._map_partitions(partial(sampling.sample_range, low, high, seed), True)
             for low, high in pairwise([*bounds, 1.0])
         ]
 
@@ -917,16 +933,16 @@ class RDD(Generic[T]):
         count = self.count() if num else 0
         if not count:
             return []
-        chance = random.Random(seed)
+        rng = random.Random(seed)
         if not withReplacement and num >= count:
             found = self.collect()
         else:
             fraction = sampling.fraction_for_size(num, count, withReplacement)
             found = self.sample(withReplacement, fraction, seed).collect()
             while len(found) < num:
-                again = chance.randint(0, sys.maxsize)
+                again = rng.randint(0, sys.maxsize)
                 found = self.sample(withReplacement, fraction, again).collect()
-        chance.shuffle(found)
+        rng.shuffle(found)
         return found[:num]
 
     def sampleByKey(
@@ -938,7 +954,7 @@ class RDD(Generic[T]):
         function = partial(
             sampling.sample_by_key, withReplacement, dict(fractions), sampling.resolve_seed(seed)
         )
-        return self._mapped(function, True)
+        return self._map_partitions(function, True)
 
     # --- Statistics ------------------------------------------------------------------------------
 
@@ -992,16 +1008,16 @@ class RDD(Generic[T]):
         if isinstance(buckets, int):
             if buckets < 1:
                 raise ValueError("number of buckets must be >= 1")
-            ends = [each for part in self.ctx.run(self.node, histograms.span) for each in part]
+            ends = [each for part in self.ctx.run(self.node, histograms.min_max) for each in part]
             if not ends:
                 raise ValueError("can not generate buckets from empty RDD")
             low, high = min(ends), max(ends)
             if low == high or buckets == 1:
                 count = self.filter(histograms.comparable).count()
                 return [low, high], [count]
-            bounds: Sequence[Any] = histograms.evenly(low, high, buckets)
+            bounds: Sequence[Any] = histograms.even_buckets(low, high, buckets)
         elif isinstance(buckets, list | tuple):
-            histograms.checked(buckets)
+            histograms.check_buckets(buckets)
             bounds = buckets
         else:
             raise TypeError("buckets should be a list or tuple or number(int or long)")
@@ -1014,8 +1030,10 @@ class RDD(Generic[T]):
 
     def countApprox(self, timeout: int, confidence: float = 0.95) -> int:
         """Estimate the count from the partitions finished within `timeout` milliseconds."""
-        approximate.checked(timeout, confidence)
-        counts = approximate.within(self.ctx, self.node, transformations.count_elements, timeout)
+        approximate.check_arguments(timeout, confidence)
+        counts = approximate.run_with_timeout(
+            self.ctx, self.node, transformations.count_elements, timeout
+        )
         if len(counts) == self.node.partitions:
             return sum(counts)
         return round(sum(counts) * self.node.partitions / len(counts)) if counts else 0
@@ -1023,16 +1041,16 @@ class RDD(Generic[T]):
     def sumApprox(self, timeout: int, confidence: float = 0.95) -> BoundedFloat:
         """Estimate the sum from the partitions finished within `timeout` milliseconds."""
         stats, done = self._stats_within(timeout, confidence)
-        return approximate.total(stats, done, self.node.partitions, confidence)
+        return approximate.estimate_sum(stats, done, self.node.partitions, confidence)
 
     def meanApprox(self, timeout: int, confidence: float = 0.95) -> BoundedFloat:
         """Estimate the mean from the partitions finished within `timeout` milliseconds."""
         stats, done = self._stats_within(timeout, confidence)
-        return approximate.mean(stats, done, self.node.partitions, confidence)
+        return approximate.estimate_mean(stats, done, self.node.partitions, confidence)
 
     def _stats_within(self, timeout: int, confidence: float) -> tuple[StatCounter, int]:
-        approximate.checked(timeout, confidence)
-        parts = approximate.within(self.ctx, self.node, actions.stats, timeout)
+        approximate.check_arguments(timeout, confidence)
+        parts = approximate.run_with_timeout(self.ctx, self.node, actions.stats, timeout)
         return functools.reduce(StatCounter.mergeStats, parts, StatCounter()), len(parts)
 
     def countApproxDistinct(self, relativeSD: float = 0.05) -> int:
@@ -1041,8 +1059,8 @@ class RDD(Generic[T]):
         `relativeSD` is the relative standard error. Raises ValueError if it is below 0.000017.
         """
         bits = hyperloglog.precision(relativeSD)
-        parts = self.ctx.run(self.node, partial(hyperloglog.count_of, bits))
-        return hyperloglog.estimate(bits, hyperloglog.merged(parts))
+        parts = self.ctx.run(self.node, partial(hyperloglog.partition_registers, bits))
+        return hyperloglog.estimate(bits, hyperloglog.merge(parts))
 
     # --- Output ----------------------------------------------------------------------------------
 
@@ -1058,7 +1076,7 @@ class RDD(Generic[T]):
             InvalidValue: The codec is not supported.
         """
         extension = extension_of(compressionCodecClass)
-        output_commit.save(self.ctx, self.node, path, output_commit.text, extension)
+        output_commit.save(self.ctx, self.node, path, output_commit.write_text, extension)
 
     def saveAsPickleFile(self, path: str, batchSize: int = 10) -> None:
         """Save the elements to a new directory that `SparkContext.pickleFile` can read.
@@ -1066,7 +1084,9 @@ class RDD(Generic[T]):
         `batchSize` elements are pickled together; 0 means 256. Raises AlreadyExists if `path`
         exists.
         """
-        output_commit.save(self.ctx, self.node, path, partial(output_commit.pickles, batchSize), "")
+        output_commit.save(
+            self.ctx, self.node, path, partial(output_commit.write_pickles, batchSize), ""
+        )
 
     # --- Checkpoints -----------------------------------------------------------------------------
 
@@ -1090,7 +1110,7 @@ class RDD(Generic[T]):
 
     def isCheckpointed(self) -> bool:
         """Return whether a checkpoint has been written or `localCheckpoint` was called."""
-        return bool(self._captured().checkpoint) or self._locally
+        return bool(self._captured().checkpoint) or self._locally_checkpointed
 
     def getCheckpointFile(self) -> str | None:
         """Return the directory of the checkpoint, or None if it has not been written."""
@@ -1103,17 +1123,17 @@ class RDD(Generic[T]):
         """
         if self.node.storage == NONE:
             self.persist(StorageLevel.MEMORY_AND_DISK)
-        self._locally = True
+        self._locally_checkpointed = True
 
     def isLocallyCheckpointed(self) -> bool:
         """Return whether `localCheckpoint` was called."""
-        return self._locally
+        return self._locally_checkpointed
 
     if not TYPE_CHECKING:  # otherwise mypy accepts any attribute
 
         def __getattr__(self, name: str) -> NoReturn:
-            if name in ABSENT:
-                raise Unsupported(f"RDD.{name} is not supported: {ABSENT[name]}")
+            if name in UNSUPPORTED:
+                raise Unsupported(f"RDD.{name} is not supported: {UNSUPPORTED[name]}")
             raise AttributeError(f"RDD has no attribute {name!r}", name=name, obj=self)
 
 
@@ -1123,7 +1143,7 @@ PipelinedRDD = RDD
 _HADOOP = "it needs Hadoop's classes, and there is no JVM; use saveAsTextFile or saveAsPickleFile"
 
 # Unsupported PySpark attributes -> the reason shown in the error.
-ABSENT = {
+UNSUPPORTED = {
     "barrier": "stages are not gang-scheduled; use the MPI framework",
     "cleanShuffleDependencies": "unused shuffle files are removed automatically",
     "getResourceProfile": "all executors of a context have the same resources",
@@ -1143,23 +1163,23 @@ ABSENT = {
 
 
 # Node class -> the name that Spark shows in lineages.
-_KINDS = {
+_SPARK_NAMES = {
     "Coalesced": "CoalescedRDD",
     "Mapped": "PythonRDD",
-    "Pieces": "FilesRDD",
+    "FileSource": "FilesRDD",
     "Product": "CartesianRDD",
     "Shuffled": "ShuffledRDD",
     "Slices": "ParallelCollectionRDD",
-    "Together": "PartitionerAwareUnionRDD",
+    "PartitionerAwareUnion": "PartitionerAwareUnionRDD",
     "Union": "UnionRDD",
     "Zipped": "ZippedPartitionsRDD",
 }
 
 
-def _described(node: Node) -> str:
+def _describe(node: Node) -> str:
     name = f"{node.name} " if node.name else ""
     kind = type(node).__name__
-    return f"{name}{_KINDS.get(kind, kind)}[{node.id}] at {node.place}"
+    return f"{name}{_SPARK_NAMES.get(kind, kind)}[{node.id}] at {node.place}"
 
 
 def _lineage(node: Node) -> Iterator[str]:
@@ -1168,9 +1188,9 @@ def _lineage(node: Node) -> Iterator[str]:
     seen = set()
     while pending:
         node, prefix, lead = pending.pop()
-        kept = f" [{node.storage}]" if node.storage else ""
+        cached = f" [{node.storage}]" if node.storage else ""
         again = " (as above)" if node.id in seen else ""
-        yield f"{prefix}{lead}{_described(node)}{kept}{again}"
+        yield f"{prefix}{lead}{_describe(node)}{cached}{again}"
         if node.id in seen:
             continue
         seen.add(node.id)
@@ -1190,11 +1210,11 @@ def _check_depth(depth: int) -> None:
         raise ValueError(f"Depth cannot be smaller than 1 but got {depth}.")
 
 
-def _only(coming: Coming[U]) -> U:
+def _single_result(pending: JobResults[U]) -> U:
     """Return the result of a single-partition job."""
-    [(_, value)] = coming
+    [(_, value)] = pending
     return value
 
 
-def _some_placed(every: Sequence[RDD[Any]], partitioner: Partitioner) -> bool:
+def _any_partitioned_by(every: Sequence[RDD[Any]], partitioner: Partitioner) -> bool:
     return any(each.partitioner == partitioner for each in every)

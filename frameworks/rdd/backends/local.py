@@ -23,18 +23,18 @@ from frameworks.rdd import properties
 from frameworks.rdd.compat import importer
 from frameworks.rdd.driver.backend import BlockServer, Listener
 from frameworks.rdd.driver.executor_links import Link
-from frameworks.rdd.executor.settings import HASHES, Settings
-from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Leave
+from frameworks.rdd.executor.settings import HASH_SEED_ENV, Settings
+from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Shutdown
 from frameworks.runtime import exit_status
 from mesos_py.errors import MesosPyError, shortened
 from mesos_py.telemetry import logs
 
 _IP: Final = "127.0.0.1"
 _HOST: Final = "localhost"
-_LEAVE_S: Final = 10.0
+_SHUTDOWN_TIMEOUT_S: Final = 10.0
 _TERM_S: Final = 5.0
 # Give up after this many consecutive executors exit without registering.
-_MAX_FALSE_STARTS: Final = 3
+_MAX_FAILED_STARTS: Final = 3
 _log = logs.get("rdd.local")
 
 
@@ -59,9 +59,9 @@ class LocalBackend:
         self._lock = threading.Lock()
         self._directory: Path | None = None
         self._process: subprocess.Popen[bytes] | None = None
-        self._keeper: threading.Thread | None = None
+        self._supervisor: threading.Thread | None = None
         self._number = 0
-        self._here = ""  # id of the registered executor
+        self._registered_id = ""  # id of the registered executor
         self._dropped: dict[str, str] = {}
         self._stopping = False
 
@@ -77,43 +77,43 @@ class LocalBackend:
         try:
             self._directory = Path(tempfile.mkdtemp(prefix="mesos-py-rdd-", dir=self._base))
             self._link.start(_IP, _IP, 0)
-            process = self._begin()
+            process = self._spawn()
         except OSError as error:
             self.stop()
             raise MesosPyError(f"cannot start an executor: {error}") from error
         except BaseException:
             self.stop()
             raise
-        self._keeper = threading.Thread(
-            target=self._keep, args=(process,), name="rdd-local", daemon=True
+        self._supervisor = threading.Thread(
+            target=self._supervise, args=(process,), name="rdd-local", daemon=True
         )
-        self._keeper.start()
+        self._supervisor.start()
 
     def send(self, executor_id: str, message: FromDriver) -> None:
         self._link.send(executor_id, message)
 
-    def want(self, slots: int) -> None:
+    def request_slots(self, slots: int) -> None:
         """Ignore demand: this backend always has one executor."""
 
     def drop(self, executor_id: str, reason: str) -> None:
         with self._lock:
-            if executor_id == self._here:
+            if executor_id == self._registered_id:
                 self._dropped[executor_id] = reason
-                self._link.send(executor_id, Leave(reason))
+                self._link.send(executor_id, Shutdown(reason))
 
     def stop(self) -> None:
         with self._lock:
             self._stopping = True
-            process, here = self._process, self._here
+            process, registered_id = self._process, self._registered_id
         if process is not None:
-            if here:
-                self._link.send(here, Leave("the context was stopped"))
+            if registered_id:
+                self._link.send(registered_id, Shutdown("the context was stopped"))
             else:
                 # The executor has no link yet, so use a signal.
                 process.terminate()
-            _wait_for(process)
-        if self._keeper is not None and self._keeper is not threading.current_thread():
-            self._keeper.join()
+            _wait_for_exit(process)
+        if self._supervisor is not None and self._supervisor is not threading.current_thread():
+            self._supervisor.join()
         self._link.stop()
         if self._directory is not None:
             shutil.rmtree(self._directory, ignore_errors=True)
@@ -124,14 +124,14 @@ class LocalBackend:
         with self._lock:
             if self._stopping or hello.executor_id != str(self._number):
                 return "not expected"
-            self._here = hello.executor_id
+            self._registered_id = hello.executor_id
         self._listener.executor_joined(hello)
         return ""
 
-    def heard(self, executor_id: str, message: FromExecutor) -> None:
-        self._listener.heard(executor_id, message)
+    def on_message(self, executor_id: str, message: FromExecutor) -> None:
+        self._listener.on_message(executor_id, message)
 
-    def left(self, executor_id: str, reason: str) -> None:
+    def on_disconnect(self, executor_id: str, reason: str) -> None:
         """Terminate a disconnected executor. The supervisor thread reports the loss on exit."""
         with self._lock:
             process = self._process
@@ -143,20 +143,20 @@ class LocalBackend:
 
     # --- Executor process ------------------------------------------------------------------------
 
-    def _begin(self) -> subprocess.Popen[bytes] | None:
+    def _spawn(self) -> subprocess.Popen[bytes] | None:
         """Start an executor process, or return None during shutdown. Raises OSError."""
         assert self._directory is not None
         with self._lock:
             if self._stopping:
                 return None
             self._number += 1
-            self._here = ""
-            place = self._directory / str(self._number)
-            place.mkdir()
+            self._registered_id = ""
+            work_dir = self._directory / str(self._number)
+            work_dir.mkdir()
             settings = Settings(
                 executor_id=str(self._number),
                 driver=self._link.address,
-                directory=str(place),
+                directory=str(work_dir),
                 slots=self._slots,
                 storage_bytes=self._storage_bytes,
                 host=_HOST,
@@ -172,7 +172,12 @@ class LocalBackend:
             self._process = subprocess.Popen(
                 # -P: files in the working directory must not shadow our modules.
                 [sys.executable, "-P", "-m", "frameworks.rdd.executor"],
-                env={**HASHES, **os.environ, **self._env, **settings.variables(self._secret)},
+                env={
+                    **HASH_SEED_ENV,
+                    **os.environ,
+                    **self._env,
+                    **settings.variables(self._secret),
+                },
                 stdin=subprocess.DEVNULL,
                 # Task output goes to the driver's stderr.
                 stdout=2,
@@ -181,39 +186,45 @@ class LocalBackend:
             )
         return self._process
 
-    def _keep(self, process: subprocess.Popen[bytes] | None) -> None:
+    def _supervise(self, process: subprocess.Popen[bytes] | None) -> None:
         """Report executor exits and start replacements until the backend stops."""
-        false_starts = 0
+        failed_starts = 0
         while process is not None:
             code = process.wait()
             with self._lock:
-                here, number = self._here, str(self._number)
-                self._here = ""
+                registered_id, number = self._registered_id, str(self._number)
+                self._registered_id = ""
                 if self._stopping:
                     return
-            how = f"the executor {exit_status.exit_worded(code)}{exit_status.memory_hint(code)}"
+            exit_text = (
+                f"the executor {exit_status.exit_worded(code)}{exit_status.memory_hint(code)}"
+            )
             _log.info("executor exited", executor=number, code=code)
-            false_starts = 0 if here else false_starts + 1
-            if here:
+            failed_starts = 0 if registered_id else failed_starts + 1
+            if registered_id:
                 dropped = self._dropped.pop(number, "")
                 self._listener.executor_lost(
-                    number, dropped or how, outputs_lost=True, blame=not dropped
+                    number, dropped or exit_text, outputs_lost=True, blame=not dropped
                 )
-            if false_starts >= _MAX_FALSE_STARTS:
-                self._listener.refused(f"{how}, {false_starts} times before registering")
+            if failed_starts >= _MAX_FAILED_STARTS:
+                self._listener.refused(f"{exit_text}, {failed_starts} times before registering")
                 return
             assert self._directory is not None
             shutil.rmtree(self._directory / number, ignore_errors=True)
             try:
-                process = self._begin()
+                process = self._spawn()
             except OSError as error:
                 self._listener.refused(f"cannot start an executor: {shortened(str(error))}")
                 return
 
 
-def _wait_for(process: subprocess.Popen[bytes]) -> None:
+def _wait_for_exit(process: subprocess.Popen[bytes]) -> None:
     """Wait for the executor to exit, escalating to SIGTERM and then SIGKILL."""
-    for send, wait_s in ((None, _LEAVE_S), (signal.SIGTERM, _TERM_S), (signal.SIGKILL, None)):
+    for send, wait_s in (
+        (None, _SHUTDOWN_TIMEOUT_S),
+        (signal.SIGTERM, _TERM_S),
+        (signal.SIGKILL, None),
+    ):
         if send is not None:
             process.send_signal(send)
         with contextlib.suppress(subprocess.TimeoutExpired):

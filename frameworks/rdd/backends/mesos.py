@@ -18,11 +18,17 @@ from typing import Final
 from frameworks.common.pool import PoolRules
 from frameworks.rdd import properties
 from frameworks.rdd.compat import importer
-from frameworks.rdd.core.executor_pool import REFUSE_S, Fleet, Orders, Shape, Start
+from frameworks.rdd.core.executor_pool import (
+    REFUSE_S,
+    ExecutorPool,
+    ExecutorSize,
+    LaunchExecutor,
+    PoolCommands,
+)
 from frameworks.rdd.driver.backend import BlockServer, Listener
 from frameworks.rdd.driver.executor_links import Link
-from frameworks.rdd.executor.settings import HASHES, Settings
-from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Leave
+from frameworks.rdd.executor.settings import HASH_SEED_ENV, Settings
+from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Shutdown
 from frameworks.runtime.addresses import address_of, own_address
 from frameworks.runtime.core_thread import Rounds
 from mesos_py import (
@@ -52,35 +58,35 @@ _FAILOVER_S: Final = 60.0
 _CONNECT_S: Final = 30.0
 _KILL_GRACE_S: Final = 5.0
 # How long to wait for the agent's status update after an executor disconnects.
-_HOW_S: Final = 3.0
-_LEAVE_S: Final = 10.0
+_STATUS_TIMEOUT_S: Final = 3.0
+_SHUTDOWN_TIMEOUT_S: Final = 10.0
 _EXPLAIN_EVERY_S: Final = 10.0
 _MB: Final = 2**20
 # -P: files in the sandbox must not shadow our modules.
 _MODULE: Final = ["-P", "-m", "frameworks.rdd.executor"]
 
 
-def shape_of(conf: Mapping[str, str]) -> Shape:
+def executor_size(conf: Mapping[str, str]) -> ExecutorSize:
     """Return the configured executor size. Raises InvalidValue."""
     slots = properties.EXECUTOR_CORES.of(conf)
     mem_mb = properties.EXECUTOR_MEMORY.of(conf) // _MB
     overhead_mb = properties.EXECUTOR_OVERHEAD.of(conf) // _MB
-    return Shape(slots, mem_mb, overhead_mb or max(64 * (slots + 1), mem_mb // 10))
+    return ExecutorSize(slots, mem_mb, overhead_mb or max(64 * (slots + 1), mem_mb // 10))
 
 
-def rules_of(conf: Mapping[str, str]) -> PoolRules:
+def pool_options(conf: Mapping[str, str]) -> PoolRules:
     """Return the configured limits on the number of executors. Raises InvalidValue."""
     if instances := properties.INSTANCES.of(conf):
         bounds = [properties.MIN_EXECUTORS.name]
         if not (properties.DYNAMIC.name in conf and properties.DYNAMIC.of(conf)):
             bounds.append(properties.MAX_EXECUTORS.name)
         conf = {**dict.fromkeys(bounds, str(instances)), **conf}
-    most = properties.MAX_EXECUTORS.of(conf)
+    limit = properties.MAX_EXECUTORS.of(conf)
     if cores := properties.MAX_CORES.of(conf):
-        most = min(most, max(1, cores // properties.EXECUTOR_CORES.of(conf)))
+        limit = min(limit, max(1, cores // properties.EXECUTOR_CORES.of(conf)))
     return PoolRules(
-        min_size=min(properties.MIN_EXECUTORS.of(conf), most),
-        max_size=most,
+        min_size=min(properties.MIN_EXECUTORS.of(conf), limit),
+        max_size=limit,
         start_s=properties.START_S.of(conf),
         backoff_first_s=1.0,
         backoff_cap_s=60.0,
@@ -103,14 +109,14 @@ class _Callbacks(Scheduler):
         self._backend.post(lambda: self._backend.subscribed(where))
 
     def disconnected(self, driver: SchedulerDriver) -> None:
-        self._backend.post(self._backend.unlinked)
+        self._backend.post(self._backend.disconnected)
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         listed = list(offers)
-        self._backend.post(lambda: self._backend.fleet.offered(listed))
+        self._backend.post(lambda: self._backend.pool.offered(listed))
 
     def offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
-        self._backend.post(lambda: self._backend.fleet.rescinded(offer_id))
+        self._backend.post(lambda: self._backend.pool.rescinded(offer_id))
 
     def inverse_offers(self, driver: SchedulerDriver, offers: Sequence[InverseOffer]) -> None:
         for offer in offers:
@@ -119,9 +125,9 @@ class _Callbacks(Scheduler):
                 self._backend.post(functools.partial(self._backend.asked_back, asked))
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        kept = TaskStatus()
-        kept.CopyFrom(status)
-        self._backend.post(lambda: self._backend.ended(kept))
+        cached = TaskStatus()
+        cached.CopyFrom(status)
+        self._backend.post(lambda: self._backend.ended(cached))
 
     def agent_lost(self, driver: SchedulerDriver, agent_id: str) -> None:
         self._backend.listener.agent_lost(agent_id, "its agent is lost")
@@ -142,7 +148,7 @@ class MesosBackend:
         self._conf = conf
         self._secret = secrets.token_hex(32)
         self._master = master
-        self._shape = shape_of(conf)
+        self._size = executor_size(conf)
         self._bind = properties.BIND_ADDRESS.of(conf)
         bound = "" if self._bind in ("0.0.0.0", "::") else self._bind
         self._host = properties.DRIVER_HOST.of(conf) or bound
@@ -152,9 +158,9 @@ class MesosBackend:
         self._uris = properties.URIS.of(conf)
         word = "".join(letter if letter.isalnum() else "-" for letter in name)[:40].strip("-")
         # Task ids only need to be unique within the framework.
-        self.fleet = Fleet(word or "rdd", self._shape, rules_of(conf))
+        self.pool = ExecutorPool(word or "rdd", self._size, pool_options(conf))
         self._link = Link(self._secret, self)
-        self._rounds = Rounds(self._settle, self._failed, "rdd cluster")
+        self._core_thread = Rounds(self._settle, self._failed, "rdd cluster")
         framework = FrameworkInfo(
             name=name,
             user=properties.USER.of(conf) or getpass.getuser(),
@@ -172,16 +178,16 @@ class MesosBackend:
         self._env = properties.executor_environment(conf)
         # Registered executor id -> time of disconnection, or None while connected.
         self._joined: dict[str, float | None] = {}
-        self._left_why: dict[str, str] = {}
+        self._disconnect_reasons: dict[str, str] = {}
         self._master_host = ""
-        self._lacking = 0
-        self._told = ""
-        self._explained = ""
+        self._missing = 0
+        self._wait_reason = ""
+        self._explanation = ""
         self._explain_at_s = 0.0
         self._started = False
         self._stopping = False
-        self._none_left = threading.Event()
-        self._none_left.set()
+        self._all_exited = threading.Event()
+        self._all_exited.set()
 
     # --- Backend: called on any thread -----------------------------------------------------------
 
@@ -196,18 +202,18 @@ class MesosBackend:
         # By default, listen on all interfaces and choose the advertised address per agent.
         self._link.start(self._bind or host or "0.0.0.0", host or "127.0.0.1", port)
         self._started = True
-        self._rounds.start()
+        self._core_thread.start()
         self._driver.start()
 
     def send(self, executor_id: str, message: FromDriver) -> None:
         self._link.send(executor_id, message)
 
-    def want(self, slots: int) -> None:
-        self.post(lambda: self.fleet.want(slots))
+    def request_slots(self, slots: int) -> None:
+        self.post(lambda: self.pool.request_slots(slots))
 
     def drop(self, executor_id: str, reason: str) -> None:
-        self._link.send(executor_id, Leave(reason))
-        self.post(lambda: self.carry_out(self.fleet.drop(executor_id, time.monotonic())))
+        self._link.send(executor_id, Shutdown(reason))
+        self.post(lambda: self.execute(self.pool.drop(executor_id, time.monotonic())))
 
     def stop(self) -> None:
         if self._stopping:
@@ -215,14 +221,16 @@ class MesosBackend:
         self._stopping = True
         if self._started:
             for executor_id in list(self._joined):
-                self._link.send(executor_id, Leave("the context was stopped", for_good=True))
+                self._link.send(
+                    executor_id, Shutdown("the context was stopped", delete_outputs=True)
+                )
             # Let executors remove their files. Teardown kills any that remain.
-            self._none_left.wait(_LEAVE_S)
+            self._all_exited.wait(_SHUTDOWN_TIMEOUT_S)
             self._driver.stop()
             with contextlib.suppress(MesosPyError):
                 self._driver.join()
-            self._rounds.stop()
-            self._rounds.join()
+            self._core_thread.stop()
+            self._core_thread.join()
         self._link.stop()
 
     # --- LinkHandler: called on the link thread --------------------------------------------------
@@ -230,44 +238,44 @@ class MesosBackend:
     def joined(self, hello: Hello) -> str:
         if self._stopping:
             return "the context was stopped"
-        self._none_left.clear()
+        self._all_exited.clear()
         self.post(lambda: self._join(hello))
         return ""
 
-    def heard(self, executor_id: str, message: FromExecutor) -> None:
+    def on_message(self, executor_id: str, message: FromExecutor) -> None:
         # Queue it, so that it cannot overtake the executor's registration.
-        self.post(lambda: self.listener.heard(executor_id, message))
+        self.post(lambda: self.listener.on_message(executor_id, message))
 
-    def left(self, executor_id: str, reason: str) -> None:
+    def on_disconnect(self, executor_id: str, reason: str) -> None:
         self.post(lambda: self._left(executor_id, reason))
 
     # --- Core thread -----------------------------------------------------------------------------
 
     def post(self, work: Callable[[], object]) -> None:
-        self._rounds.post(work)
+        self._core_thread.post(work)
 
     def subscribed(self, master_host: str) -> None:
         self._master_host = master_host
         # Catch up on status updates missed while disconnected.
         self._driver.reconcile_tasks()
-        self.fleet.subscribed(time.monotonic())
+        self.pool.subscribed(time.monotonic())
 
-    def unlinked(self) -> None:
-        self.fleet.unlinked()
+    def disconnected(self) -> None:
+        self.pool.disconnected()
 
     def ended(self, status: TaskStatus) -> None:
-        self.carry_out(self.fleet.status(status, time.monotonic()))
+        self.execute(self.pool.status(status, time.monotonic()))
 
     def asked_back(self, asked: AskedBack) -> None:
-        self.carry_out(self.fleet.asked_back(asked))
+        self.execute(self.pool.asked_back(asked))
 
-    def carry_out(self, orders: Orders) -> None:
+    def execute(self, commands: PoolCommands) -> None:
         driver = self._driver
-        for gone in orders.gone:
+        for gone in commands.gone:
             if gone.executor_id in self._joined:
-                self._tell_lost(gone.executor_id, gone.reason, gone.outputs_lost, gone.blame)
-        by_offer: dict[str, list[Start]] = {}
-        for start in orders.starts:
+                self._report_lost(gone.executor_id, gone.reason, gone.outputs_lost, gone.blame)
+        by_offer: dict[str, list[LaunchExecutor]] = {}
+        for start in commands.starts:
             by_offer.setdefault(start.offer.id.value, []).append(start)
         for starts in by_offer.values():
             tasks = [self._task(start) for start in starts]
@@ -276,33 +284,35 @@ class MesosBackend:
                 log.info(
                     "launching executor", executor=task.task_id.value, host=starts[0].offer.hostname
                 )
-        if orders.declined:
-            driver.decline_offers(orders.declined, REFUSE_S)
-        for task_id, agent_id in orders.kills:
+        if commands.declined:
+            driver.decline_offers(commands.declined, REFUSE_S)
+        for task_id, agent_id in commands.kills:
             driver.kill_task(task_id, agent_id or None)
-        if orders.reconcile:
-            driver.reconcile_tasks(orders.reconcile)
-        for executor_id in orders.leaving:
+        if commands.reconcile:
+            driver.reconcile_tasks(commands.reconcile)
+        for executor_id in commands.leaving:
             self.listener.executor_leaving(executor_id, "its resources are being revoked")
-        if orders.needs_offers is not None:
-            driver.set_needs_offers(orders.needs_offers)
-        if orders.given_up:
-            reasons = (self._link.version_error, orders.given_up)
+        if commands.needs_offers is not None:
+            driver.set_needs_offers(commands.needs_offers)
+        if commands.fatal_error:
+            reasons = (self._link.version_error, commands.fatal_error)
             self.listener.refused("; ".join(filter(None, reasons)))
 
     def _settle(self) -> float | None:
         now_s = time.monotonic()
         if not self._stopping:
-            self.carry_out(self.fleet.look(now_s))
+            self.execute(self.pool.schedule(now_s))
         for executor_id, since_s in list(self._joined.items()):
-            if since_s is not None and now_s >= since_s + _HOW_S:
+            if since_s is not None and now_s >= since_s + _STATUS_TIMEOUT_S:
                 # No status update arrived; the executor may still be running.
-                self.carry_out(self.fleet.drop(executor_id, now_s))
-                self._tell_lost(executor_id, self._left_why[executor_id], False, False)
-        self._say_what_is_waited_for(now_s)
-        wakes = [self.fleet.wake_s(now_s)]
-        wakes += [since_s + _HOW_S for since_s in self._joined.values() if since_s is not None]
-        if self._told:
+                self.execute(self.pool.drop(executor_id, now_s))
+                self._report_lost(executor_id, self._disconnect_reasons[executor_id], False, False)
+        self._report_demand(now_s)
+        wakes = [self.pool.wake_s(now_s)]
+        wakes += [
+            since_s + _STATUS_TIMEOUT_S for since_s in self._joined.values() if since_s is not None
+        ]
+        if self._wait_reason:
             wakes.append(now_s + 1)
         return min((at_s - now_s for at_s in wakes if at_s is not None), default=None)
 
@@ -313,10 +323,10 @@ class MesosBackend:
             self.listener.refused(f"internal error: {error!r}")
 
     def _join(self, hello: Hello) -> None:
-        if not self.fleet.joined(hello.executor_id, time.monotonic()):
-            self._link.send(hello.executor_id, Leave("the executor is no longer needed"))
+        if not self.pool.joined(hello.executor_id, time.monotonic()):
+            self._link.send(hello.executor_id, Shutdown("the executor is no longer needed"))
             if not self._joined:
-                self._none_left.set()
+                self._all_exited.set()
             return
         self._joined[hello.executor_id] = None
         log.info("executor registered", executor=hello.executor_id, host=hello.host)
@@ -328,63 +338,63 @@ class MesosBackend:
         if self._stopping:
             del self._joined[executor_id]
             if not self._joined:
-                self._none_left.set()
+                self._all_exited.set()
             return
         self._joined[executor_id] = time.monotonic()
-        self._left_why[executor_id] = reason
+        self._disconnect_reasons[executor_id] = reason
 
-    def _tell_lost(self, executor_id: str, reason: str, outputs_lost: bool, blame: bool) -> None:
+    def _report_lost(self, executor_id: str, reason: str, outputs_lost: bool, blame: bool) -> None:
         del self._joined[executor_id]
-        self._left_why.pop(executor_id, None)
-        self._link.cut(executor_id, reason)
+        self._disconnect_reasons.pop(executor_id, None)
+        self._link.disconnect(executor_id, reason)
         self.listener.executor_lost(executor_id, reason, outputs_lost=outputs_lost, blame=blame)
         if not self._joined:
-            self._none_left.set()
+            self._all_exited.set()
 
     # --- Unmet demand ----------------------------------------------------------------------------
 
-    def _say_what_is_waited_for(self, now_s: float) -> None:
-        lacking = self.fleet.missing_executors
-        if lacking != self._lacking:
-            self._lacking = lacking
-            needs = [Need("executor", self._shape.resources, count=lacking)] if lacking else []
+    def _report_demand(self, now_s: float) -> None:
+        missing = self.pool.missing_executors
+        if missing != self._missing:
+            self._missing = missing
+            needs = [Need("executor", self._size.resources, count=missing)] if missing else []
             self._driver.state_waiting(needs)
-        text = self.fleet.waiting(now_s)
-        if not self.fleet.asks:
-            self._explained = ""
+        text = self.pool.waiting(now_s)
+        if not self.pool.needs_offers:
+            self._explanation = ""
         elif now_s >= self._explain_at_s and self._driver.framework_id:
             self._explain_at_s = now_s + _EXPLAIN_EVERY_S
             threading.Thread(target=self._explain, name="rdd explain", daemon=True).start()
-        if self._explained and text:
-            text = f"{text}; {self._explained}"
-        if text != self._told:
-            self._told = text
+        if self._explanation and text:
+            text = f"{text}; {self._explanation}"
+        if text != self._wait_reason:
+            self._wait_reason = text
             self.listener.waiting(text)
 
     def _explain(self) -> None:
         """Ask the master why this framework is not getting more resources."""
         try:
             with OperatorClient(self._master, timeout_s=_EXPLAIN_EVERY_S / 2) as master:
-                told = master.explain(self._driver.framework_id)
+                explanations = master.explain(self._driver.framework_id)
         except MesosPyError as error:
             log.debug("cannot get an explanation from the master", why=error.message)
             return
-        found = next((text for each in told for text in each.findings), "")
+        found = next((text for each in explanations for text in each.findings), "")
 
         def keep() -> None:
-            self._explained = found
+            self._explanation = found
 
         self.post(keep)
 
     # --- Executor tasks --------------------------------------------------------------------------
 
-    def _worker_memory_bytes(self, shape: Shape) -> int:
+    def _worker_memory_bytes(self, shape: ExecutorSize) -> int:
         """Return a per-task memory limit such that all tasks and the cache fit in the executor."""
         beside = shape.mem_mb * _MB * (1 - properties.MEMORY_FRACTION.of(self._conf))
         return min(properties.WORKER_MEMORY.of(self._conf), max(int(beside / shape.slots), _MB))
 
-    def _task(self, start: Start) -> TaskInfo:
-        offer, shape = start.offer, self._shape
+    def _task(self, start: LaunchExecutor) -> TaskInfo:
+        offer, shape = start.offer, self._size
         settings = Settings(
             executor_id=start.executor_id,
             driver=self._address_for(offer.hostname),
@@ -407,7 +417,7 @@ class MesosBackend:
             offer,
             _MODULE if self._image else [self._python, *_MODULE],
             resources=shape.resources,
-            env={**HASHES, **self._env, **settings.variables(self._secret)},
+            env={**HASH_SEED_ENV, **self._env, **settings.variables(self._secret)},
             uris=self._uris,
             # Override the image's entry point.
             container=docker_container(self._image, parameters=[("entrypoint", self._python)])

@@ -100,21 +100,21 @@ class DataFrameReader(PartialApi):
             if file.size
         ]
         pieces = _partitions(files, self._context.defaultParallelism, self._whole)
-        return DataFrame(self._context._pieces(pieces, _file_rows if self._whole else _line_rows))
+        return DataFrame(self._context._file_rdd(pieces, _file_rows if self._whole else _line_rows))
 
 
 def _partitions(
     files: Sequence[paths.File], slots: int, whole: bool
-) -> list[list[file_input.Piece]]:
+) -> list[list[file_input.FileSplit]]:
     """Split large files and pack small ones, largest first, so that rows have Spark's order."""
     per_slot = sum(file.size + _OPEN_COST_BYTES for file in files) // slots
     limit = min(max(per_slot, _OPEN_COST_BYTES), _MAX_PARTITION_BYTES)
     pieces = []
     for file in files:
-        step = file.size if whole or paths.is_packed(file.url) else limit
+        step = file.size if whole or paths.is_compressed(file.url) else limit
         for begin in range(0, file.size, step):
-            pieces.append(file_input.Piece(file.url, begin, min(begin + step, file.size)))
-    partitions: list[list[file_input.Piece]] = []
+            pieces.append(file_input.FileSplit(file.url, begin, min(begin + step, file.size)))
+    partitions: list[list[file_input.FileSplit]] = []
     free = 0
     for piece in sorted(pieces, key=lambda each: each.begin - each.end):
         if piece.end - piece.begin > free:
@@ -125,9 +125,9 @@ def _partitions(
     return partitions
 
 
-def _line_rows(piece: file_input.Piece) -> Iterator[Row]:
-    return (named_row(_COLUMNS, (line,)) for line in file_input.text(piece))
+def _line_rows(piece: file_input.FileSplit) -> Iterator[Row]:
+    return (named_row(_COLUMNS, (line,)) for line in file_input.read_text(piece))
 
 
-def _file_rows(piece: file_input.Piece) -> Iterator[Row]:
-    return (named_row(_COLUMNS, (text,)) for _, text in file_input.whole_text(piece))
+def _file_rows(piece: file_input.FileSplit) -> Iterator[Row]:
+    return (named_row(_COLUMNS, (text,)) for _, text in file_input.read_whole_text(piece))

@@ -7,7 +7,7 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from frameworks.rdd.compute.hashing import one_nan
+from frameworks.rdd.compute.hashing import canonical_key
 from frameworks.rdd.statcounter import StatCounter
 
 
@@ -31,9 +31,9 @@ def foreach(f: Callable[[Any], Any], split: int, elements: Iterator[Any]) -> Non
 
 
 def foreach_partition(f: Callable[[Any], Any], split: int, elements: Iterator[Any]) -> None:
-    made = f(elements)
-    if isinstance(made, Iterable):
-        for _ in made:
+    result = f(elements)
+    if isinstance(result, Iterable):
+        for _ in result:
             pass
 
 
@@ -70,7 +70,7 @@ def key_by_partition(parts: int, split: int, elements: Iterator[Any]) -> Iterato
 def count_by_value(split: int, elements: Iterator[Any]) -> dict[Any, int]:
     found: dict[Any, int] = {}
     for each in elements:
-        each = one_nan(each)
+        each = canonical_key(each)
         found[each] = found.get(each, 0) + 1
     return found
 
@@ -82,7 +82,7 @@ def count_by_key(split: int, pairs: Iterator[Any]) -> dict[Any, int]:
 def reduce_by_key(f: Callable[[Any, Any], Any], split: int, pairs: Iterator[Any]) -> dict[Any, Any]:
     found: dict[Any, Any] = {}
     for key, value in pairs:
-        key = one_nan(key)
+        key = canonical_key(key)
         found[key] = f(found[key], value) if key in found else value
     return found
 

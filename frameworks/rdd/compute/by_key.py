@@ -7,7 +7,7 @@ import random
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from frameworks.rdd.compute.hashing import one_nan
+from frameworks.rdd.compute.hashing import canonical_key
 from frameworks.rdd.compute.lineage import Aggregator
 from frameworks.rdd.errors import Unstable
 
@@ -56,7 +56,7 @@ def lookup(key: Any, split: int, pairs: Iterator[Any]) -> list[Any]:
 
 def _lookup_key(key: Any) -> Any:
     try:
-        return one_nan(key)
+        return canonical_key(key)
     except Unstable:  # lookup only compares, so unhashable keys are fine
         return key
 
@@ -66,6 +66,6 @@ def combine(aggregator: Aggregator, split: int, pairs: Iterator[Any]) -> Iterabl
     found: dict[Any, Any] = {}
     create, merge = aggregator.create, aggregator.merge_value
     for key, value in pairs:
-        key = one_nan(key)
+        key = canonical_key(key)
         found[key] = merge(found[key], value) if key in found else create(value)
     return found.items()

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, fields
 from typing import IO, Any, Final
 
 from frameworks.rdd.compute.lineage import Environment, Node
-from frameworks.rdd.compute.paths import File, is_local, is_packed, opened, wrapped
+from frameworks.rdd.compute.paths import File, is_compressed, is_local, resolve, wrap_codec
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import check_format
 
@@ -28,7 +28,7 @@ _SURROGATE: Final = re.compile(rb"\xed[\xa0-\xbf][\x80-\xbf]?")
 
 
 @dataclass(frozen=True, slots=True)
-class Piece:
+class FileSplit:
     """The byte range [begin, end) of a file."""
 
     url: str
@@ -37,18 +37,18 @@ class Piece:
 
 
 @dataclass(slots=True, eq=False)
-class Pieces(Node):
+class FileSource(Node):
     """A source node whose partition i applies `read` to each file split in `pieces[i]`."""
 
-    pieces: Sequence[Sequence[Piece]] = field(kw_only=True)
-    read: Callable[[Piece], Iterator[Any]] = field(kw_only=True)
+    pieces: Sequence[Sequence[FileSplit]] = field(kw_only=True)
+    read: Callable[[FileSplit], Iterator[Any]] = field(kw_only=True)
 
     def __getstate__(self) -> tuple[None, dict[str, Any]]:
         # Each task receives its own splits as a payload.
         state = {each.name: getattr(self, each.name) for each in fields(self)}
         return None, {**state, "pieces": ()}
 
-    def payload(self, split: int) -> Sequence[Piece]:
+    def payload(self, split: int) -> Sequence[FileSplit]:
         return self.pieces[split]
 
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
@@ -59,7 +59,7 @@ class Pieces(Node):
 # --- Splitting -----------------------------------------------------------------------------------
 
 
-def split_evenly(files: Sequence[File], wanted: int, record: int = 1) -> list[list[Piece]]:
+def split_evenly(files: Sequence[File], wanted: int, record: int = 1) -> list[list[FileSplit]]:
     """Split files into about `wanted` partitions, or more if they would exceed a block.
 
     Splits are aligned to `record` bytes. Compressed files are not split.
@@ -70,38 +70,38 @@ def split_evenly(files: Sequence[File], wanted: int, record: int = 1) -> list[li
         block = _BLOCK if is_local(file.url) else _REMOTE_BLOCK
         size = max(record, min(goal, block) // record * record)
         begin = 0
-        if not is_packed(file.url):
+        if not is_compressed(file.url):
             while (file.size - begin) / size > _SLOP:
-                found.append([Piece(file.url, begin, begin + size)])
+                found.append([FileSplit(file.url, begin, begin + size)])
                 begin += size
         if begin < file.size or not file.size:
-            found.append([Piece(file.url, begin, file.size)])
+            found.append([FileSplit(file.url, begin, file.size)])
     return found
 
 
-def whole(files: Sequence[File], wanted: int) -> list[list[Piece]]:
+def group_files(files: Sequence[File], wanted: int) -> list[list[FileSplit]]:
     """Group whole files into at most `wanted` partitions of similar size."""
-    most = -(-sum(file.size for file in files) // max(wanted, 1))
-    found: list[list[Piece]] = []
-    size = most + 1
+    limit = -(-sum(file.size for file in files) // max(wanted, 1))
+    found: list[list[FileSplit]] = []
+    size = limit + 1
     for file in files:
-        if size >= max(most, 1):
+        if size >= max(limit, 1):
             found.append([])
             size = 0
-        found[-1].append(Piece(file.url, 0, file.size))
+        found[-1].append(FileSplit(file.url, 0, file.size))
         size += file.size
     return found
 
 
-def each_alone(files: Sequence[File]) -> list[list[Piece]]:
-    return [[Piece(file.url, 0, file.size)] for file in files]
+def one_per_file(files: Sequence[File]) -> list[list[FileSplit]]:
+    return [[FileSplit(file.url, 0, file.size)] for file in files]
 
 
 # --- Task side -----------------------------------------------------------------------------------
 
 
 def _open(url: str) -> IO[bytes]:
-    fs, path = opened(url)
+    fs, path = resolve(url)
     file: IO[bytes] = fs.open(path, "rb")
     return file
 
@@ -111,7 +111,7 @@ def _decompressed(url: str) -> Iterator[IO[bytes]]:
     """Open a file, decompressing by its extension.  Errors of the codec name the file."""
     with _open(url) as file:
         try:
-            with wrapped(file, url, "rb") as unpacked:
+            with wrap_codec(file, url, "rb") as unpacked:
                 yield unpacked
         except Exception as error:
             error.add_note(f"while reading {url}")
@@ -123,16 +123,16 @@ def _decode_invalid(data: bytes) -> str:
     return _SURROGATE.sub(b"\xff", data).decode("utf-8", "replace")
 
 
-def text(piece: Piece) -> Iterator[str]:
+def read_text(piece: FileSplit) -> Iterator[str]:
     """Yield the split's lines as strings, replacing invalid UTF-8 with U+FFFD."""
-    for line in lines(piece):
+    for line in read_lines(piece):
         try:
             yield line.decode()
         except UnicodeDecodeError:
             yield _decode_invalid(line)
 
 
-def lines(piece: Piece) -> Iterator[bytes]:
+def read_lines(piece: FileSplit) -> Iterator[bytes]:
     """Read the piece's lines, without LF, CR LF or CR and without the file's byte order mark.
 
     As in Hadoop, a line that starts exactly at the end of a piece belongs to that piece.
@@ -140,11 +140,11 @@ def lines(piece: Piece) -> Iterator[bytes]:
     with _decompressed(piece.url) as file:
         if piece.begin:
             file.seek(piece.begin)
-        found = _broken(file)
+        found = _raw_lines(file)
         first = next(found, b"")
         if not piece.begin and (line := first.removeprefix(codecs.BOM_UTF8)):
             yield line.rstrip(b"\r\n")
-        at, bounded = piece.begin + len(first), not is_packed(piece.url)
+        at, bounded = piece.begin + len(first), not is_compressed(piece.url)
         for line in found:
             if bounded and at > piece.end:
                 return
@@ -152,7 +152,7 @@ def lines(piece: Piece) -> Iterator[bytes]:
             at += len(line)
 
 
-def _broken(file: IO[bytes]) -> Iterator[bytes]:
+def _raw_lines(file: IO[bytes]) -> Iterator[bytes]:
     """Yield the file's lines, including their terminators."""
     rest: list[bytes] = []
     while chunk := file.read(_CHUNK):
@@ -170,24 +170,24 @@ def _broken(file: IO[bytes]) -> Iterator[bytes]:
     yield from b"".join(rest).splitlines(keepends=True)
 
 
-def whole_text(piece: Piece) -> Iterator[tuple[str, str]]:
+def read_whole_text(piece: FileSplit) -> Iterator[tuple[str, str]]:
     with _decompressed(piece.url) as file:
         yield piece.url, _decode_invalid(file.read())
 
 
-def whole_bytes(piece: Piece) -> Iterator[tuple[bytes, bytes]]:
-    """Read as `whole_text` does, with both the URL and the content as bytes."""
+def read_whole_bytes(piece: FileSplit) -> Iterator[tuple[bytes, bytes]]:
+    """Read as `read_whole_text` does, with both the URL and the content as bytes."""
     with _decompressed(piece.url) as file:
         yield piece.url.encode(errors="surrogateescape"), file.read()
 
 
-def content_of(piece: Piece) -> Iterator[tuple[str, bytes]]:
+def read_binary(piece: FileSplit) -> Iterator[tuple[str, bytes]]:
     """Yield (URL, content) for a whole file, without decompressing it."""
     with _open(piece.url) as file:
         yield piece.url, file.read()
 
 
-def records(size: int, piece: Piece) -> Iterator[bytes]:
+def read_records(size: int, piece: FileSplit) -> Iterator[bytes]:
     """Yield records of `size` bytes. Raises InvalidValue if the last one is incomplete."""
     with _open(piece.url) as file:
         file.seek(piece.begin)
@@ -208,7 +208,7 @@ def records(size: int, piece: Piece) -> Iterator[bytes]:
             left -= len(data)
 
 
-def unpickled(piece: Piece) -> Iterator[Any]:
+def read_pickles(piece: FileSplit) -> Iterator[Any]:
     """Yield the elements of a pickle file or checkpoint, which is a sequence of pickled lists.
 
     A leading pickled integer is the format version. Version 1 is written without it, because

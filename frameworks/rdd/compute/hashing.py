@@ -41,21 +41,21 @@ def portable_hash(key: Any) -> int:
     """
     kind = type(key)
     if kind is str:
-        return _text(key)
+        return _hash_string(key)
     if kind is int or kind is bool:
         return hash(key)
     if key is None:
         return 0
     if kind is tuple:
-        return _of_sequence(key)
+        return _hash_sequence(key)
     if kind is bytes:
-        return _mixed(crc32(key), _BYTES)
+        return _mix(crc32(key), _BYTES)
     if kind is float:
         return hash(key) if key == key else _NAN  # noqa: PLR0124
-    return _of_object(key)
+    return _hash_object(key)
 
 
-def portable_places(keys: Sequence[Any], partitions: int) -> list[int]:
+def hash_partitions(keys: Sequence[Any], partitions: int) -> list[int]:
     """Return `portable_hash(key) % partitions` for each key, with fast paths for str and int."""
     kinds = set(map(type, keys))
     if kinds == {str}:
@@ -68,7 +68,7 @@ def portable_places(keys: Sequence[Any], partitions: int) -> list[int]:
     return [portable_hash(key) % partitions for key in keys]
 
 
-def one_nan(key: Any) -> Any:
+def canonical_key(key: Any) -> Any:
     """Replace each NaN or NaT in `key` with a canonical object, so that dicts group them.
 
     NaN is not equal to itself, so a dict matches it only by identity. Handles Python, numpy and
@@ -86,17 +86,17 @@ def one_nan(key: Any) -> Any:
     except (TypeError, ValueError):
         raise _unstable(key) from None
     if kind is tuple:
-        return key if _PLAIN.issuperset(map(type, key)) else tuple(map(one_nan, key))
-    if _is_moment(key):
+        return key if _PLAIN.issuperset(map(type, key)) else tuple(map(canonical_key, key))
+    if _is_numpy_time(key):
         return key if key == key else _NATS.setdefault(kind, key)  # noqa: PLR0124
     if isinstance(key, numbers.Number):
         return key if key == key else NAN  # noqa: PLR0124
     if isinstance(key, tuple) and hasattr(kind, "_make"):
-        return _rebuilt(key, kind._make)
+        return _canonical_container(key, kind._make)
     if kind is frozenset:
-        return _rebuilt(key, frozenset)
+        return _canonical_container(key, frozenset)
     if is_dataclass(key) and not isinstance(key, type):
-        return _with_one_nan(key)
+        return _canonical_dataclass(key)
     return key
 
 
@@ -104,37 +104,37 @@ def one_nan(key: Any) -> Any:
 _NATS: dict[type, Any] = {}
 
 
-def _rebuilt(key: Any, make: Callable[[Any], Any]) -> Any:
-    parts = list(map(one_nan, key))
+def _canonical_container(key: Any, make: Callable[[Any], Any]) -> Any:
+    parts = list(map(canonical_key, key))
     return key if all(map(operator.is_, key, parts)) else make(parts)
 
 
-def _with_one_nan(key: Any) -> Any:
+def _canonical_dataclass(key: Any) -> Any:
     """Canonicalize the NaNs in a dataclass key, copying it if a field changes."""
-    made = key
+    result = key
     for name in (each.name for each in fields(key) if each.compare):
         value = getattr(key, name)
-        if (one := one_nan(value)) is not value:
-            if made is key:
-                made = copy.copy(key)
-            object.__setattr__(made, name, one)
-    return made
+        if (one := canonical_key(value)) is not value:
+            if result is key:
+                result = copy.copy(key)
+            object.__setattr__(result, name, one)
+    return result
 
 
-def _mixed(value: int, salt: int) -> int:
+def _mix(value: int, salt: int) -> int:
     """Spread a 32-bit value over 63 bits, like the splitmix64 finalizer."""
     value = (value ^ (salt << 20)) * _FIRST & _WORD
     return (value ^ value >> 27) * _SECOND >> 1 & _MASK
 
 
-def _of_sequence(key: Any) -> int:
+def _hash_sequence(key: Any) -> int:
     total = _TUPLE
     for each in key:
         total = (total ^ portable_hash(each)) * 1_000_003 & _MASK
     return total ^ len(key)
 
 
-def _text(text: str) -> int:
+def _hash_string(text: str) -> int:
     """Hash a string with CRC-32, which distributes evenly for any partition count."""
     try:
         return crc32(text.encode()) ^ _TEXT
@@ -142,7 +142,7 @@ def _text(text: str) -> int:
         return crc32(text.encode("utf-8", "surrogatepass")) ^ _TEXT
 
 
-def _of_object(key: Any) -> int:
+def _hash_object(key: Any) -> int:
     """Hash a key of a type that has no fast path."""
     kind = type(key)
     if isinstance(key, Enum):
@@ -150,16 +150,16 @@ def _of_object(key: Any) -> int:
         if issubclass(kind, int | str | float | Flag):
             return portable_hash(key.value)
         return portable_hash((kind.__qualname__, key.name))
-    if _is_moment(key):
-        return _of_moment(key)
+    if _is_numpy_time(key):
+        return _hash_numpy_time(key)
     if isinstance(key, numbers.Number):
-        return _of_number(key)
-    for types, of in _KINDS:
+        return _hash_number(key)
+    for types, of in _HASHERS:
         if isinstance(key, types):
             return of(key)
-    if is_dataclass(key) and _is_made(kind, "__eq__") and kind.__hash__ not in _NO_HASHES:
+    if is_dataclass(key) and _is_generated(kind, "__eq__") and kind.__hash__ not in _NO_HASHES:
         named = (f for f in fields(key) if (f.compare if f.hash is None else f.hash))
-        return _of_sequence([getattr(key, each.name) for each in named])
+        return _hash_sequence([getattr(key, each.name) for each in named])
     if kind.__module__ == "numpy" and hasattr(key, "dtype") and key.dtype.kind == "b":
         return int(key)
     raise _unstable(key)
@@ -168,26 +168,26 @@ def _of_object(key: Any) -> int:
 _NO_HASHES: tuple[Any, ...] = (None, object.__hash__)
 
 
-def _is_made(kind: type, method: str) -> bool:
+def _is_generated(kind: type, method: str) -> bool:
     """Return whether `method` was generated by `dataclass`."""
     code = getattr(getattr(kind, method, None), "__code__", None)
     return getattr(code, "co_qualname", "").startswith("__create_fn__")
 
 
-def _of_number(key: Any) -> int:
+def _hash_number(key: Any) -> int:
     try:
         return hash(key) if key == key else _NAN  # noqa: PLR0124
     except (ArithmeticError, TypeError):  # a signalling NaN
         raise _unstable(key) from None
 
 
-def _is_moment(key: Any) -> bool:
+def _is_numpy_time(key: Any) -> bool:
     """Return whether `key` is a numpy datetime64 or timedelta64."""
     kind = type(key)
     return kind.__module__ == "numpy" and kind.__name__ in ("datetime64", "timedelta64")
 
 
-def _of_moment(key: Any) -> int:
+def _hash_numpy_time(key: Any) -> int:
     """Hash a numpy time value consistently across units and with the `datetime` types."""
     if key != key:  # noqa: PLR0124
         return _NAN
@@ -201,50 +201,50 @@ def _of_moment(key: Any) -> int:
     return hash(plain) if isinstance(plain, int) else portable_hash(plain)
 
 
-def _of_datetime(key: datetime.datetime) -> int:
+def _hash_datetime(key: datetime.datetime) -> int:
     offset = key.utcoffset()
-    moment = key.replace(tzinfo=None, fold=0)
+    instant = key.replace(tzinfo=None, fold=0)
     if offset is not None:
         # The same instant must hash equally in every time zone.
-        moment -= offset
-    return _text(f"{moment.isoformat()} {offset is None}")
+        instant -= offset
+    return _hash_string(f"{instant.isoformat()} {offset is None}")
 
 
-def _of_time(key: datetime.time) -> int:
+def _hash_time(key: datetime.time) -> int:
     offset = key.utcoffset()
-    moment = datetime.timedelta(
+    instant = datetime.timedelta(
         hours=key.hour, minutes=key.minute, seconds=key.second, microseconds=key.microsecond
     )
-    return _of_delta(moment - (offset or datetime.timedelta()))
+    return _hash_timedelta(instant - (offset or datetime.timedelta()))
 
 
-def _of_delta(key: datetime.timedelta) -> int:
-    return _of_sequence((key.days, key.seconds, key.microseconds))
+def _hash_timedelta(key: datetime.timedelta) -> int:
+    return _hash_sequence((key.days, key.seconds, key.microseconds))
 
 
-def _of_range(key: range) -> int:
-    return _of_sequence((len(key), key[0], key[-1]) if key else (0,))
+def _hash_range(key: range) -> int:
+    return _hash_sequence((len(key), key[0], key[-1]) if key else (0,))
 
 
 # Order matters: datetime is a subclass of date.
-_KINDS: tuple[tuple[Any, Callable[[Any], int]], ...] = (
-    (str, lambda key: _text(str(key))),
-    (bytes | memoryview, lambda key: _mixed(crc32(key), _BYTES)),
-    (tuple, _of_sequence),
+_HASHERS: tuple[tuple[Any, Callable[[Any], int]], ...] = (
+    (str, lambda key: _hash_string(str(key))),
+    (bytes | memoryview, lambda key: _mix(crc32(key), _BYTES)),
+    (tuple, _hash_sequence),
     (
         frozenset,
-        lambda key: _mixed(sum(portable_hash(each) & 0xFFFF_FFFF for each in key), _SET),
+        lambda key: _mix(sum(portable_hash(each) & 0xFFFF_FFFF for each in key), _SET),
     ),
-    (datetime.datetime, _of_datetime),
-    (datetime.date, lambda key: _text(key.isoformat())),
-    (datetime.time, _of_time),
-    (datetime.timedelta, _of_delta),
-    (datetime.tzinfo, lambda key: _text(str(key))),
-    (range, _of_range),
-    (type, lambda key: _text(f"{key.__module__}.{key.__qualname__}")),
+    (datetime.datetime, _hash_datetime),
+    (datetime.date, lambda key: _hash_string(key.isoformat())),
+    (datetime.time, _hash_time),
+    (datetime.timedelta, _hash_timedelta),
+    (datetime.tzinfo, lambda key: _hash_string(str(key))),
+    (range, _hash_range),
+    (type, lambda key: _hash_string(f"{key.__module__}.{key.__qualname__}")),
     (
         PurePath | UUID | IPv4Address | IPv6Address | IPv4Network | IPv6Network,
-        lambda key: _text(str(key)),
+        lambda key: _hash_string(str(key)),
     ),
 )
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 
-def checked(buckets: Sequence[Any]) -> None:
+def check_buckets(buckets: Sequence[Any]) -> None:
     """Raise ValueError unless `buckets` has at least two strictly increasing values."""
     if len(buckets) < 2:
         raise ValueError("buckets should have more than one value")
@@ -20,7 +20,7 @@ def checked(buckets: Sequence[Any]) -> None:
         raise ValueError("buckets should not contain duplicated values")
 
 
-def evenly(low: Any, high: Any, count: int) -> list[Any]:
+def even_buckets(low: Any, high: Any, count: int) -> list[Any]:
     """Return the boundaries of `count` equal-width buckets, as integers if they divide evenly.
 
     Raises TypeError for non-numbers and ValueError for infinite bounds.
@@ -41,7 +41,7 @@ def comparable(element: Any) -> bool:
     return element is not None and not (isinstance(element, float) and math.isnan(element))
 
 
-def span(split: int, elements: Iterator[Any]) -> list[Any]:
+def min_max(split: int, elements: Iterator[Any]) -> list[Any]:
     """Return a partition's [minimum, maximum], or [] if it has no comparable elements."""
     low = high = None
     for each in filter(comparable, elements):

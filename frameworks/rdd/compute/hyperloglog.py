@@ -13,7 +13,7 @@ _ERROR: Final = 1.054
 _BITS: Final = 64
 
 # A smaller error would need more than 2**32 registers.
-LEAST: Final = 0.000017
+MIN_RELATIVE_SD: Final = 0.000017
 
 
 def precision(relative: float) -> int:
@@ -21,8 +21,8 @@ def precision(relative: float) -> int:
 
     Raises ValueError if the error is too small.
     """
-    if relative < LEAST:
-        raise ValueError(f"relativeSD should be greater than {LEAST:f}")
+    if relative < MIN_RELATIVE_SD:
+        raise ValueError(f"relativeSD should be greater than {MIN_RELATIVE_SD:f}")
     return max(4, math.ceil(2 * math.log2(_ERROR / relative)))
 
 
@@ -31,7 +31,7 @@ def registers(bits: int, elements: Iterable[Any]) -> dict[int, int]:
     found: dict[int, int] = {}
     rest = _BITS - bits
     for each in elements:
-        hashed = _spread(portable_hash(each))
+        hashed = _mix(portable_hash(each))
         index, low = hashed >> rest, hashed & ((1 << rest) - 1)
         rank = rest - low.bit_length() + 1
         if rank > found.get(index, 0):
@@ -39,7 +39,7 @@ def registers(bits: int, elements: Iterable[Any]) -> dict[int, int]:
     return found
 
 
-def merged(parts: Iterable[Mapping[int, int]]) -> dict[int, int]:
+def merge(parts: Iterable[Mapping[int, int]]) -> dict[int, int]:
     found: dict[int, int] = {}
     for part in parts:
         for index, rank in part.items():
@@ -59,12 +59,12 @@ def estimate(bits: int, found: Mapping[int, int]) -> int:
     return round(raw)
 
 
-def count_of(bits: int, split: int, elements: Iterator[Any]) -> dict[int, int]:
+def partition_registers(bits: int, split: int, elements: Iterator[Any]) -> dict[int, int]:
     """Return the registers of one partition."""
     return registers(bits, elements)
 
 
-def _spread(value: int) -> int:
+def _mix(value: int) -> int:
     """Apply the splitmix64 finalizer: integers hash to themselves and would fill few registers."""
     value &= 0xFFFF_FFFF_FFFF_FFFF
     value = (value + 0x9E37_79B9_7F4A_7C15) & 0xFFFF_FFFF_FFFF_FFFF

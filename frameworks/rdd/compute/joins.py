@@ -36,13 +36,15 @@ def to_iterables(lists: Lists) -> tuple[ResultIterable[Any], ...]:
     return tuple(map(ResultIterable, lists))
 
 
-def join_values(left_may: bool, right_may: bool, lists: Lists) -> Iterator[tuple[Any, Any]]:
+def join_values(
+    left_optional: bool, right_optional: bool, lists: Lists
+) -> Iterator[tuple[Any, Any]]:
     left, right = lists
-    return itertools.product(left or [None] * left_may, right or [None] * right_may)
+    return itertools.product(left or [None] * left_optional, right or [None] * right_optional)
 
 
-def filter_left(there: bool, lists: Lists) -> list[Any]:
-    return lists[0] if bool(lists[1]) is there else []
+def filter_left(in_right: bool, lists: Lists) -> list[Any]:
+    return lists[0] if bool(lists[1]) is in_right else []
 
 
 def as_key(element: Any) -> tuple[Any, None]:

@@ -192,12 +192,12 @@ class Union(Node):
         raise IndexError(split)
 
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
-        ((index, of_parent),) = self.splits(split)
-        return env.iterate(self.parents[index], of_parent)
+        ((index, parent_split),) = self.splits(split)
+        return env.iterate(self.parents[index], parent_split)
 
 
 @dataclass(slots=True, eq=False)
-class Together(Node):
+class PartitionerAwareUnion(Node):
     """A union of co-partitioned parents: partition i chains partition i of each parent."""
 
     def compute(self, split: int, env: Environment) -> Iterator[Any]:
@@ -221,7 +221,7 @@ class Coalesced(Node):
 
 
 # Batch size of cartesian products.
-_LOT: Final = 1000
+_PRODUCT_BATCH: Final = 1000
 
 
 @dataclass(slots=True, eq=False)
@@ -236,10 +236,10 @@ class Product(Node):
         (_, first), (_, second) = self.splits(split)
         lefts = env.iterate(self.parents[0], first)
         # Recompute the second parent once per batch instead of once per element.
-        while some := list(itertools.islice(lefts, _LOT)):
+        while group := list(itertools.islice(lefts, _PRODUCT_BATCH)):
             rights = env.iterate(self.parents[1], second)
-            while others := list(itertools.islice(rights, _LOT)):
-                yield from itertools.product(some, others)
+            while others := list(itertools.islice(rights, _PRODUCT_BATCH)):
+                yield from itertools.product(group, others)
 
 
 @dataclass(slots=True, eq=False)

@@ -26,24 +26,24 @@ def slices(elements: Iterable[Any], count: int, batch: int = 0) -> list[bytes]:
     """
     if isinstance(elements, range):
         bounds = [len(elements) * i // count for i in range(count + 1)]
-        return [_pickled([elements[a:b]]) for a, b in pairwise(bounds)]
+        return [_pickle([elements[a:b]]) for a, b in pairwise(bounds)]
     items = list(elements)
     size = max(1, min(len(items) // count, batch or _BATCH))
     batches = -(-len(items) // size)
     bounds = [batches * i // count * size for i in range(count + 1)]
-    return [_pickled(items[a:b]) for a, b in pairwise(bounds)]
+    return [_pickle(items[a:b]) for a, b in pairwise(bounds)]
 
 
-def _pickled(part: list[Any]) -> bytes:
+def _pickle(part: list[Any]) -> bytes:
     try:
         return bytes(cloudpickle.dumps(part, protocol=5))
     except NotPicklable:
         raise
     except Exception as error:
-        raise NotPicklable(f"{_culprit(part)}: {error}") from error
+        raise NotPicklable(f"{_describe_unpicklable(part)}: {error}") from error
 
 
-def _culprit(part: list[Any]) -> str:
+def _describe_unpicklable(part: list[Any]) -> str:
     for each in part:
         try:
             cloudpickle.dumps(each, protocol=5)

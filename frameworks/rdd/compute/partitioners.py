@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from frameworks.rdd.compute.hashing import portable_hash, portable_places
+from frameworks.rdd.compute.hashing import hash_partitions, portable_hash
 from mesos_py.errors import InvalidValue
 
 
@@ -31,7 +31,7 @@ class Partitioner:
     def places(self, keys: Sequence[Any]) -> list[int]:
         """Return the partition index of each key."""
         if self.partitionFunc is portable_hash:
-            return portable_places(keys, self.numPartitions)
+            return hash_partitions(keys, self.numPartitions)
         return [self(key) for key in keys]
 
     def __eq__(self, other: object) -> bool:

@@ -30,7 +30,7 @@ class File:
     size: int
 
 
-def opened(url: str) -> tuple[Any, str]:
+def resolve(url: str) -> tuple[Any, str]:
     """Resolve a path or URL to (file system, path within it)."""
     from fsspec.core import url_to_fs
 
@@ -58,7 +58,7 @@ def is_local(url: str) -> bool:
     return url.startswith("file:/")
 
 
-def listed(paths: str, *, skip_directories: bool = False) -> list[File]:
+def list_files(paths: str, *, skip_directories: bool = False) -> list[File]:
     """List the files in comma-separated paths, directories and globs, each sorted by name.
 
     Globs support `*`, `?`, `[ab]` and `{a,b}`. Names starting with `_` or `.` are skipped unless
@@ -66,12 +66,12 @@ def listed(paths: str, *, skip_directories: bool = False) -> list[File]:
     `skip_directories` is set.
     """
     found: list[File] = []
-    for path in _separate(os.fspath(paths)):
+    for path in _split_paths(os.fspath(paths)):
         found += expand(path, skip_directories=skip_directories)
     return found
 
 
-def _separate(paths: str) -> list[str]:
+def _split_paths(paths: str) -> list[str]:
     """Split a list of paths at the commas outside braces."""
     parts, depth, begin = [], 0, 0
     for at, letter in enumerate(paths):
@@ -84,12 +84,12 @@ def _separate(paths: str) -> list[str]:
 
 def expand(given: str, *, skip_directories: bool = False) -> list[File]:
     """List the files of one path or pattern, in which a comma is an ordinary character."""
-    fs, path = opened(given)
+    fs, path = resolve(given)
     if any(sign in path for sign in "*?[{"):
         matched: list[dict[str, Any]] = []
         if "**" in path:
             log.warning("** matches one directory level, as in spark", path=given)
-        for pattern in _alternatives(path):
+        for pattern in _expand_braces(path):
             matched += _glob(fs, pattern)
         matched = [each for each in matched if not is_hidden(each["name"])]
     else:
@@ -102,7 +102,9 @@ def expand(given: str, *, skip_directories: bool = False) -> list[File]:
     found: dict[str, File] = {}
     for each in sorted(matched, key=_name):
         if each["type"] == "directory":
-            found |= {file.url: file for file in _within(fs, each["name"], skip_directories)}
+            found |= {
+                file.url: file for file in _list_directory(fs, each["name"], skip_directories)
+            }
         else:
             url = url_of(fs, each["name"])
             found[url] = File(url, each["size"] or 0)
@@ -123,7 +125,7 @@ def _glob(fs: Any, pattern: str) -> list[dict[str, Any]]:
     return list(fs.glob(pattern, detail=True).values())
 
 
-def _within(fs: Any, directory: str, skip_directories: bool) -> list[File]:
+def _list_directory(fs: Any, directory: str, skip_directories: bool) -> list[File]:
     files = []
     for each in sorted(fs.ls(directory, detail=True), key=_name):
         if is_hidden(each["name"]) or each["name"].rstrip("/") == directory.rstrip("/"):
@@ -140,7 +142,7 @@ def _within(fs: Any, directory: str, skip_directories: bool) -> list[File]:
     return files
 
 
-def _alternatives(pattern: str) -> list[str]:
+def _expand_braces(pattern: str) -> list[str]:
     """Expand the `{a,b}` groups of a pattern into a sorted list of patterns."""
     found, pending = set(), [pattern]
     count = 1
@@ -169,7 +171,7 @@ def _unsupported(file: Any, mode: str) -> Any:
 
 
 # Extension -> function that wraps an open file.
-_PACKED: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
+_CODECS: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
     ".gz": lambda file, mode: gzip.GzipFile(fileobj=file, mode=mode),
     ".bz2": bz2.BZ2File,
     ".xz": lzma.LZMAFile,
@@ -180,14 +182,14 @@ _PACKED: Final[Mapping[str, Callable[[Any, Any], Any]]] = {
 }
 
 
-def is_packed(url: str) -> bool:
+def is_compressed(url: str) -> bool:
     """Return whether the extension indicates a compressed file, which cannot be split."""
-    return url.endswith(tuple(_PACKED))
+    return url.endswith(tuple(_CODECS))
 
 
-def wrapped(file: IO[bytes], url: str, mode: str) -> IO[bytes]:
+def wrap_codec(file: IO[bytes], url: str, mode: str) -> IO[bytes]:
     """Wrap `file` in the codec for the URL's extension. Closing a codec leaves `file` open."""
-    for extension, wrap in _PACKED.items():
+    for extension, wrap in _CODECS.items():
         if url.endswith(extension):
             packed: IO[bytes] = wrap(file, mode)
             return packed

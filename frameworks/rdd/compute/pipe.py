@@ -15,7 +15,7 @@ from frameworks.rdd.usermodules import ROOT
 _READ_BYTES: Final = 1 << 16
 
 
-def through(
+def pipe_partition(
     command: str, env: Mapping[str, str], check: bool, split: int, elements: Iterator[Any]
 ) -> Iterator[str]:
     """Write the elements to `command` as lines and yield its output lines.
@@ -40,7 +40,7 @@ def through(
         assert process.stdin is not None
         assert process.stdout is not None
         rest = b""
-        for data in _exchanged(process.stdin, process.stdout, _lines(elements)):
+        for data in _communicate(process.stdin, process.stdout, _lines(elements)):
             *whole, rest = (rest + data).split(b"\n")
             for line in whole:
                 yield line.decode()
@@ -65,7 +65,7 @@ def _lines(elements: Iterator[Any]) -> Iterator[bytes]:
         yield (str(each).rstrip("\n") + "\n").encode()
 
 
-def _exchanged(to: IO[bytes], source: IO[bytes], lines: Iterator[bytes]) -> Iterator[bytes]:
+def _communicate(to: IO[bytes], source: IO[bytes], lines: Iterator[bytes]) -> Iterator[bytes]:
     """Write `lines` to one pipe while yielding data from the other, without deadlock."""
     os.set_blocking(to.fileno(), False)
     with selectors.DefaultSelector() as selector:
@@ -80,7 +80,7 @@ def _exchanged(to: IO[bytes], source: IO[bytes], lines: Iterator[bytes]) -> Iter
                         return
                     yield data
                     continue
-                pending = pending or _bite(lines)
+                pending = pending or _next_buffer(lines)
                 written = _write(to, pending) if pending else None
                 if written is None:
                     selector.unregister(to)
@@ -89,14 +89,14 @@ def _exchanged(to: IO[bytes], source: IO[bytes], lines: Iterator[bytes]) -> Iter
                     pending = pending[written:]
 
 
-def _bite(lines: Iterator[bytes]) -> bytes:
+def _next_buffer(lines: Iterator[bytes]) -> bytes:
     """Join the next lines into one write buffer; return b"" when none remain."""
-    bite = bytearray()
+    buffer = bytearray()
     for line in lines:
-        bite += line
-        if len(bite) >= _READ_BYTES:
+        buffer += line
+        if len(buffer) >= _READ_BYTES:
             break
-    return bytes(bite)
+    return bytes(buffer)
 
 
 def _write(to: IO[bytes], data: bytes) -> int | None:

@@ -39,30 +39,30 @@ def fraction_for_size(num: int, total: int, replacement: bool) -> float:
 
 def _partition_rng(seed: object, split: int) -> random.Random:
     """Create the generator in the state that PySpark's has for this seed and partition."""
-    chance = random.Random(int(seed) ^ split if isinstance(seed, Integral) else f"{seed}/{split}")
+    rng = random.Random(int(seed) ^ split if isinstance(seed, Integral) else f"{seed}/{split}")
     for _ in range(10):
-        chance.randrange(2)
-    return chance
+        rng.randrange(2)
+    return rng
 
 
 def sample(
     replacement: bool, fraction: float, seed: int, split: int, elements: Iterator[Any]
 ) -> Iterator[Any]:
-    chance = _partition_rng(seed, split)
+    rng = _partition_rng(seed, split)
     for each in elements:
         if replacement:
-            for _ in range(poisson(chance, fraction)):
+            for _ in range(poisson(rng, fraction)):
                 yield each
-        elif chance.random() < fraction:
+        elif rng.random() < fraction:
             yield each
 
 
 def sample_range(
     low: float, high: float, seed: int, split: int, elements: Iterator[Any]
 ) -> Iterator[Any]:
-    chance = _partition_rng(seed, split)
+    rng = _partition_rng(seed, split)
     for each in elements:
-        if low <= chance.random() < high:
+        if low <= rng.random() < high:
             yield each
 
 
@@ -73,13 +73,13 @@ def sample_by_key(
     split: int,
     pairs: Iterator[Any],
 ) -> Iterator[Any]:
-    chance = _partition_rng(seed, split)
+    rng = _partition_rng(seed, split)
     for pair in map(_as_tuple, pairs):
         fraction = fractions[pair[0]]
         if replacement:
-            for _ in range(poisson(chance, fraction)):
+            for _ in range(poisson(rng, fraction)):
                 yield pair
-        elif chance.random() < fraction:
+        elif rng.random() < fraction:
             yield pair
 
 
@@ -87,16 +87,16 @@ def _as_tuple(row: Any) -> Any:
     return tuple(row) if isinstance(row, list) else row
 
 
-def poisson(chance: random.Random, mean: float) -> int:
+def poisson(rng: random.Random, mean: float) -> int:
     """Draw from a Poisson distribution."""
     count = 0
     if mean >= _LARGE_MEAN:
         elapsed = 0.0
-        while (elapsed := elapsed + chance.expovariate(mean)) < 1:
+        while (elapsed := elapsed + rng.expovariate(mean)) < 1:
             count += 1
         return count
-    floor, product = math.exp(-mean), chance.random()
+    floor, product = math.exp(-mean), rng.random()
     while product > floor:
         count += 1
-        product *= chance.random()
+        product *= rng.random()
     return count

@@ -19,16 +19,16 @@ def single_partition(key: Any) -> int:
 
 
 def sample_keys(
-    most: int, keyfunc: Callable[[Any], Any] | None, split: int, pairs: Iterator[Any]
+    limit: int, keyfunc: Callable[[Any], Any] | None, split: int, pairs: Iterator[Any]
 ) -> tuple[int, list[Any]]:
     """Return a partition's size and a reservoir sample of at most `limit` sort keys."""
-    chance = random.Random(split)
+    rng = random.Random(split)
     sample: list[Any] = []
     count = 0
     for count, pair in enumerate(pairs, 1):
-        if len(sample) < most:
+        if len(sample) < limit:
             sample.append(pair[0])
         # Twice as fast as randrange(count).
-        elif (place := int(chance.random() * count)) < most:
+        elif (place := int(rng.random() * count)) < limit:
             sample[place] = pair[0]
     return count, sample if keyfunc is None else list(map(keyfunc, sample))

@@ -5,22 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from frameworks.rdd.core.cache_locations import Kept
+from frameworks.rdd.core.cache_locations import CacheLocations
 from frameworks.rdd.core.state import Executor
 from frameworks.rdd.protocol.messages import BlockId
 
 # Several holders are returned because some may be dead or busy.
-MOST_NAMED: Final = 4
+MAX_LOCATIONS: Final = 4
 
 
-class Where:
+class BlockLocations:
     """Tracks the holders of blocks, so that executors can fetch them from each other.
 
     The driver has all broadcasts and files and is never listed.
     """
 
-    def __init__(self, kept: Kept, executors: Mapping[str, Executor]) -> None:
-        self._kept = kept
+    def __init__(self, cached: CacheLocations, executors: Mapping[str, Executor]) -> None:
+        self._cached = cached
         self._executors = executors
         # (kind, id) -> chunk -> executor ids, least recently returned first.
         self._holders: dict[tuple[str, int], dict[int, dict[str, None]]] = {}
@@ -47,20 +47,20 @@ class Where:
             for holders in chunks.values():
                 holders.pop(executor_id, None)
 
-    def answer(self, executor_id: str, wanted: Iterable[BlockId]) -> dict[BlockId, tuple[str, ...]]:
+    def locate(self, executor_id: str, wanted: Iterable[BlockId]) -> dict[BlockId, tuple[str, ...]]:
         """Return the addresses of other executors that hold each block, best first."""
         return {block: self._addresses(executor_id, block) for block in wanted}
 
     def _addresses(self, executor_id: str, block: BlockId) -> tuple[str, ...]:
         kind, number, chunk = block
         if kind == "rdd":
-            places = self._kept.places(number, chunk)
+            places = self._cached.locations(number, chunk)
             return tuple(self._executors[each].address for each in places if each != executor_id)
         chunks = self._holders.get((kind, number))
         if chunks is None:
             return ()
         holders = chunks.get(chunk, {})
-        named = [each for each in holders if each != executor_id][:MOST_NAMED]
+        named = [each for each in holders if each != executor_id][:MAX_LOCATIONS]
         for each in named:
             del holders[each]
             holders[each] = None

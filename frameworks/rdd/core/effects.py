@@ -14,14 +14,14 @@ class Send:
 
 
 @dataclass(frozen=True, slots=True)
-class Want:
+class RequestSlots:
     """Tells the backend how many tasks could run now."""
 
     slots: int
 
 
 @dataclass(frozen=True, slots=True)
-class Drop:
+class DropExecutor:
     """Tells the backend to stop an executor that is no longer needed."""
 
     executor_id: str
@@ -29,7 +29,7 @@ class Drop:
 
 
 @dataclass(frozen=True, slots=True)
-class Fetch:
+class FetchResult:
     """Fetches a large result from `address`. The outcome goes to `Core.fetched`."""
 
     task_id: int
@@ -38,7 +38,7 @@ class Fetch:
 
 
 @dataclass(frozen=True, slots=True)
-class Deliver:
+class DeliverResult:
     """Delivers one partition's pickled result to the job's caller, once per split."""
 
     job: int
@@ -47,7 +47,7 @@ class Deliver:
 
 
 @dataclass(frozen=True, slots=True)
-class Added:
+class UpdateAccumulators:
     """Delivers a task's accumulator updates to the job's caller, once per partition of a stage."""
 
     job: int
@@ -69,11 +69,13 @@ class Failure:
 
 
 @dataclass(frozen=True, slots=True)
-class Ended:
+class JobEnded:
     """The last effect of a job. `failure` is None on success."""
 
     job: int
     failure: Failure | None
 
 
-Effect = Send | Want | Drop | Fetch | Deliver | Added | Ended
+Effect = (
+    Send | RequestSlots | DropExecutor | FetchResult | DeliverResult | UpdateAccumulators | JobEnded
+)

@@ -26,12 +26,12 @@ from mesos_py import (
 REFUSE_S: Final = 5.0
 # Give up after this many consecutive failed launches if no executor has ever registered. Concurrent
 # launches count once, because one bad machine can fail them all.
-MOST_FAILED_STARTS: Final = 3
+MAX_FAILED_STARTS: Final = 3
 RECONCILE_EVERY_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class ExecutorSize:
     """An executor's task slots, the memory its tasks share, and its own memory overhead."""
 
     slots: int
@@ -44,7 +44,7 @@ class Shape:
 
 
 @dataclass(frozen=True, slots=True)
-class Start:
+class LaunchExecutor:
     """A command to launch an executor on an offer."""
 
     executor_id: str
@@ -52,7 +52,7 @@ class Start:
 
 
 @dataclass(frozen=True, slots=True)
-class Gone:
+class LostExecutor:
     """An executor that exited or whose agent was lost.
 
     Attributes:
@@ -67,23 +67,23 @@ class Gone:
 
 
 @dataclass(slots=True)
-class Orders:
+class PoolCommands:
     """Commands for the backend to execute in order. `needs_offers` is None if unchanged."""
 
-    gone: list[Gone] = field(default_factory=list)
-    starts: list[Start] = field(default_factory=list)
+    gone: list[LostExecutor] = field(default_factory=list)
+    starts: list[LaunchExecutor] = field(default_factory=list)
     declined: list[str] = field(default_factory=list)
     kills: list[tuple[str, str]] = field(default_factory=list)
     leaving: list[str] = field(default_factory=list)
     needs_offers: bool | None = None
-    given_up: str = ""
+    fatal_error: str = ""
     reconcile: list[tuple[str, str]] = field(default_factory=list)
 
 
-class Fleet:
+class ExecutorPool:
     """The executors of one driver. `name` is the prefix of their ids."""
 
-    def __init__(self, name: str, shape: Shape, rules: PoolRules) -> None:
+    def __init__(self, name: str, shape: ExecutorSize, rules: PoolRules) -> None:
         self.shape = shape
         self._name = name
         self._pool = Pool(rules)
@@ -93,7 +93,7 @@ class Fleet:
         self._offers: dict[str, Offer] = {}
         self._failed_starts = 0
         # Unregistered executor id -> the failed-start count at its launch.
-        self._begun_after: dict[str, int] = {}
+        self._failures_at_launch: dict[str, int] = {}
         self._joined = False
         self._last_failure = ""
         self._leaving: set[str] = set()
@@ -103,7 +103,7 @@ class Fleet:
 
     # --- Events ----------------------------------------------------------------------------------
 
-    def want(self, slots: int) -> None:
+    def request_slots(self, slots: int) -> None:
         """Set the demand: the number of running and runnable tasks."""
         self._wanted = -(-slots // self.shape.slots)
 
@@ -113,7 +113,7 @@ class Fleet:
     def rescinded(self, offer_id: str) -> None:
         self._offers.pop(offer_id, None)
 
-    def unlinked(self) -> None:
+    def disconnected(self) -> None:
         """Discard offers and reconciliation state after disconnecting from the master."""
         self._offers.clear()
         self._needs_offers = None
@@ -131,60 +131,62 @@ class Fleet:
             return False
         self._joined = True
         self._failed_starts = 0
-        self._begun_after.pop(executor_id, None)
+        self._failures_at_launch.pop(executor_id, None)
         self._pool.mark_serving(executor_id, now_s)
         return True
 
-    def status(self, status: TaskStatus, now_s: float) -> Orders:
+    def status(self, status: TaskStatus, now_s: float) -> PoolCommands:
         """Handle a task status update, which may be duplicated, late or for an unknown task."""
-        orders = Orders()
+        commands = PoolCommands()
         task_id = status.task_id.value
         self._unconfirmed.pop(task_id, None)
         if not has_ended(status):
             if task_id not in self._pool:
                 # Its agent returned after being marked lost, or an earlier kill was dropped.
-                orders.kills.append((task_id, status.agent_id.value))
-            return orders
+                commands.kills.append((task_id, status.agent_id.value))
+            return commands
         fault = is_fault(status)
         member = self._pool.ended(task_id, now_s, fault=fault)
         if member is None:
-            return orders
+            return commands
         self._leaving.discard(task_id)
         asked = member.phase == Phase.ENDING
         reason = f"{task_id} on {member.hostname}: {describe_status(status)}"
         if asked:
             reason = "was asked to shut down"
         lost = status.state in AGENT_LOST
-        orders.gone.append(Gone(task_id, reason, outputs_lost=lost, blame=fault and not asked))
+        commands.gone.append(
+            LostExecutor(task_id, reason, outputs_lost=lost, blame=fault and not asked)
+        )
         if fault and not asked and member.served_s is None:
-            orders.given_up = self._failed_start(member, reason, now_s)
-        self._begun_after.pop(task_id, None)
-        return orders
+            commands.fatal_error = self._failed_start(member, reason, now_s)
+        self._failures_at_launch.pop(task_id, None)
+        return commands
 
-    def asked_back(self, asked: AskedBack) -> Orders:
+    def asked_back(self, asked: AskedBack) -> PoolCommands:
         """Handle a revocation by draining the selected executors until the deadline kills them."""
-        orders = Orders()
+        commands = PoolCommands()
         for task_id in asked.task_ids:
             if task_id in self._pool and task_id not in self._leaving:
                 self._leaving.add(task_id)
-                orders.leaving.append(task_id)
-        return orders
+                commands.leaving.append(task_id)
+        return commands
 
-    def drop(self, executor_id: str, now_s: float) -> Orders:
+    def drop(self, executor_id: str, now_s: float) -> PoolCommands:
         """Kill an executor that is no longer needed or has disconnected."""
-        orders = Orders()
+        commands = PoolCommands()
         member = self._pool.get(executor_id)
         if member is not None and self._pool.ending(executor_id, now_s):
-            orders.kills.append((executor_id, member.agent_id))
-        return orders
+            commands.kills.append((executor_id, member.agent_id))
+        return commands
 
     # --- Decisions -------------------------------------------------------------------------------
 
-    def look(self, now_s: float) -> Orders:
+    def schedule(self, now_s: float) -> PoolCommands:
         """Launch missing executors and handle timeouts. Call after each event and at `wake_s`."""
-        orders = Orders()
+        commands = PoolCommands()
         if self._unconfirmed and now_s >= self._reconcile_at_s:
-            orders.reconcile = list(self._unconfirmed.items())
+            commands.reconcile = list(self._unconfirmed.items())
             self._reconcile_at_s = now_s + RECONCILE_EVERY_S
         for member in self._pool.overdue(now_s):
             if self._pool.give_up(member.task_id, now_s):
@@ -192,91 +194,92 @@ class Fleet:
                 reason = (
                     f"{member.task_id} on {member.hostname} did not register within {start_s:g} s"
                 )
-                orders.given_up = self._failed_start(member, reason, now_s)
-                orders.kills.append((member.task_id, member.agent_id))
+                commands.fatal_error = self._failed_start(member, reason, now_s)
+                commands.kills.append((member.task_id, member.agent_id))
         missing = self._pool.missing(self._wanted, now_s)
-        rooms = {name: _room(offer) for name, offer in self._offers.items()}
-        while missing > 0 and (offer := self._next(rooms, now_s)) is not None:
-            rooms[offer.id.value] -= self.shape.resources
-            orders.starts.append(self._start(offer, now_s))
+        available = {name: _usable_resources(offer) for name, offer in self._offers.items()}
+        while missing > 0 and (offer := self._choose_offer(available, now_s)) is not None:
+            available[offer.id.value] -= self.shape.resources
+            commands.starts.append(self._start(offer, now_s))
             missing -= 1
-        used = {start.offer.id.value for start in orders.starts}
-        orders.declined = [name for name in self._offers if name not in used]
+        used = {start.offer.id.value for start in commands.starts}
+        commands.declined = [name for name in self._offers if name not in used]
         self._offers.clear()
         if (missing > 0) != self._needs_offers:
-            self._needs_offers = orders.needs_offers = missing > 0
-        return orders
+            self._needs_offers = commands.needs_offers = missing > 0
+        return commands
 
     def wake_s(self, now_s: float) -> float | None:
-        """Return the time at which `look` must next be called, or None."""
+        """Return the time at which `schedule` must next be called, or None."""
         wakes = (self._pool.wake_s(now_s), self._reconcile_at_s if self._unconfirmed else None)
         return min((at_s for at_s in wakes if at_s is not None), default=None)
 
     def waiting(self, now_s: float) -> str:
         """Explain why there are fewer executors than needed, or return "" if there are enough."""
         wanted = self._pool.wanted(self._wanted)
-        there = self._pool.count(Phase.SERVING)
+        existing = self._pool.count(Phase.SERVING)
         starting = self._pool.count(Phase.STARTING)
-        if there >= wanted:
+        if existing >= wanted:
             return ""
         if self._pool.paused_until_s(now_s) > now_s:
             return self._last_failure
-        if there + starting >= wanted:
+        if existing + starting >= wanted:
             return f"{starting} executors are starting"
         shape = self.shape
         return (
-            f"{wanted - there - starting} more executors are needed, each with {shape.slots} cpus "
+            f"{wanted - existing - starting} more executors are needed, "
+            f"each with {shape.slots} cpus "
             f"and {shape.mem_mb + shape.overhead_mb} MB: no offer is large enough"
         )
 
     @property
-    def asks(self) -> bool:
+    def needs_offers(self) -> bool:
         """Whether the pool currently needs offers."""
         return bool(self._needs_offers)
 
     @property
     def missing_executors(self) -> int:
         """The number of needed executors that are neither starting nor running."""
-        there = self._pool.count(Phase.STARTING, Phase.SERVING)
-        return max(0, self._pool.wanted(self._wanted) - there)
+        existing = self._pool.count(Phase.STARTING, Phase.SERVING)
+        return max(0, self._pool.wanted(self._wanted) - existing)
 
     def __contains__(self, executor_id: object) -> bool:
         return executor_id in self._pool
 
-    def _next(self, rooms: dict[str, Resources], now_s: float) -> Offer | None:
+    def _choose_offer(self, available: dict[str, Resources], now_s: float) -> Offer | None:
         """Choose a large enough offer from the agent with the fewest executors."""
-        there = Counter(member.agent_id for member in self._pool)
+        existing = Counter(member.agent_id for member in self._pool)
         fitting = [
             offer
             for name, offer in self._offers.items()
-            if rooms[name].contains(self.shape.resources)
+            if available[name].contains(self.shape.resources)
             and self._pool.allows(offer.agent_id.value, now_s)
         ]
-        return min(fitting, key=lambda offer: there[offer.agent_id.value], default=None)
+        return min(fitting, key=lambda offer: existing[offer.agent_id.value], default=None)
 
     def _failed_start(self, member: Member, reason: str, now_s: float) -> str:
         """Record a failed launch; return the reason for giving up, or "" to keep trying."""
-        if self._begun_after.pop(member.task_id, -1) == self._failed_starts:
+        if self._failures_at_launch.pop(member.task_id, -1) == self._failed_starts:
             self._failed_starts += 1
         pause_s = self._pool.paused_until_s(now_s) - now_s
         self._last_failure = f"{reason}; retrying in {pause_s:.0f} s"
-        if self._joined or self._failed_starts < MOST_FAILED_STARTS:
+        if self._joined or self._failed_starts < MAX_FAILED_STARTS:
             return ""
         return (
             f"executors failed to start {self._failed_starts} times; last failure: {reason} "
             f"(`mesos-py logs {member.task_id}` shows its output)"
         )
 
-    def _start(self, offer: Offer, now_s: float) -> Start:
+    def _start(self, offer: Offer, now_s: float) -> LaunchExecutor:
         self._last += 1
         executor_id = f"{self._name}-{self._last}"
-        self._begun_after[executor_id] = self._failed_starts
+        self._failures_at_launch[executor_id] = self._failed_starts
         size = self.shape.resources
         self._pool.begin(executor_id, offer.agent_id.value, offer.hostname, size, now_s)
-        return Start(executor_id, offer)
+        return LaunchExecutor(executor_id, offer)
 
 
-def _room(offer: Offer) -> Resources:
+def _usable_resources(offer: Offer) -> Resources:
     """Return an offer's resources, or none if it is limited to short tasks or invalid."""
     if offer.HasField("max_task_duration"):
         return Resources()

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from frameworks.common.delay import Delay
 from frameworks.rdd.compute.lineage import ShuffleDependency
-from frameworks.rdd.core.effects import Ended, Failure
+from frameworks.rdd.core.effects import Failure, JobEnded
 from frameworks.rdd.core.stages import Inputs, Plan
 from frameworks.rdd.core.state import JobState, Stage, State, pool_key
 from frameworks.rdd.core.view_builders import job_view, stage_view
@@ -15,7 +15,7 @@ from frameworks.rdd.protocol.messages import CancelTask, Forget
 from mesos_py.errors import MesosPyError, shortened
 
 # Shuffle locality is computed only up to this many (map, reduce) pairs.
-MOST_LOOKED_AT = 100_000
+MAX_LOCALITY_PAIRS = 100_000
 # The job property that selects a pool. Unless the default pool is configured, each job in it gets
 # the share of a whole pool.
 POOL = "spark.scheduler.pool"
@@ -24,7 +24,7 @@ DEFAULT_POOL = "default"
 HOST_SHARE = 0.2
 
 
-class Jobs:
+class DagScheduler:
     """Advances jobs through their stages and queues runnable stages for placement."""
 
     def __init__(self, state: State) -> None:
@@ -37,17 +37,17 @@ class Jobs:
         state = self._state
         final = job.final
         final.jobs = [job.number]
-        final.undone = set(range(len(final.splits)))
+        final.unfinished = set(range(len(final.splits)))
         state.jobs[job.number] = job
         state.stages[final.id] = final
         job.stages[final.id] = final
         self._enter_pool(final, job)
         if state.refused is not None:
             self.end(job, state.refused, now_s)
-        elif not final.undone:
+        elif not final.unfinished:
             self._done(final, now_s)
         else:
-            self.look(final, now_s, packed)
+            self.schedule(final, now_s, packed)
 
     def end(self, job: JobState, failure: Failure | None, now_s: float) -> None:
         """Finish a job and remove the stages that no other job needs. Idempotent."""
@@ -59,11 +59,11 @@ class Jobs:
         reason = "job has ended" if failure is None else shortened(failure.text, 200)
         for stage in list(job.stages.values()):
             if stage.jobs == [job.number]:
-                self._leave(stage, reason, now_s)
+                self._remove_stage(stage, reason, now_s)
             stage.jobs.remove(job.number)
             if stage.jobs:
-                state.turn_again(stage)
-        state.effects.append(Ended(job.number, failure))
+                state.reprioritize(stage)
+        state.effects.append(JobEnded(job.number, failure))
 
     def fail_stage(self, stage: Stage, failure: Failure, now_s: float) -> None:
         """Fail all jobs that depend on `stage`."""
@@ -73,29 +73,29 @@ class Jobs:
 
     # --- Stages ----------------------------------------------------------------------------------
 
-    def look(self, stage: Stage, now_s: float, packed: dict[int, bytes] | None = None) -> None:
+    def schedule(self, stage: Stage, now_s: float, packed: dict[int, bytes] | None = None) -> None:
         """Start `stage`, or its missing ancestors. Call on submission and when its inputs
         change.
         """
         stack = [stage]
         while stack:
             stage = stack.pop()
-            if not stage.undone or not stage.jobs:
+            if not stage.unfinished or not stage.jobs:
                 continue
-            before = self._before(stage, packed or {})
-            stage.waits = {each.shuffle.shuffle_id for each in before if each.shuffle}
-            if stage.waits:
+            before = self._missing_parents(stage, packed or {})
+            stage.awaited_shuffles = {each.shuffle.shuffle_id for each in before if each.shuffle}
+            if stage.awaited_shuffles:
                 stage.active = False
                 self._state.unqueue(stage)
                 stack.extend(each for each in before if self._join(each, stage, now_s))
             elif not stage.active:
-                self._begin(stage, now_s)
+                self._start(stage, now_s)
 
-    def _before(self, stage: Stage, packed: dict[int, bytes]) -> list[Stage]:
+    def _missing_parents(self, stage: Stage, packed: dict[int, bytes]) -> list[Stage]:
         """Return the parent stages that must finish before `stage` can start."""
         state = self._state
         found = []
-        for shuffle in stage.plan.needed(None if stage.distrust else state.kept):
+        for shuffle in stage.plan.needed(None if stage.ignore_cache else state.cached):
             assert shuffle.parent is not None
             state.outputs.open(shuffle.shuffle_id, shuffle.parent.partitions)
             if not state.outputs.complete(shuffle.shuffle_id):
@@ -120,50 +120,50 @@ class Jobs:
     def _join(self, before: Stage, stage: Stage, now_s: float) -> bool:
         """Add the jobs of `stage` to a parent stage; return whether the parent needs scheduling."""
         state = self._state
-        news = [number for number in stage.jobs if number not in before.jobs]
-        for number in news:
+        new_jobs = [number for number in stage.jobs if number not in before.jobs]
+        for number in new_jobs:
             job = state.jobs[number]
             job.stages[before.id] = before
             self._enter_pool(before, job)
-        before.jobs = sorted([*before.jobs, *news])
-        state.turn_again(before)
+        before.jobs = sorted([*before.jobs, *new_jobs])
+        state.reprioritize(before)
         assert before.shuffle is not None
-        if not before.undone:
-            before.undone = set(state.outputs.missing(before.shuffle.shuffle_id))
+        if not before.unfinished:
+            before.unfinished = set(state.outputs.missing(before.shuffle.shuffle_id))
             before.ended_s = None
             before.active = False
             return True
-        return bool(news)
+        return bool(new_jobs)
 
     def _enter_pool(self, stage: Stage, job: JobState) -> None:
         if not stage.pool:
             stage.properties = job.properties
             name = job.properties.get(POOL) or DEFAULT_POOL
-            alone = name == DEFAULT_POOL and name not in self._state.rules.pools
-            stage.pool = f"job {job.number}" if alone else pool_key(name)
+            single = name == DEFAULT_POOL and name not in self._state.rules.pools
+            stage.pool = f"job {job.number}" if single else pool_key(name)
 
-    def _begin(self, stage: Stage, now_s: float) -> None:
+    def _start(self, stage: Stage, now_s: float) -> None:
         """Start a new attempt of a stage whose inputs are all available."""
         state = self._state
         try:
             if stage.blob is None:
                 stage.blob = state.pack(stage.plan, stage.shuffle, stage.function)
             stage.active = True
-            stage.tries += 1
+            stage.attempts += 1
             stage.losses = state.outputs.losses
             stage.began_s = now_s if stage.began_s is None else stage.began_s
-            state.kept.persist(stage.plan.persisted_now())
+            state.cached.persist(stage.plan.persisted_now())
             stage.pending.clear()
-            for index in sorted(stage.undone):
+            for index in sorted(stage.unfinished):
                 if index not in stage.running and index not in stage.fetching:
-                    self._wait(stage, index)
+                    self._add_pending(stage, index)
         except Exception as error:
             # Nodes run user code, and its errors must not affect other jobs.
-            said = "" if isinstance(error, MesosPyError) else f"{type(error).__name__}: "
-            self.fail_stage(stage, Failure(f"{said}{error}"), now_s)
+            detail = "" if isinstance(error, MesosPyError) else f"{type(error).__name__}: "
+            self.fail_stage(stage, Failure(f"{detail}{error}"), now_s)
             return
         rules = state.rules
-        executors, hosts = stage.pending.wishes(state.executors, state.hosts)
+        executors, hosts = stage.pending.has_preferences(state.executors, state.hosts)
         stage.delay = Delay(
             rules.wait_executor_s if executors else 0.0, rules.wait_host_s if hosts else 0.0
         )
@@ -171,46 +171,50 @@ class Jobs:
 
     def requeue(self, stage: Stage, index: int, now_s: float) -> None:
         """Queue a task for another attempt, unless it is finished, running or being fetched."""
-        if index not in stage.undone or index in stage.running or index in stage.fetching:
+        if index not in stage.unfinished or index in stage.running or index in stage.fetching:
             return
         if stage.active and stage.jobs:
             # Retry first, so that a persistent failure ends the job early.
-            self._wait(stage, index, first=True)
+            self._add_pending(stage, index, first=True)
             self._state.queue(stage)
             if stage.losses != self._state.outputs.losses:
                 stage.losses = self._state.outputs.losses
-                self.look(stage, now_s)
+                self.schedule(stage, now_s)
 
-    def _wait(self, stage: Stage, index: int, first: bool = False) -> None:
+    def _add_pending(self, stage: Stage, index: int, first: bool = False) -> None:
         executors: Iterable[str] = ()
         hosts: Iterable[str] = ()
         # Skip the lineage walk when possible: a stage can have 100,000 partitions.
-        reads = self._looks_at_reads(stage)
-        if reads or stage.plan.choosy:
-            executors, hosts = self._wishes(stage.plan.inputs(stage.splits[index]), reads)
+        reads = self._uses_shuffle_locality(stage)
+        if reads or stage.plan.has_locality:
+            executors, hosts = self._preferred_locations(
+                stage.plan.inputs(stage.splits[index]), reads
+            )
         stage.pending.add(index, executors, hosts, first=first)
 
-    def _looks_at_reads(self, stage: Stage) -> bool:
+    def _uses_shuffle_locality(self, stage: Stage) -> bool:
         """Return whether shuffle locality is useful and cheap enough to compute for `stage`."""
         state = self._state
         if len(state.hosts) < 2:
             return False
         maps = sum(map(state.outputs.maps, stage.plan.shuffles))
-        return 0 < maps * len(stage.splits) <= MOST_LOOKED_AT
+        return 0 < maps * len(stage.splits) <= MAX_LOCALITY_PAIRS
 
-    def _wishes(self, inputs: Inputs, reads: bool) -> tuple[Iterable[str], Iterable[str]]:
+    def _preferred_locations(
+        self, inputs: Inputs, reads: bool
+    ) -> tuple[Iterable[str], Iterable[str]]:
         """Return a task's preferred (executors, hosts), by cached data, then files, then
         shuffles.
         """
         state = self._state
         by_executor: dict[str, int] = {}
-        for rdd_id, split in inputs.kept:
-            for executor_id, (size, _) in state.kept.places(rdd_id, split).items():
+        for rdd_id, split in inputs.cached:
+            for executor_id, (size, _) in state.cached.locations(rdd_id, split).items():
                 if executor_id in state.executors:
                     by_executor[executor_id] = by_executor.get(executor_id, 0) + size + 1
         if by_executor:
-            most = max(by_executor.values())
-            executors = [each for each, size in by_executor.items() if size == most]
+            limit = max(by_executor.values())
+            executors = [each for each, size in by_executor.items() if size == limit]
             return executors, {state.executors[each].host for each in executors}
         hosts = dict.fromkeys(inputs.hosts)
         if reads and not hosts:
@@ -220,13 +224,13 @@ class Jobs:
 
     # --- Completion ------------------------------------------------------------------------------
 
-    def part_done(self, stage: Stage, index: int, now_s: float) -> None:
+    def partition_done(self, stage: Stage, index: int, now_s: float) -> None:
         """Mark a partition as finished and cancel its other attempts."""
-        stage.undone.discard(index)
+        stage.unfinished.discard(index)
         stage.pending.remove(index)
-        stage.twins.pop(index, None)
+        stage.speculatable.pop(index, None)
         self._cancel(stage, "another attempt finished first", index)
-        if not stage.undone:
+        if not stage.unfinished:
             self._done(stage, now_s)
 
     def _done(self, stage: Stage, now_s: float) -> None:
@@ -242,12 +246,12 @@ class Jobs:
             return
         shuffle_id = stage.shuffle.shuffle_id
         for other in list(state.stages.values()):
-            if shuffle_id in other.waits:
-                other.waits.discard(shuffle_id)
-                if not other.waits:
-                    self.look(other, now_s)
+            if shuffle_id in other.awaited_shuffles:
+                other.awaited_shuffles.discard(shuffle_id)
+                if not other.awaited_shuffles:
+                    self.schedule(other, now_s)
 
-    def _leave(self, stage: Stage, reason: str, now_s: float) -> None:
+    def _remove_stage(self, stage: Stage, reason: str, now_s: float) -> None:
         """Remove a stage that no job needs and cancel its tasks."""
         state = self._state
         del state.stages[stage.id]
@@ -256,27 +260,27 @@ class Jobs:
         for index in list(stage.running):
             self._cancel(stage, reason, index)
         for task_id in [each for each, of in state.fetching.items() if of.stage is stage]:
-            coming = state.fetching.pop(task_id)
-            state.send(coming.executor_id, Forget(results=(task_id,)))
+            pending = state.fetching.pop(task_id)
+            state.send(pending.executor_id, Forget(results=(task_id,)))
         self._clear(stage)
         ended: StageStatus = "COMPLETE" if stage.ended_s is not None else "FAILED"
-        if stage.tries:
+        if stage.attempts:
             state.ended_stages.append(stage_view(stage, ended, now_s))
-        stage.undone.clear()
+        stage.unfinished.clear()
 
     def _clear(self, stage: Stage) -> None:
         """Drop a stage's queued tasks and tell executors to forget its definition."""
         state = self._state
         state.unqueue(stage)
         stage.pending.clear()
-        stage.twins.clear()
+        stage.speculatable.clear()
         stage.avoids.clear()
         prefix = f"{stage.id}."
         for executor in state.executors.values():
-            keys = tuple(key for key in executor.told if key.startswith(prefix))
+            keys = tuple(key for key in executor.defined_stages if key.startswith(prefix))
             if keys:
                 for key in keys:
-                    del executor.told[key]
+                    del executor.defined_stages[key]
                 state.send(executor.id, Forget(stages=keys))
 
     def _cancel(self, stage: Stage, reason: str, index: int) -> None:

@@ -29,7 +29,7 @@ class Pool:
         if self.min_share < 0:
             raise InvalidValue("minShare", self.min_share, "must not be negative")
 
-    def standing(self, held: int) -> float:
+    def sort_key(self, held: int) -> float:
         """Return the pool's sort key when it holds `held` slots. The lowest is served first.
 
         Pools below their minimum share have negative keys, ordered by the fraction they hold.
@@ -39,11 +39,11 @@ class Pool:
         return held / self.weight
 
 
-EVEN = Pool()
+DEFAULT_POOL_OPTIONS = Pool()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rules:
+class SchedulerOptions:
     """Options of the scheduler core. Invalid values raise InvalidValue.
 
     Attributes:
@@ -73,14 +73,14 @@ class Rules:
     pools: Mapping[str, Pool] = field(default_factory=dict)
     exclude_failures: int = 5
     exclude_s: float = 60.0
-    twins: bool = False
-    twin_after_s: float = 1.0
-    twin_multiplier: float = 3.0
-    twin_quantile: float = 0.9
-    twin_share: float = 0.1
-    twin_interval_s: float = 1.0
+    speculation: bool = False
+    speculation_after_s: float = 1.0
+    speculation_multiplier: float = 3.0
+    speculation_quantile: float = 0.9
+    speculation_share: float = 0.1
+    speculation_interval_s: float = 1.0
     idle_s: float = 60.0
-    idle_keeping_s: float = math.inf
+    cached_idle_s: float = math.inf
     max_result_bytes: int = 1 << 30
 
     def __post_init__(self) -> None:
@@ -90,17 +90,17 @@ class Rules:
         for name in ("exclude_failures", "max_result_bytes"):
             if getattr(self, name) < 0:
                 raise InvalidValue(name, getattr(self, name), "must not be negative")
-        for name in ("twin_quantile", "twin_share"):
+        for name in ("speculation_quantile", "speculation_share"):
             if not 0 <= getattr(self, name) <= 1:
                 raise InvalidValue(name, getattr(self, name), "must be from 0 to 1")
         for name in (
             "wait_executor_s",
             "wait_host_s",
             "exclude_s",
-            "twin_after_s",
-            "twin_interval_s",
+            "speculation_after_s",
+            "speculation_interval_s",
             "idle_s",
-            "idle_keeping_s",
+            "cached_idle_s",
         ):
             if not getattr(self, name) >= 0:
                 raise InvalidValue(name, getattr(self, name), "must be zero or more seconds")

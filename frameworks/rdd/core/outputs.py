@@ -9,27 +9,27 @@ from frameworks.rdd.protocol.messages import MapOutput
 
 
 @dataclass(slots=True)
-class _Made:
-    """A registered map output. `at` prevents a stale fetch failure from removing its
+class _Entry:
+    """A registered map output. `epoch` prevents a stale fetch failure from removing its
     replacement.
     """
 
     output: MapOutput
     agent_id: str
-    at: int
+    epoch: int
 
 
-class Outputs:
+class MapOutputTracker:
     """The map outputs of all shuffles, at most one per map.
 
-    `at` increases with each registration and `losses` with each loss.
+    `epoch` increases with each registration and `losses` with each loss.
     """
 
     def __init__(self) -> None:
-        self._shuffles: dict[int, list[_Made | None]] = {}
+        self._shuffles: dict[int, list[_Entry | None]] = {}
         self._missing: dict[int, set[int]] = {}
-        self._of_executor: dict[str, set[tuple[int, int]]] = {}
-        self.at = 0
+        self._by_executor: dict[str, set[tuple[int, int]]] = {}
+        self.epoch = 0
         self.losses = 0
 
     def open(self, shuffle_id: int, maps: int) -> None:
@@ -40,12 +40,12 @@ class Outputs:
 
     def put(self, output: MapOutput, agent_id: str) -> None:
         """Register a map output, replacing any earlier one for the same map."""
-        made = self._shuffles[output.shuffle_id]
+        registered = self._shuffles[output.shuffle_id]
         self._remove(output.shuffle_id, output.map_index)
-        self.at += 1
-        made[output.map_index] = _Made(output, agent_id, self.at)
+        self.epoch += 1
+        registered[output.map_index] = _Entry(output, agent_id, self.epoch)
         self._missing[output.shuffle_id].discard(output.map_index)
-        where = self._of_executor.setdefault(output.executor_id, set())
+        where = self._by_executor.setdefault(output.executor_id, set())
         where.add((output.shuffle_id, output.map_index))
 
     def complete(self, shuffle_id: int) -> bool:
@@ -55,9 +55,11 @@ class Outputs:
         """Return the sorted indexes of the maps that have no output."""
         return sorted(self._missing[shuffle_id])
 
-    def there(self, shuffle_id: int) -> tuple[MapOutput, ...]:
+    def available(self, shuffle_id: int) -> tuple[MapOutput, ...]:
         """Return the available outputs of a shuffle in map order."""
-        return tuple(made.output for made in self._shuffles.get(shuffle_id, ()) if made)
+        return tuple(
+            registered.output for registered in self._shuffles.get(shuffle_id, ()) if registered
+        )
 
     def maps(self, shuffle_id: int) -> int:
         return len(self._shuffles.get(shuffle_id, ()))
@@ -68,79 +70,79 @@ class Outputs:
     def hosts(self, shuffle_id: int, split: int, share: float) -> list[str]:
         """Return the hosts that hold at least `share` of a reduce partition's input."""
         by_host: dict[str, int] = {}
-        for made in self._shuffles.get(shuffle_id, ()):
-            if made is not None:
-                offsets = memoryview(made.output.offsets).cast("Q")
+        for registered in self._shuffles.get(shuffle_id, ()):
+            if registered is not None:
+                offsets = memoryview(registered.output.offsets).cast("Q")
                 size = offsets[split + 1] - offsets[split]
-                by_host[made.output.host] = by_host.get(made.output.host, 0) + size
+                by_host[registered.output.host] = by_host.get(registered.output.host, 0) + size
         least = share * sum(by_host.values())
         return [host for host, size in by_host.items() if size and size >= least]
 
     def host(self, executor_id: str) -> str:
         """Return the host of an executor's outputs, or "" if it has none."""
-        for pair in self._of_executor.get(executor_id, ()):
-            return self._made(pair).output.host
+        for pair in self._by_executor.get(executor_id, ()):
+            return self._entry(pair).output.host
         return ""
 
     # --- Losses ----------------------------------------------------------------------------------
 
-    def lost(self, shuffle_id: int, map_index: int, executor_id: str, at: int) -> bool:
-        """Remove an unfetchable output unless it is newer than `at`; return whether it was
+    def lost(self, shuffle_id: int, map_index: int, executor_id: str, epoch: int) -> bool:
+        """Remove an unfetchable output unless it is newer than `epoch`; return whether it was
         removed.
         """
-        made = self._shuffles.get(shuffle_id)
-        if made is None or not 0 <= map_index < len(made):
+        registered = self._shuffles.get(shuffle_id)
+        if registered is None or not 0 <= map_index < len(registered):
             return False
-        one = made[map_index]
-        if one is None or one.at > at or one.output.executor_id != executor_id:
+        entry = registered[map_index]
+        if entry is None or entry.epoch > epoch or entry.output.executor_id != executor_id:
             return False
         self._remove(shuffle_id, map_index)
         self.losses += 1
         return True
 
-    def lost_of_executor(self, executor_id: str, at: int | None = None) -> set[int]:
-        """Remove an executor's outputs, up to `at` if given; return the affected shuffle ids."""
-        return self._lose(
+    def remove_executor_outputs(self, executor_id: str, epoch: int | None = None) -> set[int]:
+        """Remove an executor's outputs, up to `epoch` if given; return the affected shuffle ids."""
+        return self._invalidate(
             pair
-            for pair in self._of_executor.get(executor_id, ())
-            if at is None or self._made(pair).at <= at
+            for pair in self._by_executor.get(executor_id, ())
+            if epoch is None or self._entry(pair).epoch <= epoch
         )
 
-    def lost_of_host(self, host: str, at: int) -> set[int]:
-        """Remove a host's outputs registered up to `at`; return the affected shuffle ids."""
-        return self._lose(
+    def remove_host_outputs(self, host: str, epoch: int) -> set[int]:
+        """Remove a host's outputs registered up to `epoch`; return the affected shuffle ids."""
+        return self._invalidate(
             pair
-            for pairs in self._of_executor.values()
+            for pairs in self._by_executor.values()
             for pair in pairs
-            if (made := self._made(pair)).output.host == host and made.at <= at
+            if (registered := self._entry(pair)).output.host == host and registered.epoch <= epoch
         )
 
-    def lost_of_agent(self, agent_id: str) -> set[int]:
+    def remove_agent_outputs(self, agent_id: str) -> set[int]:
         """Remove the outputs of an agent's past and present executors; return the shuffle ids."""
-        return self._lose(
+        return self._invalidate(
             pair
-            for pairs in self._of_executor.values()
+            for pairs in self._by_executor.values()
             for pair in pairs
-            if self._made(pair).agent_id == agent_id
+            if self._entry(pair).agent_id == agent_id
         )
 
     def forget(self, shuffle_id: int) -> bool:
         """Unregister a shuffle and return whether it was registered."""
-        made = self._shuffles.get(shuffle_id)
-        if made is None:
+        registered = self._shuffles.get(shuffle_id)
+        if registered is None:
             return False
-        for map_index in range(len(made)):
+        for map_index in range(len(registered)):
             self._remove(shuffle_id, map_index)
         del self._shuffles[shuffle_id]
         del self._missing[shuffle_id]
         return True
 
-    def _made(self, pair: tuple[int, int]) -> _Made:
-        made = self._shuffles[pair[0]][pair[1]]
-        assert made is not None
-        return made
+    def _entry(self, pair: tuple[int, int]) -> _Entry:
+        registered = self._shuffles[pair[0]][pair[1]]
+        assert registered is not None
+        return registered
 
-    def _lose(self, pairs: Iterable[tuple[int, int]]) -> set[int]:
+    def _invalidate(self, pairs: Iterable[tuple[int, int]]) -> set[int]:
         gone = list(pairs)
         for shuffle_id, map_index in gone:
             self._remove(shuffle_id, map_index)
@@ -148,14 +150,14 @@ class Outputs:
         return {shuffle_id for shuffle_id, _ in gone}
 
     def _remove(self, shuffle_id: int, map_index: int) -> None:
-        made = self._shuffles[shuffle_id]
-        one = made[map_index]
-        if one is None:
+        registered = self._shuffles[shuffle_id]
+        entry = registered[map_index]
+        if entry is None:
             return
-        made[map_index] = None
+        registered[map_index] = None
         self._missing[shuffle_id].add(map_index)
-        executor_id = one.output.executor_id
-        pairs = self._of_executor[executor_id]
+        executor_id = entry.output.executor_id
+        pairs = self._by_executor[executor_id]
         pairs.discard((shuffle_id, map_index))
         if not pairs:
-            del self._of_executor[executor_id]
+            del self._by_executor[executor_id]

@@ -7,12 +7,12 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal
 
 # Where a task runs: on an executor that caches its input, on a host that has it, or anywhere.
-Near = Literal["executor", "host", "any"]
+Locality = Literal["executor", "host", "any"]
 
 _NONE: Final[deque[int]] = deque()
 
 
-class Pending:
+class PendingTasks:
     """Queues of task indexes per executor and host.
 
     A task can be in several queues. Stale entries are skipped lazily, so operations take amortized
@@ -23,7 +23,7 @@ class Pending:
         self._waiting: set[int] = set()
         self._on_executor: dict[str, deque[int]] = {}
         self._on_host: dict[str, deque[int]] = {}
-        self._nowhere: deque[int] = deque()
+        self._no_preference: deque[int] = deque()
         self._all: deque[int] = deque()
 
     def add(
@@ -43,7 +43,7 @@ class Pending:
             for name in names:
                 anywhere = False
                 _put(queues.setdefault(name, deque()), index, first)
-        _put(self._nowhere if anywhere else self._all, index, first)
+        _put(self._no_preference if anywhere else self._all, index, first)
 
     def remove(self, index: int) -> None:
         """Remove a task if it is pending."""
@@ -53,7 +53,7 @@ class Pending:
         self._waiting.clear()
         self._on_executor.clear()
         self._on_host.clear()
-        self._nowhere.clear()
+        self._no_preference.clear()
         self._all.clear()
 
     def __len__(self) -> int:
@@ -63,8 +63,8 @@ class Pending:
         return index in self._waiting
 
     def take(
-        self, executor_id: str, host: str, within: Near, avoids: Callable[[int], bool]
-    ) -> tuple[int, Near] | None:
+        self, executor_id: str, host: str, within: Locality, avoids: Callable[[int], bool]
+    ) -> tuple[int, Locality] | None:
         """Dequeue the most local task for an executor, no less local than `within`.
 
         Returns (index, locality) or None. Tasks for which `avoids` returns True are skipped. Tasks
@@ -72,12 +72,12 @@ class Pending:
         """
         if not self._waiting:
             return None
-        steps: list[tuple[deque[int], Near]] = [
+        steps: list[tuple[deque[int], Locality]] = [
             (self._on_executor.get(executor_id, _NONE), "executor")
         ]
         if within != "executor":
             steps.append((self._on_host.get(host, _NONE), "host"))
-        steps.append((self._nowhere, "executor"))
+        steps.append((self._no_preference, "executor"))
         if within == "any":
             steps.append((self._all, "any"))
         for queue, near in steps:
@@ -85,7 +85,9 @@ class Pending:
                 return index, near
         return None
 
-    def wishes(self, executors: Collection[str], hosts: Collection[str]) -> tuple[bool, bool]:
+    def has_preferences(
+        self, executors: Collection[str], hosts: Collection[str]
+    ) -> tuple[bool, bool]:
         """Return whether a pending task prefers (any of `executors`, any of `hosts`)."""
         return (
             self._any(self._on_executor, executors),

@@ -7,51 +7,51 @@ from typing import Final
 
 from frameworks.common.delay import Level
 from frameworks.rdd.core.effects import Failure
-from frameworks.rdd.core.jobs import Jobs
-from frameworks.rdd.core.pending import Near
+from frameworks.rdd.core.jobs import DagScheduler
+from frameworks.rdd.core.pending import Locality
 from frameworks.rdd.core.stages import Inputs
 from frameworks.rdd.core.state import Attempt, Executor, Stage, State
 from frameworks.rdd.protocol.messages import DefineStage, RunTask
 
 # The shared delay scheduler uses MapReduce's names for the three levels.
-_WITHIN: Final[dict[Level, Near]] = {"host": "executor", "rack": "host", "any": "any"}
-_LEVEL: Final = {near: level for level, near in _WITHIN.items()}
-_STEPS: Final[tuple[Near, ...]] = ("executor", "host", "any")
+_LOCALITY: Final[dict[Level, Locality]] = {"host": "executor", "rack": "host", "any": "any"}
+_LEVEL: Final = {near: level for level, near in _LOCALITY.items()}
+_STEPS: Final[tuple[Locality, ...]] = ("executor", "host", "any")
 
 
-class Placing:
+class TaskPlacer:
     """Assigns the tasks of queued stages to free executor slots."""
 
-    def __init__(self, state: State, jobs: Jobs) -> None:
+    def __init__(self, state: State, jobs: DagScheduler) -> None:
         self._state = state
         self._jobs = jobs
 
     def place(self, now_s: float) -> float | None:
         """Launch as many tasks as possible; return when the next wait expires, or None."""
         state = self._state
-        self._pardon(now_s)
-        wake_s = self._exclusion_ends_s() if state.by_turn else None
+        self._expire_exclusions(now_s)
+        wake_s = self._exclusion_ends_s() if state.queued_stages else None
         passed: set[int] = set()
         while state.free:
-            turn = next((each for each in state.turns if each not in passed), None)
+            turn = next((each for each in state.stage_order if each not in passed), None)
             if turn is None:
                 break
-            stage = state.by_turn[turn]
-            if not stage.pending and not stage.twins:
+            stage = state.queued_stages[turn]
+            if not stage.pending and not stage.speculatable:
                 state.unqueue(stage)
-            elif not self._next(stage, now_s):
+            elif not self._launch_one(stage, now_s):
                 passed.add(turn)
-                for until_s in (self._patience(stage, now_s), *stage.avoids.values()):
+                for until_s in (self._locality_deadline(stage, now_s), *stage.avoids.values()):
                     if until_s is not None and until_s > now_s:
                         wake_s = until_s if wake_s is None else min(wake_s, until_s)
         return wake_s
 
-    def _next(self, stage: Stage, now_s: float) -> bool:
+    def _launch_one(self, stage: Stage, now_s: float) -> bool:
         """Launch one task of `stage`; return False if none can be placed."""
         state = self._state
         assert stage.delay is not None
         executors = [each for each in state.free.values() if self._usable(each, now_s)]
-        within = self._within(stage, now_s)
+        within = self._allowed_locality(stage, now_s)
         for step in _STEPS:
             for executor in executors:
                 found = stage.pending.take(
@@ -63,51 +63,51 @@ class Placing:
                 if found is not None:
                     index, near = found
                     stage.delay.launched(_LEVEL[near])
-                    self._begin(stage, index, executor, now_s)
+                    self._start(stage, index, executor, now_s)
                     return True
             if step == within:
                 break
-        return self._twin(stage, executors, now_s)
+        return self._launch_speculative(stage, executors, now_s)
 
-    def _within(self, stage: Stage, now_s: float) -> Near:
+    def _allowed_locality(self, stage: Stage, now_s: float) -> Locality:
         assert stage.delay is not None
-        within = _WITHIN[stage.delay.allowed(now_s)]
+        within = _LOCALITY[stage.delay.allowed(now_s)]
         if within == "any":
             return within
         # Do not wait for executors that are gone or unusable.
-        able = {
+        usable = {
             each.id: each.host
             for each in self._state.executors.values()
             if not each.leaving and not each.dropped and self._usable(each, now_s)
         }
-        on_executors, on_hosts = stage.pending.wishes(able, set(able.values()))
+        on_executors, on_hosts = stage.pending.has_preferences(usable, set(usable.values()))
         if on_executors:
             return within
         return "host" if on_hosts else "any"
 
-    def _patience(self, stage: Stage, now_s: float) -> float | None:
+    def _locality_deadline(self, stage: Stage, now_s: float) -> float | None:
         assert stage.delay is not None
-        if not stage.pending or self._within(stage, now_s) == "any":
+        if not stage.pending or self._allowed_locality(stage, now_s) == "any":
             return None
         wait_s = stage.delay.skipped(now_s)
         return now_s + wait_s if wait_s > 0 else None
 
-    def _twin(self, stage: Stage, executors: list[Executor], now_s: float) -> bool:
-        for index in list(stage.twins):
+    def _launch_speculative(self, stage: Stage, executors: list[Executor], now_s: float) -> bool:
+        for index in list(stage.speculatable):
             running = stage.running.get(index)
-            if index not in stage.undone or not running or len(running) > 1:
-                del stage.twins[index]
+            if index not in stage.unfinished or not running or len(running) > 1:
+                del stage.speculatable[index]
                 continue
             elsewhere = [each for each in executors if each.host != running[0].executor.host] or [
                 each for each in executors if each is not running[0].executor
             ]
             if elsewhere:
-                del stage.twins[index]
-                self._begin(stage, index, elsewhere[0], now_s)
+                del stage.speculatable[index]
+                self._start(stage, index, elsewhere[0], now_s)
                 return True
         return False
 
-    def _begin(self, stage: Stage, index: int, executor: Executor, now_s: float) -> None:
+    def _start(self, stage: Stage, index: int, executor: Executor, now_s: float) -> None:
         state = self._state
         part = stage.part(index)
         number = part.attempts
@@ -115,48 +115,54 @@ class Placing:
         split = stage.splits[index]
         try:
             inputs = stage.plan.inputs(split)
-            payloads = inputs.packed(whole=stage.whole or not self._keeps(executor, inputs))
+            payloads = inputs.packed(
+                whole=stage.all_payloads or not self._caches_inputs(executor, inputs)
+            )
         except Exception as error:
-            said = f"{type(error).__name__}: {error}"
-            text = f"stage {stage.id}: the input of partition {split} cannot be sent: {said}"
+            detail = f"{type(error).__name__}: {error}"
+            text = f"stage {stage.id}: the input of partition {split} cannot be sent: {detail}"
             self._jobs.fail_stage(stage, Failure(text), now_s)
             return
         stage.avoids.pop(index, None)
         key = stage.key
-        if key not in executor.told:
-            executor.told[key] = state.outputs.at
-            outputs = {each: state.outputs.there(each) for each in stage.plan.shuffles}
+        if key not in executor.defined_stages:
+            executor.defined_stages[key] = state.outputs.epoch
+            outputs = {each: state.outputs.available(each) for each in stage.plan.shuffles}
             state.send(executor.id, DefineStage(key, stage.blob or b"", outputs))
         state.last_task += 1
         task_id = state.last_task
-        at = executor.told[key]
-        state.begin(Attempt(task_id, stage, index, number, executor, stage.tries, at, now_s, now_s))
+        epoch = executor.defined_stages[key]
+        state.begin(
+            Attempt(task_id, stage, index, number, executor, stage.attempts, epoch, now_s, now_s)
+        )
         state.send(
             executor.id,
             RunTask(task_id, key, stage.id, split, number, payloads, stage.properties),
         )
 
-    def _keeps(self, executor: Executor, inputs: Inputs) -> bool:
+    def _caches_inputs(self, executor: Executor, inputs: Inputs) -> bool:
         """Return whether `executor` caches all of a task's persisted inputs."""
-        kept = self._state.kept
-        return all(executor.id in kept.places(rdd_id, split) for rdd_id, split in inputs.kept)
+        cached = self._state.cached
+        return all(
+            executor.id in cached.locations(rdd_id, split) for rdd_id, split in inputs.cached
+        )
 
     def _usable(self, executor: Executor, now_s: float) -> bool:
         return not self._state.blame or not self._state.blame.excluded(executor.id, now_s)
 
-    def _pardon(self, now_s: float) -> None:
+    def _expire_exclusions(self, now_s: float) -> None:
         """Expire exclusions, and lift them all if every executor is excluded."""
         blame = self._state.blame
         if not blame:
             return
         blame.expire(now_s)
-        able = [
+        usable = [
             each.id
             for each in self._state.executors.values()
             if not each.leaving and not each.dropped
         ]
-        if able and all(blame.excluded(each, now_s) for each in able):
-            blame.lift(able)
+        if usable and all(blame.excluded(each, now_s) for each in usable):
+            blame.lift(usable)
 
     def _exclusion_ends_s(self) -> float | None:
         blame = self._state.blame

@@ -9,28 +9,28 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from frameworks.rdd.compute.lineage import ShuffleDependency
-from frameworks.rdd.core.block_locations import Where
-from frameworks.rdd.core.effects import Drop, Effect, Failure, Want
-from frameworks.rdd.core.jobs import Jobs
-from frameworks.rdd.core.options import Rules
-from frameworks.rdd.core.placement import Placing
+from frameworks.rdd.core.block_locations import BlockLocations
+from frameworks.rdd.core.effects import DropExecutor, Effect, Failure, RequestSlots
+from frameworks.rdd.core.jobs import DagScheduler
+from frameworks.rdd.core.options import SchedulerOptions
+from frameworks.rdd.core.placement import TaskPlacer
 from frameworks.rdd.core.runner import TAGS, Job
-from frameworks.rdd.core.speculation import Twins
-from frameworks.rdd.core.stages import Plan, unmade
-from frameworks.rdd.core.state import Executor, JobState, Pack, Stage, State
-from frameworks.rdd.core.task_results import Hearing, title
+from frameworks.rdd.core.speculation import Speculator
+from frameworks.rdd.core.stages import Plan, missing_shuffles
+from frameworks.rdd.core.state import Executor, JobState, Stage, StageSerializer, State
+from frameworks.rdd.core.task_results import TaskResultHandler, job_title
 from frameworks.rdd.core.view_builders import active_stages, view
 from frameworks.rdd.core.views import StageView, View
 from frameworks.rdd.protocol.messages import (
     AddFiles,
-    Beat,
+    CacheUpdate,
     Forget,
     FromExecutor,
+    Heartbeat,
     Hello,
-    Kept,
+    LocateBlocks,
     Locations,
     TaskEnded,
-    WhereIs,
 )
 
 
@@ -42,29 +42,31 @@ class Core:
         elastic: Whether to request executors on demand and release idle ones.
     """
 
-    def __init__(self, rules: Rules, pack: Pack, *, elastic: bool = False) -> None:
+    def __init__(
+        self, rules: SchedulerOptions, pack: StageSerializer, *, elastic: bool = False
+    ) -> None:
         self.state = State(rules, pack)
-        self.where = Where(self.state.kept, self.state.executors)
+        self.where = BlockLocations(self.state.cached, self.state.executors)
         self._elastic = elastic
-        self._jobs = Jobs(self.state)
-        self._hearing = Hearing(self.state, self._jobs)
-        self._placing = Placing(self.state, self._jobs)
-        self._twins = Twins(self.state)
+        self._jobs = DagScheduler(self.state)
+        self._results = TaskResultHandler(self.state, self._jobs)
+        self._placer = TaskPlacer(self.state, self._jobs)
+        self._speculator = Speculator(self.state)
         self._files: list[AddFiles] = []
         self._wanted = 0
 
     # --- Driver requests -------------------------------------------------------------------------
 
-    def unmade(self, plan: Plan) -> list[tuple[ShuffleDependency, Plan]]:
+    def missing_shuffles(self, plan: Plan) -> list[tuple[ShuffleDependency, Plan]]:
         """Return the shuffles that `plan` needs and that are neither complete nor running.
 
         The caller can serialize their map stages for `submit`.
         """
         state = self.state
         return list(
-            unmade(
+            missing_shuffles(
                 plan,
-                state.kept,
+                state.cached,
                 lambda each: state.outputs.complete(each) or each in state.by_shuffle,
             )
         )
@@ -103,7 +105,7 @@ class Core:
         """Cancel a job if it is still running."""
         job = self.state.jobs.get(number)
         if job is not None:
-            text = f"{title(job)} was cancelled: {reason}"
+            text = f"{job_title(job)} was cancelled: {reason}"
             self._jobs.end(job, Failure(text, cancelled=True), now_s)
 
     def cancel_group(self, group: str | None, reason: str, now_s: float) -> None:
@@ -120,7 +122,7 @@ class Core:
 
     def unpersist(self, rdd_id: int) -> None:
         """Remove an RDD's cached partitions, including any that running tasks report later."""
-        for executor_id in self.state.kept.unpersist(rdd_id):
+        for executor_id in self.state.cached.unpersist(rdd_id):
             self.state.send(executor_id, Forget(rdds=(rdd_id,)))
 
     def forget_shuffle(self, shuffle_id: int) -> None:
@@ -169,53 +171,53 @@ class Core:
         for files in self._files:
             state.send(hello.executor_id, files)
 
-    def heard(self, executor_id: str, message: FromExecutor, now_s: float) -> None:
+    def on_message(self, executor_id: str, message: FromExecutor, now_s: float) -> None:
         state = self.state
         executor = state.executors.get(executor_id)
         if executor is None:
             return
         if isinstance(message, TaskEnded):
-            self._hearing.ended(executor_id, message.task_id, message.outcome, now_s)
-        elif isinstance(message, Kept):
-            if needless := state.kept.update(executor_id, message.blocks):
-                state.send(executor_id, Forget(rdds=tuple(sorted(needless))))
-        elif isinstance(message, Beat):
-            self._beat(executor, message, now_s)
-        elif isinstance(message, WhereIs):
+            self._results.ended(executor_id, message.task_id, message.outcome, now_s)
+        elif isinstance(message, CacheUpdate):
+            if unwanted := state.cached.update(executor_id, message.blocks):
+                state.send(executor_id, Forget(rdds=tuple(sorted(unwanted))))
+        elif isinstance(message, Heartbeat):
+            self._on_heartbeat(executor, message, now_s)
+        elif isinstance(message, LocateBlocks):
             self.where.has(executor_id, message.has)
-            answer = self.where.answer(executor_id, message.wanted)
+            answer = self.where.locate(executor_id, message.wanted)
             state.send(executor_id, Locations(message.number, answer))
 
     def fetched(self, task_id: int, result: bytes | None, now_s: float) -> None:
         """Handle a completed result fetch. `result` is None if the fetch failed."""
-        self._hearing.fetched(task_id, result, now_s)
+        self._results.fetched(task_id, result, now_s)
 
     def executor_lost(
         self, executor_id: str, reason: str, now_s: float, *, outputs_lost: bool, blame: bool
     ) -> None:
         state = self.state
         executor = state.executors.get(executor_id)
-        changed = state.outputs.lost_of_executor(executor_id) if outputs_lost else set()
+        changed = state.outputs.remove_executor_outputs(executor_id) if outputs_lost else set()
         if executor is not None:
-            state.part_with(executor)
-            state.kept.lost(executor_id)
+            state.remove_executor(executor)
+            state.cached.lost(executor_id)
             self.where.lost(executor_id)
             state.blame.forget(executor_id)
-            self._hearing.results_lost(executor_id, now_s)
+            self._results.results_lost(executor_id, now_s)
             ended = [state.end(task_id, now_s) for task_id in sorted(executor.running)]
             attempts = [each for each in ended if each is not None]
             if blame:
-                words = f"executor {executor_id} on {executor.host} was lost: {reason}"
-                self._hearing.executor_lost(attempts, words, now_s)
+                description = f"executor {executor_id} on {executor.host} was lost: {reason}"
+                self._results.executor_lost(attempts, description, now_s)
             for attempt in attempts:
                 self._jobs.requeue(attempt.stage, attempt.index, now_s)
         if changed:
-            self._hearing.outputs_lost(changed, now_s)
+            self._results.outputs_lost(changed, now_s)
 
     def agent_lost(self, agent_id: str, now_s: float) -> None:
         """Invalidate the map outputs on a lost agent. Its executors are reported separately."""
-        if agent_id and (changed := self.state.outputs.lost_of_agent(agent_id)):
-            self._hearing.outputs_lost(changed, now_s)
+        if agent_id and (changed := self.state.outputs.remove_agent_outputs(agent_id)):
+            self._results.outputs_lost(changed, now_s)
 
     def executor_leaving(self, executor_id: str) -> None:
         """Stop assigning tasks to an executor."""
@@ -234,13 +236,13 @@ class Core:
 
     def settle(self, now_s: float) -> tuple[Sequence[Effect], float | None]:
         """Schedule tasks; return the pending effects and the next wake-up time, or None."""
-        self._hearing.fetch()
-        wakes = [self._placing.place(now_s)]
-        if (twins_s := self._twins.look(now_s)) is not None:
-            wakes.append(twins_s)
-            wakes.append(self._placing.place(now_s))
+        self._results.fetch()
+        wakes = [self._placer.place(now_s)]
+        if (speculation_s := self._speculator.schedule(now_s)) is not None:
+            wakes.append(speculation_s)
+            wakes.append(self._placer.place(now_s))
         if self._elastic:
-            wakes.append(self._size(now_s))
+            wakes.append(self._autoscale(now_s))
         effects, self.state.effects = self.state.effects, []
         return effects, min((each for each in wakes if each is not None), default=None)
 
@@ -256,7 +258,7 @@ class Core:
         """The total task slots of all registered executors."""
         return self.state.slots
 
-    def _beat(self, executor: Executor, beat: Beat, now_s: float) -> None:
+    def _on_heartbeat(self, executor: Executor, beat: Heartbeat, now_s: float) -> None:
         executor.memory_bytes = beat.memory_bytes
         executor.disk_bytes = beat.disk_bytes
         for task_id, elements in beat.running.items():
@@ -265,25 +267,25 @@ class Core:
                 continue
             if elements > attempt.elements:
                 attempt.elements = elements
-                attempt.moved_s = now_s
+                attempt.progressed_s = now_s
 
-    def _size(self, now_s: float) -> float | None:
+    def _autoscale(self, now_s: float) -> float | None:
         """Report slot demand and release idle executors; return the next idle deadline."""
         state = self.state
-        wanted = len(state.tasks) + sum(len(each.pending) for each in state.by_turn.values())
+        wanted = len(state.tasks) + sum(len(each.pending) for each in state.queued_stages.values())
         if wanted != self._wanted:
             self._wanted = wanted
-            state.effects.append(Want(wanted))
+            state.effects.append(RequestSlots(wanted))
         wake_s: float | None = None
         for executor in self._idle():
-            keeps = state.kept.any_on(executor.id)
-            limit_s = state.rules.idle_keeping_s if keeps else state.rules.idle_s
+            has_cache = state.cached.any_on(executor.id)
+            limit_s = state.rules.cached_idle_s if has_cache else state.rules.idle_s
             assert executor.idle_since_s is not None
             until_s = executor.idle_since_s + limit_s
             if until_s <= now_s:
                 executor.dropped = True
                 state.refresh(executor)
-                state.effects.append(Drop(executor.id, f"idle for {limit_s:g} s"))
+                state.effects.append(DropExecutor(executor.id, f"idle for {limit_s:g} s"))
             elif until_s != float("inf"):
                 wake_s = until_s if wake_s is None else min(wake_s, until_s)
         return wake_s

@@ -6,22 +6,22 @@ from frameworks.common.speculation import AttemptProgress, max_speculative, quan
 from frameworks.rdd.core.state import Attempt, Stage, State
 
 
-class Twins:
+class Speculator:
     """Periodically marks stragglers in `Stage.speculatable` for a second attempt."""
 
     def __init__(self, state: State) -> None:
         self._state = state
         self._next_s = 0.0
 
-    def look(self, now_s: float) -> float | None:
+    def schedule(self, now_s: float) -> float | None:
         """Check for stragglers if due; return the next check time, or None if idle or disabled."""
         state = self._state
         rules = state.rules
-        if not rules.twins or not state.tasks:
+        if not rules.speculation or not state.tasks:
             return None
         if now_s < self._next_s:
             return self._next_s
-        self._next_s = now_s + rules.twin_interval_s
+        self._next_s = now_s + rules.speculation_interval_s
         for stage in state.stages.values():
             if stage.active and not stage.pending and stage.running:
                 self._choose(stage, now_s)
@@ -29,29 +29,31 @@ class Twins:
 
     def _choose(self, stage: Stage, now_s: float) -> None:
         rules = self._state.rules
-        done = len(stage.splits) - len(stage.undone)
-        if done < rules.twin_quantile * len(stage.splits) or not stage.took:
+        done = len(stage.splits) - len(stage.unfinished)
+        if done < rules.speculation_quantile * len(stage.splits) or not stage.durations:
             return
         running = sum(map(len, stage.running.values()))
-        twins = running - len(stage.running) + len(stage.twins)
-        room = max_speculative(running, rules.twin_share) - twins
-        alone = [each[0] for each in stage.running.values() if len(each) == 1]
+        speculative = running - len(stage.running) + len(stage.speculatable)
+        headroom = max_speculative(running, rules.speculation_share) - speculative
+        single = [each[0] for each in stage.running.values() if len(each) == 1]
         paces = [
             _pace(each, stage, now_s)
-            for each in alone
-            if not each.cancelled and each.index not in stage.twins
+            for each in single
+            if not each.cancelled and each.index not in stage.speculatable
         ]
-        finished_s = [took_s for _, took_s in stage.took]
-        least_s = max(rules.twin_after_s, rules.twin_multiplier * quantile(finished_s, 0.5))
-        for index in stragglers(paces, finished_s, least_s)[: max(0, room)]:
-            stage.twins[index] = None
+        finished_s = [took_s for _, took_s in stage.durations]
+        threshold_s = max(
+            rules.speculation_after_s, rules.speculation_multiplier * quantile(finished_s, 0.5)
+        )
+        for index in stragglers(paces, finished_s, threshold_s)[: max(0, headroom)]:
+            stage.speculatable[index] = None
             self._state.queue(stage)
 
 
 def _pace(attempt: Attempt, stage: Stage, now_s: float) -> AttemptProgress:
     """Estimate an attempt's progress from the median record count of finished tasks."""
-    usual = quantile(stage.records, 0.5) if stage.records else 0
-    progress = min(1.0, attempt.elements / usual) if usual else 0.0
+    median = quantile(stage.records, 0.5) if stage.records else 0
+    progress = min(1.0, attempt.elements / median) if median else 0.0
     return AttemptProgress(
-        attempt.index, progress, now_s - attempt.began_s, now_s - max(attempt.moved_s, 0.0)
+        attempt.index, progress, now_s - attempt.began_s, now_s - max(attempt.progressed_s, 0.0)
     )

@@ -12,16 +12,16 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from frameworks.rdd.compute.lineage import Node, ShuffleDependency
-from frameworks.rdd.core.cache_locations import Kept
-from frameworks.rdd.protocol.messages import LeftOut
+from frameworks.rdd.core.cache_locations import CacheLocations
+from frameworks.rdd.protocol.messages import OmittedPayload
 
 
 @dataclass(slots=True, eq=False)
-class Knot:
+class PlanNode:
     """A node in a stage's condensed graph, which omits plain one-to-one nodes."""
 
     node: Node
-    parents: tuple[Knot, ...] = ()
+    parents: tuple[PlanNode, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +38,7 @@ class Inputs:
 
     payloads: dict[int, dict[int, Any]] = field(default_factory=dict)
     hidden: set[tuple[int, int]] = field(default_factory=set)
-    kept: list[tuple[int, int]] = field(default_factory=list)
+    cached: list[tuple[int, int]] = field(default_factory=list)
     hosts: list[str] = field(default_factory=list)
     reads: list[tuple[int, int]] = field(default_factory=list)
 
@@ -50,11 +50,11 @@ class Inputs:
             return NO_PAYLOADS
         if whole or not self.hidden:
             return pickle.dumps(self.payloads, protocol=5)
-        payloads = {node_id: dict(of_node) for node_id, of_node in self.payloads.items()}
+        payloads = {node_id: dict(by_split) for node_id, by_split in self.payloads.items()}
         for node_id, split in self.hidden:
             payload = payloads[node_id][split]
             if isinstance(payload, bytes) and len(payload) > LARGE_PAYLOAD:
-                payloads[node_id][split] = LeftOut(len(payload))
+                payloads[node_id][split] = OmittedPayload(len(payload))
         return pickle.dumps(payloads, protocol=5)
 
 
@@ -72,7 +72,7 @@ class Plan:
         has_locality: Whether cached or file inputs may give tasks preferred locations.
     """
 
-    __slots__ = ("_last", "_persisted", "choosy", "node", "nodes", "shuffles")
+    __slots__ = ("_last", "_persisted", "has_locality", "node", "nodes", "shuffles")
 
     def __init__(self, node: Node) -> None:
         self.node = node
@@ -83,10 +83,10 @@ class Plan:
             if each.shuffle is not None and not each.checkpoint
         }
         self._persisted = [each for each in self.nodes if each.storage]
-        self.choosy = bool(self._persisted) or any(
+        self.has_locality = bool(self._persisted) or any(
             type(each).hosts is not Node.hosts for each in self.nodes
         )
-        self._last = _knots(self.nodes)
+        self._last = _condense(self.nodes)
 
     def inputs(self, split: int) -> Inputs:
         """Return the inputs of the task for partition `split` of the final node."""
@@ -96,14 +96,14 @@ class Plan:
         # Ancestors of a persisted partition do not affect locality.
         stack = [(self._last, split, True)]
         while stack:
-            knot, at, near = stack.pop()
-            node = knot.node
+            plan_node, at, near = stack.pop()
+            node = plan_node.node
             before = seen.get((node.id, at))
             if before or (before is False and not near):
                 continue
             seen[node.id, at] = near
             if node.storage and near:
-                found.kept.append((node.id, at))
+                found.cached.append((node.id, at))
                 near = False
             if node.checkpoint:
                 continue
@@ -114,16 +114,16 @@ class Plan:
                 (found.hidden.discard if near else found.hidden.add)((node.id, at))
             if near:
                 found.hosts.extend(node.hosts(at))
-            if knot.parents:
-                for index, of_parent in node.splits(at):
-                    stack.append((knot.parents[index], of_parent, near))
+            if plan_node.parents:
+                for index, parent_split in node.splits(at):
+                    stack.append((plan_node.parents[index], parent_split, near))
         return found
 
     def persisted_now(self) -> Iterator[int]:
         """Yield the ids of the stage's nodes that are still persisted."""
         return (each.id for each in self._persisted if each.storage)
 
-    def needed(self, kept: Kept | None) -> Iterator[ShuffleDependency]:
+    def needed(self, cached: CacheLocations | None) -> Iterator[ShuffleDependency]:
         """Yield the shuffles that the stage must read, skipping those behind fully cached RDDs.
 
         Pass None to ignore the cache.
@@ -131,30 +131,30 @@ class Plan:
         seen: set[int] = set()
         stack = [self._last]
         while stack:
-            knot = stack.pop()
-            node = knot.node
+            plan_node = stack.pop()
+            node = plan_node.node
             if node.id in seen:
                 continue
             seen.add(node.id)
-            if node.checkpoint or (node.storage and kept and _complete(node, kept)):
+            if node.checkpoint or (node.storage and cached and _complete(node, cached)):
                 continue
             if node.shuffle is not None:
                 yield node.shuffle
-            stack.extend(knot.parents)
+            stack.extend(plan_node.parents)
 
 
-def unmade(
-    plan: Plan, kept: Kept, made: Callable[[int], bool]
+def missing_shuffles(
+    plan: Plan, cached: CacheLocations, is_scheduled: Callable[[int], bool]
 ) -> Iterator[tuple[ShuffleDependency, Plan]]:
     """Yield each shuffle that must run before `plan`, with the plan of its map stage.
 
-    `made` returns whether a shuffle is already complete or running.
+    `is_scheduled` returns whether a shuffle is already complete or running.
     """
     seen: set[int] = set()
     stack = [plan]
     while stack:
-        for shuffle in stack.pop().needed(kept):
-            if shuffle.shuffle_id in seen or made(shuffle.shuffle_id):
+        for shuffle in stack.pop().needed(cached):
+            if shuffle.shuffle_id in seen or is_scheduled(shuffle.shuffle_id):
                 continue
             seen.add(shuffle.shuffle_id)
             assert shuffle.parent is not None
@@ -163,8 +163,8 @@ def unmade(
             yield shuffle, before
 
 
-def _complete(node: Node, kept: Kept) -> bool:
-    return kept.complete(node.id, node.partitions)
+def _complete(node: Node, cached: CacheLocations) -> bool:
+    return cached.complete(node.id, node.partitions)
 
 
 def _parents_first(last: Node) -> tuple[Node, ...]:
@@ -184,20 +184,22 @@ def _parents_first(last: Node) -> tuple[Node, ...]:
     return tuple(order)
 
 
-def _knots(nodes: tuple[Node, ...]) -> Knot:
+def _condense(nodes: tuple[Node, ...]) -> PlanNode:
     """Build the condensed graph and return its final node."""
-    knots: dict[int, Knot] = {}
+    plan_nodes: dict[int, PlanNode] = {}
     for node in nodes:
-        if _plain(node):
-            knots[node.id] = knots[node.parents[0].id]
+        if _is_one_to_one(node):
+            plan_nodes[node.id] = plan_nodes[node.parents[0].id]
         elif node.checkpoint:
-            knots[node.id] = Knot(node)
+            plan_nodes[node.id] = PlanNode(node)
         else:
-            knots[node.id] = Knot(node, tuple(knots[parent.id] for parent in node.parents))
-    return knots[nodes[-1].id]
+            plan_nodes[node.id] = PlanNode(
+                node, tuple(plan_nodes[parent.id] for parent in node.parents)
+            )
+    return plan_nodes[nodes[-1].id]
 
 
-def _plain(node: Node) -> bool:
+def _is_one_to_one(node: Node) -> bool:
     """Return whether `node` maps one parent one-to-one and has no effect on scheduling."""
     kind = type(node)
     return (

@@ -11,20 +11,20 @@ from frameworks.common.delay import Delay
 from frameworks.common.exclusion import ExclusionList
 from frameworks.common.fairness import JobQueue
 from frameworks.rdd.compute.lineage import ShuffleDependency
-from frameworks.rdd.core.cache_locations import Kept
+from frameworks.rdd.core.cache_locations import CacheLocations
 from frameworks.rdd.core.effects import Effect, Failure, Send
-from frameworks.rdd.core.options import EVEN, Rules
-from frameworks.rdd.core.outputs import Outputs
-from frameworks.rdd.core.pending import Pending
+from frameworks.rdd.core.options import DEFAULT_POOL_OPTIONS, SchedulerOptions
+from frameworks.rdd.core.outputs import MapOutputTracker
+from frameworks.rdd.core.pending import PendingTasks
 from frameworks.rdd.core.stages import Plan
 from frameworks.rdd.core.views import JobView, StageView
 from frameworks.rdd.protocol.messages import BlockId, FromDriver, Raised
 
 # Number of finished jobs and stages retained for display.
-REMEMBERED: Final = 200
+MAX_HISTORY: Final = 200
 
 # Serializes a stage from (plan, output shuffle, action function).
-Pack = Callable[[Plan, ShuffleDependency | None, Any], bytes]
+StageSerializer = Callable[[Plan, ShuffleDependency | None, Any], bytes]
 
 
 @dataclass(slots=True, eq=False)
@@ -44,7 +44,7 @@ class Executor:
     slots: int
     idle_since_s: float | None
     running: set[int] = field(default_factory=set)
-    told: dict[str, int] = field(default_factory=dict)
+    defined_stages: dict[str, int] = field(default_factory=dict)
     leaving: bool = False
     dropped: bool = False
     memory_bytes: int = 0
@@ -56,7 +56,7 @@ class Executor:
 
 
 @dataclass(slots=True, eq=False)
-class Part:
+class TaskHistory:
     """The attempt history of one partition.
 
     Attributes:
@@ -90,10 +90,10 @@ class Attempt:
     index: int
     number: int
     executor: Executor
-    try_: int
-    at: int
+    stage_attempt: int
+    epoch: int
     began_s: float
-    moved_s: float
+    progressed_s: float
     elements: int = 0
     cancelled: str = ""
 
@@ -124,29 +124,29 @@ class Stage:
     blob: bytes | None = None
     name: str = ""
     jobs: list[int] = field(default_factory=list)
-    undone: set[int] = field(default_factory=set)
-    pending: Pending = field(default_factory=Pending)
+    unfinished: set[int] = field(default_factory=set)
+    pending: PendingTasks = field(default_factory=PendingTasks)
     running: dict[int, list[Attempt]] = field(default_factory=dict)
-    parts: dict[int, Part] = field(default_factory=dict)
-    twins: dict[int, None] = field(default_factory=dict)
+    parts: dict[int, TaskHistory] = field(default_factory=dict)
+    speculatable: dict[int, None] = field(default_factory=dict)
     avoids: dict[int, float] = field(default_factory=dict)
     fetching: set[int] = field(default_factory=set)
-    waits: set[int] = field(default_factory=set)
+    awaited_shuffles: set[int] = field(default_factory=set)
     delay: Delay | None = None
     active: bool = False
-    tries: int = 0
+    attempts: int = 0
     losses: int = 0
     fetch_failures: int = 0
     blamed: dict[str, set[int]] = field(default_factory=dict)
-    distrust: bool = False
-    whole: bool = False
+    ignore_cache: bool = False
+    all_payloads: bool = False
     failed_tasks: int = 0
     began_s: float | None = None
     ended_s: float | None = None
-    took: list[tuple[str, float]] = field(default_factory=list)
+    durations: list[tuple[str, float]] = field(default_factory=list)
     records: list[int] = field(default_factory=list)
     properties: dict[str, str] = field(default_factory=dict)
-    turn: int = 0
+    queue_key: int = 0
     pool: str = ""
     read_bytes: int = 0
     written_bytes: int = 0
@@ -154,17 +154,17 @@ class Stage:
 
     @property
     def key(self) -> str:
-        return f"{self.id}.{self.tries}"
+        return f"{self.id}.{self.attempts}"
 
-    def part(self, index: int) -> Part:
+    def part(self, index: int) -> TaskHistory:
         found = self.parts.get(index)
         if found is None:
-            found = self.parts[index] = Part()
+            found = self.parts[index] = TaskHistory()
         return found
 
 
 @dataclass(frozen=True, slots=True)
-class Coming:
+class PendingResult:
     """A large task result that the driver has yet to fetch from an executor."""
 
     stage: Stage
@@ -194,7 +194,7 @@ class JobState:
 class State:
     """All scheduler state and its bookkeeping. Makes no scheduling decisions."""
 
-    def __init__(self, rules: Rules, pack: Pack) -> None:
+    def __init__(self, rules: SchedulerOptions, pack: StageSerializer) -> None:
         self.rules = rules
         self.pack = pack
         self.executors: dict[str, Executor] = {}
@@ -202,25 +202,25 @@ class State:
         self.free: dict[str, Executor] = {}
         self.slots = 0
         self.hosts: dict[str, int] = {}
-        self.outputs = Outputs()
-        self.kept = Kept()
+        self.outputs = MapOutputTracker()
+        self.cached = CacheLocations()
         self.jobs: dict[int, JobState] = {}
         self.stages: dict[int, Stage] = {}
         self.by_shuffle: dict[int, Stage] = {}
         self.tasks: dict[int, Attempt] = {}
         # Queued and in-flight result fetches by task id.
-        self.fetching: dict[int, Coming] = {}
+        self.fetching: dict[int, PendingResult] = {}
         self.unfetched: deque[int] = deque()
         # Includes the fetches of jobs that have since ended.
-        self.under_way: set[int] = set()
-        self.turns = JobQueue("fair" if rules.fair else "fifo")
-        self.by_turn: dict[int, Stage] = {}
+        self.in_flight: set[int] = set()
+        self.stage_order = JobQueue("fair" if rules.fair else "fifo")
+        self.queued_stages: dict[int, Stage] = {}
         self.held: dict[str, int] = {}
         self._pools = {pool_key(name): pool for name, pool in rules.pools.items()}
         self.blame = ExclusionList(rules.exclude_failures, rules.exclude_s)
         self.effects: list[Effect] = []
-        self.ended_jobs: deque[JobView] = deque(maxlen=REMEMBERED)
-        self.ended_stages: deque[StageView] = deque(maxlen=REMEMBERED)
+        self.ended_jobs: deque[JobView] = deque(maxlen=MAX_HISTORY)
+        self.ended_stages: deque[StageView] = deque(maxlen=MAX_HISTORY)
         self.refused: Failure | None = None
         self.last_stage = 0
         self.last_task = 0
@@ -236,7 +236,7 @@ class State:
         self.hosts[executor.host] = self.hosts.get(executor.host, 0) + 1
         self.refresh(executor)
 
-    def part_with(self, executor: Executor) -> None:
+    def remove_executor(self, executor: Executor) -> None:
         del self.executors[executor.id]
         self.free.pop(executor.id, None)
         self.slots -= executor.slots
@@ -285,21 +285,21 @@ class State:
 
     def queue(self, stage: Stage) -> None:
         """Queue a stage for task placement. Idempotent."""
-        if stage.turn:
+        if stage.queue_key:
             return
-        stage.turn = stage.jobs[0] << 32 | stage.id
-        self.by_turn[stage.turn] = stage
-        self._take_turn(stage)
+        stage.queue_key = stage.jobs[0] << 32 | stage.id
+        self.queued_stages[stage.queue_key] = stage
+        self._rank_stage(stage)
 
     def unqueue(self, stage: Stage) -> None:
-        if stage.turn:
-            self.turns.remove(stage.turn)
-            del self.by_turn[stage.turn]
-            stage.turn = 0
+        if stage.queue_key:
+            self.stage_order.remove(stage.queue_key)
+            del self.queued_stages[stage.queue_key]
+            stage.queue_key = 0
 
-    def turn_again(self, stage: Stage) -> None:
+    def reprioritize(self, stage: Stage) -> None:
         """Reposition a queued stage after its jobs changed; the oldest job sets its priority."""
-        if stage.turn:
+        if stage.queue_key:
             self.unqueue(stage)
             self.queue(stage)
 
@@ -311,15 +311,17 @@ class State:
         self.held[pool] = self.held.get(pool, 0) + change
         if not self.held[pool]:
             del self.held[pool]
-        for each in self.by_turn.values():
+        for each in self.queued_stages.values():
             if each.pool == pool:
-                self.turns.remove(each.turn)
-                self._take_turn(each)
+                self.stage_order.remove(each.queue_key)
+                self._rank_stage(each)
 
-    def _take_turn(self, stage: Stage) -> None:
-        pool = self._pools.get(stage.pool, EVEN)
+    def _rank_stage(self, stage: Stage) -> None:
+        pool = self._pools.get(stage.pool, DEFAULT_POOL_OPTIONS)
         within = sum(map(len, stage.running.values())) if pool.fair else 0
-        self.turns.add(stage.turn, "normal", pool.standing(self.held.get(stage.pool, 0)), within)
+        self.stage_order.add(
+            stage.queue_key, "normal", pool.sort_key(self.held.get(stage.pool, 0)), within
+        )
 
 
 def pool_key(name: str) -> str:

@@ -6,10 +6,10 @@ from frameworks.rdd.compute.lineage import Node
 from frameworks.rdd.core.stages import Plan
 from frameworks.rdd.core.state import Attempt, JobState, Stage, State
 from frameworks.rdd.core.views import (
+    CacheView,
     ExecutorView,
     JobStatus,
     JobView,
-    KeptView,
     StageStatus,
     StageView,
     TaskView,
@@ -17,7 +17,7 @@ from frameworks.rdd.core.views import (
 )
 
 # Maximum number of lineage nodes shown per stage.
-MOST_LINES = 30
+MAX_LINEAGE_LINES = 30
 
 
 def job_view(job: JobState, status: JobStatus, ended_s: float | None, error: str = "") -> JobView:
@@ -39,14 +39,14 @@ def stage_view(stage: Stage, status: StageStatus, now_s: float | None) -> StageV
     """Build a stage's view. `now_s` is the end time if it has none; pass None while it runs."""
     return StageView(
         id=stage.id,
-        attempt=max(0, stage.tries - 1),
+        attempt=max(0, stage.attempts - 1),
         name=stage.name,
         place=stage.plan.node.place,
         rdd_id=stage.plan.node.id,
         jobs=tuple(stage.jobs),
         status=status,
         total=len(stage.splits),
-        done=len(stage.splits) - len(stage.undone),
+        done=len(stage.splits) - len(stage.unfinished),
         running=sum(map(len, stage.running.values())),
         failed=stage.failed_tasks,
         began_s=stage.began_s,
@@ -62,19 +62,19 @@ def stage_view(stage: Stage, status: StageStatus, now_s: float | None) -> StageV
 
 def _lineage(plan: Plan) -> tuple[str, ...]:
     """Describe a stage's nodes, last first, truncating long lineages."""
-    lines = [_described(node) for node in reversed(plan.nodes[-MOST_LINES:])]
+    lines = [_describe(node) for node in reversed(plan.nodes[-MAX_LINEAGE_LINES:])]
     if more := len(plan.nodes) - len(lines):
         lines.append(f"{more} more")
     return tuple(lines)
 
 
-def _described(node: Node) -> str:
+def _describe(node: Node) -> str:
     name = " ".join(each for each in (node.name, node.place) if each) or type(node).__name__
-    kept = " (kept)" if node.storage else ""
+    cached = " (kept)" if node.storage else ""
     saved = " (saved)" if node.checkpoint else ""
     shuffle = node.shuffle
     reads = f" reads shuffle {shuffle.shuffle_id}" if shuffle and not node.checkpoint else ""
-    return f"({node.partitions}) RDD {node.id}: {name}{kept}{saved}{reads}"
+    return f"({node.partitions}) RDD {node.id}: {name}{cached}{saved}{reads}"
 
 
 def task_view(attempt: Attempt, now_s: float) -> TaskView:
@@ -111,9 +111,9 @@ def view(state: State, now_s: float) -> View:
         )
         for each in state.executors.values()
     )
-    kept = tuple(
-        KeptView(rdd_id, amount.partitions, amount.memory_bytes, amount.disk_bytes)
-        for rdd_id, amount in state.kept.amounts().items()
+    cached = tuple(
+        CacheView(rdd_id, amount.partitions, amount.memory_bytes, amount.disk_bytes)
+        for rdd_id, amount in state.cached.usage().items()
     )
     return View(
         now_s=now_s,
@@ -127,12 +127,12 @@ def view(state: State, now_s: float) -> View:
         ),
         tasks=tuple(task_view(each, now_s) for each in state.tasks.values()),
         executors=executors,
-        kept=kept,
+        kept=cached,
         waiting=sum(len(each.pending) for each in state.stages.values()),
     )
 
 
 def _status(stage: Stage) -> StageStatus:
-    if not stage.undone:
+    if not stage.unfinished:
         return "COMPLETE"
     return "ACTIVE" if stage.active else "WAITING"

@@ -68,7 +68,7 @@ class ExecutorView:
 
 
 @dataclass(frozen=True, slots=True)
-class KeptView:
+class CacheView:
     """The cache usage of one persisted RDD."""
 
     rdd_id: int
@@ -104,6 +104,6 @@ class View:
     jobs: tuple[JobView, ...]
     stages: tuple[StageView, ...]
     executors: tuple[ExecutorView, ...]
-    kept: tuple[KeptView, ...]
+    kept: tuple[CacheView, ...]
     waiting: int
     tasks: tuple[TaskView, ...] = ()

@@ -6,13 +6,13 @@ import math
 from typing import Final
 
 # Do not warn about normal executor start-up time.
-FIRST_S: Final = 5.0
+INITIAL_DELAY_S: Final = 5.0
 # The repeat interval, which doubles after each warning.
-AGAIN_S: Final = 60.0
-MOST_S: Final = 3840.0
+REPEAT_S: Final = 60.0
+MAX_REPEAT_S: Final = 3840.0
 
 
-class Patience:
+class WaitWarnings:
     """Decides when to warn about a wait, with exponential backoff.
 
     `text` is the current reason, or "". A wait that starts soon after a warning continues the
@@ -23,14 +23,14 @@ class Patience:
         self.text = ""
         self._since_s = 0.0
         self._quiet_until_s = -math.inf
-        self._pause_s = AGAIN_S
+        self._pause_s = REPEAT_S
 
-    def waits_for(self, text: str, now_s: float) -> None:
+    def set_wait_reason(self, text: str, now_s: float) -> None:
         """Set the reason for waiting; "" ends the wait."""
         if text and not self.text:
             self._since_s = now_s
             if now_s >= self._quiet_until_s:
-                self._pause_s = AGAIN_S
+                self._pause_s = REPEAT_S
         self.text = text
 
     @property
@@ -38,7 +38,7 @@ class Patience:
         """The time of the next warning, or None if nothing is waiting."""
         if not self.text:
             return None
-        return max(self._since_s + FIRST_S, self._quiet_until_s)
+        return max(self._since_s + INITIAL_DELAY_S, self._quiet_until_s)
 
     def due(self, now_s: float) -> str:
         """Return the warning to log now, or "" if none is due."""
@@ -46,5 +46,5 @@ class Patience:
         if wake_s is None or now_s < wake_s:
             return ""
         self._quiet_until_s = now_s + self._pause_s
-        self._pause_s = min(2 * self._pause_s, MOST_S)
+        self._pause_s = min(2 * self._pause_s, MAX_REPEAT_S)
         return self.text

@@ -3,7 +3,7 @@
 A backend reports events to a `Listener` and executes commands without blocking. It knows nothing
 about jobs or task scheduling.
 
-A broadcast is stored as a `Head` in block ("broadcast", id, 0), followed by blocks of up to
+A broadcast is a `BroadcastHeader` in block ("broadcast", id, 0), followed by blocks of up to
 `CHUNK_BYTES`. An added file is stored from ("file", number, 0) onwards, as listed in AddFiles.
 """
 
@@ -21,18 +21,18 @@ CHUNK_BYTES: Final = 4 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class Head:
+class BroadcastHeader:
     """Block 0 of a broadcast: its total size and number of data blocks."""
 
     size_bytes: int
     chunks: int
 
 
-def cut(content: bytes | memoryview) -> Iterator[bytes]:
+def split_broadcast(content: bytes | memoryview) -> Iterator[bytes]:
     """Split a serialized broadcast into blocks, starting with the header."""
     view = memoryview(content).cast("B")
     chunks = -(-len(view) // CHUNK_BYTES)
-    yield pickle.dumps(Head(len(view), chunks))
+    yield pickle.dumps(BroadcastHeader(len(view), chunks))
     for begin in range(0, len(view), CHUNK_BYTES):
         yield bytes(view[begin : begin + CHUNK_BYTES])
 
@@ -48,7 +48,7 @@ class Listener(Protocol):
         """Handle a registered executor, which can now receive messages. Ids are never reused."""
         ...
 
-    def heard(self, executor_id: str, message: FromExecutor) -> None:
+    def on_message(self, executor_id: str, message: FromExecutor) -> None:
         """Handle an executor's message other than Hello. Messages arrive in order."""
         ...
 
@@ -123,7 +123,7 @@ class Backend(Protocol):
 
     @property
     def elastic(self) -> bool:
-        """Whether the backend scales with `want` and allows idle executors to be dropped."""
+        """Whether the backend scales with `request_slots` and can drop idle executors."""
         ...
 
     def start(self, listener: Listener) -> None:
@@ -137,7 +137,7 @@ class Backend(Protocol):
         """Send a message to an executor, in order. Does nothing if it is not connected."""
         ...
 
-    def want(self, slots: int) -> None:
+    def request_slots(self, slots: int) -> None:
         """Report how many tasks could run now. Existing executors stay until they are dropped."""
         ...
 

@@ -32,7 +32,7 @@ from mesos_py.telemetry import logs
 log = logs.get("rdd.closures")
 
 # Source text is not sent for the engine's own modules.
-_OURS: Final = str(Path(__file__).parents[1])
+_PACKAGE_DIR: Final = str(Path(__file__).parents[1])
 
 T = TypeVar("T")
 
@@ -67,8 +67,8 @@ class _Pickler(sources.Pickler):
             self.broadcasts.append(obj)
         elif type(obj) is Snapshot:
             self.files.update(obj.files)
-        if (teaching := driver_only(obj)) is not None:
-            raise NotPicklable(teaching)
+        if (explanation := driver_only(obj)) is not None:
+            raise NotPicklable(explanation)
         return super().reducer_override(obj)
 
 
@@ -91,11 +91,11 @@ def _dumps_with_sources(parts: Sequence[Any]) -> bytes:
     """Pickle `parts` and their source text so that unpickling calls `assemble`."""
     content = io.BytesIO()
     pickler = _Pickler(content, protocol=5)
-    pickler.dump(_Flat(*parts, sources.Texts(pickler.files, _OURS)))
+    pickler.dump(_FlatStage(*parts, sources.Texts(pickler.files, _PACKAGE_DIR)))
     return content.getvalue()
 
 
-def pack(
+def serialize_stage(
     plan: Plan, *, shuffle: ShuffleDependency | None = None, function: Any = None, what: str = ""
 ) -> bytes:
     """Serialize a stage into a blob that unpickles as a `StageWork`.
@@ -110,10 +110,10 @@ def pack(
     ]
     try:
         blob = _dumps_with_sources(
-            ([_alone(node) for node in plan.nodes], links, shuffle, function)
+            ([_without_parents(node) for node in plan.nodes], links, shuffle, function)
         )
     except Exception as error:
-        raise _explained(plan.nodes, shuffle, function, what, error) from error
+        raise _explain_error(plan.nodes, shuffle, function, what, error) from error
     if len(blob) > LARGE_BYTES:
         _warn_large(what or plan.node.name, blob)
     return blob
@@ -132,7 +132,7 @@ def snapshot(
     try:
         pickler.dump(values)
     except Exception as error:
-        raise _explained(nodes, shuffle, None, "", error) from error
+        raise _explain_error(nodes, shuffle, None, "", error) from error
     blob = content.getvalue()
     if len(blob) <= LARGE_BYTES:
         return Snapshot(blob, pickler.broadcasts, pickler.files)
@@ -150,18 +150,18 @@ def _warn_large(action: str, blob: bytes) -> None:
     )
 
 
-def pack_value(value: object) -> bytes:
+def serialize_broadcast(value: object) -> bytes:
     """Serialize a broadcast value in a form that workers can mmap. Raises NotPicklable."""
     try:
-        return frames.one(value, dumps)
+        return frames.encode_value(value, dumps)
     except Exception as error:
         culprit = find("the value", value, dumps, enough=driver_only)
         if culprit is None:
             raise NotPicklable(f"a broadcast cannot be sent: {error}") from error
-        raise _named(culprit, "a broadcast cannot be sent to workers") from error
+        raise _culprit_error(culprit, "a broadcast cannot be sent to workers") from error
 
 
-class _Flat:
+class _FlatStage:
     """A flattened stage that unpickles as a StageWork."""
 
     def __init__(self, *parts: Any) -> None:
@@ -191,19 +191,19 @@ def assemble(
     return StageWork(nodes[-1], shuffle, function)
 
 
-def _alone(node: Node) -> Node:
+def _without_parents(node: Node) -> Node:
     """Return a copy of `node` without its parents."""
-    alone = copy.copy(node)
-    alone.parents = ()
+    single = copy.copy(node)
+    single.parents = ()
     if node.checkpoint:
-        alone.shuffle = None
-    return alone
+        single.shuffle = None
+    return single
 
 
 # --- Error messages ------------------------------------------------------------------------------
 
 
-def _explained(
+def _explain_error(
     nodes: Sequence[Node],
     shuffle: ShuffleDependency | None,
     function: Any,
@@ -211,24 +211,24 @@ def _explained(
     error: Exception,
 ) -> NotPicklable:
     """Build an error that names the unpicklable object and the references leading to it."""
-    culprit = _culprit(nodes, shuffle, function)
+    culprit = _find_culprit(nodes, shuffle, function)
     if culprit is None:
         text = f"cannot be sent to workers: {type(error).__name__}: {shortened(error)}"
         return NotPicklable(f"{what or 'a function'} {text}")
-    return _named(culprit, "cannot be sent to workers")
+    return _culprit_error(culprit, "cannot be sent to workers")
 
 
-def _named(culprit: Culprit, what: str) -> NotPicklable:
+def _culprit_error(culprit: Culprit, what: str) -> NotPicklable:
     place = f" ({culprit.place})" if culprit.place else ""
-    teaching = driver_only(culprit.obj)
-    said = teaching or f"{type(culprit.error).__name__}: {shortened(culprit.error)}"
+    explanation = driver_only(culprit.obj)
+    detail = explanation or f"{type(culprit.error).__name__}: {shortened(culprit.error)}"
     return NotPicklable(
-        f"{what}: {culprit.described}{place}, reached by {' -> '.join(culprit.path)}: {said}",
+        f"{what}: {culprit.described}{place}, reached by {' -> '.join(culprit.path)}: {detail}",
         path=culprit.path,
     )
 
 
-def _culprit(
+def _find_culprit(
     nodes: Sequence[Node], shuffle: ShuffleDependency | None, function: Any
 ) -> Culprit | None:
     for name, part, place in _parts(nodes, shuffle, function):
@@ -245,7 +245,7 @@ def _parts(
         yield "the action's function", function, ""
     for node in reversed(nodes):
         name = f"{node.name or type(node).__name__} (RDD {node.id})"
-        yield name, _alone(node), node.place
+        yield name, _without_parents(node), node.place
     if shuffle is not None:
         yield f"shuffle {shuffle.shuffle_id}", shuffle, ""
 

@@ -15,40 +15,46 @@ from typing import TYPE_CHECKING, Any, Final
 
 from frameworks.rdd.compute.lineage import ShuffleDependency
 from frameworks.rdd.core.effects import (
-    Added,
-    Deliver,
-    Drop,
+    DeliverResult,
+    DropExecutor,
     Effect,
-    Ended,
     Failure,
-    Fetch,
+    FetchResult,
+    JobEnded,
+    RequestSlots,
     Send,
-    Want,
+    UpdateAccumulators,
 )
-from frameworks.rdd.core.options import Rules
+from frameworks.rdd.core.options import SchedulerOptions
 from frameworks.rdd.core.runner import Job
 from frameworks.rdd.core.scheduler import Core
 from frameworks.rdd.core.stages import Plan
 from frameworks.rdd.core.views import View
-from frameworks.rdd.core.wait_warnings import Patience
+from frameworks.rdd.core.wait_warnings import WaitWarnings
 from frameworks.rdd.driver import closures
-from frameworks.rdd.driver.backend import CHUNK_BYTES, Backend, cut
-from frameworks.rdd.driver.job_handle import End, Event, Partition, Run, Sums
-from frameworks.rdd.protocol.block_files import named_and_sized
+from frameworks.rdd.driver.backend import CHUNK_BYTES, Backend, split_broadcast
+from frameworks.rdd.driver.job_handle import (
+    AccumulatorUpdates,
+    End,
+    Event,
+    JobHandle,
+    PartitionResult,
+)
+from frameworks.rdd.protocol.block_files import name_and_size
 from frameworks.rdd.protocol.messages import AddFiles, BlockId, FromExecutor, Hello
-from frameworks.rdd.ui.server import Page
+from frameworks.rdd.ui.server import StatusServer
 from frameworks.runtime.core_thread import Rounds
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:
-    from frameworks.rdd.ui.progress import Bars
+    from frameworks.rdd.ui.progress import ProgressBars
 
 log = logs.get("rdd.engine")
 
 STOPPED: Final = "the context was stopped"
 # Cap on sleeps, because deadlines can be years away.
-LONGEST_S: Final = 3600.0
+MAX_SLEEP_S: Final = 3600.0
 
 
 class Engine:
@@ -60,18 +66,18 @@ class Engine:
     def __init__(
         self,
         backend: Backend,
-        rules: Rules,
+        rules: SchedulerOptions,
         *,
         clock: Callable[[], float] = time.monotonic,
-        page: Page | None = None,
-        bars: Bars | None = None,
+        page: StatusServer | None = None,
+        bars: ProgressBars | None = None,
     ) -> None:
         self._backend = backend
         self._clock = clock
         self._page = page
         self._bars = bars
-        self._core = Core(rules, _pack, elastic=backend.elastic)
-        self._rounds = Rounds(self._settle, self._failed, "rdd engine")
+        self._core = Core(rules, _serialize_stage, elastic=backend.elastic)
+        self._core_thread = Rounds(self._settle, self._failed, "rdd engine")
         self._runs: dict[int, queue.SimpleQueue[Event]] = {}
         self._numbers = itertools.count()
         self._broadcasts = itertools.count()
@@ -83,7 +89,7 @@ class Engine:
         self._watched: set[tuple[str, int]] = set()
         self._stopping = threading.Lock()
         self._started = False
-        self._patience = Patience()
+        self._wait_warnings = WaitWarnings()
 
     def start(self) -> None:
         """Start the engine and the backend, cleaning up if the backend raises.
@@ -91,9 +97,9 @@ class Engine:
         A failure to serve the status page is only logged.
         """
         self._started = True
-        self._rounds.start()
+        self._core_thread.start()
         try:
-            self._backend.start(Ears(self))
+            self._backend.start(EngineListener(self))
         except BaseException:
             self.stop()
             raise
@@ -108,19 +114,21 @@ class Engine:
     def page_url(self) -> str | None:
         return self._page.url if self._page is not None else None
 
-    def run(self, job: Job) -> Run:
+    def run(self, job: Job) -> JobHandle:
         """Serialize the job's stages on the calling thread and submit it."""
         for split in job.splits:
             if not 0 <= split < job.node.partitions:
                 raise InvalidValue("splits", split, f"there are {job.node.partitions} partitions")
         plan = Plan(job.node)
-        blob = closures.pack(plan, function=job.function, what=job.action)
-        unmade = self._call(lambda: self._core.unmade(plan))
+        blob = closures.serialize_stage(plan, function=job.function, what=job.action)
+        unmade = self._call(lambda: self._core.missing_shuffles(plan))
         packed = {
-            shuffle.shuffle_id: closures.pack(before, shuffle=shuffle, what=before.node.name)
+            shuffle.shuffle_id: closures.serialize_stage(
+                before, shuffle=shuffle, what=before.node.name
+            )
             for shuffle, before in unmade
         }
-        run = Run(next(self._numbers), job, self._cancel, self._abandon, self._ended)
+        run = JobHandle(next(self._numbers), job, self._cancel, self._abandon, self._ended)
         number, events = run.number, run.events
         try:
             self._call(lambda: self._submit(number, events, job, plan, blob, packed))
@@ -151,7 +159,7 @@ class Engine:
         """Serialize and serve `value`; return its broadcast id. Raises NotPicklable."""
         number = next(self._broadcasts)
         blocks: list[BlockId] = []
-        for chunk, content in enumerate(cut(closures.pack_value(value))):
+        for chunk, content in enumerate(split_broadcast(closures.serialize_broadcast(value))):
             blocks.append(("broadcast", number, chunk))
             self._backend.blocks.put(blocks[-1], content)
         self._chunks[number] = blocks
@@ -167,7 +175,7 @@ class Engine:
 
     def add_file(self, path: str, *, python: bool) -> None:
         """Distribute a file to the tasks of later jobs, replacing any file of the same name."""
-        name, size = named_and_sized(path)
+        name, size = name_and_size(path)
         number = next(self._files)
         blocks: list[BlockId] = []
         for chunk, start in enumerate(range(0, size, CHUNK_BYTES)):
@@ -190,11 +198,11 @@ class Engine:
             if self._page is not None:
                 self._page.stop()
             if self._started:
-                self._rounds.post(
+                self._core_thread.post(
                     lambda: self._core.refuse(Failure(STOPPED, cancelled=True), self._clock())
                 )
-                self._rounds.stop()
-                self._rounds.join()
+                self._core_thread.stop()
+                self._core_thread.join()
             self._backend.stop()
 
     def view(self) -> View:
@@ -211,7 +219,7 @@ class Engine:
 
     def _call(self, work: Callable[[], Any]) -> Any:
         try:
-            return self._rounds.call(work)
+            return self._core_thread.call(work)
         except Unavailable:
             raise Conflict(STOPPED) from None
 
@@ -219,14 +227,14 @@ class Engine:
         """Run `work` on the engine thread, optionally waiting. Does nothing after `stop`."""
         if wait:
             try:
-                self._rounds.call(work)
+                self._core_thread.call(work)
             except Unavailable:
                 pass
         else:
-            self._rounds.post(work)
+            self._core_thread.post(work)
 
     def _cancel(self, number: int, reason: str) -> None:
-        self._rounds.post(lambda: self._core.cancel(number, reason, self._clock()))
+        self._core_thread.post(lambda: self._core.cancel(number, reason, self._clock()))
 
     def _abandon(self, number: int) -> None:
         self._garbage.append(("job", number))
@@ -263,17 +271,17 @@ class Engine:
         """Perform the core's pending effects; return the seconds until the next wake-up, or
         None.
         """
-        self._sweep()
+        self._collect_garbage()
         now_s = self._clock()
         effects, wake_s = self._core.settle(now_s)
         for effect in effects:
-            self._carry_out(effect)
-        if why := self._patience.due(now_s):
+            self._execute(effect)
+        if why := self._wait_warnings.due(now_s):
             log.warning("waiting for executors", why=why)
-        wakes = [each for each in (wake_s, self._patience.wake_s) if each is not None]
-        return min(max(0.0, min(wakes) - now_s), LONGEST_S) if wakes else None
+        wakes = [each for each in (wake_s, self._wait_warnings.wake_s) if each is not None]
+        return min(max(0.0, min(wakes) - now_s), MAX_SLEEP_S) if wakes else None
 
-    def _sweep(self) -> None:
+    def _collect_garbage(self) -> None:
         while self._garbage:
             kind, number = self._garbage.popleft()
             self._watched.discard((kind, number))
@@ -287,25 +295,25 @@ class Engine:
             else:
                 self._core.forget_shuffle(number)
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _execute(self, effect: Effect) -> None:
         if isinstance(effect, Send):
             self._backend.send(effect.executor_id, effect.message)
-        elif isinstance(effect, Deliver):
-            self._tell(effect.job, Partition(effect.index, effect.result))
-        elif isinstance(effect, Added):
-            self._tell(effect.job, Sums(effect.accumulators))
-        elif isinstance(effect, Ended):
-            self._tell(effect.job, End(effect.failure))
+        elif isinstance(effect, DeliverResult):
+            self._deliver(effect.job, PartitionResult(effect.index, effect.result))
+        elif isinstance(effect, UpdateAccumulators):
+            self._deliver(effect.job, AccumulatorUpdates(effect.accumulators))
+        elif isinstance(effect, JobEnded):
+            self._deliver(effect.job, End(effect.failure))
             self._runs.pop(effect.job, None)
-        elif isinstance(effect, Fetch):
+        elif isinstance(effect, FetchResult):
             fetched = self._backend.blocks.fetch(effect.address, effect.block)
             fetched.add_done_callback(functools.partial(self._fetched, effect.task_id))
-        elif isinstance(effect, Want):
-            self._backend.want(effect.slots)
-        elif isinstance(effect, Drop):
+        elif isinstance(effect, RequestSlots):
+            self._backend.request_slots(effect.slots)
+        elif isinstance(effect, DropExecutor):
             self._backend.drop(effect.executor_id, effect.reason)
 
-    def _tell(self, number: int, event: Event) -> None:
+    def _deliver(self, number: int, event: Event) -> None:
         events = self._runs.get(number)
         if events is not None:
             events.put(event)
@@ -318,7 +326,7 @@ class Engine:
             result = None
         else:
             result = fetched.result()
-        self._rounds.post(lambda: self._core.fetched(task_id, result, self._clock()))
+        self._core_thread.post(lambda: self._core.fetched(task_id, result, self._clock()))
 
     def _failed(self, error: BaseException) -> None:
         """Fail all jobs after the engine thread crashed, so that no caller waits forever."""
@@ -329,9 +337,9 @@ class Engine:
 
     # --- Backend events --------------------------------------------------------------------------
 
-    def heard(self, work: Callable[[float], object]) -> None:
+    def on_message(self, work: Callable[[float], object]) -> None:
         """Run `work(now_s)` on the engine thread."""
-        self._rounds.post(lambda: work(self._clock()))
+        self._core_thread.post(lambda: work(self._clock()))
 
     def joined(self, hello: Hello, now_s: float) -> None:
         """Register an executor, or drop it if its Python version differs. Engine thread only."""
@@ -352,14 +360,14 @@ class Engine:
         if not self._core.slots:
             self._core.refuse(Failure(f"executor on {hello.host}: {mismatch}"), now_s)
 
-    def waits_for(self, text: str, now_s: float) -> None:
+    def set_wait_reason(self, text: str, now_s: float) -> None:
         """Record why executors are unavailable. Engine thread only."""
-        self._patience.waits_for(text, now_s)
+        self._wait_warnings.set_wait_reason(text, now_s)
 
     @property
     def waiting(self) -> str:
         """The reason that executors are unavailable, or ""."""
-        return self._patience.text
+        return self._wait_warnings.text
 
     @property
     def core(self) -> Core:
@@ -367,17 +375,19 @@ class Engine:
         return self._core
 
 
-class Ears:
+class EngineListener:
     """A `Listener` that forwards backend events to the engine thread."""
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
 
     def executor_joined(self, hello: Hello) -> None:
-        self._engine.heard(lambda now_s: self._engine.joined(hello, now_s))
+        self._engine.on_message(lambda now_s: self._engine.joined(hello, now_s))
 
-    def heard(self, executor_id: str, message: FromExecutor) -> None:
-        self._engine.heard(lambda now_s: self._engine.core.heard(executor_id, message, now_s))
+    def on_message(self, executor_id: str, message: FromExecutor) -> None:
+        self._engine.on_message(
+            lambda now_s: self._engine.core.on_message(executor_id, message, now_s)
+        )
 
     def executor_lost(
         self, executor_id: str, reason: str, *, outputs_lost: bool, blame: bool
@@ -388,22 +398,22 @@ class Ears:
                 executor_id, reason, now_s, outputs_lost=outputs_lost, blame=blame
             )
 
-        self._engine.heard(lose)
+        self._engine.on_message(lose)
 
     def executor_leaving(self, executor_id: str, reason: str) -> None:
         log.info("draining executor", executor=executor_id, reason=reason)
-        self._engine.heard(lambda _: self._engine.core.executor_leaving(executor_id))
+        self._engine.on_message(lambda _: self._engine.core.executor_leaving(executor_id))
 
     def agent_lost(self, agent_id: str, reason: str) -> None:
         log.warning("agent lost", agent=agent_id, reason=reason)
-        self._engine.heard(lambda now_s: self._engine.core.agent_lost(agent_id, now_s))
+        self._engine.on_message(lambda now_s: self._engine.core.agent_lost(agent_id, now_s))
 
     def refused(self, text: str) -> None:
-        self._engine.heard(lambda now_s: self._engine.core.refuse(Failure(text), now_s))
+        self._engine.on_message(lambda now_s: self._engine.core.refuse(Failure(text), now_s))
 
     def waiting(self, text: str) -> None:
-        self._engine.heard(lambda now_s: self._engine.waits_for(text, now_s))
+        self._engine.on_message(lambda now_s: self._engine.set_wait_reason(text, now_s))
 
 
-def _pack(plan: Plan, shuffle: ShuffleDependency | None, function: Any) -> bytes:
-    return closures.pack(plan, shuffle=shuffle, function=function)
+def _serialize_stage(plan: Plan, shuffle: ShuffleDependency | None, function: Any) -> bytes:
+    return closures.serialize_stage(plan, shuffle=shuffle, function=function)

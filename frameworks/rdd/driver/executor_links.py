@@ -18,7 +18,7 @@ import grpc.aio
 
 from frameworks.rdd.protocol import wire
 from frameworks.rdd.protocol.block_channels import Channels
-from frameworks.rdd.protocol.block_files import Content
+from frameworks.rdd.protocol.block_files import FileRange
 from frameworks.rdd.protocol.messages import BlockId, FromDriver, FromExecutor, Hello
 from frameworks.rdd.protocol.version import version_mismatch
 from mesos_py.errors import MesosPyError, Unavailable
@@ -32,16 +32,16 @@ _START_S: Final = 30.0
 _log = logs.get("rdd.link")
 
 
-class Ends(Protocol):
+class LinkHandler(Protocol):
     """Receives executor events on the link thread. Methods must not block."""
 
     def joined(self, hello: Hello) -> str:
         """Accept an executor by returning "", or reject it by returning the reason."""
         ...
 
-    def heard(self, executor_id: str, message: FromExecutor) -> None: ...
+    def on_message(self, executor_id: str, message: FromExecutor) -> None: ...
 
-    def left(self, executor_id: str, reason: str) -> None:
+    def on_disconnect(self, executor_id: str, reason: str) -> None:
         """Handle a disconnection. Called once per accepted executor, unless the link stops
         first.
         """
@@ -53,7 +53,7 @@ class _Peer:
 
     def __init__(self) -> None:
         self.queue: list[FromDriver] = []
-        self.some = asyncio.Event()
+        self.wakeup = asyncio.Event()
         self.closing = ""
         self.refusal = ""
         # Set on registration.
@@ -62,29 +62,29 @@ class _Peer:
 
     def add(self, messages: Sequence[FromDriver]) -> None:
         self.queue.extend(messages)
-        self.some.set()
+        self.wakeup.set()
 
     def close(self, reason: str) -> None:
         self.closing = self.closing or reason
-        self.some.set()
+        self.wakeup.set()
 
 
-class _Blocks(wire.Blocks):
+class _Blocks(wire.BlockService):
     def __init__(self, secret: str) -> None:
         super().__init__(secret)
         # Block -> content, or (path, start, size) of a file range.
-        self.kept: dict[BlockId, bytes | tuple[str, int, int]] = {}
+        self.blocks: dict[BlockId, bytes | tuple[str, int, int]] = {}
 
     def find(self, block: BlockId) -> tuple[int, Iterator[bytes | memoryview]] | None:
-        content = self.kept.get(block)
+        content = self.blocks.get(block)
         if content is None:
             return None
         if isinstance(content, bytes):
-            return len(content), wire.in_pieces(content)
+            return len(content), wire.split_content(content)
         path, start, size_bytes = content
         try:
             with io.FileIO(path) as file:
-                return size_bytes, Content(file.fileno(), size_bytes, start)
+                return size_bytes, FileRange(file.fileno(), size_bytes, start)
         except OSError as error:
             _log.warning("cannot open added file", path=path, error=error)
             return None
@@ -93,9 +93,9 @@ class _Blocks(wire.Blocks):
 class Link:
     """The server that executors connect to. Also implements `BlockServer`."""
 
-    def __init__(self, secret: str, ends: Ends) -> None:
-        self._secret = wire.checked_secret(secret)
-        self._ends = ends
+    def __init__(self, secret: str, handler: LinkHandler) -> None:
+        self._secret = wire.check_secret(secret)
+        self._handler = handler
         self._blocks = _Blocks(secret)
         self._peers: dict[str, _Peer] = {}
         self._channels = Channels()
@@ -105,7 +105,7 @@ class Link:
         self._fetches: set[asyncio.Task[Any]] = set()
         # Messages from other threads that the event loop has yet to dispatch.
         self._lock = threading.Lock()
-        self._said: list[tuple[str, FromDriver]] = []
+        self._outbox: list[tuple[str, FromDriver]] = []
         self._stopped = False
         # The most recent protocol version mismatch, or "".
         self.version_error = ""
@@ -135,29 +135,29 @@ class Link:
     def send(self, executor_id: str, message: FromDriver) -> None:
         """Send a message to an executor, in order. Does nothing if it is not connected."""
         with self._lock:
-            wake = not self._said
-            self._said.append((executor_id, message))
+            wake = not self._outbox
+            self._outbox.append((executor_id, message))
         if wake:
-            self._call(self._pass_on)
+            self._call(self._flush_outbox)
 
-    def cut(self, executor_id: str, reason: str) -> None:
+    def disconnect(self, executor_id: str, reason: str) -> None:
         """Close an executor's stream after flushing its queued messages."""
-        self._call(lambda: self._cut(executor_id, reason))
+        self._call(lambda: self._disconnect(executor_id, reason))
 
     def put(self, block: BlockId, content: bytes) -> None:
-        self._blocks.kept[block] = content
+        self._blocks.blocks[block] = content
 
     def put_file(self, block: BlockId, path: str, start: int, size_bytes: int) -> None:
-        self._blocks.kept[block] = (path, start, size_bytes)
+        self._blocks.blocks[block] = (path, start, size_bytes)
 
     def remove(self, blocks: Iterable[BlockId]) -> None:
         for block in blocks:
-            self._blocks.kept.pop(block, None)
+            self._blocks.blocks.pop(block, None)
 
     def fetch(self, address: str, block: BlockId) -> Future[bytes]:
         """Fetch a whole block from an executor. The future fails with Unavailable."""
         future: Future[bytes] = Future()
-        if not self._call(lambda: self._begin(self._fetch(address, block), future)):
+        if not self._call(lambda: self._spawn(self._fetch(address, block), future)):
             future.set_exception(Unavailable("the link is closed", address=address))
         return future
 
@@ -167,7 +167,7 @@ class Link:
             first, self._stopped = not self._stopped, True
         if first and (loop := self._loop) is not None:
             with contextlib.suppress(RuntimeError):
-                loop.call_soon_threadsafe(self._ending.set)
+                loop.call_soon_threadsafe(self._shutdown.set)
         thread = self._thread
         if thread is not None and thread is not threading.current_thread():
             thread.join()
@@ -193,7 +193,7 @@ class Link:
 
     async def _serve(self, ready: Future[None], ip: str, host: str, port: int) -> None:
         asyncio.get_running_loop().set_exception_handler(ignore_foreign_completions)
-        self._ending = asyncio.Event()
+        self._shutdown = asyncio.Event()
         server = rpc.new_server()
         handlers: wire.Handlers = {
             wire.CONNECT: grpc.stream_stream_rpc_method_handler(self._connect),
@@ -208,10 +208,10 @@ class Link:
         with self._lock:
             self._loop = asyncio.get_running_loop()
             if self._stopped:
-                self._ending.set()
+                self._shutdown.set()
         ready.set_result(None)
         try:
-            await self._ending.wait()
+            await self._shutdown.wait()
         finally:
             with self._lock:
                 # Reject new calls, then let those already scheduled run.
@@ -226,14 +226,14 @@ class Link:
             await server.stop(_GRACE_S)
             await self._channels.close()
 
-    def _pass_on(self) -> None:
+    def _flush_outbox(self) -> None:
         with self._lock:
-            said, self._said = self._said, []
-        for executor_id, message in said:
+            messages, self._outbox = self._outbox, []
+        for executor_id, message in messages:
             if (peer := self._peers.get(executor_id)) is not None:
                 peer.add((message,))
 
-    def _cut(self, executor_id: str, reason: str) -> None:
+    def _disconnect(self, executor_id: str, reason: str) -> None:
         if (peer := self._peers.get(executor_id)) is not None:
             peer.close(reason)
 
@@ -241,7 +241,7 @@ class Link:
         self, requests: AsyncIterator[bytes], context: grpc.aio.ServicerContext[bytes, bytes]
     ) -> None:
         """Serve one executor's stream until either side closes it."""
-        if not wire.is_allowed(context, self._secret):
+        if not wire.is_authenticated(context, self._secret):
             await wire.refuse(context)
         if mismatch := version_mismatch(executor=wire.peer_version(context)):
             self.version_error = mismatch
@@ -260,25 +260,25 @@ class Link:
             await asyncio.wait({reader, writer})
             if peer.executor_id:
                 del self._peers[peer.executor_id]
-                if not self._ending.is_set():
-                    self._ends.left(peer.executor_id, reason or "its link broke")
+                if not self._shutdown.is_set():
+                    self._handler.on_disconnect(peer.executor_id, reason or "its link broke")
                 await self._channels.forget(peer.address)
         if peer.refusal:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, peer.refusal)
 
     async def _read(self, peer: _Peer, requests: AsyncIterator[bytes]) -> None:
-        joiner = wire.Joiner()
+        decoder = wire.FrameDecoder()
         async for piece in requests:
-            for record in joiner.add(piece):
+            for record in decoder.add(piece):
                 if peer.executor_id:
-                    self._ends.heard(peer.executor_id, record)
+                    self._handler.on_message(peer.executor_id, record)
                     continue
-                peer.refusal = self._welcome(record, peer)
+                peer.refusal = self._register(record, peer)
                 if peer.refusal:
                     return
                 peer.executor_id, peer.address = record.executor_id, record.block_address
 
-    def _welcome(self, record: Any, peer: _Peer) -> str:
+    def _register(self, record: Any, peer: _Peer) -> str:
         """Register an executor from its first message; return the rejection reason, or ""."""
         if not isinstance(record, Hello):
             return "the first message must be Hello"
@@ -286,22 +286,22 @@ class Link:
             return f"executor {record.executor_id} is already connected"
         # Register first, because the handler may send immediately.
         self._peers[record.executor_id] = peer
-        if refusal := self._ends.joined(record):
+        if refusal := self._handler.joined(record):
             del self._peers[record.executor_id]
         return refusal
 
     async def _write(self, peer: _Peer, context: grpc.aio.ServicerContext[bytes, bytes]) -> None:
         while True:
-            await peer.some.wait()
-            peer.some.clear()
+            await peer.wakeup.wait()
+            peer.wakeup.clear()
             queue, peer.queue = peer.queue, []
             if queue:
-                for piece in wire.pieces(queue):
+                for piece in wire.encode_frames(queue):
                     await context.write(piece)
             if peer.closing:
                 return
 
-    def _begin(self, work: Coroutine[Any, Any, T], future: Future[T]) -> None:
+    def _spawn(self, work: Coroutine[Any, Any, T], future: Future[T]) -> None:
         if not future.set_running_or_notify_cancel():
             work.close()
             return
@@ -321,7 +321,7 @@ class Link:
 
     async def _fetch(self, address: str, block: BlockId) -> bytes:
         try:
-            async with self._channels.used(address) as channel:
+            async with self._channels.borrow(address) as channel:
                 parts = [part async for part in wire.fetch(channel, self._secret, block, address)]
         except Unavailable:
             raise

@@ -17,7 +17,7 @@ from mesos_py.errors import MesosPyError
 
 
 @dataclass(frozen=True, slots=True)
-class Partition:
+class PartitionResult:
     """One partition's pickled result. `index` is its position in the job's splits."""
 
     index: int
@@ -25,7 +25,7 @@ class Partition:
 
 
 @dataclass(frozen=True, slots=True)
-class Sums:
+class AccumulatorUpdates:
     """A task's pickled accumulator updates."""
 
     accumulators: bytes
@@ -36,10 +36,10 @@ class End:
     failure: Failure | None
 
 
-Event = Partition | Sums | End
+Event = PartitionResult | AccumulatorUpdates | End
 
 
-class Run(Iterator[Result]):
+class JobHandle(Iterator[Result]):
     """An iterator over a job's results. Closing or interrupting it cancels the job.
 
     Unpickling and accumulator merges run user code, so they happen on the caller's thread. The
@@ -65,21 +65,21 @@ class Run(Iterator[Result]):
         self._cancel = cancel
         self._abandon = abandon
         self.events: queue.SimpleQueue[Event] = queue.SimpleQueue()
-        self._over = False
+        self._finished = False
 
     def __next__(self) -> Result:
-        while not self._over:
+        while not self._finished:
             try:
                 event = self.events.get()
-                if isinstance(event, Partition):
-                    return Result(self._splits[event.index], _value(event, self._splits))
-                if isinstance(event, Sums):
-                    accumulators.merge(_sums(event))
+                if isinstance(event, PartitionResult):
+                    return Result(self._splits[event.index], _load_result(event, self._splits))
+                if isinstance(event, AccumulatorUpdates):
+                    accumulators.merge(_load_updates(event))
                     continue
             except BaseException as error:
                 self._end("interrupted" if isinstance(error, KeyboardInterrupt) else str(error))
                 raise
-            self._over = True
+            self._finished = True
             self._ended()
             if event.failure is not None:
                 raise _error(event.failure) from load_exception(event.failure.exception)
@@ -90,18 +90,18 @@ class Run(Iterator[Result]):
         self._end("the remaining results are not needed")
 
     def __del__(self) -> None:
-        if not self._over:
-            self._over = True
+        if not self._finished:
+            self._finished = True
             self._abandon(self.number)
 
     def _end(self, reason: str) -> None:
-        if not self._over:
-            self._over = True
+        if not self._finished:
+            self._finished = True
             self._cancel(self.number, reason)
             self._ended()
 
 
-def _value(partition: Partition, splits: tuple[int, ...]) -> Any:
+def _load_result(partition: PartitionResult, splits: tuple[int, ...]) -> Any:
     try:
         return pickle.loads(partition.result)
     except Exception as error:
@@ -111,7 +111,7 @@ def _value(partition: Partition, splits: tuple[int, ...]) -> Any:
         ) from error
 
 
-def _sums(sums: Sums) -> dict[int, Any]:
+def _load_updates(sums: AccumulatorUpdates) -> dict[int, Any]:
     try:
         added: dict[int, Any] = pickle.loads(sums.accumulators)
     except Exception as error:

@@ -11,9 +11,9 @@ from typing import Any, Final
 from mesos_py.errors import shown
 
 # Limit on the length of a reported path.
-MOST_STEPS: Final = 40
+MAX_DEPTH: Final = 40
 # Limit on the items inspected per container.
-MOST_ITEMS: Final = 10_000
+MAX_ITEMS: Final = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ def find(
         return None
     path: tuple[str, ...] = (name,)
     seen = {id(obj)}
-    for _ in range(MOST_STEPS):
+    for _ in range(MAX_DEPTH):
         if enough(obj):
             break
         for step, part in _parts(obj):
@@ -81,7 +81,7 @@ def _failure(obj: object, dumps: Callable[[object], bytes]) -> BaseException | N
 def _parts(obj: object) -> Iterator[tuple[str, object]]:
     """Yield (description, value) for each object that `obj` references."""
     if isinstance(obj, types.FunctionType):
-        yield from _of_function(obj)
+        yield from _function_parts(obj)
     elif isinstance(obj, types.MethodType):
         yield f"the object of method '{obj.__name__}'", obj.__self__
         yield f"method '{obj.__name__}'", obj.__func__
@@ -92,19 +92,19 @@ def _parts(obj: object) -> Iterator[tuple[str, object]]:
         for name, each in obj.keywords.items():
             yield f"argument '{name}' of a partial", each
     elif isinstance(obj, Mapping):
-        for _, (key, value) in zip(range(MOST_ITEMS), obj.items(), strict=False):
+        for _, (key, value) in zip(range(MAX_ITEMS), obj.items(), strict=False):
             yield f"key {shown(key, 40)}", key
             yield f"item {shown(key, 40)}", value
     elif isinstance(obj, (Sequence, Set)) and not isinstance(obj, (str, bytes, bytearray)):
-        for number, each in zip(range(MOST_ITEMS), obj, strict=False):
+        for number, each in zip(range(MAX_ITEMS), obj, strict=False):
             yield f"item {number}", each
     if isinstance(obj, type):
-        yield from _of_class(obj)
+        yield from _class_parts(obj)
     elif not isinstance(obj, types.FunctionType):
-        yield from _of_object(obj)
+        yield from _object_parts(obj)
 
 
-def _of_function(function: types.FunctionType) -> Iterator[tuple[str, object]]:
+def _function_parts(function: types.FunctionType) -> Iterator[tuple[str, object]]:
     where = f"'{function.__qualname__}'"
     code = function.__code__
     for name, cell in zip(code.co_freevars, function.__closure__ or (), strict=True):
@@ -132,17 +132,17 @@ def _global_names(code: types.CodeType) -> Iterator[str]:
             yield from _global_names(constant)
 
 
-def _of_class(kind: type) -> Iterator[tuple[str, object]]:
+def _class_parts(kind: type) -> Iterator[tuple[str, object]]:
     for name, each in vars(kind).items():
         if not name.startswith("__"):
-            yield f"attribute '{name}' of class '{kind.__qualname__}'", _unwrapped(each)
+            yield f"attribute '{name}' of class '{kind.__qualname__}'", _unwrap(each)
 
 
-def _unwrapped(attribute: object) -> object:
+def _unwrap(attribute: object) -> object:
     return getattr(attribute, "__func__", attribute)
 
 
-def _of_object(obj: object) -> Iterator[tuple[str, object]]:
+def _object_parts(obj: object) -> Iterator[tuple[str, object]]:
     """Yield an object's attributes, then its class if that is pickled by value."""
     kind = type(obj)
     if kind.__reduce__ is not object.__reduce__:

@@ -8,7 +8,7 @@ from typing import Final
 from xml.etree import ElementTree
 
 from frameworks.rdd import properties
-from frameworks.rdd.core.options import Pool, Rules
+from frameworks.rdd.core.options import Pool, SchedulerOptions
 from mesos_py.config.types import MAX_DURATION_S
 from mesos_py.errors import InvalidValue
 
@@ -21,7 +21,9 @@ _MODES: Final = {"FIFO": False, "FAIR": True}
 _MAX_BYTES: Final = 1 << 20
 
 
-def rules_of(conf: Mapping[str, str], *, max_failures: int | None = None) -> Rules:
+def scheduler_options(
+    conf: Mapping[str, str], *, max_failures: int | None = None
+) -> SchedulerOptions:
     """Build scheduler options from `conf`. `max_failures` overrides it for `local[N, F]`.
 
     Raises InvalidValue for an invalid property or allocation file.
@@ -30,7 +32,7 @@ def rules_of(conf: Mapping[str, str], *, max_failures: int | None = None) -> Rul
     fair = properties.SCHEDULER_MODE.of(conf) == "FAIR"
     exclude = properties.EXCLUDE.of(conf)
     dynamic = properties.DYNAMIC.of(conf)
-    return Rules(
+    return SchedulerOptions(
         max_failures=properties.MAX_FAILURES.of(conf) if max_failures is None else max_failures,
         stage_attempts=properties.STAGE_ATTEMPTS.of(conf),
         wait_executor_s=wait_s,
@@ -38,11 +40,11 @@ def rules_of(conf: Mapping[str, str], *, max_failures: int | None = None) -> Rul
         fair=fair,
         pools=read_pools(properties.ALLOCATION_FILE.of(conf)) if fair else {},
         exclude_failures=EXCLUDE_FAILURES if exclude else 0,
-        twins=properties.SPECULATION.of(conf),
-        twin_multiplier=properties.SPECULATION_MULTIPLIER.of(conf),
-        twin_quantile=properties.SPECULATION_QUANTILE.of(conf),
+        speculation=properties.SPECULATION.of(conf),
+        speculation_multiplier=properties.SPECULATION_MULTIPLIER.of(conf),
+        speculation_quantile=properties.SPECULATION_QUANTILE.of(conf),
         idle_s=properties.IDLE_S.of(conf) if dynamic else MAX_DURATION_S,
-        idle_keeping_s=properties.CACHED_IDLE_S.of(conf) if dynamic else MAX_DURATION_S,
+        cached_idle_s=properties.CACHED_IDLE_S.of(conf) if dynamic else MAX_DURATION_S,
         max_result_bytes=properties.MAX_RESULT_BYTES.of(conf),
     )
 
@@ -70,27 +72,27 @@ def read_pools(path: str) -> dict[str, Pool]:
         raise InvalidValue(
             properties.ALLOCATION_FILE.name, path, f"is not valid XML: {error}"
         ) from error
-    made: dict[str, Pool] = {}
+    result: dict[str, Pool] = {}
     for element in root.iter("pool"):
         name = element.get("name", "")
         where = f"{path}: pool {name!r}"
-        if not name or name in made:
+        if not name or name in result:
             raise InvalidValue(where, name, "is defined twice" if name else "has no name")
-        made[name] = _pool(element, where)
-    return made
+        result[name] = _parse_pool(element, where)
+    return result
 
 
-def _pool(element: ElementTree.Element, where: str) -> Pool:
+def _parse_pool(element: ElementTree.Element, where: str) -> Pool:
     given = {child.tag: (child.text or "").strip() for child in element}
     mode = given.get("schedulingMode", "FIFO").upper()
     if mode not in _MODES:
         raise InvalidValue(f"{where}: schedulingMode", mode, "is neither FIFO nor FAIR")
-    weight = _whole(given.get("weight", "1"), f"{where}: weight", 1)
-    min_share = _whole(given.get("minShare", "0"), f"{where}: minShare", 0)
+    weight = _parse_int(given.get("weight", "1"), f"{where}: weight", 1)
+    min_share = _parse_int(given.get("minShare", "0"), f"{where}: minShare", 0)
     return Pool(weight=weight, min_share=min_share, fair=_MODES[mode])
 
 
-def _whole(text: str, where: str, least: int) -> int:
+def _parse_int(text: str, where: str, least: int) -> int:
     if not (text.isascii() and text.isdecimal()) or len(text) > 9 or int(text) < least:
         raise InvalidValue(where, text, f"must be an integer of at least {least}")
     return int(text)

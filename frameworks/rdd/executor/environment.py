@@ -16,7 +16,7 @@ from frameworks.rdd.executor import packets, worker_messages
 from frameworks.rdd.executor.blocks import frames
 from frameworks.rdd.executor.shuffle import reader
 from frameworks.rdd.executor.state import WorkerState
-from frameworks.rdd.protocol.messages import PAYLOAD, BlockId, LeftOut, MapOutput, RunTask
+from frameworks.rdd.protocol.messages import PAYLOAD, BlockId, MapOutput, OmittedPayload, RunTask
 from frameworks.rdd.storage import StorageLevel
 
 # Minimum reservation increment, because each is a round trip to the parent.
@@ -51,18 +51,18 @@ class TaskEnvironment:
         if node.checkpoint:
             return checkpoints.read(node.checkpoint, split)
         if node.storage:
-            return _kept(self, node, split)
+            return _get_or_compute(self, node, split)
         return self.compute(node, split)
 
     def compute(self, node: Node, split: int) -> Iterator[Any]:
-        return node.compute(split, _Within(self, split))
+        return node.compute(split, _PartitionEnvironment(self, split))
 
     def payload(self, node: Node, split: int) -> Any:
         """Return a node's payload. Raises FetchFailed if the driver expected a cache hit
         instead.
         """
         payload = self._payloads.get(node.id, {}).get(split)
-        if isinstance(payload, LeftOut):
+        if isinstance(payload, OmittedPayload):
             error = FetchFailed(PAYLOAD, -1, "", f"a payload of {payload.size} bytes was omitted")
             self.lost.append(error)
             raise error
@@ -73,7 +73,7 @@ class TaskEnvironment:
         return reader.read(self, dependency, outputs, split)
 
 
-class _Within:
+class _PartitionEnvironment:
     """A task environment bound to one partition, so that `payload` needs no split argument."""
 
     def __init__(self, task: TaskEnvironment, split: int) -> None:
@@ -86,35 +86,35 @@ class _Within:
         return self._task.payload(node, self._split)
 
 
-def _kept(env: TaskEnvironment, node: Node, split: int) -> Iterator[Any]:
+def _get_or_compute(env: TaskEnvironment, node: Node, split: int) -> Iterator[Any]:
     """Read a partition from the cache, or compute it and cache it if it fits."""
     block: BlockId = ("rdd", node.id, split)
     view = env.state.block(block)
     if view is not None:
         return _elements(env, view)
-    maker = _Maker(env, block, node.storage)
+    block_writer = _BlockWriter(env, block, node.storage)
     elements = env.compute(node, split)
     try:
-        rest = maker.make(elements)
-        head = _elements(env, maker.view())
+        rest = block_writer.make(elements)
+        head = _elements(env, block_writer.view())
     finally:
-        maker.close()
+        block_writer.close()
     return head if rest is None else itertools.chain(head, rest)
 
 
 def _elements(env: TaskEnvironment, view: memoryview) -> Iterator[Any]:
-    page = env.state.page
-    page.read(0, len(view))
+    counters = env.state.counters
+    counters.read(0, len(view))
     for values in frames.read(view):
-        page.read(len(values))
+        counters.read(len(values))
         yield from values
 
 
-class _NoRoom(Exception):
+class _CacheFull(Exception):
     pass
 
 
-class _Maker:
+class _BlockWriter:
     """Writes one block to memory, falling back to disk if the storage level allows."""
 
     def __init__(self, env: TaskEnvironment, block: BlockId, level: StorageLevel) -> None:
@@ -140,26 +140,26 @@ class _Maker:
         for values in frames.batches(elements, lambda: self._sink.size):
             try:
                 self._sink.add(values)
-            except _NoRoom:
+            except _CacheFull:
                 if not self._level.useDisk:
-                    self._env.state.ask(worker_messages.Reserve(self._block, 0))
+                    self._env.state.request(worker_messages.Reserve(self._block, 0))
                     os.ftruncate(self._fd, self._sink.size)
                     return itertools.chain(values, elements)
                 self._to_disk()
                 self._sink.add(values)
-        keep = worker_messages.Keep(
+        keep = worker_messages.PutBlock(
             block=self._block,
             size_bytes=self._sink.size,
             path=self._path,
             spill=self._level.useDisk,
             copies=self._level.replication,
         )
-        self._env.state.tell(keep, () if self._path else (self._fd,))
+        self._env.state.send(keep, () if self._path else (self._fd,))
         self._unfinished = ""
         return None
 
     def view(self) -> memoryview:
-        return frames.mapped(self._fd)
+        return frames.map_file(self._fd)
 
     def close(self) -> None:
         if self._fd >= 0:
@@ -173,23 +173,23 @@ class _Maker:
         if not self._path and end > self._reserved:
             wanted = max(end, self._reserved + max(_STEP_BYTES, self._reserved // 2))
             for size in (wanted, end):
-                granted, _ = self._env.state.ask(worker_messages.Reserve(self._block, size))
+                granted, _ = self._env.state.request(worker_messages.Reserve(self._block, size))
                 if granted:
                     self._reserved = size
                     break
             else:
-                raise _NoRoom
+                raise _CacheFull
         packets.write_all(self._fd, data, position)
 
     def _to_disk(self) -> None:
         _, number, split = self._block
-        directory = self._env.state.settings.place / "blocks"
+        directory = self._env.state.settings.work_dir / "blocks"
         directory.mkdir(parents=True, exist_ok=True)
         path = directory / f"rdd_{number}_{split}-{self._env.task.task_id}"
         fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         if self._fd >= 0:
             packets.copy(self._fd, fd, self._sink.size)
-            self._env.state.ask(worker_messages.Reserve(self._block, 0))
+            self._env.state.request(worker_messages.Reserve(self._block, 0))
             os.close(self._fd)
         self._fd = fd
         self._path = self._unfinished = str(path)

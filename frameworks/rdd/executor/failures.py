@@ -13,26 +13,26 @@ from frameworks.rdd.executor import pickling
 from frameworks.rdd.protocol.messages import FetchLost, Raised
 from mesos_py.errors import shortened
 
-_OURS: Final = str(Path(errors.__file__).parent)
+_PACKAGE_DIR: Final = str(Path(errors.__file__).parent)
 _RUNTIME: Final = str(Path(errors.__file__).parents[1] / "runtime")
 _MAX_MESSAGE: Final = 4000
 _MAX_TRACEBACK: Final = 64 << 10
 _MAX_EXCEPTION: Final = 1 << 20
 
 
-def raised(error: BaseException, *, fatal: bool = False) -> Raised:
+def exception_outcome(error: BaseException, *, fatal: bool = False) -> Raised:
     """Describe an exception for the driver. `fatal` means that the task must not be retried."""
     kind = type(error)
     return Raised(
         kind=kind.__qualname__ if kind.__module__ == "builtins" else _full_name(kind),
-        message=shortened(_text(error), _MAX_MESSAGE),
-        traceback=shortened(trimmed(error), _MAX_TRACEBACK),
-        exception=_pickled(error),
+        message=shortened(_safe_str(error), _MAX_MESSAGE),
+        traceback=shortened(format_traceback(error), _MAX_TRACEBACK),
+        exception=_try_pickle(error),
         fatal=fatal,
     )
 
 
-def lost(error: errors.FetchFailed) -> FetchLost:
+def fetch_failure_outcome(error: errors.FetchFailed) -> FetchLost:
     fields = error.fields
     return FetchLost(
         shuffle_id=int(str(fields["shuffle_id"])),
@@ -42,7 +42,7 @@ def lost(error: errors.FetchFailed) -> FetchLost:
     )
 
 
-def trimmed(error: BaseException) -> str:
+def format_traceback(error: BaseException) -> str:
     """Format a traceback without engine frames, including those in causes and exception groups."""
     try:
         whole = traceback.TracebackException.from_exception(error, compact=True)
@@ -57,7 +57,7 @@ def _trim(part: traceback.TracebackException, seen: set[int]) -> None:
     if id(part) in seen:
         return
     seen.add(id(part))
-    users = [frame for frame in part.stack if not _is_ours(frame.filename)]
+    users = [frame for frame in part.stack if not _is_internal(frame.filename)]
     if users:
         part.stack = traceback.StackSummary.from_list(users)
     for other in (part.__cause__, part.__context__, *(part.exceptions or ())):
@@ -65,8 +65,8 @@ def _trim(part: traceback.TracebackException, seen: set[int]) -> None:
             _trim(other, seen)
 
 
-def _is_ours(filename: str) -> bool:
-    return filename.startswith((_OURS, _RUNTIME))
+def _is_internal(filename: str) -> bool:
+    return filename.startswith((_PACKAGE_DIR, _RUNTIME))
 
 
 def _full_name(kind: type[BaseException]) -> str:
@@ -74,14 +74,14 @@ def _full_name(kind: type[BaseException]) -> str:
     return f"{module}{kind.__qualname__}"
 
 
-def _text(error: BaseException) -> str:
+def _safe_str(error: BaseException) -> str:
     try:
         return str(error)
     except Exception as other:
         return f"(str() failed: {type(other).__qualname__})"
 
 
-def _pickled(error: BaseException) -> bytes:
+def _try_pickle(error: BaseException) -> bytes:
     """Pickle an exception, or return b"" if it is too large or does not round-trip.
 
     Many exception constructors do not accept their own `args`.

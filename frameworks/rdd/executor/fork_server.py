@@ -42,7 +42,7 @@ class Signal:
 
 
 @dataclass(frozen=True, slots=True)
-class Gone:
+class WorkerExited:
     """A worker's exit. `code` is negative for a signal; `pid` is 0 if the fork failed."""
 
     number: int
@@ -72,19 +72,19 @@ class ForkServer:
         processes.Child.unreaped.discard(child.pid)
         return cls(ours, child.pid)
 
-    def fork(self, number: int, link: socket.socket, page: int) -> None:
+    def fork(self, number: int, link: socket.socket, counters: int) -> None:
         """Request a new worker. Raises OSError if the server has exited."""
-        packets.send(self.link, Fork(number), (link.fileno(), page))
+        packets.send(self.link, Fork(number), (link.fileno(), counters))
 
     def signal(self, number: int, which: int) -> None:
         """Signal a worker's process group. Does nothing if the worker or server has exited."""
         with contextlib.suppress(OSError):
             packets.send(self.link, Signal(number, which))
 
-    def gone(self) -> Gone | None:
+    def next_exit(self) -> WorkerExited | None:
         """Wait for the next worker exit; return None if the server itself has exited."""
-        got = packets.receive(self.link)
-        return None if got is None else got[0]
+        received = packets.receive(self.link)
+        return None if received is None else received[0]
 
     def close(self) -> None:
         """Kill all workers and wait for the server to exit."""
@@ -118,45 +118,45 @@ class _Server:
 
     def serve(self) -> None:
         """Handle requests until the executor closes the socket."""
-        self._loop.run(self._obey, self._reap)
+        self._loop.run(self._handle_request, self._reap)
 
-    def _obey(self) -> bool:
-        got = packets.receive(self._link)
-        if got is None:
+    def _handle_request(self) -> bool:
+        received = packets.receive(self._link)
+        if received is None:
             return False
-        order, fds = got
-        if isinstance(order, Fork):
-            self._fork(order, *fds)
+        message, fds = received
+        if isinstance(message, Fork):
+            self._fork(message, *fds)
         else:
-            self._loop.kill(order.number, order.signal)
+            self._loop.kill(message.number, message.signal)
         return True
 
-    def _fork(self, order: Fork, link: int, page: int) -> None:
+    def _fork(self, message: Fork, link: int, counters: int) -> None:
         try:
             child = processes.forked(
-                lambda: self._run(socket.socket(fileno=link), page),
-                fds=(link, page),
+                lambda: self._run(socket.socket(fileno=link), counters),
+                fds=(link, counters),
                 std=(0, 2, 2),
             )
         except OSError:
             # Out of processes or memory.
-            self._say(Gone(order.number, 0, -int(signal.SIGKILL)))
+            self._send(WorkerExited(message.number, 0, -int(signal.SIGKILL)))
         else:
             child.close()
-            self._loop.children[child.pid] = order.number
+            self._loop.children[child.pid] = message.number
         finally:
             os.close(link)
-            os.close(page)
+            os.close(counters)
 
     def _reap(self) -> None:
         for number, pid, code in self._loop.reap():
-            self._say(Gone(number, pid, code))
+            self._send(WorkerExited(number, pid, code))
 
     def end(self) -> None:
         """Kill the workers and any processes that user code left behind."""
         if left := self._loop.kill_all(_SWEEP_S):
             sys.stderr.write(f"processes {sorted(left)} cannot be killed\n")
 
-    def _say(self, gone: Gone) -> None:
+    def _send(self, gone: WorkerExited) -> None:
         with contextlib.suppress(OSError):
             packets.send(self._link, gone)

@@ -7,5 +7,5 @@ class Cancelled(BaseException):
     """The executor asked this worker to exit."""
 
 
-class Gone(BaseException):
+class ParentExited(BaseException):
     """The executor's parent process has exited."""

@@ -52,27 +52,27 @@ def read_all(fd: int, size: int, offset: int = 0) -> bytes:
     return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
-class Packed:
+class Packet:
     """A serialized message. Owns its overflow memfd but only borrows `fds`."""
 
     def __init__(self, record: Any, fds: Sequence[int] = ()) -> None:
         data = pickle.dumps(record, protocol=5)
         self._own: list[int] = []
-        self._given = list(fds)
+        self._borrowed = list(fds)
         self.data = _PLAIN + data
         if len(data) > _INLINE:
             self._own.append(memory_file("record"))
             write_all(self._own[0], data, 0)
             self.data = _IN_FILE
 
-    def keep_files(self) -> None:
+    def dup_fds(self) -> None:
         """Duplicate the borrowed descriptors so that the message can be sent later."""
-        self._own += [os.dup(fd) for fd in self._given]
-        self._given.clear()
+        self._own += [os.dup(fd) for fd in self._borrowed]
+        self._borrowed.clear()
 
     def send(self, link: socket.socket) -> None:
         """Send the message atomically. Raises BlockingIOError if the socket is full, or OSError."""
-        socket.send_fds(link, [self.data], [*self._own, *self._given])
+        socket.send_fds(link, [self.data], [*self._own, *self._borrowed])
 
     def close(self) -> None:
         while self._own:
@@ -81,7 +81,7 @@ class Packed:
 
 def send(link: socket.socket, record: Any, fds: Sequence[int] = ()) -> None:
     """Send a message with file descriptors. Raises OSError if the peer has exited."""
-    packed = Packed(record, fds)
+    packed = Packet(record, fds)
     try:
         packed.send(link)
     finally:

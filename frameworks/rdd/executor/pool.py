@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 from frameworks.rdd.executor import packets, shared_counters, worker_messages
-from frameworks.rdd.executor.fork_server import ForkServer, Gone
+from frameworks.rdd.executor.fork_server import ForkServer, WorkerExited
 from frameworks.rdd.protocol.messages import RunTask
 from mesos_py.telemetry import logs
 
@@ -32,11 +32,11 @@ class Worker:
     shared: mmap.mmap
     ready: bool = False
     task: RunTask | None = None
-    told: bool = False  # whether the driver has the task's outcome
+    reported: bool = False  # whether the driver has the task's outcome
     leaving: str = ""
     cancelled: str = ""  # the reason, if its task was cancelled
     stages: set[str] = field(default_factory=set)
-    unsent: deque[packets.Packed] = field(default_factory=deque)
+    unsent: deque[packets.Packet] = field(default_factory=deque)
     kill: asyncio.TimerHandle | None = None
 
     @property
@@ -44,7 +44,7 @@ class Worker:
         return self.ready and self.task is None and not self.leaving
 
 
-class Pool:
+class WorkerPool:
     """Starts and stops workers and exchanges messages with them.
 
     Args:
@@ -56,18 +56,18 @@ class Pool:
     def __init__(
         self,
         forks: ForkServer,
-        said: Callable[[Worker, Any, list[int]], None],
-        ended: Callable[[Worker, Gone], None],
-        broken: Callable[[], None],
+        on_message: Callable[[Worker, Any, list[int]], None],
+        on_exit: Callable[[Worker, WorkerExited], None],
+        on_server_exit: Callable[[], None],
     ) -> None:
         self._forks = forks
-        self._said = said
-        self._ended = ended
-        self._broken = broken
+        self._on_worker_message = on_message
+        self._on_worker_exit = on_exit
+        self._on_server_exit = on_server_exit
         self._loop = asyncio.get_running_loop()
         self._numbers = 0
         self.workers: dict[int, Worker] = {}
-        self._loop.add_reader(forks.link, self._hear_forks)
+        self._loop.add_reader(forks.link, self._on_fork_server_event)
 
     def add(self) -> Worker:
         """Start a worker. Raises OSError if the fork server has exited."""
@@ -86,22 +86,22 @@ class Pool:
                 raise
         ours.setblocking(False)
         worker = self.workers[self._numbers] = Worker(self._numbers, ours, shared)
-        self._loop.add_reader(ours, self._hear, worker)
+        self._loop.add_reader(ours, self._receive, worker)
         return worker
 
     def send(
         self, worker: Worker, record: worker_messages.ToWorker, fds: Sequence[int] = ()
     ) -> None:
         """Send a message in order, unless the worker has exited. The caller still owns `fds`."""
-        packed = packets.Packed(record, fds)
+        packed = packets.Packet(record, fds)
         if worker.unsent:
-            packed.keep_files()
+            packed.dup_fds()
             worker.unsent.append(packed)
             return
         try:
             packed.send(worker.link)
         except BlockingIOError:
-            packed.keep_files()
+            packed.dup_fds()
             worker.unsent.append(packed)
             self._loop.add_writer(worker.link, self._flush, worker)
             return
@@ -129,46 +129,46 @@ class Pool:
             self._remove(worker)
         self._forks.close()
 
-    def _hear(self, worker: Worker) -> None:
+    def _receive(self, worker: Worker) -> None:
         # Bounded, so that one worker cannot starve the others.
         for _ in range(16):
             try:
-                got = packets.receive(worker.link)
+                received = packets.receive(worker.link)
             except BlockingIOError:
                 return
             except Exception as error:
                 _log.warning("cannot read worker message", reason=str(error))
-                got = None
-            if got is None:
+                received = None
+            if received is None:
                 # Either the worker has exited or a task closed the socket.
                 self._loop.remove_reader(worker.link)
                 worker.kill = worker.kill or self._loop.call_later(
                     GRACE_S, self.kill, worker, "it has closed its connection to the executor"
                 )
                 return
-            self._said(worker, *got)
+            self._on_worker_message(worker, *received)
 
-    def _hear_forks(self) -> None:
-        gone = self._forks.gone()
-        if gone is None:
+    def _on_fork_server_event(self) -> None:
+        exited = self._forks.next_exit()
+        if exited is None:
             self._loop.remove_reader(self._forks.link)
-            self._broken()
+            self._on_server_exit()
             return
-        worker = self.workers.get(gone.number)
+        worker = self.workers.get(exited.number)
         if worker is None:
             return
         # Drain the messages that it sent before exiting.
         while True:
             try:
-                got = packets.receive(worker.link)
+                received = packets.receive(worker.link)
             except Exception:
                 # Includes BlockingIOError when the socket is empty.
                 break
-            if got is None:
+            if received is None:
                 break
-            self._said(worker, *got)
+            self._on_worker_message(worker, *received)
         self._remove(worker)
-        self._ended(worker, gone)
+        self._on_worker_exit(worker, exited)
 
     def _flush(self, worker: Worker) -> None:
         while worker.unsent:

@@ -24,7 +24,7 @@ PUBLISHED: Final = "published"
 # The default for all executors. A recomputed partition must have the same order, even if it comes
 # from a set, or positional operations (repartition, zipWithIndex, sample) would lose and duplicate
 # elements.
-HASHES: Final = {"PYTHONHASHSEED": "0"}
+HASH_SEED_ENV: Final = {"PYTHONHASHSEED": "0"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,13 +65,13 @@ class Settings:
     pyspark: bool = False
 
     @property
-    def place(self) -> Path:
+    def work_dir(self) -> Path:
         return Path(self.directory)
 
     @property
     def outputs(self) -> Path:
         """The shuffle output directory. Agents retain it longer than the rest of the sandbox."""
-        return self.place / PUBLISHED
+        return self.work_dir / PUBLISHED
 
     def url(self, name: str) -> str:
         """Return the URL of a file under `outputs`, or "" if there is no file server."""
@@ -99,14 +99,14 @@ def from_environment(environment: Mapping[str, str] = os.environ) -> tuple[Setti
         for name in ("python_path", "preload"):
             given[name] = tuple(given.get(name, ()))
         given["pyspark"] = environment.get(PYSPARK_VARIABLE) == "1"
-        return _placed(Settings(**given), environment), environment[SECRET_VARIABLE]
+        return _with_host_defaults(Settings(**given), environment), environment[SECRET_VARIABLE]
     except KeyError as error:
         raise InvalidValue(str(error.args[0]), "", "is not set") from None
     except (ValueError, TypeError, AttributeError) as error:
         raise InvalidValue(VARIABLE, environment[VARIABLE], str(error)) from None
 
 
-def _placed(settings: Settings, environment: Mapping[str, str]) -> Settings:
+def _with_host_defaults(settings: Settings, environment: Mapping[str, str]) -> Settings:
     """Fill in the settings that depend on the host: the sandbox and the IP address."""
     if not settings.directory:
         sandbox = environment.get("MESOS_SANDBOX") or str(Path.cwd())

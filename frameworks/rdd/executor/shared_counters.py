@@ -10,10 +10,10 @@ from typing import Final
 from frameworks.rdd.protocol.messages import Metrics, Outcome, Raised, Succeeded
 
 SIZE: Final = 4096
-_NUMBERS: Final = struct.Struct("=4q")
+_LAYOUT: Final = struct.Struct("=4q")
 
 
-class Page:
+class TaskCounters:
     """The worker's counters for its current task."""
 
     def __init__(self, shared: mmap) -> None:
@@ -25,30 +25,30 @@ class Page:
         self.read_bytes = 0
         self.written_bytes = 0
         self.spilled_bytes = 0
-        self.show()
+        self.publish()
 
     def read(self, records: int, size_bytes: int = 0) -> None:
         """Count records and bytes read."""
         self.records += records
         self.read_bytes += size_bytes
-        self.show()
+        self.publish()
 
     def wrote(self, size_bytes: int) -> None:
         """Count shuffle bytes written."""
         self.written_bytes += size_bytes
-        self.show()
+        self.publish()
 
     def spilled(self, size_bytes: int) -> None:
         """Count bytes spilled to disk."""
         self.spilled_bytes += size_bytes
-        self.show()
+        self.publish()
 
-    def show(self) -> None:
-        _NUMBERS.pack_into(
+    def publish(self) -> None:
+        _LAYOUT.pack_into(
             self._shared, 0, self.records, self.read_bytes, self.written_bytes, self.spilled_bytes
         )
 
-    def measured(self, outcome: Outcome, run_s: float, cpu_s: float) -> Outcome:
+    def with_metrics(self, outcome: Outcome, run_s: float, cpu_s: float) -> Outcome:
         if not isinstance(outcome, (Succeeded, Raised)):
             return outcome
         metrics = Metrics(
@@ -64,5 +64,5 @@ class Page:
 
 def records(shared: mmap) -> int:
     """Return the number of records that a worker's current task has read."""
-    number: int = _NUMBERS.unpack_from(shared, 0)[0]
+    number: int = _LAYOUT.unpack_from(shared, 0)[0]
     return number

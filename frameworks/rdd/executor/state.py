@@ -12,12 +12,12 @@ from frameworks.rdd import broadcasts, usermodules
 from frameworks.rdd.executor import worker_messages
 from frameworks.rdd.executor.blocks import frames
 from frameworks.rdd.executor.settings import Settings
-from frameworks.rdd.executor.shared_counters import Page
+from frameworks.rdd.executor.shared_counters import TaskCounters
 from frameworks.rdd.sparkfiles import SparkFiles
 from frameworks.runtime.fetching import Fetcher
 
-Ask = Callable[[worker_messages.FromWorker], tuple[Any, list[int]]]
-Tell = Callable[..., None]
+Request = Callable[[worker_messages.FromWorker], tuple[Any, list[int]]]
+Send = Callable[..., None]
 
 _MAX_BROADCASTS: Final = 256
 # Connect and read timeout for agents' file servers.
@@ -27,15 +27,17 @@ _FETCH_S: Final = 20.0
 class WorkerState:
     """A worker's broadcast cache and its access to the executor.
 
-    `ask` sends a message and returns the reply's value and descriptors. `tell` sends one without
+    `request` returns the reply's value and descriptors. `send` sends without
     waiting.
     """
 
-    def __init__(self, settings: Settings, ask: Ask, tell: Tell, page: Page) -> None:
+    def __init__(
+        self, settings: Settings, request: Request, send: Send, counters: TaskCounters
+    ) -> None:
         self.settings = settings
-        self.ask = ask
-        self.tell = tell
-        self.page = page
+        self.request = request
+        self.send = send
+        self.counters = counters
         self.fetcher = Fetcher(_FETCH_S)
         self._broadcasts: dict[int, Any] = {}
         broadcasts.source = self.broadcast
@@ -45,9 +47,9 @@ class WorkerState:
         workers.
         """
         if number not in self._broadcasts:
-            _, (fd,) = self.ask(worker_messages.WantBroadcast(number))
+            _, (fd,) = self.request(worker_messages.GetBroadcast(number))
             try:
-                value = frames.read_one(frames.mapped(fd))
+                value = frames.read_value(frames.map_file(fd))
             finally:
                 os.close(fd)
             while len(self._broadcasts) >= _MAX_BROADCASTS:
@@ -58,22 +60,22 @@ class WorkerState:
 
     def block(self, block: tuple[str, int, int]) -> memoryview | None:
         """Map a cached partition from this or another executor; return None on a miss."""
-        found, fds = self.ask(worker_messages.WantBlock(block))
+        found, fds = self.request(worker_messages.GetBlock(block))
         if not found:
             return None
         try:
-            return frames.mapped(fds[0])
+            return frames.map_file(fds[0])
         finally:
             os.close(fds[0])
 
-    def forget(self, order: worker_messages.Drop) -> None:
-        for number in order.broadcasts:
+    def forget(self, message: worker_messages.Drop) -> None:
+        for number in message.broadcasts:
             self._broadcasts.pop(number, None)
 
-    def add_paths(self, order: worker_messages.Paths) -> None:
-        SparkFiles.root = order.files
+    def add_paths(self, message: worker_messages.Paths) -> None:
+        SparkFiles.root = message.files
         added = []
-        for path in (order.files, *order.paths):
+        for path in (message.files, *message.paths):
             if path in sys.path:
                 continue
             if Path(path).name == usermodules.BUNDLE:
@@ -88,4 +90,4 @@ class WorkerState:
     @property
     def scratch(self) -> Path:
         """The directory for spill files."""
-        return self.settings.place / "scratch"
+        return self.settings.work_dir / "scratch"

@@ -10,7 +10,7 @@ from frameworks.rdd import accumulators
 from frameworks.rdd.errors import FetchFailed
 from frameworks.rdd.executor import failures, packets, pickling
 from frameworks.rdd.executor.environment import TaskEnvironment
-from frameworks.rdd.executor.interrupts import Cancelled, Gone
+from frameworks.rdd.executor.interrupts import Cancelled, ParentExited
 from frameworks.rdd.executor.shuffle import writer
 from frameworks.rdd.executor.state import WorkerState
 from frameworks.rdd.executor.worker_messages import Define
@@ -28,29 +28,29 @@ def run(task: RunTask, stage: Define, state: WorkerState) -> tuple[Outcome, int]
         work: StageWork = pickle.loads(stage.blob)
         payloads = pickle.loads(task.payloads) if task.payloads else {}
     except Exception as error:
-        return failures.raised(error, fatal=True), -1
+        return failures.exception_outcome(error, fatal=True), -1
     env = TaskEnvironment(task, payloads, stage.outputs, state)
     context = TaskContext(
         task.stage_id, task.split, task.attempt, task.task_id, dict(task.properties)
     )
-    accumulators.begin()
+    accumulators.begin_task()
     TaskContext.enter(context)
     try:
         outcome = _compute(work, env)
-    except (Cancelled, Gone):
+    except (Cancelled, ParentExited):
         raise
     except BaseException as error:
-        lost = _lost(env, error)
+        lost = _fetch_failure(env, error)
         if lost is not None:
-            return failures.lost(lost), -1
-        return failures.raised(error), -1
+            return failures.fetch_failure_outcome(lost), -1
+        return failures.exception_outcome(error), -1
     finally:
         TaskContext.leave()
-    lost = _lost(env, None)
-    return outcome if lost is None else (failures.lost(lost), -1)
+    lost = _fetch_failure(env, None)
+    return outcome if lost is None else (failures.fetch_failure_outcome(lost), -1)
 
 
-def _lost(env: TaskEnvironment, error: BaseException | None) -> FetchFailed | None:
+def _fetch_failure(env: TaskEnvironment, error: BaseException | None) -> FetchFailed | None:
     """Return the task's fetch failure, if any, even if user code caught or wrapped it."""
     if env.lost:
         return env.lost[0]
@@ -62,10 +62,10 @@ def _compute(work: StageWork, env: TaskEnvironment) -> tuple[Outcome, int]:
     elements = env.iterate(work.node, split)
     if work.shuffle is not None:
         output = writer.write(env, work.shuffle, elements)
-        return Succeeded(output=output, accumulators=_added()), -1
+        return Succeeded(output=output, accumulators=_accumulator_updates()), -1
     value = work.function(split, elements)
     data = pickling.dumps(value)
-    added = _added()
+    added = _accumulator_updates()
     if len(data) <= DIRECT_BYTES:
         return Succeeded(result=data, accumulators=added), -1
     fd = packets.memory_file("result")
@@ -78,7 +78,7 @@ def _compute(work: StageWork, env: TaskEnvironment) -> tuple[Outcome, int]:
     return Succeeded(result_block=block, result_bytes=len(data), accumulators=added), fd
 
 
-def _added() -> bytes:
+def _accumulator_updates() -> bytes:
     """Pickle the task's accumulator updates here, as the parent may lack the user's classes."""
-    added = accumulators.added()
+    added = accumulators.task_updates()
     return pickling.dumps(added) if added else b""

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from frameworks.rdd.executor import packets, worker_messages
-from frameworks.rdd.executor.driver_link import Peers
+from frameworks.rdd.executor.driver_link import BlockClient
 from frameworks.rdd.protocol.messages import AddFiles, BlockId
 from mesos_py.errors import Unavailable
 from mesos_py.telemetry import logs
@@ -14,10 +14,10 @@ from mesos_py.telemetry import logs
 _log = logs.get("rdd.executor")
 
 
-class Added:
+class UserFiles:
     """Downloads added files from the driver into `directory`, each atomically."""
 
-    def __init__(self, directory: Path, driver: str, peers: Peers) -> None:
+    def __init__(self, directory: Path, driver: str, peers: BlockClient) -> None:
         self._directory = directory
         self._driver = driver
         self._peers = peers
@@ -30,7 +30,7 @@ class Added:
         self._python += message.paths
 
     @property
-    def whole(self) -> bool:
+    def complete(self) -> bool:
         """Whether all added files have been downloaded."""
         return not self._missing
 
@@ -59,9 +59,9 @@ class Added:
                 if self._missing[names[0]] == blocks:
                     del self._missing[names[0]]
         if failed:
-            said = "; ".join(f"{name}: {why}" for name, why in failed.items())
-            _log.warning("cannot fetch added files", reason=said)
-            raise Unavailable(f"cannot fetch files from addFile: {said}")
+            detail = "; ".join(f"{name}: {why}" for name, why in failed.items())
+            _log.warning("cannot fetch added files", reason=detail)
+            raise Unavailable(f"cannot fetch files from addFile: {detail}")
 
     async def _fetch(self, name: str, blocks: tuple[BlockId, ...]) -> None:
         os.makedirs(self._directory, exist_ok=True)  # noqa: PTH103
@@ -71,10 +71,10 @@ class Added:
             start = 0
             for block in blocks:
 
-                def take(piece: bytes, position: int, start: int = start) -> None:
+                def on_data(piece: bytes, position: int, start: int = start) -> None:
                     packets.write_all(fd, piece, start + position)
 
-                start += await self._peers.fetch_from_any((self._driver,), block, take)
+                start += await self._peers.fetch_from_any((self._driver,), block, on_data)
         finally:
             os.close(fd)
         unfinished.rename(self._directory / name)

@@ -18,15 +18,15 @@ from typing import Any, Final, NoReturn
 from frameworks.rdd import usermodules
 from frameworks.rdd.compat import importer
 from frameworks.rdd.executor import packets, tasks, worker_messages
-from frameworks.rdd.executor.interrupts import Cancelled, Gone
+from frameworks.rdd.executor.interrupts import Cancelled, ParentExited
 from frameworks.rdd.executor.settings import Settings
-from frameworks.rdd.executor.shared_counters import Page
+from frameworks.rdd.executor.shared_counters import TaskCounters
 from frameworks.rdd.executor.state import WorkerState
 
 # Make the OOM killer prefer a worker, whose task is retried, to the parent, which holds the cache.
 _OOM_SCORE: Final = b"500"
 # The exit code of a worker whose connection was closed by user code.
-UNPLUGGED: Final = 121
+EXIT_SOCKET_CLOSED: Final = 121
 # Imported before the user's directories are on sys.path, where a file could shadow a dependency.
 _PRELOAD: Final = ("encodings.idna", "frameworks.rdd.api.rdd", "fsspec.implementations.local")
 _THREADS: Final = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS")
@@ -47,7 +47,7 @@ def load(settings: Settings) -> None:
             importlib.import_module(name)
 
 
-def run(settings: Settings, link: socket.socket, page: int) -> int:
+def run(settings: Settings, link: socket.socket, counters: int) -> int:
     """Run tasks until the executor stops this worker; return the exit code."""
     usermodules.prepend([str(Path(path).absolute()) for path in settings.python_path])
     if settings.pyspark:
@@ -58,13 +58,13 @@ def run(settings: Settings, link: socket.socket, page: int) -> int:
     if (numpy := sys.modules.get("numpy")) is not None:
         # Forked workers would otherwise share one random state.
         numpy.random.seed()
-    with mmap.mmap(page, 0) as shared:
-        os.close(page)
+    with mmap.mmap(counters, 0) as shared:
+        os.close(counters)
         try:
-            _Worker(settings, link, Page(shared)).serve()
-        except (Cancelled, Gone):
+            _Worker(settings, link, TaskCounters(shared)).serve()
+        except (Cancelled, ParentExited):
             # Skip the user's atexit handlers, which may hang.
-            _leave(0)
+            _exit(0)
     return 0
 
 
@@ -73,7 +73,7 @@ def _cancel(number: int, _frame: object) -> None:
     raise Cancelled
 
 
-def _leave(code: int) -> NoReturn:
+def _exit(code: int) -> NoReturn:
     for stream in (sys.stdout, sys.stderr):
         with contextlib.suppress(BaseException):
             stream.flush()
@@ -81,46 +81,46 @@ def _leave(code: int) -> NoReturn:
 
 
 class _Worker:
-    def __init__(self, settings: Settings, link: socket.socket, page: Page) -> None:
+    def __init__(self, settings: Settings, link: socket.socket, counters: TaskCounters) -> None:
         self._pid = os.getpid()
         self._link = link
-        self._page = page
+        self._counters = counters
         self._stages: dict[str, worker_messages.Define] = {}
-        self._state = WorkerState(settings, self._ask, self._tell, page)
+        self._state = WorkerState(settings, self._request, self._send, counters)
 
     def serve(self) -> None:
-        self._tell(worker_messages.Ready(self._pid))
+        self._send(worker_messages.Ready(self._pid))
         while True:
-            got = packets.receive(self._link)
-            if got is None:
+            received = packets.receive(self._link)
+            if received is None:
                 return
-            order, _ = got
-            if isinstance(order, worker_messages.Run):
-                self._run(order)
-            elif isinstance(order, worker_messages.Define):
-                self._stages[order.key] = order
-            elif isinstance(order, worker_messages.Drop):
-                for key in order.stages:
+            message, _ = received
+            if isinstance(message, worker_messages.Run):
+                self._run(message)
+            elif isinstance(message, worker_messages.Define):
+                self._stages[message.key] = message
+            elif isinstance(message, worker_messages.Drop):
+                for key in message.stages:
                     self._stages.pop(key, None)
-                self._state.forget(order)
-            elif isinstance(order, worker_messages.Paths):
-                self._state.add_paths(order)
+                self._state.forget(message)
+            elif isinstance(message, worker_messages.Paths):
+                self._state.add_paths(message)
 
-    def _run(self, order: worker_messages.Run) -> None:
-        task = order.task
-        self._page.clear()
+    def _run(self, message: worker_messages.Run) -> None:
+        task = message.task
+        self._counters.clear()
         begun, cpu = time.monotonic(), _cpu_s()
         outcome, result = tasks.run(task, self._stages[task.stage_key], self._state)
         if os.getpid() != self._pid:
             # This is a child forked by user code. Only the worker reports the outcome.
-            _leave(0)
+            _exit(0)
         for stream in (sys.stdout, sys.stderr):
             # User code may have closed them.
             with contextlib.suppress(Exception):
                 stream.flush()
-        outcome = self._page.measured(outcome, time.monotonic() - begun, _cpu_s() - cpu)
+        outcome = self._counters.with_metrics(outcome, time.monotonic() - begun, _cpu_s() - cpu)
         try:
-            self._tell(worker_messages.Done(task.task_id, outcome), () if result < 0 else (result,))
+            self._send(worker_messages.Done(task.task_id, outcome), () if result < 0 else (result,))
         finally:
             if result >= 0:
                 os.close(result)
@@ -129,36 +129,36 @@ class _Worker:
             while os.waitpid(-1, os.WNOHANG)[0]:
                 pass
 
-    def _tell(self, record: worker_messages.FromWorker, fds: tuple[int, ...] = ()) -> None:
+    def _send(self, record: worker_messages.FromWorker, fds: tuple[int, ...] = ()) -> None:
         try:
             packets.send(self._link, record, fds)
         except ConnectionError:
-            raise Gone from None
+            raise ParentExited from None
         except OSError as error:
             if error.errno not in (errno.EBADF, errno.ENOTSOCK):
                 raise
             # The task closed the worker's socket.
-            _leave(UNPLUGGED)
+            _exit(EXIT_SOCKET_CLOSED)
 
-    def _ask(self, record: worker_messages.FromWorker) -> tuple[Any, list[int]]:
+    def _request(self, record: worker_messages.FromWorker) -> tuple[Any, list[int]]:
         """Send a request to the executor; return the reply's (value, descriptors) or raise its
         error.
         """
-        self._tell(record)
+        self._send(record)
         while True:
-            got = packets.receive(self._link)
-            if got is None:
-                raise Gone
-            order, fds = got
-            if isinstance(order, worker_messages.Answer):
-                if order.error is not None:
-                    raise order.error
-                return order.value, fds
+            received = packets.receive(self._link)
+            if received is None:
+                raise ParentExited
+            message, fds = received
+            if isinstance(message, worker_messages.Reply):
+                if message.error is not None:
+                    raise message.error
+                return message.value, fds
             # Only these notifications can arrive during a task.
-            if isinstance(order, worker_messages.Drop):
-                self._state.forget(order)
-            elif isinstance(order, worker_messages.Paths):
-                self._state.add_paths(order)
+            if isinstance(message, worker_messages.Drop):
+                self._state.forget(message)
+            elif isinstance(message, worker_messages.Paths):
+                self._state.add_paths(message)
 
 
 def _cpu_s() -> float:

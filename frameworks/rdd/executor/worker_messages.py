@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from frameworks.rdd.protocol.messages import BlockId, MapOutput, Outcome, RunTask, pickled_by_fields
+from frameworks.rdd.protocol.messages import BlockId, MapOutput, Outcome, RunTask, pickle_by_fields
 
 # --- To a worker ---------------------------------------------------------------------------------
 
@@ -43,7 +43,7 @@ class Paths:
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Reply:
     """The reply to a worker's request. May carry file descriptors."""
 
     value: Any
@@ -59,14 +59,14 @@ class Ready:
 
 
 @dataclass(frozen=True, slots=True)
-class WantBlock:
+class GetBlock:
     """Requests a local or remote block. The reply is False, or True with a descriptor."""
 
     block: BlockId
 
 
 @dataclass(frozen=True, slots=True)
-class WantBroadcast:
+class GetBroadcast:
     """Requests a broadcast. The reply has its descriptor or an Unavailable error."""
 
     id: int
@@ -84,7 +84,7 @@ class Reserve:
 
 
 @dataclass(frozen=True, slots=True)
-class Keep:
+class PutBlock:
     """Hands a finished block to the executor.
 
     `path` is its file on disk, or "" if a memfd is attached. With `spill`, eviction moves the block
@@ -106,8 +106,8 @@ class Done:
     outcome: Outcome
 
 
-ToWorker = Define | Run | Drop | Paths | Answer
-FromWorker = Ready | WantBlock | WantBroadcast | Reserve | Keep | Done
+ToWorker = Define | Run | Drop | Paths | Reply
+FromWorker = Ready | GetBlock | GetBroadcast | Reserve | PutBlock | Done
 
-pickled_by_fields(Define, Run, Drop, Paths, Answer)
-pickled_by_fields(Ready, WantBlock, WantBroadcast, Reserve, Keep, Done)
+pickle_by_fields(Define, Run, Drop, Paths, Reply)
+pickle_by_fields(Ready, GetBlock, GetBroadcast, Reserve, PutBlock, Done)

@@ -14,11 +14,11 @@ from mesos_py.errors import Unavailable
 from mesos_py.transport import rpc
 
 # A long-running program can see thousands of executors.
-MOST_IDLE: Final = 64
+MAX_IDLE: Final = 64
 
 
 @dataclass(slots=True, eq=False)
-class _Kept:
+class _Entry:
     channel: grpc.aio.Channel
     users: int = 0
 
@@ -31,63 +31,63 @@ class Channels:
 
     def __init__(
         self,
-        opened: Callable[[str], grpc.aio.Channel] = rpc.open_channel,
-        most_idle: int = MOST_IDLE,
+        open_channel: Callable[[str], grpc.aio.Channel] = rpc.open_channel,
+        max_idle: int = MAX_IDLE,
     ) -> None:
-        self._opened = opened
-        self._most_idle = most_idle
-        self._kept: OrderedDict[str, _Kept] = OrderedDict()
+        self._open_channel = open_channel
+        self._max_idle = max_idle
+        self._entries: OrderedDict[str, _Entry] = OrderedDict()
         # Evicted channels that are still in use.
-        self._left: set[_Kept] = set()
+        self._evicted: set[_Entry] = set()
 
-    def held(self, address: str) -> grpc.aio.Channel:
+    def pin(self, address: str) -> grpc.aio.Channel:
         """Return a channel to `address` that stays open until `close`."""
-        return self._take(address).channel
+        return self._acquire(address).channel
 
     @contextlib.asynccontextmanager
-    async def used(self, address: str) -> AsyncIterator[grpc.aio.Channel]:
-        kept = self._take(address)
+    async def borrow(self, address: str) -> AsyncIterator[grpc.aio.Channel]:
+        cached = self._acquire(address)
         try:
-            yield kept.channel
+            yield cached.channel
         except Unavailable:
-            self._leave(address, kept)
+            self._evict(address, cached)
             raise
         finally:
-            kept.users -= 1
-            await self._tidy()
+            cached.users -= 1
+            await self._close_idle()
 
     async def forget(self, address: str) -> None:
         """Evict the channel to `address`. Fetches in progress can finish."""
-        if (kept := self._kept.get(address)) is not None:
-            self._leave(address, kept)
-            await self._tidy()
+        if (cached := self._entries.get(address)) is not None:
+            self._evict(address, cached)
+            await self._close_idle()
 
     async def close(self) -> None:
         """Close all channels, including those in use."""
-        gone = [*self._kept.values(), *self._left]
-        self._kept.clear()
-        self._left.clear()
+        gone = [*self._entries.values(), *self._evicted]
+        self._entries.clear()
+        self._evicted.clear()
         for each in gone:
             await each.channel.close()
 
-    def _take(self, address: str) -> _Kept:
-        kept = self._kept.get(address)
-        if kept is None:
-            kept = self._kept[address] = _Kept(self._opened(address))
-        self._kept.move_to_end(address)
-        kept.users += 1
-        return kept
+    def _acquire(self, address: str) -> _Entry:
+        cached = self._entries.get(address)
+        if cached is None:
+            cached = self._entries[address] = _Entry(self._open_channel(address))
+        self._entries.move_to_end(address)
+        cached.users += 1
+        return cached
 
-    def _leave(self, address: str, kept: _Kept) -> None:
-        if self._kept.get(address) is kept:
-            del self._kept[address]
-            self._left.add(kept)
+    def _evict(self, address: str, cached: _Entry) -> None:
+        if self._entries.get(address) is cached:
+            del self._entries[address]
+            self._evicted.add(cached)
 
-    async def _tidy(self) -> None:
-        idle = [(address, kept) for address, kept in self._kept.items() if not kept.users]
-        for address, kept in idle[: max(0, len(idle) - self._most_idle)]:
-            self._leave(address, kept)
-        gone = [each for each in self._left if not each.users]
-        self._left.difference_update(gone)
+    async def _close_idle(self) -> None:
+        idle = [(address, cached) for address, cached in self._entries.items() if not cached.users]
+        for address, cached in idle[: max(0, len(idle) - self._max_idle)]:
+            self._evict(address, cached)
+        gone = [each for each in self._evicted if not each.users]
+        self._evicted.difference_update(gone)
         for each in gone:
             await each.channel.close()

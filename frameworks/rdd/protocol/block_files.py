@@ -13,7 +13,7 @@ from mesos_py.errors import InvalidValue
 _PIECE_BYTES: Final = 1 << 20
 
 
-def named_and_sized(path: str) -> tuple[str, int]:
+def name_and_size(path: str) -> tuple[str, int]:
     """Return a local file's name and size. Raises InvalidValue if it is unreadable."""
     name = Path(path).name
     if not name:
@@ -25,7 +25,7 @@ def named_and_sized(path: str) -> tuple[str, int]:
         raise InvalidValue("path", path, f"cannot be read: {error}") from error
 
 
-class Content(Iterator[bytes]):
+class FileRange(Iterator[bytes]):
     """An iterator over a byte range of a file. Must be closed, even if unread.
 
     It duplicates `fd`, so the caller may close the original.

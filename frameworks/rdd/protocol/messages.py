@@ -52,7 +52,7 @@ class DefineStage:
 
 
 @dataclass(frozen=True, slots=True)
-class LeftOut:
+class OmittedPayload:
     """Replaces a payload of `size` bytes that a cached partition makes unnecessary.
 
     On a cache miss the task reports FetchLost for shuffle `PAYLOAD` and is retried with all
@@ -69,7 +69,7 @@ PAYLOAD: Final = -1
 class RunTask:
     """Launches a task. `task_id` is unique, and `attempt` counts from 0 per partition.
 
-    `payloads` is a pickled dict of node id -> split -> payload or `LeftOut`.
+    `payloads` is a pickled dict of node id -> split -> payload or `OmittedPayload`.
     """
 
     task_id: int
@@ -116,7 +116,7 @@ class AddFiles:
 
 @dataclass(frozen=True, slots=True)
 class Locations:
-    """The reply to `WhereIs`: the addresses of other executors that hold each block.
+    """The reply to `LocateBlocks`: the addresses of other executors that hold each block.
 
     The driver has all broadcasts and files and is not listed.
     """
@@ -126,14 +126,14 @@ class Locations:
 
 
 @dataclass(frozen=True, slots=True)
-class Leave:
+class Shutdown:
     """Tells an executor to kill its tasks, drop its cache and exit.
 
-    With `for_good`, it also deletes its shuffle outputs.
+    With `delete_outputs`, it also deletes its shuffle outputs.
     """
 
     reason: str
-    for_good: bool = False
+    delete_outputs: bool = False
 
 
 # --- From an executor ----------------------------------------------------------------------------
@@ -237,7 +237,7 @@ class TaskEnded:
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class CacheUpdate:
     """Reports cache changes: block -> (bytes, whether in memory), or None if dropped.
 
     Sent before the outcome of the task that created the block.
@@ -247,7 +247,7 @@ class Kept:
 
 
 @dataclass(frozen=True, slots=True)
-class WhereIs:
+class LocateBlocks:
     """Requests the locations of `wanted` blocks. `has` lists chunks that the sender now serves."""
 
     number: int
@@ -256,7 +256,7 @@ class WhereIs:
 
 
 @dataclass(frozen=True, slots=True)
-class Beat:
+class Heartbeat:
     """A periodic report of storage use and of the records read by each running task."""
 
     memory_bytes: int
@@ -266,8 +266,8 @@ class Beat:
     beats: int = 0
 
 
-FromDriver = DefineStage | RunTask | CancelTask | Forget | AddFiles | Locations | Leave
-FromExecutor = Hello | TaskEnded | Kept | WhereIs | Beat
+FromDriver = DefineStage | RunTask | CancelTask | Forget | AddFiles | Locations | Shutdown
+FromExecutor = Hello | TaskEnded | CacheUpdate | LocateBlocks | Heartbeat
 
 
 # --- Stages --------------------------------------------------------------------------------------
@@ -286,7 +286,7 @@ class StageWork:
     function: Any = None
 
 
-def pickled_by_fields(*kinds: type) -> None:
+def pickle_by_fields(*kinds: type) -> None:
     """Make dataclasses pickle as a constructor call with their field values.
 
     This is five times faster than the default for slotted dataclasses.
@@ -306,7 +306,7 @@ def _reducer(kind: type) -> Callable[[Any], tuple[Any, ...]]:
     return reduce
 
 
-pickled_by_fields(
+pickle_by_fields(
     MapOutput,
     DefineStage,
     RunTask,
@@ -314,7 +314,7 @@ pickled_by_fields(
     Forget,
     AddFiles,
     Locations,
-    Leave,
+    Shutdown,
     Hello,
     Metrics,
     Succeeded,
@@ -323,7 +323,7 @@ pickled_by_fields(
     Killed,
     Died,
     TaskEnded,
-    Kept,
-    WhereIs,
-    Beat,
+    CacheUpdate,
+    LocateBlocks,
+    Heartbeat,
 )

@@ -36,7 +36,7 @@ _VERSION_KEY: Final = "mesos-py-rdd-protocol"
 Handlers = dict[str, Any]
 
 
-def pieces(records: Sequence[Any]) -> Iterator[bytes]:
+def encode_frames(records: Sequence[Any]) -> Iterator[bytes]:
     data = pickle.dumps(records, protocol=5)
     if len(data) <= PIECE_BYTES:
         yield _LAST + data
@@ -47,8 +47,8 @@ def pieces(records: Sequence[Any]) -> Iterator[bytes]:
         yield (_LAST if last else _MORE) + view[start : start + PIECE_BYTES]
 
 
-class Joiner:
-    """Reassembles messages from the frames that `pieces` produces."""
+class FrameDecoder:
+    """Reassembles messages from the frames that `encode_frames` produces."""
 
     def __init__(self) -> None:
         self._parts: list[bytes] = []
@@ -64,7 +64,7 @@ class Joiner:
         return records
 
 
-def credentials(secret: str) -> tuple[tuple[str, str], ...]:
+def call_metadata(secret: str) -> tuple[tuple[str, str], ...]:
     """Return the gRPC metadata for a call: the secret and the protocol version."""
     return ((_KEY, f"Bearer {secret}"), (_VERSION_KEY, PROTOCOL_VERSION))
 
@@ -74,7 +74,7 @@ def peer_version(context: grpc.aio.ServicerContext[Any, Any]) -> str:
     return str(dict(context.invocation_metadata() or ()).get(_VERSION_KEY, IMPLICIT_VERSION))
 
 
-def is_allowed(context: grpc.aio.ServicerContext[Any, Any], secret: str) -> bool:
+def is_authenticated(context: grpc.aio.ServicerContext[Any, Any], secret: str) -> bool:
     given = dict(context.invocation_metadata() or ()).get(_KEY, "")
     given = given if isinstance(given, str) else given.decode("latin-1")
     return hmac.compare_digest(given.encode(), f"Bearer {secret}".encode())
@@ -99,7 +99,7 @@ async def fetch(
     method: grpc.aio.UnaryStreamMultiCallable[bytes, bytes] = channel.unary_stream(
         f"/{SERVICE}/{FETCH}", request_serializer=None, response_deserializer=None
     )
-    call = method(pickle.dumps(block), metadata=credentials(secret))
+    call = method(pickle.dumps(block), metadata=call_metadata(secret))
     left = -1
     try:
         async for piece in call:
@@ -114,7 +114,7 @@ async def fetch(
         raise Unavailable(f"{peer}: block {block} is truncated", address=peer)
 
 
-class Blocks:
+class BlockService:
     """The server side of `fetch`. Subclasses implement `find`."""
 
     def __init__(self, secret: str) -> None:
@@ -130,7 +130,7 @@ class Blocks:
     async def serve(
         self, request: bytes, context: grpc.aio.ServicerContext[bytes, bytes]
     ) -> AsyncIterator[bytes]:
-        if not is_allowed(context, self._secret):
+        if not is_authenticated(context, self._secret):
             await refuse(context)
         block: BlockId = pickle.loads(request)
         found = self.find(block)
@@ -149,13 +149,13 @@ class Blocks:
         return {FETCH: grpc.unary_stream_rpc_method_handler(self.serve)}
 
 
-def in_pieces(content: bytes | memoryview) -> Iterator[bytes | memoryview]:
+def split_content(content: bytes | memoryview) -> Iterator[bytes | memoryview]:
     view = memoryview(content)
     for start in range(0, len(view), PIECE_BYTES):
         yield view[start : start + PIECE_BYTES]
 
 
-def checked_secret(secret: str) -> str:
+def check_secret(secret: str) -> str:
     if len(secret) < 16 or not secret.isascii() or not secret.isprintable():
         raise InvalidValue(SECRET_VARIABLE, "***", "must be 16 printable characters or more")
     return secret

@@ -11,7 +11,7 @@ from frameworks.rdd.core.views import JobView, StageView, View
 # Auto-refresh interval.
 REFRESH_S: Final = 3
 # Maximum number of finished jobs and stages shown.
-MOST_ENDED: Final = 50
+MAX_FINISHED: Final = 50
 
 _AnyView = TypeVar("_AnyView", JobView, StageView)
 
@@ -36,7 +36,7 @@ def html(title: str, view: View) -> str:
         _jobs(view),
         _stages(view),
         _tasks(view),
-        _kept(view),
+        _storage(view),
         _executors(view),
         "</body></html>",
     ]
@@ -49,7 +49,7 @@ def _jobs(view: View) -> str:
             str(job.number),
             _cell(job.description or f"{job.action} at {job.place}", job.group),
             _status(job.status, job.error),
-            _took(view.now_s, job),
+            _duration(view.now_s, job),
             ", ".join(map(str, job.stages)),
         )
         for job in _latest(view.jobs, "RUNNING")
@@ -64,7 +64,7 @@ def _stages(view: View) -> str:
             escape(stage.name),
             _status(stage.status, ""),
             _bar(stage),
-            _took(view.now_s, stage),
+            _duration(view.now_s, stage),
             ", ".join(f"shuffle {each}" for each in stage.reads),
             "" if stage.shuffle_id is None else f"shuffle {stage.shuffle_id}",
             "<pre>" + "\n".join(map(escape, stage.lineage)) + "</pre>",
@@ -92,7 +92,7 @@ def _tasks(view: View) -> str:
     return _table("Running tasks", names, rows)
 
 
-def _kept(view: View) -> str:
+def _storage(view: View) -> str:
     rows = [
         (
             f"RDD {each.rdd_id}",
@@ -133,11 +133,11 @@ def _table(title: str, names: Sequence[str], rows: Iterable[Sequence[str]]) -> s
     return f"<h2>{title}</h2><table><tr>{head}</tr>{''.join(body)}</table>"
 
 
-def _latest(views: Sequence[_AnyView], *going: str) -> list[_AnyView]:
+def _latest(views: Sequence[_AnyView], *active_statuses: str) -> list[_AnyView]:
     """Return the active views, followed by the most recently finished ones."""
-    found = [each for each in views if each.status in going]
-    ended = [each for each in reversed(views) if each.status not in going]
-    return found + ended[:MOST_ENDED]
+    found = [each for each in views if each.status in active_statuses]
+    ended = [each for each in reversed(views) if each.status not in active_statuses]
+    return found + ended[:MAX_FINISHED]
 
 
 def _status(status: str, error: str) -> str:
@@ -156,7 +156,7 @@ def _bar(stage: StageView) -> str:
     )
 
 
-def _took(now_s: float, view: JobView | StageView) -> str:
+def _duration(now_s: float, view: JobView | StageView) -> str:
     if view.began_s is None:
         return ""
     return _seconds((now_s if view.ended_s is None else view.ended_s) - view.began_s)

@@ -18,10 +18,10 @@ log = logs.get("rdd.bars")
 
 PERIOD_S: Final = 0.2
 # Shorter stages need no bar.
-FIRST_S: Final = 0.5
+INITIAL_DELAY_S: Final = 0.5
 
 
-class Bars:
+class ProgressBars:
     """Shows a transient progress bar for each active stage, on stderr unless `console` is given."""
 
     def __init__(self, console: Console | None = None) -> None:
@@ -38,7 +38,7 @@ class Bars:
         """Poll `stages` on a thread until `stop` is called or it raises MesosPyError."""
 
         def run() -> None:
-            pause_s = FIRST_S
+            pause_s = INITIAL_DELAY_S
             try:
                 while not self._stopping.wait(pause_s):
                     ended = self._ended
@@ -46,7 +46,7 @@ class Bars:
                     with self._lock:
                         if ended == self._ended:
                             self.show(found)
-                    pause_s = PERIOD_S if self._lines else FIRST_S
+                    pause_s = PERIOD_S if self._lines else INITIAL_DELAY_S
             except MesosPyError:
                 pass
             except Exception:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 log = logs.get("rdd.page")
 
 # Additional ports to try if the first is in use, as in Spark.
-MORE_PORTS: Final = 16
+PORT_RETRIES: Final = 16
 # Forbid scripts, external resources and framing.
 HEADERS: Final = {
     "Content-Security-Policy": "default-src 'none'; style-src 'unsafe-inline'; "
@@ -35,7 +35,7 @@ HEADERS: Final = {
 }
 
 
-class Page:
+class StatusServer:
     """The status page server. Port 0 picks a free port; `url` is None unless it is listening."""
 
     def __init__(self, title: str, host: str, port: int) -> None:
@@ -136,7 +136,7 @@ class Page:
             raise web.HTTPServiceUnavailable(text=str(error)) from error
 
     def _listen(self) -> socket.socket | None:
-        more = MORE_PORTS if self._port else 0
+        more = PORT_RETRIES if self._port else 0
         for port in range(self._port, min(self._port + more, 65535) + 1):
             try:
                 return socket.create_server(

@@ -8,8 +8,8 @@ from pathlib import Path
 import numpy
 import pytest
 
-from frameworks.rdd.broadcasts import _in_task
-from frameworks.rdd.driver.backend import CHUNK_BYTES, cut
+from frameworks.rdd.broadcasts import _restore
+from frameworks.rdd.driver.backend import CHUNK_BYTES, split_broadcast
 from frameworks.rdd.executor.blocks import frames
 from frameworks.rdd.protocol.messages import AddFiles, Forget, Raised, StageWork, Succeeded
 from frameworks.rdd.sparkfiles import SparkFiles
@@ -132,12 +132,12 @@ def test_what_cannot_be_fetched_from_others_is_computed(driver):
 def test_a_broadcast_is_fetched_once_and_seen_by_all_workers_without_a_copy(driver):
     array = numpy.arange(1_500_000)
     value = {"array": array, "text": "x"}
-    chunks = list(cut(frames.one(value)))
+    chunks = list(split_broadcast(frames.encode_value(value)))
     assert len(chunks) == 4
     assert all(len(chunk) == CHUNK_BYTES for chunk in chunks[1:-1])
     for number, chunk in enumerate(chunks):
         driver.backend.blocks.put(("broadcast", 7, number), chunk)
-    broadcast = _in_task(7)
+    broadcast = _restore(7)
 
     def uses():
         array = broadcast.value["array"]

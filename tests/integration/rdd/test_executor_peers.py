@@ -16,24 +16,24 @@ import grpc
 import numpy
 import pytest
 
-from frameworks.rdd.broadcasts import _in_task
-from frameworks.rdd.driver.backend import cut
+from frameworks.rdd.broadcasts import _restore
+from frameworks.rdd.driver.backend import split_broadcast
 from frameworks.rdd.driver.executor_links import Link
 from frameworks.rdd.executor.blocks import frames
 from frameworks.rdd.executor.settings import Settings
 from frameworks.rdd.protocol import wire
 from frameworks.rdd.protocol.messages import (
-    Beat,
     DefineStage,
     Forget,
+    Heartbeat,
     Hello,
-    Leave,
+    LocateBlocks,
     Locations,
     RunTask,
+    Shutdown,
     StageWork,
     Succeeded,
     TaskEnded,
-    WhereIs,
 )
 from frameworks.rdd.storage import StorageLevel
 from mesos_py.errors import Unavailable
@@ -58,16 +58,16 @@ class Ends:
         self.hellos.put(hello)
         return ""
 
-    def heard(self, executor_id, message) -> None:
-        if isinstance(message, WhereIs):
+    def on_message(self, executor_id, message) -> None:
+        if isinstance(message, LocateBlocks):
             for block in message.has:
                 self.has.setdefault(block, []).append(self.addresses[executor_id])
             found = {block: tuple(self.has.get(block, ())) for block in message.wanted}
             self.link.send(executor_id, Locations(message.number, found))
-        elif not isinstance(message, Beat):
+        elif not isinstance(message, Heartbeat):
             self.said.put((executor_id, message))
 
-    def left(self, executor_id: str, reason: str) -> None:
+    def on_disconnect(self, executor_id: str, reason: str) -> None:
         self.gone.put((executor_id, reason))
 
     def result(self, executor_id: str, work: StageWork):
@@ -109,17 +109,17 @@ def two(ends, tmp_path):
         ends.hellos.get(timeout=PATIENCE_S)
     yield ends
     for name, process in zip(("one", "two"), started, strict=True):
-        ends.link.send(name, Leave("the test is over"))
+        ends.link.send(name, Shutdown("the test is over"))
         assert process.wait(PATIENCE_S) == 0
     assert {ends.gone.get(timeout=PATIENCE_S)[0] for _ in started} == {"one", "two"}
 
 
 def test_executors_give_one_another_what_they_have(two):
     value = numpy.arange(1_000_000)
-    head, *chunks = cut(frames.one(value))
+    head, *chunks = split_broadcast(frames.encode_value(value))
     for number, chunk in enumerate((head, *chunks)):
         two.link.put(("broadcast", 7, number), chunk)
-    broadcast = _in_task(7)
+    broadcast = _restore(7)
     sums = StageWork(slices([[]]), function=lambda _split, _xs: int(broadcast.value.sum()))
     assert two.result("one", sums) == value.sum()
     # From now on the driver has but the head.
@@ -146,15 +146,15 @@ def test_executors_give_one_another_what_they_have(two):
     ("secret", "first", "code"),
     [
         ("x" * 32, [], "UNAUTHENTICATED"),
-        pytest.param(SECRET, [Leave("no Hello")], "PERMISSION_DENIED", id="no-hello"),
+        pytest.param(SECRET, [Shutdown("no Hello")], "PERMISSION_DENIED", id="no-hello"),
     ],
 )
 async def test_strangers_are_refused(ends, secret, first, code):
     async with grpc.aio.insecure_channel(ends.link.address) as channel:
         method: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
-        call = method(metadata=wire.credentials(secret))
+        call = method(metadata=wire.call_metadata(secret))
         if first:
-            (piece,) = wire.pieces(first)
+            (piece,) = wire.encode_frames(first)
             await call.write(piece)
         with pytest.raises(grpc.aio.AioRpcError) as caught:
             await call.read()
@@ -166,8 +166,8 @@ async def test_an_id_is_taken_as_long_as_its_executor_is_there(ends):
     hello = Hello("a", "here", 1, "127.0.0.1:1", (3, 11, 0))
     async with grpc.aio.insecure_channel(ends.link.address) as channel:
         method: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
-        calls = [method(metadata=wire.credentials(SECRET)) for _ in range(2)]
-        (piece,) = wire.pieces([hello])
+        calls = [method(metadata=wire.call_metadata(SECRET)) for _ in range(2)]
+        (piece,) = wire.encode_frames([hello])
         await calls[0].write(piece)
         await asyncio.to_thread(ends.hellos.get, timeout=PATIENCE_S)
         await calls[1].write(piece)
@@ -176,14 +176,14 @@ async def test_an_id_is_taken_as_long_as_its_executor_is_there(ends):
         # Much that is sent at once arrives whole and in order.
         for number in range(3):
             ends.link.send("a", DefineStage(str(number), bytes([number]) * (3 << 20), {}))
-        joiner = wire.Joiner()
+        joiner = wire.FrameDecoder()
         found: list[Any] = []
         while len(found) < 3:
             found += joiner.add(await calls[0].read())
         assert [(each.key, len(each.blob)) for each in found] == [
             (str(number), 3 << 20) for number in range(3)
         ]
-        ends.link.cut("a", "it is not wanted")
+        ends.link.disconnect("a", "it is not wanted")
         assert await calls[0].read() is grpc.aio.EOF
     assert await asyncio.to_thread(ends.gone.get, timeout=PATIENCE_S) == ("a", "it is not wanted")
 
@@ -195,18 +195,18 @@ async def test_no_connection_is_kept_to_an_executor_that_has_left(ends):
     hello = Hello("a", "here", 1, link.address, (3, 11, 0))
     async with grpc.aio.insecure_channel(link.address) as channel:
         method: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
-        call = method(metadata=wire.credentials(SECRET))
-        (piece,) = wire.pieces([hello])
+        call = method(metadata=wire.call_metadata(SECRET))
+        (piece,) = wire.encode_frames([hello])
         await call.write(piece)
         await asyncio.to_thread(ends.hellos.get, timeout=PATIENCE_S)
         fetched = link.fetch(link.address, ("broadcast", 1, 0))
         assert await asyncio.wrap_future(fetched) == b"content"
-        assert list(link._channels._kept) == [link.address]
+        assert list(link._channels._entries) == [link.address]
         call.cancel()
         await asyncio.to_thread(ends.gone.get, timeout=PATIENCE_S)
 
     async def kept() -> list[str]:
-        return list(link._channels._kept)
+        return list(link._channels._entries)
 
     # In a later step of the link's own.
     found = asyncio.run_coroutine_threadsafe(kept(), link._loop)
@@ -229,5 +229,5 @@ def test_whoever_waits_for_a_block_is_woken_however_the_link_ends(ends):
         with pytest.raises(Unavailable):
             future.result(PATIENCE_S)
     # And whoever has something to say is not hurt.
-    link.send("a", Leave("too late"))
-    link.cut("a", "too late")
+    link.send("a", Shutdown("too late"))
+    link.disconnect("a", "too late")

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from frameworks.rdd.compute.lineage import Node
 from frameworks.rdd.core.effects import Send
-from frameworks.rdd.core.options import Rules
+from frameworks.rdd.core.options import SchedulerOptions
 from frameworks.rdd.core.state import Attempt, Stage
 from frameworks.rdd.protocol.messages import (
     PAYLOAD,
@@ -38,7 +38,7 @@ class _Before:
 class CheckedWorld(World):
     """As World; `compare` is to be called after each step."""
 
-    def __init__(self, rules: Rules) -> None:
+    def __init__(self, rules: SchedulerOptions) -> None:
         super().__init__(rules, elastic=True)
         # What the core was not told of.
         self.secretly_deleted: set[str] = set()
@@ -92,12 +92,12 @@ class CheckedWorld(World):
 
     def pretend(self, name: str, task_id: int) -> None:
         """Another than the one that runs it tells the end of a task."""
-        self.core.heard(name, TaskEnded(task_id, Succeeded(b"666")), self.now_s)
+        self.core.on_message(name, TaskEnded(task_id, Succeeded(b"666")), self.now_s)
         self.settle()
         assert task_id in self.core.state.tasks
 
     def finish(self, name: str, task_id: int, outcome: Outcome | None = None) -> Outcome:
-        before = self._before(task_id)
+        before = self._missing_parents(task_id)
         outcome = super().finish(name, task_id, outcome)
         if before.wanted:
             self._check_outcome(before, outcome)
@@ -105,9 +105,9 @@ class CheckedWorld(World):
 
     def fetched(self, task_id: int, *, ok: bool = True) -> None:
         coming = self.core.state.fetching.get(task_id)
-        wanted = coming is not None and coming.index in coming.stage.undone
+        wanted = coming is not None and coming.index in coming.stage.unfinished
         super().fetched(task_id, ok=ok)
-        if coming is None or ok or not wanted or coming.executor_id not in self.places:
+        if coming is None or ok or not wanted or coming.executor_id not in self.locations:
             return
         key = (coming.stage.id, coming.index)
         self.unfetched[key] += 1
@@ -125,12 +125,12 @@ class CheckedWorld(World):
                 fatal or self.failures[key] >= rules.max_failures
             ), "tried again in vain"
         elif isinstance(outcome, FetchLost) and outcome.shuffle_id != PAYLOAD:
-            assert self._is_gone(stage) or outcome.executor_id or stage.distrust
+            assert self._is_gone(stage) or outcome.executor_id or stage.ignore_cache
             counted = before.fetch_failures + before.current
             assert self._is_gone(stage) or stage.fetch_failures == counted
             assert before.newer <= {each.path for each in self.outputs()}
 
-    def _before(self, task_id: int) -> _Before:
+    def _missing_parents(self, task_id: int) -> _Before:
         state = self.core.state
         attempt = state.tasks[task_id]
         stage = attempt.stage
@@ -138,12 +138,12 @@ class CheckedWorld(World):
             made.output.path
             for maps in state.outputs._shuffles.values()
             for made in maps
-            if made is not None and made.at > attempt.at
+            if made is not None and made.epoch > attempt.epoch
         }
         return _Before(
             attempt,
-            bool(stage.jobs) and attempt.index in stage.undone - stage.fetching,
-            stage.active and attempt.try_ == stage.tries,
+            bool(stage.jobs) and attempt.index in stage.unfinished - stage.fetching,
+            stage.active and attempt.stage_attempt == stage.attempts,
             stage.fetch_failures,
             frozenset(newer),
         )
@@ -159,15 +159,15 @@ class CheckedWorld(World):
             assert not state.blame.excluded(send.executor_id, self.now_s), "it is excluded"
             beside = [
                 place.name
-                for place in self.places.values()
+                for place in self.locations.values()
                 for task_id, task in place.running.items()
                 if (task.stage_id, task.split) == (message.stage_id, message.split)
                 and task_id not in place.cancelled
             ]
-            assert len(beside) <= state.rules.twins, "it runs already"
+            assert len(beside) <= state.rules.speculation, "it runs already"
             assert send.executor_id not in beside, "a twin is beside the first"
         elif isinstance(message, Locations):
-            live = {f"{name}:1" for name in self.places if name != send.executor_id}
+            live = {f"{name}:1" for name in self.locations if name != send.executor_id}
             assert {each for found in message.addresses.values() for each in found} <= live
         super()._receive(send)
 
@@ -186,11 +186,11 @@ class CheckedWorld(World):
 
     def check_readers(self, before: set[int]) -> None:
         """Nothing begins whose input is lost.  before: the shuffles that were complete."""
-        outputs, kept = self.core.state.outputs, self.core.state.kept
+        outputs, kept = self.core.state.outputs, self.core.state.cached
         lost = before - self._complete()
         for stage in self.core.state.stages.values():
             if stage.active and stage.pending and lost & set(stage.plan.shuffles):
-                needed = stage.plan.needed(None if stage.distrust else kept)
+                needed = stage.plan.needed(None if stage.ignore_cache else kept)
                 assert all(outputs.complete(each.shuffle_id) for each in needed)
 
     def check_sums(self, number: int) -> None:
@@ -203,34 +203,34 @@ class CheckedWorld(World):
     def _check_attempts(self) -> None:
         state = self.core.state
         for attempt in state.tasks.values():
-            place = self.places[attempt.executor.id]
+            place = self.locations[attempt.executor.id]
             assert bool(attempt.cancelled) == (attempt.task_id in place.cancelled)
-            wanted = attempt.stage.jobs and attempt.index in attempt.stage.undone
+            wanted = attempt.stage.jobs and attempt.index in attempt.stage.unfinished
             assert wanted or attempt.cancelled, "it runs for nobody"
-            key = f"{attempt.stage.id}.{attempt.try_}"
-            assert attempt.at == attempt.executor.told.get(key, attempt.at)
+            key = f"{attempt.stage.id}.{attempt.stage_attempt}"
+            assert attempt.epoch == attempt.executor.defined_stages.get(key, attempt.epoch)
 
     def _check_executors(self) -> None:
         state = self.core.state
-        for name, place in self.places.items():
+        for name, place in self.locations.items():
             executor = state.executors[name]
             held = {task.stage_key for task in place.running.values()}
-            assert set(place.stages) == set(executor.told) | held
+            assert set(place.stages) == set(executor.defined_stages) | held
             assert (executor.idle_since_s is None) == bool(place.running)
             assert not (name in self.drops and place.running), "it was dropped while it worked"
-        running = sum(len(place.running) for place in self.places.values())
-        waiting = sum(len(each.pending) for each in state.by_turn.values())
+        running = sum(len(place.running) for place in self.locations.values())
+        waiting = sum(len(each.pending) for each in state.queued_stages.values())
         assert (self.wants or [0])[-1] == running + waiting
 
     def _check_kept(self) -> None:
-        kept = self.core.state.kept
+        kept = self.core.state.cached
         believed = {
             (name, rdd_id, split)
-            for rdd_id, places in kept._places.items()
+            for rdd_id, places in kept._locations.items()
             for split, by_name in places.items()
             for name in by_name
         }
-        there = {(place.name, *block) for place in self.places.values() for block in place.cache}
+        there = {(place.name, *block) for place in self.locations.values() for block in place.cache}
         self.evicted -= there
         assert there <= believed <= there | self.evicted
 
@@ -240,15 +240,17 @@ class CheckedWorld(World):
         if state.rules.fair:
             assert state.held == held
         shares = held if state.rules.fair else Counter()
-        order = sorted(state.by_turn, key=lambda turn: (shares[state.by_turn[turn].pool], turn))
-        assert list(state.turns) == order
-        for turn, stage in state.by_turn.items():
-            assert turn == stage.turn == stage.jobs[0] << 32 | stage.id
+        order = sorted(
+            state.queued_stages, key=lambda turn: (shares[state.queued_stages[turn].pool], turn)
+        )
+        assert list(state.stage_order) == order
+        for turn, stage in state.queued_stages.items():
+            assert turn == stage.queue_key == stage.jobs[0] << 32 | stage.id
 
     def _check_pending(self) -> None:
         for stage in self.core.state.stages.values():
             waiting = {index for index in range(len(stage.splits)) if index in stage.pending}
-            assert waiting <= stage.undone - set(stage.running) - stage.fetching
+            assert waiting <= stage.unfinished - set(stage.running) - stage.fetching
 
     def _check_results(self) -> None:
         for job in self.core.state.jobs.values():
@@ -267,7 +269,7 @@ class CheckedWorld(World):
     def outputs(self) -> list[MapOutput]:
         """All that the core would have read."""
         found = self.core.state.outputs
-        return [output for shuffle_id in found._shuffles for output in found.there(shuffle_id)]
+        return [output for shuffle_id in found._shuffles for output in found.available(shuffle_id)]
 
 
 __all__ = ["CheckedWorld"]

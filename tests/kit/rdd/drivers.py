@@ -17,11 +17,12 @@ from frameworks.rdd.compute.lineage import Mapped, Node, ShuffleDependency, Slic
 from frameworks.rdd.compute.partitioners import Partitioner
 from frameworks.rdd.protocol.messages import (
     BlockId,
+    CacheUpdate,
     DefineStage,
     Forget,
     FromExecutor,
     Hello,
-    Kept,
+    LocateBlocks,
     Locations,
     MapOutput,
     Outcome,
@@ -29,7 +30,6 @@ from frameworks.rdd.protocol.messages import (
     StageWork,
     Succeeded,
     TaskEnded,
-    WhereIs,
 )
 
 PATIENCE_S = 90.0
@@ -47,7 +47,7 @@ class Driver:
         self._ends: queue.Queue[TaskEnded] = queue.Queue()
         self.kept: dict[BlockId, tuple[int, bool] | None] = {}
         self.where: dict[BlockId, tuple[str, ...]] = {}
-        self.asked: list[WhereIs] = []
+        self.asked: list[LocateBlocks] = []
         self.beats: queue.Queue[Any] = queue.Queue()
         self.refusals: queue.Queue[str] = queue.Queue()
         self._ids = itertools.count(1)
@@ -70,12 +70,12 @@ class Driver:
     def executor_joined(self, hello: Hello) -> None:
         self.joined.put(hello)
 
-    def heard(self, executor_id: str, message: FromExecutor) -> None:
+    def on_message(self, executor_id: str, message: FromExecutor) -> None:
         if isinstance(message, TaskEnded):
             self._ends.put(message)
-        elif isinstance(message, Kept):
+        elif isinstance(message, CacheUpdate):
             self.kept.update(message.blocks)
-        elif isinstance(message, WhereIs):
+        elif isinstance(message, LocateBlocks):
             self.asked.append(message)
             found = {block: self.where.get(block, ()) for block in message.wanted}
             self.backend.send(executor_id, Locations(message.number, found))

@@ -18,13 +18,13 @@ from frameworks.rdd.driver.backend import Listener
 from frameworks.rdd.errors import FetchFailed
 from frameworks.rdd.protocol.messages import (
     BlockId,
+    CacheUpdate,
     CancelTask,
     DefineStage,
     FetchLost,
     Forget,
     FromDriver,
     Hello,
-    Kept,
     Killed,
     MapOutput,
     Outcome,
@@ -196,7 +196,7 @@ class ThreadBackend:
 
     def hear(self, name: str, message: Any) -> None:
         assert self.listener is not None
-        self.listener.heard(name, message)
+        self.listener.on_message(name, message)
 
     def send(self, executor_id: str, message: FromDriver) -> None:
         self.sent.append((executor_id, message))
@@ -206,7 +206,7 @@ class ThreadBackend:
                 executor.cancelled[message.task_id] = message.reason
             executor.inbox.put(message)
 
-    def want(self, slots: int) -> None:
+    def request_slots(self, slots: int) -> None:
         self.wanted.append(slots)
 
     def drop(self, executor_id: str, reason: str) -> None:
@@ -238,7 +238,7 @@ class _Place:
         if (node.id, split) not in cache:
             cache[node.id, split] = list(node.compute(split, self))
             block: BlockId = ("rdd", node.id, split)
-            self.executor.backend.hear(self.executor.name, Kept({block: (1, True)}))
+            self.executor.backend.hear(self.executor.name, CacheUpdate({block: (1, True)}))
         return iter(cache[node.id, split])
 
     def payload(self, node: Node) -> Any:

@@ -131,7 +131,7 @@ class PlainRunner:
         try:
             # Each task has a copy of its own.
             work: StageWork = pickle.loads(blob)
-            accumulators.begin()
+            accumulators.begin_task()
             elements = place.iterate(work.node, split)
             if work.shuffle is None:
                 value = work.function(split, elements)
@@ -144,7 +144,7 @@ class PlainRunner:
             TaskContext.leave()
             broadcasts.source = source
             accumulators._registered = of_driver
-        accumulators.merge(accumulators.added())
+        accumulators.merge(accumulators.task_updates())
         return result
 
     def _payloads(self, job: Job) -> dict[int, Callable[[int], Any]]:
@@ -225,10 +225,10 @@ def _written(shuffle: ShuffleDependency, pairs: Iterator[Pair]) -> Iterator[tupl
 def _grouped(
     pairs: Any, create: Callable[[Any], Any], merge: Callable[[Any, Any], Any]
 ) -> list[Pair]:
-    from frameworks.rdd.compute.hashing import one_nan
+    from frameworks.rdd.compute.hashing import canonical_key
 
     found: dict[Any, Any] = {}
     for key, value in pairs:
-        key = one_nan(key)
+        key = canonical_key(key)
         found[key] = merge(found[key], value) if key in found else create(value)
     return list(found.items())

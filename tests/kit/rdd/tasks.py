@@ -22,8 +22,8 @@ class Place:
         self.path = path
         settings = Settings("executor-1", "", str(path), 1, 0, "here", "127.0.0.1")
         self._shared = mmap.mmap(-1, shared_counters.SIZE)
-        self.page = shared_counters.Page(self._shared)
-        self.state = WorkerState(settings, self._never, self._never, self.page)
+        self.counters = shared_counters.TaskCounters(self._shared)
+        self.state = WorkerState(settings, self._never, self._never, self.counters)
         self.tasks = 0
 
     def _never(self, *_):

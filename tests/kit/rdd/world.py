@@ -21,23 +21,32 @@ from frameworks.rdd.compute.lineage import (
     Slices,
     Union,
 )
-from frameworks.rdd.core.effects import Added, Deliver, Drop, Ended, Failure, Fetch, Send, Want
-from frameworks.rdd.core.options import Rules
+from frameworks.rdd.core.effects import (
+    DeliverResult,
+    DropExecutor,
+    Failure,
+    FetchResult,
+    JobEnded,
+    RequestSlots,
+    Send,
+    UpdateAccumulators,
+)
+from frameworks.rdd.core.options import SchedulerOptions
 from frameworks.rdd.core.runner import Job
 from frameworks.rdd.core.scheduler import Core
 from frameworks.rdd.core.stages import Plan
-from frameworks.rdd.core.task_results import MOST_FETCHES
+from frameworks.rdd.core.task_results import MAX_FETCHES
 from frameworks.rdd.protocol.messages import (
     PAYLOAD,
+    CacheUpdate,
     CancelTask,
     DefineStage,
     FetchLost,
     Forget,
     Hello,
-    Kept,
     Killed,
-    LeftOut,
     MapOutput,
+    OmittedPayload,
     Outcome,
     Raised,
     RunTask,
@@ -92,24 +101,24 @@ def _function(split: int, elements: Any) -> Any:
 class World:
     """`ended` and `delivered` have what came of jobs; times are virtual."""
 
-    def __init__(self, rules: Rules | None = None, *, elastic: bool = False) -> None:
+    def __init__(self, rules: SchedulerOptions | None = None, *, elastic: bool = False) -> None:
         self.works: dict[bytes, StageWork] = {}
-        self.core = Core(rules or Rules(), self.pack, elastic=elastic)
+        self.core = Core(rules or SchedulerOptions(), self.pack, elastic=elastic)
         self.now_s = 0.0
         self.wake_s: float | None = None
-        self.places: dict[str, Place] = {}
+        self.locations: dict[str, Place] = {}
         self.nodes: list[Node] = []
         # path -> value of each partition
         self.files: dict[str, list[int]] = {}
         self.jobs: dict[int, Job] = {}
         self.delivered: dict[int, dict[int, int]] = {}
         self.ended: dict[int, Failure | None] = {}
-        self.fetches: dict[int, Fetch] = {}
+        self.fetches: dict[int, FetchResult] = {}
         self.big: dict[int, bytes] = {}
         self.added: list[bytes] = []
         self.ran: list[tuple[int, int]] = []
         self.sent: list[Send] = []
-        self.told: list[TaskEnded] = []
+        self.defined_stages: list[TaskEnded] = []
         self.wants: list[int] = []
         self.drops: list[str] = []
         self.last_job = 0
@@ -189,7 +198,7 @@ class World:
         plan = Plan(node)
         packed = {
             shuffle.shuffle_id: self.pack(before, shuffle, None)
-            for shuffle, before in self.core.unmade(plan)
+            for shuffle, before in self.core.missing_shuffles(plan)
         }
         self.jobs[number] = job
         self.delivered[number] = {}
@@ -199,7 +208,7 @@ class World:
         return number
 
     def join(self, name: str, host: str = "h1", slots: int = 1) -> Place:
-        place = self.places[name] = Place(name, host, slots)
+        place = self.locations[name] = Place(name, host, slots)
         self.core.executor_joined(
             Hello(name, host, slots, f"{name}:1", (3, 11, 0), f"agent of {host}"), self.now_s
         )
@@ -207,7 +216,7 @@ class World:
         return place
 
     def lose(self, name: str, *, outputs_lost: bool = False, blame: bool = False) -> None:
-        del self.places[name]
+        del self.locations[name]
         if outputs_lost:
             self.delete(f"{name}/")
         self.core.executor_lost(
@@ -216,7 +225,7 @@ class World:
         self.settle()
 
     def lose_agent(self, host: str) -> None:
-        for place in [each for each in self.places.values() if each.host == host]:
+        for place in [each for each in self.locations.values() if each.host == host]:
             self.lose(place.name)
         for path in [path for path in self.files if path.split("/")[1] == host]:
             del self.files[path]
@@ -237,10 +246,10 @@ class World:
         self.settle()
 
     def evict(self, name: str, block: tuple[int, int], *, told: bool = True) -> None:
-        del self.places[name].cache[block]
+        del self.locations[name].cache[block]
         if not told:
             return
-        self.core.heard(name, Kept({("rdd", *block): None}), self.now_s)
+        self.core.on_message(name, CacheUpdate({("rdd", *block): None}), self.now_s)
         self.settle()
 
     def fetched(self, task_id: int, *, ok: bool = True) -> None:
@@ -253,7 +262,7 @@ class World:
 
     def running(self) -> list[tuple[str, int]]:
         """(executor, task), in the order of their beginning."""
-        pairs = [(place.name, task) for place in self.places.values() for task in place.running]
+        pairs = [(place.name, task) for place in self.locations.values() for task in place.running]
         return sorted(pairs, key=lambda pair: pair[1])
 
     def maps(self) -> list[tuple[str, int]]:
@@ -261,7 +270,7 @@ class World:
         return [
             (name, task_id)
             for name, task_id in self.running()
-            if self._work(self.places[name], task_id).shuffle is not None
+            if self._work(self.locations[name], task_id).shuffle is not None
         ]
 
     def _work(self, place: Place, task_id: int) -> StageWork:
@@ -269,15 +278,15 @@ class World:
 
     def finish(self, name: str, task_id: int, outcome: Outcome | None = None) -> Outcome:
         """A task ends, by itself if no other end is given."""
-        place = self.places[name]
+        place = self.locations[name]
         task = place.running.pop(task_id)
         reason = place.cancelled.pop(task_id, None)
         if outcome is None:
             outcome = Killed(reason) if reason is not None else self._outcome(place, task)
         self._drop_stages(place)
         ended = TaskEnded(task_id, outcome)
-        self.told.append(ended)
-        self.core.heard(name, ended, self.now_s)
+        self.defined_stages.append(ended)
+        self.core.on_message(name, ended, self.now_s)
         self.settle()
         return outcome
 
@@ -331,7 +340,7 @@ class World:
             value = self._read(stage, node.shuffle, split)
         elif not node.parents:
             payload = pickle.loads(task.payloads)[node.id][split]
-            if isinstance(payload, LeftOut):
+            if isinstance(payload, OmittedPayload):
                 raise Gone(FetchLost(PAYLOAD, -1, "", "left out"))
             assert payload == bytes([split]) * LARGE
             value = 1000 * node.id + split
@@ -342,7 +351,9 @@ class World:
             )
         if node.storage:
             place.cache[node.id, split] = value
-            self.core.heard(place.name, Kept({("rdd", node.id, split): (8, True)}), self.now_s)
+            self.core.on_message(
+                place.name, CacheUpdate({("rdd", node.id, split): (8, True)}), self.now_s
+            )
         return value
 
     def _read(self, stage: DefineStage, shuffle: ShuffleDependency, split: int) -> int:
@@ -362,27 +373,27 @@ class World:
         for effect in effects:
             if isinstance(effect, Send):
                 self._receive(effect)
-            elif isinstance(effect, Deliver):
+            elif isinstance(effect, DeliverResult):
                 results = self.delivered[effect.job]
                 assert effect.index not in results, "a result came twice"
                 assert effect.job not in self.ended, "a result came after the end"
                 results[effect.index] = int(effect.result)
-            elif isinstance(effect, Ended):
+            elif isinstance(effect, JobEnded):
                 assert effect.job not in self.ended, "a job ended twice"
                 self.ended[effect.job] = effect.failure
-            elif isinstance(effect, Fetch):
+            elif isinstance(effect, FetchResult):
                 self.fetches[effect.task_id] = effect
-                assert len(self.fetches) <= MOST_FETCHES
-            elif isinstance(effect, Added):
+                assert len(self.fetches) <= MAX_FETCHES
+            elif isinstance(effect, UpdateAccumulators):
                 self.added.append(effect.accumulators)
-            elif isinstance(effect, Want):
+            elif isinstance(effect, RequestSlots):
                 self.wants.append(effect.slots)
-            elif isinstance(effect, Drop):
+            elif isinstance(effect, DropExecutor):
                 self.drops.append(effect.executor_id)
 
     def _receive(self, send: Send) -> None:
         self.sent.append(send)
-        place = self.places.get(send.executor_id)
+        place = self.locations.get(send.executor_id)
         message = send.message
         if place is None:
             return
@@ -432,14 +443,14 @@ class World:
         assert not state.tasks
         assert not state.fetching
         assert not state.unfetched
-        assert not state.under_way
-        assert not state.by_turn
-        assert not state.turns
+        assert not state.in_flight
+        assert not state.queued_stages
+        assert not state.stage_order
         assert not state.held
         for executor in state.executors.values():
             assert not executor.running
-            assert not executor.told
-        for place in self.places.values():
+            assert not executor.defined_stages
+        for place in self.locations.values():
             assert not place.results
 
 

@@ -13,8 +13,15 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from frameworks.rdd.core.options import Rules
-from frameworks.rdd.protocol.messages import Beat, Died, FetchLost, Kept, TaskEnded, WhereIs
+from frameworks.rdd.core.options import SchedulerOptions
+from frameworks.rdd.protocol.messages import (
+    CacheUpdate,
+    Died,
+    FetchLost,
+    Heartbeat,
+    LocateBlocks,
+    TaskEnded,
+)
 from tests.kit.rdd.checked_world import CheckedWorld
 from tests.kit.rdd.world import raised
 
@@ -35,7 +42,7 @@ class Cluster(RuleBasedStateMachine):
 
     @initialize(
         fair=st.booleans(),
-        twins=st.booleans(),
+        speculation=st.booleans(),
         big=st.booleans(),
         wait_s=few,
         most=few,
@@ -45,21 +52,21 @@ class Cluster(RuleBasedStateMachine):
         self, fair: bool, twins: bool, big: bool, wait_s: int, most: int, excludes: int
     ) -> None:
         self.world = CheckedWorld(
-            Rules(
+            SchedulerOptions(
                 max_failures=1 + most,
                 stage_attempts=2 + most,
                 exclude_failures=excludes,
                 exclude_s=30.0,
                 fair=fair,
-                twins=twins,
-                twin_quantile=0.0,
-                twin_after_s=0.0,
-                twin_multiplier=0.0,
-                twin_share=1.0,
+                speculation=twins,
+                speculation_quantile=0.0,
+                speculation_after_s=0.0,
+                speculation_multiplier=0.0,
+                speculation_share=1.0,
                 wait_executor_s=wait_s,
                 wait_host_s=wait_s,
                 idle_s=20.0,
-                idle_keeping_s=40.0,
+                cached_idle_s=40.0,
             )
         )
         world = self.world
@@ -123,13 +130,13 @@ class Cluster(RuleBasedStateMachine):
 
     # ---- Executors -----------------------------------------------------------------------------
 
-    @precondition(lambda self: len(self.world.places) < 5)
+    @precondition(lambda self: len(self.world.locations) < 5)
     @rule(host=st.sampled_from(HOSTS), slots=st.integers(1, 3))
     def join(self, host: str, slots: int) -> None:
         self.names += 1
         self.world.join(f"e{self.names}", host, slots)
 
-    @precondition(lambda self: self.world.places)
+    @precondition(lambda self: self.world.locations)
     @rule(pick=few, outputs_lost=st.booleans(), blame=st.booleans())
     def lose(self, pick: int, outputs_lost: bool, blame: bool) -> None:
         self.faults |= blame or outputs_lost
@@ -144,10 +151,10 @@ class Cluster(RuleBasedStateMachine):
     @rule()
     def dropped(self) -> None:
         name = self.world.drops.pop()
-        if name in self.world.places:
+        if name in self.world.locations:
             self.world.lose(name)
 
-    @precondition(lambda self: self.world.places)
+    @precondition(lambda self: self.world.locations)
     @rule(pick=few)
     def leaves(self, pick: int) -> None:
         self.world.leave(self._name(pick))
@@ -161,7 +168,9 @@ class Cluster(RuleBasedStateMachine):
 
     @rule(pick=st.integers(0, 100), told=st.booleans())
     def evict(self, pick: int, told: bool) -> None:
-        blocks = [(p.name, block) for p in self.world.places.values() for block in sorted(p.cache)]
+        blocks = [
+            (p.name, block) for p in self.world.locations.values() for block in sorted(p.cache)
+        ]
         if blocks:
             self.silent += not told
             self.world.evict(*blocks[pick % len(blocks)], told=told)
@@ -190,37 +199,39 @@ class Cluster(RuleBasedStateMachine):
         self.faults = self.faults or not ok
         self.world.fetched(fetches[pick % len(fetches)], ok=ok)
 
-    @precondition(lambda self: self.world.told and self.world.places)
+    @precondition(lambda self: self.world.defined_stages and self.world.locations)
     @rule(pick=st.integers(0, 100), name=few)
     def twice(self, pick: int, name: int) -> None:
         """What was said is said again, perhaps by another."""
-        told = self.world.told[pick % len(self.world.told)]
-        self.world.core.heard(self._name(name), told, self.world.now_s)
+        told = self.world.defined_stages[pick % len(self.world.defined_stages)]
+        self.world.core.on_message(self._name(name), told, self.world.now_s)
         self.world.settle()
 
-    @precondition(lambda self: self.world.running() and len(self.world.places) > 1)
+    @precondition(lambda self: self.world.running() and len(self.world.locations) > 1)
     @rule(pick=st.integers(0, 100), name=few)
     def impostor(self, pick: int, name: int) -> None:
         running = self.world.running()
         of, task_id = running[pick % len(running)]
-        others = sorted(set(self.world.places) - {of})
+        others = sorted(set(self.world.locations) - {of})
         self.world.pretend(others[name % len(others)], task_id)
 
-    @precondition(lambda self: self.world.places)
+    @precondition(lambda self: self.world.locations)
     @rule(name=few, has=few, wants=few)
     def asks(self, name: int, has: int, wants: int) -> None:
         chunks = (("broadcast", BROADCAST, wants),) if wants else ()
-        message = WhereIs(1, chunks, (("broadcast", BROADCAST, has),))
-        self.world.core.heard(self._name(name), message, self.world.now_s)
+        message = LocateBlocks(1, chunks, (("broadcast", BROADCAST, has),))
+        self.world.core.on_message(self._name(name), message, self.world.now_s)
         self.world.settle()
 
     @rule(pick=st.integers(0, 100))
     def nonsense(self, pick: int) -> None:
         core, now_s = self.world.core, self.world.now_s
-        for name in ("nobody", *self.world.places):
-            core.heard(name, TaskEnded(10**6 + pick, FetchLost(pick, pick, name, "x")), now_s)
-            core.heard(name, Kept({("rdd", 10**6, pick): None}), now_s)
-            core.heard(name, WhereIs(pick, (("broadcast", pick, 1), ("rdd", pick, 0))), now_s)
+        for name in ("nobody", *self.world.locations):
+            core.on_message(name, TaskEnded(10**6 + pick, FetchLost(pick, pick, name, "x")), now_s)
+            core.on_message(name, CacheUpdate({("rdd", 10**6, pick): None}), now_s)
+            core.on_message(
+                name, LocateBlocks(pick, (("broadcast", pick, 1), ("rdd", pick, 0))), now_s
+            )
         core.executor_lost("nobody", "x", now_s, outputs_lost=True, blame=True)
         core.agent_lost("nobody", now_s)
         core.fetched(10**6, b"1", now_s)
@@ -230,13 +241,13 @@ class Cluster(RuleBasedStateMachine):
     @rule(seconds=st.integers(0, 30))
     def time(self, seconds: int) -> None:
         self.world.now_s += seconds
-        for place in self.world.places.values():
-            beat = Beat(0, 0, dict.fromkeys(place.running, 1))
-            self.world.core.heard(place.name, beat, self.world.now_s)
+        for place in self.world.locations.values():
+            beat = Heartbeat(0, 0, dict.fromkeys(place.running, 1))
+            self.world.core.on_message(place.name, beat, self.world.now_s)
         self.world.settle()
 
     def _name(self, pick: int) -> str:
-        names = sorted(self.world.places)
+        names = sorted(self.world.locations)
         return names[pick % len(names)]
 
     # ---- What must hold ------------------------------------------------------------------------
@@ -248,11 +259,11 @@ class Cluster(RuleBasedStateMachine):
     @invariant()
     def slots_are_counted(self) -> None:
         state = self.world.core.state
-        for name, place in self.world.places.items():
+        for name, place in self.world.locations.items():
             executor = state.executors[name]
             assert executor.running == set(place.running)
             assert (name in state.free) == (executor.free > 0)
-        assert state.slots == sum(place.slots for place in self.world.places.values())
+        assert state.slots == sum(place.slots for place in self.world.locations.values())
 
     @invariant()
     def no_slot_is_free_while_a_task_could_run(self) -> None:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 # Arrays of this size or more get their own out-of-band buffer.
 MAX_BYTES: Final = 4 << 10
-_LEAST: Final = 4
+_MIN_ROWS: Final = 4
 _MAX_COLUMNS: Final = 8
 _KINDS: Final = "biufc"
 
@@ -48,15 +48,15 @@ def tuples(*columns: list[Any]) -> list[tuple[Any, ...]]:
     return list(zip(*columns, strict=True))
 
 
-def packed(values: list[Any]) -> Any:
+def pack(values: list[Any]) -> Any:
     """Return a compact object that unpickles as `values`, or `values` if it cannot be packed."""
     numpy = sys.modules.get("numpy")
-    if numpy is None or len(values) < _LEAST:
+    if numpy is None or len(values) < _MIN_ROWS:
         return values
     array = numpy.ndarray
     first = values[0]
     if type(first) is array:
-        return _of_arrays(values, array, numpy)
+        return _stack_arrays(values, array, numpy)
     if (
         type(first) is tuple
         and 0 < len(first) <= _MAX_COLUMNS
@@ -65,16 +65,16 @@ def packed(values: list[Any]) -> Any:
         and set(map(len, values)) == {len(first)}
     ):
         columns = [list(column) for column in zip(*values, strict=True)]
-        made = [
-            _of_arrays(column, array, numpy) if type(column[0]) is array else column
+        result = [
+            _stack_arrays(column, array, numpy) if type(column[0]) is array else column
             for column in columns
         ]
-        if any(type(each) is Rows for each in made):
-            return Columns(made)
+        if any(type(each) is Rows for each in result):
+            return Columns(result)
     return values
 
 
-def _of_arrays(values: list[Any], array: type, numpy: Any) -> Any:
+def _stack_arrays(values: list[Any], array: type, numpy: Any) -> Any:
     first = values[0]
     if (
         not 0 < first.nbytes < MAX_BYTES

@@ -9,30 +9,30 @@ import random
 from collections.abc import Iterator
 from typing import Final
 
-from frameworks.rdd.driver.backend import CHUNK_BYTES, Head
+from frameworks.rdd.driver.backend import CHUNK_BYTES, BroadcastHeader
 from frameworks.rdd.executor import packets
-from frameworks.rdd.executor.driver_link import Peers, Uplink
-from frameworks.rdd.protocol.block_files import Content
+from frameworks.rdd.executor.driver_link import BlockClient, DriverLink
+from frameworks.rdd.protocol.block_files import FileRange
 from frameworks.rdd.protocol.messages import BlockId
 from mesos_py.errors import Unavailable
 from mesos_py.telemetry import logs
 
 # Chunks fetched between location queries to the driver.
-_AT_ONCE: Final = 4
+_CHUNKS_PER_QUERY: Final = 4
 _log = logs.get("rdd.executor")
 
 
 class Broadcasts:
     """An executor's broadcasts, one memfd each. Chunks are served to peers once complete."""
 
-    def __init__(self, driver: str, uplink: Uplink, peers: Peers) -> None:
+    def __init__(self, driver: str, driver_link: DriverLink, peers: BlockClient) -> None:
         self._driver = driver
-        self._uplink = uplink
+        self._driver_link = driver_link
         self._peers = peers
         self._tasks: dict[int, asyncio.Task[int]] = {}
         self._files: dict[int, int] = {}
         self._heads: dict[int, bytes] = {}
-        self._whole: dict[BlockId, int] = {}  # complete chunk -> length
+        self._complete: dict[BlockId, int] = {}  # complete chunk -> length
         self.memory_bytes = 0
 
     async def get(self, number: int) -> int:
@@ -53,10 +53,10 @@ class Broadcasts:
         if chunk == 0:
             head = self._heads.get(number)
             return None if head is None else (len(head), iter((head,)))
-        length = self._whole.get(block)
+        length = self._complete.get(block)
         if length is None:
             return None
-        return length, Content(self._files[number], length, (chunk - 1) * CHUNK_BYTES)
+        return length, FileRange(self._files[number], length, (chunk - 1) * CHUNK_BYTES)
 
     def forget(self, number: int) -> None:
         if (task := self._tasks.pop(number, None)) is not None:
@@ -72,8 +72,8 @@ class Broadcasts:
 
     def _drop_file(self, number: int) -> None:
         self._heads.pop(number, None)
-        for block in [block for block in self._whole if block[1] == number]:
-            self.memory_bytes -= self._whole.pop(block)
+        for block in [block for block in self._complete if block[1] == number]:
+            self.memory_bytes -= self._complete.pop(block)
         if (fd := self._files.pop(number, None)) is not None:
             os.close(fd)
 
@@ -81,30 +81,30 @@ class Broadcasts:
         block: BlockId = ("broadcast", number, 0)
         head_bytes = bytearray()
 
-        def take(piece: bytes, position: int) -> None:
+        def on_data(piece: bytes, position: int) -> None:
             del head_bytes[position:]
             head_bytes.extend(piece)
 
-        await self._peers.fetch_from_any((self._driver,), block, take)
-        head: Head = pickle.loads(head_bytes)
+        await self._peers.fetch_from_any((self._driver,), block, on_data)
+        head: BroadcastHeader = pickle.loads(head_bytes)
         fd = self._files[number] = packets.memory_file("broadcast")
         self._heads[number] = bytes(head_bytes)
         os.ftruncate(fd, head.size_bytes)
         missing = [("broadcast", number, chunk) for chunk in range(1, head.chunks + 1)]
         # Random order gives concurrent fetchers different chunks to share.
         random.shuffle(missing)
-        got: list[BlockId] = [block]
+        received: list[BlockId] = [block]
         while missing:
-            addresses = await self._uplink.where(missing, got)
-            got.clear()
+            addresses = await self._driver_link.locate(missing, received)
+            received.clear()
             # Fetch the chunks that peers have first, to offload the driver.
             missing.sort(key=lambda each: not addresses.get(each))
-            for each in missing[:_AT_ONCE]:
+            for each in missing[:_CHUNKS_PER_QUERY]:
                 await self._chunk(each, addresses.get(each, ()), fd)
-                got.append(each)
-            del missing[:_AT_ONCE]
-        if got:
-            await self._uplink.where((), got)
+                received.append(each)
+            del missing[:_CHUNKS_PER_QUERY]
+        if received:
+            await self._driver_link.locate((), received)
         return fd
 
     async def _chunk(self, block: BlockId, addresses: tuple[str, ...], fd: int) -> None:
@@ -113,9 +113,9 @@ class Broadcasts:
         if self._driver not in order:
             order.append(self._driver)
 
-        def take(piece: bytes, position: int) -> None:
+        def on_data(piece: bytes, position: int) -> None:
             packets.write_all(fd, piece, start + position)
 
-        length = await self._peers.fetch_from_any(order, block, take)
-        self._whole[block] = length
+        length = await self._peers.fetch_from_any(order, block, on_data)
+        self._complete[block] = length
         self.memory_bytes += length

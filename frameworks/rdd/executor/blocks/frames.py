@@ -24,7 +24,7 @@ from frameworks.rdd.executor.blocks import array_packing
 
 ALIGNMENT: Final = 64
 # Smaller buffers stay in the pickle, because copying them is cheaper than a view.
-_OWN_BUFFER: Final = array_packing.MAX_BYTES
+_MIN_BUFFER_BYTES: Final = array_packing.MAX_BYTES
 _HEAD: Final = struct.Struct("<QQ")
 _MAX_BATCH: Final = 4096
 _BATCH_BYTES: Final = 256 << 10
@@ -46,7 +46,7 @@ class _Buffers:
         except BufferError:
             # Not contiguous.
             return True
-        if view.nbytes < _OWN_BUFFER:
+        if view.nbytes < _MIN_BUFFER_BYTES:
             view.release()
             return True
         self.views.append(view)
@@ -56,7 +56,9 @@ class _Buffers:
         self.views.clear()
 
 
-def batch(values: Any, start: int, dumps: Dumps = pickling.dumps) -> list[bytes | memoryview]:
+def encode_batch(
+    values: Any, start: int, dumps: Dumps = pickling.dumps
+) -> list[bytes | memoryview]:
     """Encode a batch for the aligned file offset `start`; return the byte strings to write."""
     buffers = _Buffers()
     data = dumps(values, buffers)
@@ -72,9 +74,9 @@ def batch(values: Any, start: int, dumps: Dumps = pickling.dumps) -> list[bytes 
     return parts
 
 
-def one(value: Any, dumps: Dumps = pickling.dumps) -> bytes:
-    """Encode a single value as a one-batch file for `read_one`."""
-    return b"".join(batch(value, 0, dumps))
+def encode_value(value: Any, dumps: Dumps = pickling.dumps) -> bytes:
+    """Encode a single value as a one-batch file for `read_value`."""
+    return b"".join(encode_batch(value, 0, dumps))
 
 
 class Sink:
@@ -88,7 +90,7 @@ class Sink:
         self.elements = 0
 
     def add(self, values: list[Any]) -> None:
-        parts = batch(array_packing.packed(values), self.size)
+        parts = encode_batch(array_packing.pack(values), self.size)
         end = self.size
         for part in parts:
             length = len(part) if isinstance(part, bytes) else part.nbytes
@@ -113,7 +115,7 @@ def batches(elements: Iterable[Any], size: Callable[[], int]) -> Iterator[list[A
         count = max(1, min(fits, 2 * count, _MAX_BATCH))
 
 
-def mapped(fd: int) -> memoryview:
+def map_file(fd: int) -> memoryview:
     """Map a whole file copy-on-write: writes reach neither the file nor other mappings.
 
     The mapping lasts as long as any view of it; fd may be closed.
@@ -133,7 +135,7 @@ def read(view: memoryview, end: int | None = None) -> Iterator[list[Any]]:
         yield values
 
 
-def read_one(view: memoryview) -> Any:
+def read_value(view: memoryview) -> Any:
     """Decode the value of a single-value file."""
     return _read_batch(view, 0)[0]
 

@@ -8,38 +8,38 @@ from collections.abc import Iterator
 
 from frameworks.rdd.executor import packets, worker_messages
 from frameworks.rdd.executor.blocks import store
-from frameworks.rdd.executor.driver_link import Peers, Uplink
+from frameworks.rdd.executor.driver_link import BlockClient, DriverLink
 from frameworks.rdd.executor.settings import Settings
-from frameworks.rdd.protocol.block_files import Content
-from frameworks.rdd.protocol.messages import BlockId, Forget, Kept
+from frameworks.rdd.protocol.block_files import FileRange
+from frameworks.rdd.protocol.messages import BlockId, CacheUpdate, Forget
 from mesos_py.errors import MesosPyError
 from mesos_py.telemetry import logs
 
 _log = logs.get("rdd.executor")
 
 
-class Keeper:
-    def __init__(self, settings: Settings, uplink: Uplink, peers: Peers) -> None:
-        self._directory = settings.place / "blocks"
-        self._uplink = uplink
+class BlockManager:
+    def __init__(self, settings: Settings, driver_link: DriverLink, peers: BlockClient) -> None:
+        self._directory = settings.work_dir / "blocks"
+        self._driver_link = driver_link
         self._peers = peers
         self._own_address = ""
         self.store = store.Store(settings.storage_bytes)
         # Serialize evictions so that two requests do not choose the same victim.
-        self._making_room = asyncio.Lock()
+        self._eviction_lock = asyncio.Lock()
 
     def find(self, block: BlockId) -> tuple[int, Iterator[bytes | memoryview]] | None:
         """Return the size and content of a local block, or None."""
         found = self.store.get(block)
         if found is None:
             return None
-        return found.size_bytes, Content(found.fd, found.size_bytes)
+        return found.size_bytes, FileRange(found.fd, found.size_bytes)
 
     async def get(self, block: BlockId) -> int:
         """Return a descriptor for a local or remote block, or -1. The caller must close it."""
         if (fd := self._own(block)) >= 0:
             return fd
-        addresses = (await self._uplink.where((block,))).get(block, ())
+        addresses = (await self._driver_link.locate((block,))).get(block, ())
         if not addresses:
             return -1
         fd = packets.memory_file("fetched")
@@ -65,23 +65,25 @@ class Keeper:
 
     async def reserve(self, worker: int, record: worker_messages.Reserve) -> bool:
         """Reserve memory for a worker's block, evicting others; return whether it fits."""
-        async with self._making_room:
+        async with self._eviction_lock:
             have = self.store.reserved(worker, record.block)
             victims = self.store.victims(record.block, record.size_bytes - have)
             if victims is None:
                 return False
             for victim in victims:
-                await self._let_go(victim)
+                await self._evict(victim)
             self.store.reserve(worker, record.block, record.size_bytes)
             return True
 
-    def keep(self, worker: int, record: worker_messages.Keep, fds: list[int]) -> None:
+    def put(self, worker: int, record: worker_messages.PutBlock, fds: list[int]) -> None:
         """Store a block that a worker has written, taking its descriptor from `fds`."""
         self.store.reserve(worker, record.block, 0)
         fd = fds.pop() if fds else os.open(record.path, os.O_RDONLY | os.O_CLOEXEC)
         block = store.Block(record.block, record.size_bytes, fd, record.path, record.spill)
         if self.store.put(block):
-            self._uplink.send(Kept({record.block: (record.size_bytes, block.in_memory)}))
+            self._driver_link.send(
+                CacheUpdate({record.block: (record.size_bytes, block.in_memory)})
+            )
         else:
             # Another task stored the same block first.
             store.discard(block)
@@ -92,7 +94,7 @@ class Keeper:
             if not any(block.path == str(path) for block in self.store):
                 path.unlink(missing_ok=True)
 
-    def keep_result(self, task_id: int, fds: list[int]) -> None:
+    def put_result(self, task_id: int, fds: list[int]) -> None:
         """Pin a large task result until the driver sends Forget."""
         fd = fds.pop()
         block = store.Block(("result", task_id, 0), os.fstat(fd).st_size, fd, pinned=True)
@@ -110,10 +112,10 @@ class Keeper:
     def close(self) -> None:
         self.store.close()
 
-    async def _let_go(self, block: store.Block) -> None:
+    async def _evict(self, block: store.Block) -> None:
         if not block.spill:
             self.store.remove(block.id)
-            self._uplink.send(Kept({block.id: None}))
+            self._driver_link.send(CacheUpdate({block.id: None}))
             return
         block.moving = True
         _, number, split = block.id
@@ -125,7 +127,7 @@ class Keeper:
             _log.warning("cannot spill block to disk", block=str(block.id), reason=str(error))
             if self.store.holds(block):
                 self.store.remove(block.id)
-                self._uplink.send(Kept({block.id: None}))
+                self._driver_link.send(CacheUpdate({block.id: None}))
             return
         finally:
             os.close(source)
@@ -136,7 +138,7 @@ class Keeper:
             path.unlink(missing_ok=True)
             return
         self.store.to_disk(block, fd, str(path))
-        self._uplink.send(Kept({block.id: (block.size_bytes, False)}))
+        self._driver_link.send(CacheUpdate({block.id: (block.size_bytes, False)}))
 
 
 def _to_disk(source: int, size: int, path: str) -> int:

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-_LOOKS: Final = 8
+_ITEM_SAMPLES: Final = 8
 _DEPTH: Final = 6
 _ATOMS: Final = frozenset({int, float, complex, bool, type(None), str, bytes, bytearray})
 _SAMPLE: Final = 48
@@ -26,36 +26,36 @@ def size_of(value: Any, depth: int = _DEPTH) -> int:
     if kind in _ATOMS or depth == 0:
         return own
     if isinstance(value, (list, tuple)):
-        return own + _of_items(_spread(value), len(value), depth)
+        return own + _estimate_items(_sample_evenly(value), len(value), depth)
     if isinstance(value, dict):
-        return own + _of_items(_some(value.items()), len(value), depth)
+        return own + _estimate_items(_first_items(value.items()), len(value), depth)
     if isinstance(value, (set, frozenset)):
-        return own + _of_items(_some(value), len(value), depth)
+        return own + _estimate_items(_first_items(value), len(value), depth)
     # getsizeof omits the base of a numpy view, which the view may be keeping alive.
     own = max(own, _number(getattr(value, "nbytes", 0)))
-    held = getattr(value, "__dict__", None)
-    return own + (size_of(held, depth - 1) if type(held) is dict else 0)
+    entries = getattr(value, "__dict__", None)
+    return own + (size_of(entries, depth - 1) if type(entries) is dict else 0)
 
 
 def _number(value: Any) -> int:
     return value if isinstance(value, int) else 0
 
 
-def _of_items(sample: list[Any], count: int, depth: int) -> int:
+def _estimate_items(sample: list[Any], count: int, depth: int) -> int:
     if not sample:
         return 0
     return sum(size_of(each, depth - 1) for each in sample) * count // len(sample)
 
 
-def _spread(values: Sequence[Any]) -> list[Any]:
-    if len(values) <= _LOOKS:
+def _sample_evenly(values: Sequence[Any]) -> list[Any]:
+    if len(values) <= _ITEM_SAMPLES:
         return list(values)
-    step = len(values) // _LOOKS
-    return [values[index * step] for index in range(_LOOKS)]
+    step = len(values) // _ITEM_SAMPLES
+    return [values[index * step] for index in range(_ITEM_SAMPLES)]
 
 
-def _some(values: Iterable[Any]) -> list[Any]:
-    return list(itertools.islice(values, _LOOKS))
+def _first_items(values: Iterable[Any]) -> list[Any]:
+    return list(itertools.islice(values, _ITEM_SAMPLES))
 
 
 class DictMeter:
@@ -80,20 +80,20 @@ class DictMeter:
         self.size_bytes = 0
         self.step = 1
 
-    def is_over(self, held: dict[Any, Any], key: Any) -> bool:
+    def exceeds_limit(self, entries: dict[Any, Any], key: Any) -> bool:
         """Return whether the dict exceeds the limit. Call every `step` records with the last
         key.
         """
         self._records += self.step
         if key not in self._big:
-            self._note(key, _entry(held, key))
-        fresh = next(reversed(held))
+            self._note(key, _entry_size(entries, key))
+        fresh = next(reversed(entries))
         if len(self._fresh) < _SAMPLE:
             self._fresh.append(fresh)
         else:
             self._fresh[self._random.randrange(_SAMPLE)] = fresh
         if self._records >= self._due:
-            self._measure(held)
+            self._measure(entries)
         self.step = max(1, min(2 * self.step, self._due - self._records, _MAX_STEP))
         return self.size_bytes > self._limit
 
@@ -105,25 +105,25 @@ class DictMeter:
             del self._big[least]
         self._big[key] = size
 
-    def _measure(self, held: dict[Any, Any]) -> None:
+    def _measure(self, entries: dict[Any, Any]) -> None:
         for key in self._big:
-            self._big[key] = _entry(held, key)
+            self._big[key] = _entry_size(entries, key)
         # Assume that no other entry is larger than the smallest tracked one.
-        most = min(self._big.values())
-        mean = sum(min(_entry(held, key), most) for key in self._fresh) / len(self._fresh)
-        rest = (len(held) - len(self._big)) * mean
-        size = int(sum(self._big.values()) + rest) + sys.getsizeof(held)
+        limit = min(self._big.values())
+        mean = sum(min(_entry_size(entries, key), limit) for key in self._fresh) / len(self._fresh)
+        rest = (len(entries) - len(self._big)) * mean
+        size = int(sum(self._big.values()) + rest) + sys.getsizeof(entries)
         records, before = self._last
         growth = max(size - before, 1) / max(self._records - records, 1)
         self._last = (self._records, size)
         self.size_bytes = size
         # Measure again well before the limit is reached, but back off once it is exceeded.
-        room = (self._limit - size) / 4 / growth if size < self._limit else self._records / 8
-        self._due = self._records + max(1, int(room))
+        headroom = (self._limit - size) / 4 / growth if size < self._limit else self._records / 8
+        self._due = self._records + max(1, int(headroom))
 
 
-def _entry(held: dict[Any, Any], key: Any) -> int:
-    return size_of(key) + size_of(held[key])
+def _entry_size(entries: dict[Any, Any], key: Any) -> int:
+    return size_of(key) + size_of(entries[key])
 
 
 class ListMeter:
@@ -139,15 +139,15 @@ class ListMeter:
         self.step = 1
 
     @property
-    def each_bytes(self) -> int:
+    def record_bytes(self) -> int:
         """The mean record size."""
         return max(1, self.size_bytes // max(1, self._records))
 
-    def is_over(self, record: Any, records: int) -> bool:
+    def exceeds_limit(self, record: Any, records: int) -> bool:
         """Count `records` more records like `record`; return whether the limit is exceeded."""
         self._records += records
         # 8 bytes for the list's pointer.
         self.size_bytes += (size_of(record) + 8) * records
-        room = max(self._limit - self.size_bytes, 0)
-        self.step = max(1, min(2 * self.step, room // 4 // self.each_bytes, _MAX_STEP))
+        headroom = max(self._limit - self.size_bytes, 0)
+        self.step = max(1, min(2 * self.step, headroom // 4 // self.record_bytes, _MAX_STEP))
         return self.size_bytes > self._limit

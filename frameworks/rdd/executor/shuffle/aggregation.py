@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
-from frameworks.rdd.compute.hashing import one_nan
+from frameworks.rdd.compute.hashing import canonical_key
 from frameworks.rdd.compute.lineage import Aggregator, Ordering
 from frameworks.rdd.executor.blocks.sizes import DictMeter, ListMeter
 from frameworks.rdd.executor.shuffle import chunks
@@ -25,7 +25,7 @@ Spilled = Callable[[int], None]
 _FAN_OUT: Final = 16
 # A bucket that is still too large at this depth has very few keys, so the limit is ignored.
 _MAX_DEPTH: Final = 4
-_MERGED: Final = 64
+_MERGE_FACTOR: Final = 64
 _MIX: Final = 0x9E37_79B9_7F4A_7C15
 _WORD: Final = 0xFFFF_FFFF_FFFF_FFFF
 # Key types that cannot contain NaN.
@@ -47,46 +47,46 @@ class Combiner:
         self._create = create
         self._merge = merge
         self._meter = DictMeter(limit_bytes)
-        self.held: dict[Any, Any] = {}
+        self.entries: dict[Any, Any] = {}
 
     @property
-    def each_bytes(self) -> int:
+    def record_bytes(self) -> int:
         """The estimated size of one entry."""
-        return self._meter.size_bytes // max(1, len(self.held))
+        return self._meter.size_bytes // max(1, len(self.entries))
 
     def add(self, pairs: Iterable[Pair]) -> Iterator[None]:
         """Combine `pairs`, yielding when over the limit so that the caller can spill and
         `clear`.
         """
         iterator = iter(pairs)
-        while some := list(itertools.islice(iterator, self._meter.step)):
-            self._take(some)
+        while group := list(itertools.islice(iterator, self._meter.step)):
+            self._take(group)
             if self._seen is not None:
-                self._seen(len(some))
-            if self._meter.is_over(self.held, _key(some[-1])) and len(self.held) > 1:
+                self._seen(len(group))
+            if self._meter.exceeds_limit(self.entries, _key(group[-1])) and len(self.entries) > 1:
                 yield
 
     def clear(self) -> None:
-        self.held = {}
+        self.entries = {}
         self._meter.reset()
 
     def _take(self, pairs: list[Pair]) -> None:
-        held, create, merge = self.held, self._create, self._merge
+        entries, create, merge = self.entries, self._create, self._merge
         if not _PLAIN.issuperset({type(key) for key, _ in pairs}):
-            pairs = [(one_nan(key), value) for key, value in pairs]
+            pairs = [(canonical_key(key), value) for key, value in pairs]
         for key, value in pairs:
-            if key in held:
-                held[key] = merge(held[key], value)
+            if key in entries:
+                entries[key] = merge(entries[key], value)
             else:
-                held[key] = create(value)
+                entries[key] = create(value)
 
 
 def _key(pair: Pair) -> Any:
     key, _ = pair
-    return one_nan(key)
+    return canonical_key(key)
 
 
-def combined(
+def combine(
     batches: Iterable[list[Pair]],
     aggregator: Aggregator,
     limit_bytes: int,
@@ -102,22 +102,22 @@ def combined(
     spilled to hash buckets, which are combined recursively.
     """
     combiner = Combiner(
-        _same if of_combiners else aggregator.create,
+        _identity if of_combiners else aggregator.create,
         aggregator.merge_combiners if of_combiners else aggregator.merge_value,
         limit_bytes if depth < _MAX_DEPTH else sys.maxsize,
     )
-    parts: _Parts | None = None
+    parts: _SpillBuckets | None = None
     for batch in batches:
         for _ in combiner.add(batch):
-            parts = parts or _Parts(scratch, depth)
+            parts = parts or _SpillBuckets(scratch, depth)
             spilled(parts.add(combiner))
     if parts is None:
-        yield from combiner.held.items()
+        yield from combiner.entries.items()
         return
     spilled(parts.add(combiner))
     try:
         for part in parts.each():
-            yield from combined(
+            yield from combine(
                 part,
                 aggregator,
                 limit_bytes,
@@ -130,11 +130,11 @@ def combined(
         parts.close()
 
 
-def _same(value: Any) -> Any:
+def _identity(value: Any) -> Any:
     return value
 
 
-class _Parts:
+class _SpillBuckets:
     """Partial results spilled to disk, bucketed by key hash."""
 
     def __init__(self, scratch: Path, depth: int) -> None:
@@ -146,13 +146,13 @@ class _Parts:
         """Spill and clear `combiner`; return the number of bytes written."""
         parts: list[list[Pair]] = [[] for _ in range(_FAN_OUT)]
         shift = 60 - 4 * self._depth
-        for pair in combiner.held.items():
+        for pair in combiner.entries.items():
             # The built-in hash is enough, because spills stay within this process.
             parts[(hash(pair[0]) * _MIX & _WORD) >> shift & (_FAN_OUT - 1)].append(pair)
         before = self._file.size
         for part, places in zip(parts, self._places, strict=True):
-            for some in chunks.cut(part, combiner.each_bytes):
-                places.append(self._file.add(chunks.packed(some)))
+            for group in chunks.batch_records(part, combiner.record_bytes):
+                places.append(self._file.add(chunks.encode(group)))
         combiner.clear()
         return self._file.size - before
 
@@ -165,11 +165,11 @@ class _Parts:
         self._file.close()
 
 
-def _key_of_first(of_key: Callable[[Any], Any], pair: Pair) -> Any:
-    return of_key(pair[0])
+def _key_of_first(key_function: Callable[[Any], Any], pair: Pair) -> Any:
+    return key_function(pair[0])
 
 
-def ordered(
+def external_sort(
     batches: Iterable[list[Pair]],
     ordering: Ordering,
     limit_bytes: int,
@@ -178,33 +178,35 @@ def ordered(
 ) -> Iterator[Pair]:
     """Sort pairs stably by key, spilling sorted runs when they exceed `limit_bytes`."""
     key: Callable[[Pair], Any] = operator.itemgetter(0)
-    if (of_key := ordering.key) is not None:
-        key = partial(_key_of_first, of_key)
+    if (key_function := ordering.key) is not None:
+        key = partial(_key_of_first, key_function)
     reverse = not ordering.ascending
-    held: list[Pair] = []
+    entries: list[Pair] = []
     file: SpillFile | None = None
     runs: list[list[tuple[int, int]]] = []
     meter = ListMeter(limit_bytes)
     for batch in batches:
         iterator = iter(batch)
-        while some := list(itertools.islice(iterator, meter.step)):
-            held.extend(some)
-            if meter.is_over(some[-1], len(some)) and len(held) > 1:
-                held.sort(key=key, reverse=reverse)
+        while group := list(itertools.islice(iterator, meter.step)):
+            entries.extend(group)
+            if meter.exceeds_limit(group[-1], len(group)) and len(entries) > 1:
+                entries.sort(key=key, reverse=reverse)
                 file = file or SpillFile(scratch)
                 before = file.size
                 # The merge holds one chunk of each run in memory.
-                cut = chunks.cut(held, meter.each_bytes, limit_bytes // _MERGED)
-                runs.append([file.add(chunks.packed(part)) for part in cut])
+                cut = chunks.batch_records(
+                    entries, meter.record_bytes, limit_bytes // _MERGE_FACTOR
+                )
+                runs.append([file.add(chunks.encode(part)) for part in cut])
                 spilled(file.size - before)
-                held = []
+                entries = []
                 meter.reset()
-    held.sort(key=key, reverse=reverse)
+    entries.sort(key=key, reverse=reverse)
     if file is None:
-        yield from held
+        yield from entries
         return
     try:
         flat = [itertools.chain.from_iterable(file.records(run)) for run in runs]
-        yield from heapq.merge(*flat, held, key=key, reverse=reverse)
+        yield from heapq.merge(*flat, entries, key=key, reverse=reverse)
     finally:
         file.close()

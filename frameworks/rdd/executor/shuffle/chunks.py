@@ -21,44 +21,44 @@ CHUNK_BYTES: Final = 512 << 10
 _MAX_RECORDS: Final = 8192
 
 
-class Damaged(MesosPyError):
+class CorruptChunk(MesosPyError):
     """A chunk is corrupt or truncated."""
 
     code = "damaged"
 
 
-def packed(records: list[Any]) -> bytes:
+def encode(records: list[Any]) -> bytes:
     data = pickling.dumps(records)
     return _HEAD.pack(len(data), zlib.crc32(data)) + data
 
 
-def cut(
-    records: Iterable[Any], each_bytes: int, chunk_bytes: int = CHUNK_BYTES
+def batch_records(
+    records: Iterable[Any], record_bytes: int, chunk_bytes: int = CHUNK_BYTES
 ) -> Iterator[list[Any]]:
-    """Group records of about `each_bytes` into chunks of `chunk_bytes`, capped at CHUNK_BYTES."""
+    """Group records of about `record_bytes` into chunks of `chunk_bytes`, capped at CHUNK_BYTES."""
     size = min(chunk_bytes, CHUNK_BYTES)
-    count = max(1, min(size // max(1, each_bytes), _MAX_RECORDS))
+    count = max(1, min(size // max(1, record_bytes), _MAX_RECORDS))
     iterator = iter(records)
-    while some := list(itertools.islice(iterator, count)):
-        yield some
+    while group := list(itertools.islice(iterator, count)):
+        yield group
 
 
-def unpacked(read: Callable[[int], bytes], length: int) -> Iterator[tuple[list[Any], int]]:
+def decode(read: Callable[[int], bytes], length: int) -> Iterator[tuple[list[Any], int]]:
     """Yield (records, encoded size) for each chunk in the next `length` bytes.
 
-    `read` may return short only at EOF. Raises `Damaged`.
+    `read` may return short only at EOF. Raises `CorruptChunk`.
     """
     while length:
         head = read(_HEAD.size)
         if len(head) < _HEAD.size:
-            raise Damaged(f"truncated {length} bytes before its end")
+            raise CorruptChunk(f"truncated {length} bytes before its end")
         size, checksum = _HEAD.unpack(head)
         length -= _HEAD.size + size
         if length < 0:
-            raise Damaged("a chunk goes beyond the end of its partition")
+            raise CorruptChunk("a chunk goes beyond the end of its partition")
         data = read(size)
         if len(data) < size:
-            raise Damaged(f"truncated {length + size - len(data)} bytes before its end")
+            raise CorruptChunk(f"truncated {length + size - len(data)} bytes before its end")
         if zlib.crc32(data) != checksum:
-            raise Damaged("checksum mismatch")
+            raise CorruptChunk("checksum mismatch")
         yield pickle.loads(data), _HEAD.size + size

@@ -17,7 +17,7 @@ from frameworks.runtime.fetching import Blame, FetchError
 
 _BUFFER: Final = 1 << 20
 # Retry delays after a connection failure.
-_WAITS_S: Final = (0.5, 2.0)
+_RETRY_DELAYS_S: Final = (0.5, 2.0)
 
 
 class ReadContext(Protocol):
@@ -39,10 +39,10 @@ def read(
     """Read a reduce partition, combined and sorted per `dependency`. Raises FetchFailed."""
     limit = env.memory_bytes
     scratch = env.state.scratch
-    spilled = env.state.page.spilled
+    spilled = env.state.counters.spilled
     batches = _batches(env, dependency, outputs, split)
     if dependency.aggregator is not None:
-        pairs = aggregation.combined(
+        pairs = aggregation.combine(
             batches,
             dependency.aggregator,
             limit,
@@ -52,9 +52,9 @@ def read(
         )
         if dependency.ordering is None:
             return pairs
-        batches = chunks.cut(pairs, chunks.CHUNK_BYTES // 1024)
+        batches = chunks.batch_records(pairs, chunks.CHUNK_BYTES // 1024)
     if dependency.ordering is not None:
-        return aggregation.ordered(batches, dependency.ordering, limit, scratch, spilled)
+        return aggregation.external_sort(batches, dependency.ordering, limit, scratch, spilled)
     return itertools.chain.from_iterable(batches)
 
 
@@ -64,7 +64,7 @@ def _batches(
     outputs: Sequence[MapOutput],
     split: int,
 ) -> Iterator[list[Any]]:
-    page = env.state.page
+    counters = env.state.counters
     have = {output.map_index: output for output in outputs}
     for index in range(dependency.maps):
         output = have.get(index)
@@ -74,57 +74,57 @@ def _batches(
             start, end = struct.unpack_from("<2Q", output.offsets, 8 * split)
             if start == end:
                 continue
-            for records, size in _of_map(env, output, start, end):
-                page.read(len(records), size)
+            for records, size in _read_output(env, output, start, end):
+                counters.read(len(records), size)
                 yield records
         except FetchFailed as error:
             env.lost.append(error)
             raise
 
 
-def _of_map(
+def _read_output(
     env: ReadContext, output: MapOutput, start: int, end: int
 ) -> Iterator[tuple[list[Any], int]]:
     try:
         file = open(output.path, "rb", buffering=_BUFFER)  # noqa: PTH123, SIM115
     except OSError as error:
         if not output.url:
-            raise _failed(output, str(error)) from error
-        yield from _fetched(env, output, start, end)
+            raise _fetch_error(output, str(error)) from error
+        yield from _read_remote(env, output, start, end)
         return
     with file:
         try:
             file.seek(start)
-            yield from chunks.unpacked(file.read, end - start)
-        except (OSError, chunks.Damaged) as error:
-            raise _failed(output, str(error)) from error
+            yield from chunks.decode(file.read, end - start)
+        except (OSError, chunks.CorruptChunk) as error:
+            raise _fetch_error(output, str(error)) from error
 
 
-def _fetched(
+def _read_remote(
     env: ReadContext, output: MapOutput, start: int, end: int
 ) -> Iterator[tuple[list[Any], int]]:
     """Read a range of a map output from its agent, resuming after connection failures."""
-    for wait_s in (*_WAITS_S, None):
+    for wait_s in (*_RETRY_DELAYS_S, None):
         stream = _Stream(env.state.fetcher.fetch(output.url, start, end - start))
         try:
-            for records, size in chunks.unpacked(stream.read, end - start):
+            for records, size in chunks.decode(stream.read, end - start):
                 yield records, size
                 start += size
             stream.finish()
             return
-        except chunks.Damaged as error:
-            raise _failed(output, str(error)) from error
+        except chunks.CorruptChunk as error:
+            raise _fetch_error(output, str(error)) from error
         except FetchError as error:
             if error.blame is not Blame.HOST:
-                raise _failed(output, str(error)) from error
+                raise _fetch_error(output, str(error)) from error
             if wait_s is None:
-                raise _failed(output, str(error), of_host=True) from error
+                raise _fetch_error(output, str(error), of_host=True) from error
             time.sleep(wait_s)
         finally:
             stream.close()
 
 
-def _failed(output: MapOutput, reason: str, *, of_host: bool = False) -> FetchFailed:
+def _fetch_error(output: MapOutput, reason: str, *, of_host: bool = False) -> FetchFailed:
     """Build the error for an unreadable output, or with `of_host` for all of its executor's."""
     index = -1 if of_host else output.map_index
     return FetchFailed(output.shuffle_id, index, output.executor_id, reason)

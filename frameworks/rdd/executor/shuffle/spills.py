@@ -31,7 +31,7 @@ class SpillFile:
 
     def records(self, places: Iterable[tuple[int, int]]) -> Iterator[list[Any]]:
         for start, length in places:
-            yield pickle_of(self.bytes_at(start, length))
+            yield decode_chunk(self.bytes_at(start, length))
 
     def close(self) -> None:
         self._file.close()
@@ -46,7 +46,7 @@ class SpillFile:
             start, position, length = start + done, position + done, length - done
 
 
-def pickle_of(chunk: bytes) -> list[Any]:
+def decode_chunk(chunk: bytes) -> list[Any]:
     """Decode the records of a single chunk."""
     view = memoryview(chunk)
     position = 0
@@ -56,5 +56,5 @@ def pickle_of(chunk: bytes) -> list[Any]:
         position += size
         return bytes(view[position - size : position])
 
-    ((records, _),) = chunks.unpacked(read, len(chunk))
+    ((records, _),) = chunks.decode(read, len(chunk))
     return records

@@ -24,7 +24,7 @@ from frameworks.rdd.protocol.messages import MapOutput
 
 # Pickle buffered pairs at this size, because pickles are smaller than objects.
 _LIVE_BYTES: Final = 16 << 20
-_PLACED: Final = 4096
+_PARTITION_BATCH: Final = 4096
 
 
 def write(
@@ -41,7 +41,7 @@ def write(
         aggregator = dependency.aggregator
         if aggregator is not None and dependency.map_side:
             combiner = Combiner(
-                aggregator.create, aggregator.merge_value, limit, env.state.page.read
+                aggregator.create, aggregator.merge_value, limit, env.state.counters.read
             )
             for _ in combiner.add(elements):
                 writer.take_all(combiner)
@@ -69,11 +69,11 @@ class _Writer:
     def take_all(self, combiner: Combiner) -> None:
         """Move the contents of `combiner` into the partition buffers."""
         buckets: list[list[Pair]] = [[] for _ in range(self._count)]
-        pairs = iter(combiner.held.items())
-        while some := list(itertools.islice(pairs, _PLACED)):
-            for pair, place in zip(some, self._places([key for key, _ in some]), strict=True):
+        pairs = iter(combiner.entries.items())
+        while group := list(itertools.islice(pairs, _PARTITION_BATCH)):
+            for pair, place in zip(group, self._places([key for key, _ in group]), strict=True):
                 buckets[place].append(pair)
-        each = combiner.each_bytes
+        each = combiner.record_bytes
         combiner.clear()
         self._pack(buckets, each)
 
@@ -82,25 +82,25 @@ class _Writer:
         count = self._count
         meter = ListMeter(min(_LIVE_BYTES, self._limit // 2))
         buckets: list[list[Pair]] = [[] for _ in range(count)]
-        while some := list(itertools.islice(pairs, meter.step)):
-            places = self._places([key for key, _ in some])
-            if set(map(type, some)) != {tuple}:
-                some = [(key, value) for key, value in some]
-            for pair, place in zip(some, places, strict=True):
+        while group := list(itertools.islice(pairs, meter.step)):
+            places = self._places([key for key, _ in group])
+            if set(map(type, group)) != {tuple}:
+                group = [(key, value) for key, value in group]
+            for pair, place in zip(group, places, strict=True):
                 buckets[place].append(pair)
-            self._env.state.page.read(len(some))
-            if meter.is_over(some[-1], len(some)):
-                self._pack(buckets, meter.each_bytes)
+            self._env.state.counters.read(len(group))
+            if meter.exceeds_limit(group[-1], len(group)):
+                self._pack(buckets, meter.record_bytes)
                 buckets = [[] for _ in range(count)]
                 meter.reset()
                 if self._bytes > self._limit // 2:
                     self.spill()
-        self._pack(buckets, meter.each_bytes)
+        self._pack(buckets, meter.record_bytes)
 
-    def _pack(self, buckets: list[list[Pair]], each_bytes: int) -> None:
+    def _pack(self, buckets: list[list[Pair]], record_bytes: int) -> None:
         for bucket, packed in zip(buckets, self._chunks, strict=True):
-            for some in chunks.cut(bucket, each_bytes):
-                data = chunks.packed(some)
+            for group in chunks.batch_records(bucket, record_bytes):
+                data = chunks.encode(group)
                 packed.append(data)
                 self._bytes += len(data)
             bucket.clear()
@@ -115,7 +115,7 @@ class _Writer:
             starts.append(file.size)
         self._spills.append(starts)
         self._bytes = 0
-        self._env.state.page.spilled(starts[-1] - starts[0])
+        self._env.state.counters.spilled(starts[-1] - starts[0])
 
     def finish(self, shuffle_id: int) -> MapOutput:
         task, settings = self._env.task, self._env.state.settings
@@ -129,7 +129,7 @@ class _Writer:
         except BaseException:
             unfinished.unlink(missing_ok=True)
             raise
-        self._env.state.page.wrote(offsets[-1])
+        self._env.state.counters.wrote(offsets[-1])
         return MapOutput(
             shuffle_id=shuffle_id,
             map_index=task.split,

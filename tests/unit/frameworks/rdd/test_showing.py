@@ -14,12 +14,12 @@ from collections.abc import Iterator
 import pytest
 from rich.console import Console
 
-from frameworks.rdd.api.master_url import _bars
+from frameworks.rdd.api.master_url import _progress_bars
 from frameworks.rdd.core.views import StageView, View
-from frameworks.rdd.driver.scheduler_config import rules_of
+from frameworks.rdd.driver.scheduler_config import scheduler_options
 from frameworks.rdd.ui.pages import html
-from frameworks.rdd.ui.progress import Bars
-from frameworks.rdd.ui.server import Page
+from frameworks.rdd.ui.progress import ProgressBars
+from frameworks.rdd.ui.server import StatusServer
 from mesos_py.errors import Conflict, InvalidValue
 from tests.kit.rdd.world import World, raised
 
@@ -50,8 +50,8 @@ def terminal() -> io.StringIO:
     return io.StringIO()
 
 
-def bars_on(terminal: io.StringIO) -> Bars:
-    return Bars(Console(file=terminal, force_terminal=True, width=120, color_system=None))
+def bars_on(terminal: io.StringIO) -> ProgressBars:
+    return ProgressBars(Console(file=terminal, force_terminal=True, width=120, color_system=None))
 
 
 def test_each_stage_that_runs_has_a_line_until_it_ends(terminal):
@@ -77,7 +77,7 @@ def test_a_program_may_have_closed_its_streams(terminal, monkeypatch):
     bars.show(())
     assert "1/3 (+2)" in terminal.getvalue()
     monkeypatch.setattr("sys.stderr", None)
-    assert _bars({}) is None
+    assert _progress_bars({}) is None
 
 
 @pytest.mark.long
@@ -151,8 +151,8 @@ def test_everything_is_on_the_page_and_nothing_of_it_is_markup():
 
 
 @pytest.fixture
-def page() -> Iterator[Page]:
-    page = Page("test", "127.0.0.1", 0)
+def page() -> Iterator[StatusServer]:
+    page = StatusServer("test", "127.0.0.1", 0)
     yield page
     page.stop()
 
@@ -199,7 +199,7 @@ def test_a_page_that_nobody_calls_ends_too(page):
     page.start(lambda: busy().core.view(0.0))
     page.stop()
     page.stop()
-    Page("test", "127.0.0.1", 0).stop()
+    StatusServer("test", "127.0.0.1", 0).stop()
 
 
 def test_the_next_port_is_taken_and_without_any_there_is_no_page(page, caplog):
@@ -208,7 +208,7 @@ def test_the_next_port_is_taken_and_without_any_there_is_no_page(page, caplog):
         page._port = port
         page.start(lambda: busy().core.view(0.0))
         assert page.url is None or page.url != f"http://127.0.0.1:{port}"
-    nowhere = Page("test", "192.0.2.1", 4040)
+    nowhere = StatusServer("test", "192.0.2.1", 4040)
     nowhere.start(lambda: busy().core.view(0.0))
     assert nowhere.url is None
     assert "cannot serve status page" in caplog.text
@@ -219,7 +219,7 @@ def test_the_next_port_is_taken_and_without_any_there_is_no_page(page, caplog):
 
 
 def test_properties_make_rules():
-    rules = rules_of(
+    rules = scheduler_options(
         {
             "spark.task.maxFailures": "7",
             "spark.locality.wait": "0s",
@@ -230,8 +230,8 @@ def test_properties_make_rules():
         }
     )
     assert (rules.max_failures, rules.wait_executor_s, rules.wait_host_s) == (7, 0.0, 0.0)
-    assert (rules.fair, rules.twins, rules.exclude_failures) == (True, True, 0)
+    assert (rules.fair, rules.speculation, rules.exclude_failures) == (True, True, 0)
     assert rules.max_result_bytes == 2 << 20
-    assert rules_of({}, max_failures=1).max_failures == 1
+    assert scheduler_options({}, max_failures=1).max_failures == 1
     with pytest.raises(InvalidValue, match=r"spark\.task\.maxFailures"):
-        rules_of({"spark.task.maxFailures": "no"})
+        scheduler_options({"spark.task.maxFailures": "no"})

@@ -10,7 +10,7 @@ import pytest
 
 from frameworks.rdd import SparkConf, SparkContext
 from frameworks.rdd.api import master_url
-from frameworks.rdd.api.master_url import Local
+from frameworks.rdd.api.master_url import LocalMaster
 from frameworks.rdd.sparkfiles import SparkFiles
 from mesos_py.errors import Conflict, InvalidValue
 from tests.kit.rdd.plain import PlainRunner
@@ -19,16 +19,16 @@ from tests.kit.rdd.plain import PlainRunner
 @pytest.mark.parametrize(
     ("name", "means"),
     [
-        ("local", Local(1)),
-        ("local[3]", Local(3)),
-        ("local[3, 4]", Local(3, 4)),
-        ("local[*]", Local(len(os.sched_getaffinity(0)))),
+        ("local", LocalMaster(1)),
+        ("local[3]", LocalMaster(3)),
+        ("local[3, 4]", LocalMaster(3, 4)),
+        ("local[*]", LocalMaster(len(os.sched_getaffinity(0)))),
         ("127.0.0.1:5050", None),
         ("zk://h:1/x", None),
     ],
 )
 def test_names_of_masters(name, means):
-    assert master_url.local(name) == means
+    assert master_url.parse_local(name) == means
 
 
 @pytest.mark.parametrize("name", ["local[]", "local[0]", "local[1,0]", "local[-1]", "locally"])

@@ -144,5 +144,5 @@ def test_distinct_elements_are_within_three_standard_errors(count, error):
         hyperloglog.registers(bits, range(0, count * 7, 14)),
         hyperloglog.registers(bits, range(7, count * 7, 14)),
     ]
-    found = hyperloglog.estimate(bits, hyperloglog.merged(halves))
+    found = hyperloglog.estimate(bits, hyperloglog.merge(halves))
     assert found == pytest.approx(count, rel=3 * error)

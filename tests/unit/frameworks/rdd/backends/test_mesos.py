@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from frameworks.rdd.backends.mesos import MesosBackend, rules_of
-from frameworks.rdd.core.executor_pool import Start
+from frameworks.rdd.backends.mesos import MesosBackend, pool_options
+from frameworks.rdd.core.executor_pool import LaunchExecutor
 from frameworks.rdd.protocol.messages import Hello
 from mesos_py import AgentID, Offer
 
@@ -16,7 +16,7 @@ def test_who_joins_and_is_not_wanted_is_not_waited_for_at_the_end():
     hello = Hello("gone-1", "h", 1, "h:1", (3, 11, 0))
     assert backend.joined(hello) == ""
     backend._join(hello)
-    assert backend._none_left.is_set()
+    assert backend._all_exited.is_set()
     backend.stop()
 
 
@@ -29,7 +29,7 @@ def test_the_python_that_runs_executors(image):
         "spark.driver.host": "127.0.0.1",
     }
     offer = Offer(agent_id=AgentID(value="a"), hostname="h")
-    task = MesosBackend("127.0.0.1:1", conf)._task(Start("rdd-1", offer))
+    task = MesosBackend("127.0.0.1:1", conf)._task(LaunchExecutor("rdd-1", offer))
     command, docker = task.command, task.container.docker
     # As agents put them together; without a container the value is the program, too.
     words = [command.value, *list(command.arguments)[0 if image else 1 :]]
@@ -52,5 +52,5 @@ def test_the_python_that_runs_executors(image):
     ],
 )
 def test_executor_instances(more, bounds):
-    rules = rules_of({"spark.executor.instances": "3", **more})
+    rules = pool_options({"spark.executor.instances": "3", **more})
     assert (rules.min_size, rules.max_size) == bounds

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import numpy as np
 import pytest
 
-from frameworks.rdd.compute.hashing import NAN, one_nan, portable_hash
+from frameworks.rdd.compute.hashing import NAN, canonical_key, portable_hash
 from frameworks.rdd.errors import Unstable
 
 NOON = datetime.datetime(2024, 6, 1, 12, tzinfo=datetime.UTC)
@@ -159,8 +159,8 @@ def test_keys_without_a_hash_that_lasts(key, name, why):
 )
 def test_numbers_of_other_types_that_are_none_are_the_same_key(nan):
     """Each stayed a key of its own in the dict that was to bring them together."""
-    assert one_nan(nan) is NAN
-    assert one_nan((1, nan))[1] is NAN
+    assert canonical_key(nan) is NAN
+    assert canonical_key((1, nan))[1] is NAN
 
 
 @pytest.mark.parametrize(
@@ -180,26 +180,26 @@ def test_numbers_of_other_types_that_are_none_are_the_same_key(nan):
 def test_what_differs_only_by_being_no_number_or_no_time_is_one_key(made, nan):
     one, other = made(nan()), made(nan())
     assert one != other
-    found = one_nan(one)
-    assert found == one_nan(other) or found is one_nan(other)
+    found = canonical_key(one)
+    assert found == canonical_key(other) or found is canonical_key(other)
     assert type(found) is type(one)
-    assert {one_nan(one): 1, one_nan(other): 2} == {found: 2}
+    assert {canonical_key(one): 1, canonical_key(other): 2} == {found: 2}
     assert isinstance(one, frozenset) or str(found) == str(one)
 
 
 def test_no_time_is_not_no_number():
-    keys = [one_nan(each("NaT", "s")) for each in (np.datetime64, np.timedelta64)]
+    keys = [canonical_key(each("NaT", "s")) for each in (np.datetime64, np.timedelta64)]
     assert len({*keys, NAN}) == 3
 
 
 def test_one_nan():
-    assert one_nan(float("nan")) is NAN
-    assert one_nan((1, (float("nan"), "a")))[1][0] is NAN
+    assert canonical_key(float("nan")) is NAN
+    assert canonical_key((1, (float("nan"), "a")))[1][0] is NAN
     keys: list[Any] = [1.5, "a", None, (1, 2), frozenset(), Named(1, "a"), Frozen(1), NOON]
     keys += [Named(1.5, "a"), np.datetime64(1, "s"), np.timedelta64(1, "s"), np.float64(1)]
     for key in keys:
-        assert one_nan(key) is key
+        assert canonical_key(key) is key
     unhashable: list[Any] = [[], ({},), {1}]
     for each in unhashable:
         with pytest.raises(Unstable, match="cannot be hashed"):
-            one_nan(each)
+            canonical_key(each)

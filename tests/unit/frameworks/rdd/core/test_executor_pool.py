@@ -3,7 +3,13 @@ from typing import Any
 import pytest
 
 from frameworks.common.pool import PoolRules
-from frameworks.rdd.core.executor_pool import MOST_FAILED_STARTS, Fleet, Gone, Orders, Shape
+from frameworks.rdd.core.executor_pool import (
+    MAX_FAILED_STARTS,
+    ExecutorPool,
+    ExecutorSize,
+    LostExecutor,
+    PoolCommands,
+)
 from mesos_py import (
     TASK_FAILED,
     TASK_KILLED,
@@ -17,14 +23,14 @@ from mesos_py import (
     TaskStatus,
 )
 
-SHAPE = Shape(slots=2, mem_mb=900, overhead_mb=100)
+SHAPE = ExecutorSize(slots=2, mem_mb=900, overhead_mb=100)
 
 
 class Scene:
     """A fleet at a time, and offers for it."""
 
     def __init__(self, **rules: Any) -> None:
-        self.fleet = Fleet("job", SHAPE, PoolRules(**{"max_size": 100, **rules}))
+        self.pool = ExecutorPool("job", SHAPE, PoolRules(**{"max_size": 100, **rules}))
         self.now_s = 1000.0
         self.offers = 0
 
@@ -34,25 +40,27 @@ class Scene:
         offer.id.value = f"offer-{self.offers}"
         offer.agent_id.value = agent
         offer.resources.extend(Resources.of(cpus=cpus, mem=mem).to_proto())
-        self.fleet.offered([offer])
+        self.pool.offered([offer])
         return offer.id.value
 
-    def look(self, after_s: float = 0) -> Orders:
+    def schedule(self, after_s: float = 0) -> PoolCommands:
         self.now_s += after_s
-        return self.fleet.look(self.now_s)
+        return self.pool.schedule(self.now_s)
 
     def started(self, agent: str = "a", cpus: float = 2, mem: float = 1000) -> list[str]:
         self.offer(agent, cpus, mem)
-        return [start.executor_id for start in self.look().starts]
+        return [start.executor_id for start in self.schedule().starts]
 
     def join(self, executor_id: str) -> bool:
-        return self.fleet.joined(executor_id, self.now_s)
+        return self.pool.joined(executor_id, self.now_s)
 
-    def status(self, executor_id: str, state: TaskState.ValueType, message: str = "") -> Orders:
+    def status(
+        self, executor_id: str, state: TaskState.ValueType, message: str = ""
+    ) -> PoolCommands:
         status = TaskStatus(state=state, message=message)
         status.task_id.value = executor_id
         status.agent_id.value = "a"
-        return self.fleet.status(status, self.now_s)
+        return self.pool.status(status, self.now_s)
 
 
 @pytest.fixture
@@ -62,58 +70,58 @@ def scene() -> Scene:
 
 def test_without_work_nothing_is_wanted_and_offers_go_back(scene):
     offer = scene.offer()
-    orders = scene.look()
-    assert orders == Orders(declined=[offer], needs_offers=False)
-    assert scene.look() == Orders()  # said once
+    orders = scene.schedule()
+    assert orders == PoolCommands(declined=[offer], needs_offers=False)
+    assert scene.schedule() == PoolCommands()  # said once
 
 
 def test_as_many_are_started_as_the_tasks_need_and_room_allows(scene):
-    scene.fleet.want(5)
-    assert scene.look().needs_offers is True
+    scene.pool.request_slots(5)
+    assert scene.schedule().needs_offers is True
     assert scene.started(cpus=4, mem=2999) == ["job-1", "job-2"]
-    assert scene.fleet.missing_executors == 1
+    assert scene.pool.missing_executors == 1
     scene.offer(cpus=1, mem=5000)
     scene.offer(cpus=5, mem=999)
-    assert scene.look().starts == []
+    assert scene.schedule().starts == []
     assert scene.started() == ["job-3"]
-    assert scene.fleet.missing_executors == 0
+    assert scene.pool.missing_executors == 0
 
 
 def test_they_are_spread_over_agents(scene):
-    scene.fleet.want(8)
+    scene.pool.request_slots(8)
     for agent in "abc":
         scene.offer(agent, cpus=8, mem=8000)
-    agents = [start.offer.agent_id.value for start in scene.look().starts]
+    agents = [start.offer.agent_id.value for start in scene.schedule().starts]
     assert sorted(agents) == ["a", "a", "b", "c"]
 
 
 def test_offers_for_short_tasks_and_of_unknown_kind_are_declined(scene):
-    scene.fleet.want(2)
+    scene.pool.request_slots(2)
     short = Offer(hostname="h")
     short.max_task_duration.nanoseconds = 10**12
     short.id.value, short.agent_id.value = "short", "a"
     short.resources.extend(Resources.of(cpus=8, mem=8000).to_proto())
-    scene.fleet.offered([short])
-    assert scene.look().declined == ["short"]
+    scene.pool.offered([short])
+    assert scene.schedule().declined == ["short"]
 
 
 def test_a_rescinded_offer_and_those_of_a_lost_master_are_not_used(scene):
-    scene.fleet.want(2)
-    scene.look()
-    scene.fleet.rescinded(scene.offer())
-    assert scene.look() == Orders()
+    scene.pool.request_slots(2)
+    scene.schedule()
+    scene.pool.rescinded(scene.offer())
+    assert scene.schedule() == PoolCommands()
     scene.offer()
-    scene.fleet.unlinked()
-    assert scene.look() == Orders(needs_offers=True)  # a new master has not heard it
+    scene.pool.disconnected()
+    assert scene.schedule() == PoolCommands(needs_offers=True)  # a new master has not heard it
 
 
 def test_one_that_joins_is_not_started_again_and_one_unknown_is_turned_away(scene):
-    scene.fleet.want(2)
+    scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     assert scene.join(executor_id)
-    assert scene.look() == Orders()
+    assert scene.schedule() == PoolCommands()
     assert not scene.join("job-7")
-    assert scene.fleet.waiting(scene.now_s) == ""
+    assert scene.pool.waiting(scene.now_s) == ""
 
 
 @pytest.mark.parametrize(
@@ -121,7 +129,7 @@ def test_one_that_joins_is_not_started_again_and_one_unknown_is_turned_away(scen
     [(TASK_FAILED, False, True), (TASK_LOST, True, False), (TASK_UNREACHABLE, True, False)],
 )
 def test_what_has_ended_is_told_once_with_what_is_lost(scene, state, lost, blame):
-    scene.fleet.want(2)
+    scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     scene.join(executor_id)
     orders = scene.status(executor_id, state, "why\nit is so")
@@ -129,104 +137,106 @@ def test_what_has_ended_is_told_once_with_what_is_lost(scene, state, lost, blame
     assert (gone.executor_id, gone.outputs_lost, gone.blame) == (executor_id, lost, blame)
     assert gone.reason.startswith("job-1 on host-a: ")
     assert gone.reason.endswith(": why it is so")
-    assert scene.status(executor_id, state) == Orders()
-    assert scene.look().needs_offers is True  # another one is wanted
+    assert scene.status(executor_id, state) == PoolCommands()
+    assert scene.schedule().needs_offers is True  # another one is wanted
 
 
 def test_one_that_was_dropped_is_killed_and_nobodys_fault(scene):
-    scene.fleet.want(2)
+    scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     scene.join(executor_id)
-    assert scene.fleet.drop(executor_id, scene.now_s).kills == [(executor_id, "a")]
-    assert scene.fleet.drop(executor_id, scene.now_s) == Orders()
+    assert scene.pool.drop(executor_id, scene.now_s).kills == [(executor_id, "a")]
+    assert scene.pool.drop(executor_id, scene.now_s) == PoolCommands()
     assert not scene.join(executor_id)  # its hello crossed the order
     orders = scene.status(executor_id, TASK_KILLED)
-    assert orders.gone == [Gone(executor_id, "was asked to shut down", False, False)]
+    assert orders.gone == [LostExecutor(executor_id, "was asked to shut down", False, False)]
 
 
 def test_a_task_of_an_agent_that_comes_back_is_killed(scene):
-    scene.fleet.want(2)
+    scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     scene.status(executor_id, TASK_UNREACHABLE)
     assert scene.status(executor_id, TASK_RUNNING).kills == [(executor_id, "a")]
 
 
 def test_executors_that_end_as_they_start_are_given_up_with_the_last_reason(scene):
-    scene.fleet.want(2)
-    for count in range(1, MOST_FAILED_STARTS + 1):
+    scene.pool.request_slots(2)
+    for count in range(1, MAX_FAILED_STARTS + 1):
         (executor_id,) = scene.started()
         orders = scene.status(executor_id, TASK_FAILED, "no module named frameworks")
-        assert bool(orders.given_up) == (count == MOST_FAILED_STARTS)
-    assert "no module named frameworks" in orders.given_up
-    assert f"mesos-py logs {executor_id}" in orders.given_up
+        assert bool(orders.fatal_error) == (count == MAX_FAILED_STARTS)
+    assert "no module named frameworks" in orders.fatal_error
+    assert f"mesos-py logs {executor_id}" in orders.fatal_error
 
 
 def test_those_that_fail_together_count_once(scene):
-    scene.fleet.want(100)
-    for _ in range(MOST_FAILED_STARTS - 1):
+    scene.pool.request_slots(100)
+    for _ in range(MAX_FAILED_STARTS - 1):
         together = scene.started(cpus=20, mem=10_000)
         assert len(together) == 10
-        assert not any(scene.status(each, TASK_FAILED).given_up for each in together)
+        assert not any(scene.status(each, TASK_FAILED).fatal_error for each in together)
     first, *_ = scene.started(cpus=20, mem=10_000)
-    assert scene.status(first, TASK_FAILED).given_up
+    assert scene.status(first, TASK_FAILED).fatal_error
 
 
 def test_failed_starts_are_forgiven_where_one_has_joined(scene):
-    scene.fleet.want(4)
+    scene.pool.request_slots(4)
     (first,) = scene.started()
     scene.join(first)
-    for _ in range(2 * MOST_FAILED_STARTS):
+    for _ in range(2 * MAX_FAILED_STARTS):
         (executor_id,) = scene.started()
-        assert not scene.status(executor_id, TASK_FAILED).given_up
+        assert not scene.status(executor_id, TASK_FAILED).fatal_error
 
 
 def test_one_that_does_not_call_is_ended_and_counts_as_failed():
     scene = Scene(start_s=30, backoff_first_s=10)
-    scene.fleet.want(2)
+    scene.pool.request_slots(2)
     (executor_id,) = scene.started()
-    assert scene.fleet.wake_s(scene.now_s) == scene.now_s + 30
-    assert scene.look(after_s=29) == Orders()
-    assert scene.look(after_s=1).kills == [(executor_id, "a")]
-    assert "did not register within 30 s; retrying in 10 s" in scene.fleet.waiting(scene.now_s)
+    assert scene.pool.wake_s(scene.now_s) == scene.now_s + 30
+    assert scene.schedule(after_s=29) == PoolCommands()
+    assert scene.schedule(after_s=1).kills == [(executor_id, "a")]
+    assert "did not register within 30 s; retrying in 10 s" in scene.pool.waiting(scene.now_s)
     assert scene.started() == []  # not at once
     scene.now_s += 10
     assert scene.started() == ["job-2"]
 
 
 def test_what_is_waited_for_is_said_with_numbers(scene):
-    scene.fleet.want(3)
-    assert scene.fleet.waiting(scene.now_s) == (
+    scene.pool.request_slots(3)
+    assert scene.pool.waiting(scene.now_s) == (
         "2 more executors are needed, each with 2 cpus and 1000 MB: no offer is large enough"
     )
     scene.started(cpus=4, mem=2000)
-    assert scene.fleet.waiting(scene.now_s) == "2 executors are starting"
+    assert scene.pool.waiting(scene.now_s) == "2 executors are starting"
 
 
 def test_no_more_than_allowed_also_while_some_are_ending():
     scene = Scene(max_size=1)
-    scene.fleet.want(10)
+    scene.pool.request_slots(10)
     (executor_id,) = scene.started(cpus=8, mem=8000)
-    scene.fleet.drop(executor_id, scene.now_s)
+    scene.pool.drop(executor_id, scene.now_s)
     assert scene.started() == []
     scene.status(executor_id, TASK_KILLED)
     assert scene.started() == ["job-2"]
 
 
 def test_room_that_is_wanted_back_is_left(scene):
-    scene.fleet.want(4)
+    scene.pool.request_slots(4)
     first, _ = scene.started(cpus=4, mem=2000)
     asked = AskedBack("o", "a", SHAPE.resources, (first, "other"), 5.0, "for others", "*")
-    assert scene.fleet.asked_back(asked).leaving == [first]
-    assert scene.fleet.asked_back(asked) == Orders()
+    assert scene.pool.asked_back(asked).leaving == [first]
+    assert scene.pool.asked_back(asked) == PoolCommands()
 
 
 def test_executors_are_reconciled_until_a_new_master_reports_them(scene):
-    scene.fleet.want(2)
+    scene.pool.request_slots(2)
     [executor] = scene.started()
     scene.join(executor)
-    scene.fleet.subscribed(scene.now_s)
-    assert scene.look().reconcile == [(executor, "a")]
-    assert scene.look().reconcile == []
-    assert scene.look(scene.fleet.wake_s(scene.now_s) - scene.now_s).reconcile == [(executor, "a")]
+    scene.pool.subscribed(scene.now_s)
+    assert scene.schedule().reconcile == [(executor, "a")]
+    assert scene.schedule().reconcile == []
+    assert scene.schedule(scene.pool.wake_s(scene.now_s) - scene.now_s).reconcile == [
+        (executor, "a")
+    ]
     assert scene.status(executor, TASK_LOST).gone
-    assert scene.look(60).reconcile == []
+    assert scene.schedule(60).reconcile == []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from frameworks.rdd.core.options import Pool, Rules
+from frameworks.rdd.core.options import Pool, SchedulerOptions
 from frameworks.rdd.protocol.messages import CancelTask, Raised, RunTask
 from tests.kit.rdd.world import World, raised
 
@@ -25,7 +25,7 @@ def sent(world: World, kind: type) -> list:
 
 
 def test_a_task_waits_for_its_data_but_not_for_ever():
-    world = World(Rules(wait_executor_s=3.0, wait_host_s=3.0))
+    world = World(SchedulerOptions(wait_executor_s=3.0, wait_host_s=3.0))
     world.join("a", "h1", 1)
     kept = world.source(1)
     world.persist(kept)
@@ -63,7 +63,7 @@ def test_nobody_waits_for_an_executor_that_is_gone():
 
 def test_older_jobs_have_precedence_and_fair_ones_share():
     def begun(fair: bool) -> list[int]:
-        world = World(Rules(fair=fair))
+        world = World(SchedulerOptions(fair=fair))
         first, second = world.source(8), world.source(8)
         world.submit(first)
         world.submit(second)
@@ -92,7 +92,7 @@ def test_the_turn_of_a_stage_is_that_of_the_oldest_job_which_needs_it():
 
 
 def test_pools_share_and_within_one_the_older_goes_first():
-    world = World(Rules(fair=True))
+    world = World(SchedulerOptions(fair=True))
     pool = {"spark.scheduler.pool": "p"}
     world.submit(world.source(8), properties=pool)
     world.submit(world.source(8), properties=pool)
@@ -104,7 +104,7 @@ def test_pools_share_and_within_one_the_older_goes_first():
 
 
 def test_each_job_in_the_default_pool_has_a_share_whatever_other_pools_are_called():
-    world = World(Rules(fair=True))
+    world = World(SchedulerOptions(fair=True))
     for pool in ({}, {"spark.scheduler.pool": "default"}, {"spark.scheduler.pool": "job 1"}):
         world.submit(world.source(8), properties=pool)
     world.join("a", "h1", 3)
@@ -122,7 +122,7 @@ def test_each_job_in_the_default_pool_has_a_share_whatever_other_pools_are_calle
     ],
 )
 def test_pools_have_weights_least_shares_and_an_order_of_their_own(pools, begun):
-    world = World(Rules(fair=True, pools=pools))
+    world = World(SchedulerOptions(fair=True, pools=pools))
     for name in "ppq":
         world.submit(world.source(8), properties={"spark.scheduler.pool": name})
     world.join("a", "h1", 4)
@@ -132,7 +132,7 @@ def test_pools_have_weights_least_shares_and_an_order_of_their_own(pools, begun)
 
 
 def test_a_default_pool_that_is_declared_is_one_pool():
-    world = World(Rules(fair=True, pools={"default": Pool()}))
+    world = World(SchedulerOptions(fair=True, pools={"default": Pool()}))
     for pool in ({}, {"spark.scheduler.pool": "default"}, {"spark.scheduler.pool": "q"}):
         world.submit(world.source(8), properties=pool)
     world.join("a", "h1", 4)
@@ -140,7 +140,7 @@ def test_a_default_pool_that_is_declared_is_one_pool():
 
 
 def ab() -> World:
-    world = World(Rules(max_failures=100, exclude_failures=3, exclude_s=60.0))
+    world = World(SchedulerOptions(max_failures=100, exclude_failures=3, exclude_s=60.0))
     world.join("a", "h1", 1)
     world.join("b", "h2", 1)
     world.submit(world.source(90))
@@ -149,7 +149,7 @@ def ab() -> World:
 
 def end_one(world: World, name: str, outcome: Raised | None = None) -> int:
     """A task of that executor; its partition."""
-    (task,) = world.places[name].running.values()
+    (task,) = world.locations[name].running.values()
     world.finish(name, task.task_id, outcome)
     return task.split
 
@@ -163,19 +163,19 @@ def test_an_executor_where_fails_what_others_can_gets_nothing_for_a_while():
         world.pass_time(2.0)
     # What it had begun is no matter.
     end_one(world, "a")
-    assert not world.places["a"].running
+    assert not world.locations["a"].running
     assert world.core.view(world.now_s).executors[0].excluded
     world.pass_time(60.0)
-    assert world.places["a"].running
+    assert world.locations["a"].running
 
 
 def test_an_exclusion_that_would_leave_nobody_is_none():
     world = ab()
     world.core.state.blame._until_s["a"] = 60.0
     end_one(world, "a")
-    assert not world.places["a"].running
+    assert not world.locations["a"].running
     world.lose("b")
-    assert world.places["a"].running
+    assert world.locations["a"].running
 
 
 def test_what_fails_everywhere_is_no_executors_fault():
@@ -197,7 +197,9 @@ def test_one_that_leaves_gets_no_new_task(world):
 
 
 def test_a_slow_task_gets_a_twin_elsewhere_and_the_first_result_counts():
-    world = World(Rules(twins=True, twin_quantile=0.5, twin_after_s=1.0))
+    world = World(
+        SchedulerOptions(speculation=True, speculation_quantile=0.5, speculation_after_s=1.0)
+    )
     world.join("a", "h1", 2)
     world.join("b", "h2", 2)
     job = world.submit(world.source(4))

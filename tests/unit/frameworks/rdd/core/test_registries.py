@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import struct
 
-from frameworks.rdd.core.block_locations import Where
-from frameworks.rdd.core.cache_locations import Amount, Kept
-from frameworks.rdd.core.outputs import Outputs
-from frameworks.rdd.core.pending import Pending
+from frameworks.rdd.core.block_locations import BlockLocations
+from frameworks.rdd.core.cache_locations import CacheLocations, CacheUsage
+from frameworks.rdd.core.outputs import MapOutputTracker
+from frameworks.rdd.core.pending import PendingTasks
 from frameworks.rdd.core.state import Executor
 from frameworks.rdd.protocol.messages import MapOutput
 
@@ -15,23 +15,23 @@ from frameworks.rdd.protocol.messages import MapOutput
 
 
 def test_kept_knows_who_has_what_until_they_lose_it():
-    kept = Kept()
+    kept = CacheLocations()
     kept.persist([7])
     kept.update("a", {("rdd", 7, 0): (10, True), ("rdd", 7, 1): (5, False)})
     kept.update("b", {("rdd", 7, 1): (5, True)})
     assert kept.complete(7, 2)
-    assert dict(kept.places(7, 1)) == {"a": (5, False), "b": (5, True)}
-    assert kept.amounts() == {7: Amount(2, 15, 5)}
+    assert dict(kept.locations(7, 1)) == {"a": (5, False), "b": (5, True)}
+    assert kept.usage() == {7: CacheUsage(2, 15, 5)}
     kept.lost("a")
     assert not kept.any_on("a")
     assert not kept.complete(7, 2)
     kept.update("b", {("rdd", 7, 1): None, ("rdd", 7, 3): None, ("broadcast", 1, 1): (1, True)})
-    assert kept.amounts() == {7: Amount()}
+    assert kept.usage() == {7: CacheUsage()}
     assert not kept.any_on("b")
 
 
 def test_what_is_not_to_be_kept_is_told():
-    kept = Kept()
+    kept = CacheLocations()
     kept.persist([7])
     kept.update("a", {("rdd", 7, 0): (1, True)})
     assert kept.unpersist(7) == ["a"]
@@ -39,7 +39,7 @@ def test_what_is_not_to_be_kept_is_told():
     assert kept.update("b", {("rdd", 7, 1): (1, True)}) == {7}
     assert kept.update("b", {("rdd", 7, 1): None}) == set()
     assert not kept.any_on("a")
-    assert dict(kept.places(7, 0)) == {}
+    assert dict(kept.locations(7, 0)) == {}
 
 
 # ---- Outputs -------------------------------------------------------------------------------
@@ -51,8 +51,8 @@ def output(map_index: int, executor: str = "a", host: str = "h", sizes: tuple = 
     return MapOutput(1, map_index, executor, host, f"{executor}/{map_index}", "", packed)
 
 
-def made(*outputs: MapOutput) -> Outputs:
-    registry = Outputs()
+def made(*outputs: MapOutput) -> MapOutputTracker:
+    registry = MapOutputTracker()
     registry.open(1, 3)
     for each in outputs:
         registry.put(each, f"agent of {each.host}")
@@ -65,16 +65,16 @@ def test_outputs_are_complete_when_all_are_there():
     assert not outputs.complete(1)
     outputs.put(output(1, "b"), "x")
     assert outputs.complete(1)
-    assert [each.map_index for each in outputs.there(1)] == [0, 1, 2]
+    assert [each.map_index for each in outputs.available(1)] == [0, 1, 2]
     assert not outputs.complete(2)
-    empty = Outputs()
+    empty = MapOutputTracker()
     empty.open(1, 0)
     assert empty.complete(1)
 
 
 def test_a_complaint_about_what_was_replaced_is_no_news():
     outputs = made(output(0), output(1))
-    seen = outputs.at
+    seen = outputs.epoch
     assert outputs.lost(1, 0, "a", seen)
     assert not outputs.lost(1, 0, "a", seen)
     outputs.put(output(0), "x")
@@ -82,27 +82,27 @@ def test_a_complaint_about_what_was_replaced_is_no_news():
     assert not outputs.lost(1, 1, "other", seen)
     assert not outputs.lost(1, 9, "a", seen)
     assert not outputs.lost(5, 0, "a", seen)
-    assert outputs.lost(1, 0, "a", outputs.at)
+    assert outputs.lost(1, 0, "a", outputs.epoch)
 
 
 def test_outputs_go_with_executor_host_or_agent():
     outputs = made(output(0, "a", "h1"), output(1, "b", "h1"), output(2, "c", "h2"))
     assert outputs.host("a") == "h1"
-    assert outputs.lost_of_executor("a") == {1}
-    assert outputs.lost_of_executor("a") == set()
+    assert outputs.remove_executor_outputs("a") == {1}
+    assert outputs.remove_executor_outputs("a") == set()
     assert outputs.host("a") == ""
     assert outputs.missing(1) == [0]
-    assert outputs.lost_of_host("h1", outputs.at) == {1}
-    assert outputs.lost_of_agent("agent of h2") == {1}
+    assert outputs.remove_host_outputs("h1", outputs.epoch) == {1}
+    assert outputs.remove_agent_outputs("agent of h2") == {1}
     assert outputs.missing(1) == [0, 1, 2]
     assert outputs.losses == 3
 
 
 def test_only_what_was_there_is_lost():
     outputs = made(output(0))
-    seen = outputs.at
+    seen = outputs.epoch
     outputs.put(output(1), "x")
-    assert outputs.lost_of_executor("a", seen) == {1}
+    assert outputs.remove_executor_outputs("a", seen) == {1}
     assert outputs.missing(1) == [0, 2]
 
 
@@ -119,7 +119,7 @@ def test_a_forgotten_shuffle_leaves_nothing():
     assert outputs.forget(1)
     assert not outputs.forget(1)
     assert outputs.host("a") == ""
-    assert outputs.there(1) == ()
+    assert outputs.available(1) == ()
     assert outputs.maps(1) == 0
 
 
@@ -131,7 +131,7 @@ def never(_: int) -> bool:
 
 
 def test_a_task_is_taken_once_and_the_nearest_first():
-    pending = Pending()
+    pending = PendingTasks()
     pending.add(1)
     pending.add(2, ["e2"], ["h2"])
     pending.add(3, ["e1"], ["h1"])
@@ -146,7 +146,7 @@ def test_a_task_is_taken_once_and_the_nearest_first():
 
 
 def test_who_avoids_a_place_waits_and_keeps_its_turn():
-    pending = Pending()
+    pending = PendingTasks()
     for index in range(3):
         pending.add(index)
     assert pending.take("e", "h", "any", lambda index: index < 2) == (2, "executor")
@@ -159,38 +159,38 @@ def test_who_avoids_a_place_waits_and_keeps_its_turn():
 
 
 def test_wishes_are_of_those_that_wait():
-    pending = Pending()
+    pending = PendingTasks()
     pending.add(1, ["e1"], ["h1"])
-    assert pending.wishes({"e1"}, {"h2"}) == (True, False)
-    assert pending.wishes({"e2"}, {"h1"}) == (False, True)
+    assert pending.has_preferences({"e1"}, {"h2"}) == (True, False)
+    assert pending.has_preferences({"e2"}, {"h1"}) == (False, True)
     pending.remove(1)
-    assert pending.wishes({"e1"}, {"h1"}) == (False, False)
+    assert pending.has_preferences({"e1"}, {"h1"}) == (False, False)
 
 
 # ---- Where ---------------------------------------------------------------------------------
 
 
 def test_chunks_are_named_by_turns_and_forgotten():
-    kept = Kept()
+    kept = CacheLocations()
     executors = {
         name: Executor(name, "h", "", f"{name}:1", 1, 0.0) for name in ("a", "b", "c", "d", "e")
     }
-    where = Where(kept, executors)
+    where = BlockLocations(kept, executors)
     chunk = ("broadcast", 1, 1)
-    assert where.answer("a", [chunk]) == {chunk: ()}
+    assert where.locate("a", [chunk]) == {chunk: ()}
     where.has("b", [chunk])
-    assert where.answer("a", [chunk]) == {chunk: ()}
+    assert where.locate("a", [chunk]) == {chunk: ()}
     where.add("broadcast", 1)
     for name in executors:
         where.has(name, [chunk])
-    first = where.answer("a", [chunk])[chunk]
+    first = where.locate("a", [chunk])[chunk]
     assert first == ("b:1", "c:1", "d:1", "e:1")
     where.lost("b")
-    assert "b:1" not in where.answer("a", [chunk])[chunk]
+    assert "b:1" not in where.locate("a", [chunk])[chunk]
     where.remove("broadcast", 1)
     where.has("a", [chunk])
-    assert where.answer("b", [chunk]) == {chunk: ()}
+    assert where.locate("b", [chunk]) == {chunk: ()}
     kept.persist([3])
     kept.update("a", {("rdd", 3, 0): (1, True)})
-    assert where.answer("b", [("rdd", 3, 0)]) == {("rdd", 3, 0): ("a:1",)}
-    assert where.answer("a", [("rdd", 3, 0)]) == {("rdd", 3, 0): ()}
+    assert where.locate("b", [("rdd", 3, 0)]) == {("rdd", 3, 0): ("a:1",)}
+    assert where.locate("a", [("rdd", 3, 0)]) == {("rdd", 3, 0): ()}

@@ -5,18 +5,18 @@ from __future__ import annotations
 import pytest
 
 from frameworks.rdd.core.effects import Failure
-from frameworks.rdd.core.options import Rules
-from frameworks.rdd.core.task_results import MOST_FETCHES
+from frameworks.rdd.core.options import SchedulerOptions
+from frameworks.rdd.core.task_results import MAX_FETCHES
 from frameworks.rdd.protocol.messages import (
     AddFiles,
-    Beat,
     CancelTask,
     Died,
     FetchLost,
     Forget,
+    Heartbeat,
+    LocateBlocks,
     Locations,
     RunTask,
-    WhereIs,
 )
 from mesos_py.errors import InvalidValue
 from tests.kit.rdd.world import LARGE, World, raised
@@ -83,10 +83,12 @@ def test_what_is_kept_is_not_computed_again_and_draws_tasks(world):
     world.persist(kept)
     world.submit(kept)
     world.finish_all()
-    had = {(place.name, split) for place in world.places.values() for _, split in place.cache}
+    had = {(place.name, split) for place in world.locations.values() for _, split in place.cache}
     world.core.state.outputs.forget(1)
     job = world.submit(kept)
-    assert {(name, world.places[name].running[task].split) for name, task in world.running()} == had
+    assert {
+        (name, world.locations[name].running[task].split) for name, task in world.running()
+    } == had
     world.finish_all()
     world.check(job)
     assert [stage.reads for stage in world.core.state.ended_stages][-1] == (1,)
@@ -101,7 +103,7 @@ def test_unpersisted_data_are_dropped_even_if_they_come_late(world):
     world.finish_all()
     world.check(job)
     assert Forget(rdds=(kept.id,)) in sent(world, Forget)
-    assert not world.core.state.kept.persisted(kept.id)
+    assert not world.core.state.cached.persisted(kept.id)
 
 
 # ---- Failures ------------------------------------------------------------------------------
@@ -134,7 +136,7 @@ def test_a_fatal_failure_ends_the_job_and_cancels_the_rest(world):
 
 
 def test_a_lost_executor_costs_its_tasks_nothing_unless_they_may_be_to_blame():
-    world = World(Rules(max_failures=2))
+    world = World(SchedulerOptions(max_failures=2))
     job = world.submit(world.source(1))
     for number in range(6):
         world.join(f"e{number}")
@@ -154,7 +156,7 @@ def test_a_worker_that_dies_counts(world):
 
 
 def test_results_beyond_the_limit_end_the_job():
-    world = World(Rules(max_result_bytes=5))
+    world = World(SchedulerOptions(max_result_bytes=5))
     world.join("a", slots=2)
     job = world.submit(world.source(9))
     for _ in range(6):
@@ -165,7 +167,7 @@ def test_results_beyond_the_limit_end_the_job():
 
 def test_results_that_have_no_room_are_not_fetched():
     """Of one digit each: what is being fetched counts, and what could not be had does not."""
-    world = World(Rules(max_result_bytes=2))
+    world = World(SchedulerOptions(max_result_bytes=2))
     world.join("a", slots=3)
     world.big_results = True
     job = world.submit(world.source(4))
@@ -188,26 +190,33 @@ def test_results_that_have_no_room_are_not_fetched():
 
 def test_few_results_are_fetched_at_once_and_none_of_those_who_are_gone():
     world = World()
-    world.join("a", slots=MOST_FETCHES + 1)
+    world.join("a", slots=MAX_FETCHES + 1)
     world.join("b", "h2", slots=2)
     world.big_results = True
-    job = world.submit(world.source(MOST_FETCHES + 3))
+    job = world.submit(world.source(MAX_FETCHES + 3))
     for name, task in sorted(world.running()):
         world.finish(name, task)
-    assert len(world.fetches) == MOST_FETCHES
+    assert len(world.fetches) == MAX_FETCHES
     assert not world.running()
     world.lose("b")
     # Without having tried to fetch what it had.
     assert len(world.running()) == 2
     world.fetched(next(iter(world.fetches)))
-    assert len(world.fetches) == MOST_FETCHES
+    assert len(world.fetches) == MAX_FETCHES
     world.finish_all()
     world.check(job)
     world.check_nothing_left()
 
 
 def test_a_result_that_is_being_fetched_is_not_fetched_from_its_twin():
-    world = World(Rules(twins=True, twin_quantile=0.0, twin_after_s=0.0, twin_share=1.0))
+    world = World(
+        SchedulerOptions(
+            speculation=True,
+            speculation_quantile=0.0,
+            speculation_after_s=0.0,
+            speculation_share=1.0,
+        )
+    )
     world.join("a", slots=2)
     world.join("b", "h2", slots=1)
     world.big_results = True
@@ -250,7 +259,7 @@ def test_only_lost_outputs_are_made_again(world):
     world.submit(shuffled)
     world.finish_all()
     world.ran.clear()
-    lost = world.core.state.outputs.there(1)[2]
+    lost = world.core.state.outputs.available(1)[2]
     world.delete(lost.path)
     job = world.submit(shuffled)
     world.finish_all()
@@ -290,7 +299,7 @@ def test_when_an_executor_is_at_fault_again_all_its_outputs_are_made_again(world
     shuffled = world.shuffled(world.source(8), 1)
     world.submit(shuffled)
     world.finish_all()
-    of_c = [each for each in world.core.state.outputs.there(1) if each.executor_id == "c"]
+    of_c = [each for each in world.core.state.outputs.available(1) if each.executor_id == "c"]
     assert len(of_c) == 4
     world.core.executor_leaving("c")
     job = world.submit(shuffled)
@@ -312,7 +321,7 @@ def test_kept_data_that_are_gone_when_needed_have_their_shuffle_made_again(world
     world.core.state.outputs.forget(1)
     world.files.clear()
     job = world.submit(kept)
-    for place in world.places.values():
+    for place in world.locations.values():
         # Nobody has been told yet.
         place.cache.clear()
     world.finish_all()
@@ -327,7 +336,7 @@ def test_what_is_kept_where_a_task_runs_needs_no_payload_unless_it_is_gone(world
     job = world.submit(kept)
     tasks = [each for each in sent(world, RunTask) if each.stage_id == 2]
     assert [len(each.payloads) > LARGE for each in tasks] == [False, False]
-    for place in world.places.values():
+    for place in world.locations.values():
         # Nobody has been told yet.
         place.cache.clear()
     world.finish_all()
@@ -375,9 +384,9 @@ def test_sums_count_once_for_each_partition(world):
     job = world.submit(world.source(3))
     world.finish_all()
     world.check(job)
-    for ended in list(world.told):
-        for name in world.places:
-            world.core.heard(name, ended, world.now_s)
+    for ended in list(world.defined_stages):
+        for name in world.locations:
+            world.core.on_message(name, ended, world.now_s)
     world.settle()
     assert sorted(world.added) == [b"1/0", b"1/1", b"1/2"]
 
@@ -393,8 +402,8 @@ def test_files_reach_executors_that_come_later(world):
 def test_broadcasts_are_asked_for_and_destroyed(world):
     world.core.add_broadcast(1)
     chunk = ("broadcast", 1, 1)
-    world.core.heard("a", WhereIs(1, (), (chunk,)), world.now_s)
-    world.core.heard("b", WhereIs(2, (chunk,)), world.now_s)
+    world.core.on_message("a", LocateBlocks(1, (), (chunk,)), world.now_s)
+    world.core.on_message("b", LocateBlocks(2, (chunk,)), world.now_s)
     world.core.destroy_broadcast(1)
     world.core.destroy_broadcast(1)
     world.settle()
@@ -420,7 +429,7 @@ def test_a_shuffle_is_forgotten_once_nobody_makes_it(world):
 
 
 def test_slots_are_wanted_for_what_could_run_and_idle_executors_go():
-    world = World(Rules(idle_s=10.0, idle_keeping_s=100.0), elastic=True)
+    world = World(SchedulerOptions(idle_s=10.0, cached_idle_s=100.0), elastic=True)
     kept = world.source(2)
     world.persist(kept)
     world.submit(kept)
@@ -429,7 +438,7 @@ def test_slots_are_wanted_for_what_could_run_and_idle_executors_go():
     world.join("b", "h2", 2)
     world.finish_all()
     assert world.wants[-1] == 0
-    bare = [each.name for each in world.places.values() if not each.cache]
+    bare = [each.name for each in world.locations.values() if not each.cache]
     world.pass_time(10.0)
     assert world.drops == bare
     world.pass_time(89.0)
@@ -442,7 +451,7 @@ def test_slots_are_wanted_for_what_could_run_and_idle_executors_go():
 
 
 def test_beats_show_what_executors_hold(world):
-    world.core.heard("a", Beat(10, 20, {}), 0.0)
+    world.core.on_message("a", Heartbeat(10, 20, {}), 0.0)
     view = world.core.view(0.0)
     assert (view.executors[0].memory_bytes, view.executors[0].disk_bytes) == (10, 20)
 
@@ -466,8 +475,13 @@ def test_views_tell_how_jobs_and_stages_stand(world):
 
 @pytest.mark.parametrize(
     ("name", "value"),
-    [("max_failures", 0), ("twin_quantile", 2.0), ("idle_s", -1.0), ("max_result_bytes", -1)],
+    [
+        ("max_failures", 0),
+        ("speculation_quantile", 2.0),
+        ("idle_s", -1.0),
+        ("max_result_bytes", -1),
+    ],
 )
 def test_rules_that_make_no_sense_are_refused(name, value):
     with pytest.raises(InvalidValue, match=name):
-        Rules(**{name: value})
+        SchedulerOptions(**{name: value})

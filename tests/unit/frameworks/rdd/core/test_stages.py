@@ -5,9 +5,9 @@ from __future__ import annotations
 import pickle
 
 from frameworks.rdd.compute.lineage import Node, Slices
-from frameworks.rdd.core.cache_locations import Kept
-from frameworks.rdd.core.stages import NO_PAYLOADS, Plan, unmade
-from frameworks.rdd.protocol.messages import LeftOut
+from frameworks.rdd.core.cache_locations import CacheLocations
+from frameworks.rdd.core.stages import NO_PAYLOADS, Plan, missing_shuffles
+from frameworks.rdd.protocol.messages import OmittedPayload
 from tests.kit.rdd.world import World
 
 
@@ -18,7 +18,7 @@ class Files(Node):
         return [f"host {split}"]
 
 
-def shuffles(plan: Plan, kept: Kept | None = None) -> list[int]:
+def shuffles(plan: Plan, kept: CacheLocations | None = None) -> list[int]:
     return [each.shuffle_id for each in plan.needed(kept)]
 
 
@@ -36,7 +36,7 @@ def test_a_lineage_of_ten_thousand_is_walked_without_recursion():
     node = world.source(2)
     for number in range(10_000):
         node = world.mapped(node) if number % 2 else world.shuffled(node, 2)
-    made = list(unmade(Plan(node), Kept(), lambda _: False))
+    made = list(missing_shuffles(Plan(node), CacheLocations(), lambda _: False))
     assert len(made) == 5000
     narrow = world.source(2)
     for _ in range(10_000):
@@ -50,9 +50,13 @@ def test_shuffles_that_are_made_or_hidden_are_not_made_again():
     world = World()
     first = world.shuffled(world.source(2), 2)
     second = world.shuffled(first, 2)
-    assert [s.shuffle_id for s, _ in unmade(Plan(second), Kept(), lambda _: False)] == [2, 1]
-    assert [s.shuffle_id for s, _ in unmade(Plan(second), Kept(), {1}.__contains__)] == [2]
-    assert not list(unmade(Plan(second), Kept(), {2}.__contains__))
+    assert [
+        s.shuffle_id for s, _ in missing_shuffles(Plan(second), CacheLocations(), lambda _: False)
+    ] == [2, 1]
+    assert [
+        s.shuffle_id for s, _ in missing_shuffles(Plan(second), CacheLocations(), {1}.__contains__)
+    ] == [2]
+    assert not list(missing_shuffles(Plan(second), CacheLocations(), {2}.__contains__))
 
 
 def test_what_is_kept_whole_hides_what_it_is_made_of():
@@ -60,7 +64,7 @@ def test_what_is_kept_whole_hides_what_it_is_made_of():
     kept_node = world.mapped(world.shuffled(world.source(2), 2))
     world.persist(kept_node)
     plan = Plan(world.mapped(kept_node))
-    kept = Kept()
+    kept = CacheLocations()
     kept.persist(plan.persisted_now())
     kept.update("e", {("rdd", kept_node.id, 0): (1, True)})
     assert shuffles(plan, kept) == [1]
@@ -101,11 +105,11 @@ def test_a_large_payload_is_hidden_by_what_is_kept_of_it_unless_needed_otherwise
     world.persist(kept)
     hidden = Plan(world.mapped(kept)).inputs(0)
     assert pickle.loads(hidden.packed()) == {source.id: {0: large}}
-    assert pickle.loads(hidden.packed(whole=False)) == {source.id: {0: LeftOut(len(large))}}
+    assert pickle.loads(hidden.packed(whole=False)) == {source.id: {0: OmittedPayload(len(large))}}
     for both in (world.union(kept, source), world.union(source, kept)):
         inputs = Plan(world.coalesced(both)).inputs(0)
         assert pickle.loads(inputs.packed(whole=False)) == {source.id: {0: large}}
-        assert inputs.kept == [(kept.id, 0)]
+        assert inputs.cached == [(kept.id, 0)]
     source.slices = (b"small",)
     small = Plan(world.mapped(kept)).inputs(0)
     assert pickle.loads(small.packed(whole=False)) == {source.id: {0: b"small"}}
@@ -127,5 +131,5 @@ def test_hosts_behind_something_kept_do_not_count():
     kept_node = world.mapped(files)
     world.persist(kept_node)
     inputs = Plan(world.mapped(kept_node)).inputs(1)
-    assert inputs.kept == [(kept_node.id, 1)]
+    assert inputs.cached == [(kept_node.id, 1)]
     assert inputs.hosts == []

@@ -38,7 +38,9 @@ def mapped(function: Any, place: str = "") -> Node:
 
 def refused(function: Any) -> NotPicklable:
     with pytest.raises(NotPicklable) as caught:
-        closures.pack(Plan(mapped(function, "script.py:3")), function=list, what="collect")
+        closures.serialize_stage(
+            Plan(mapped(function, "script.py:3")), function=list, what="collect"
+        )
     return caught.value
 
 
@@ -47,7 +49,9 @@ def test_a_stage_comes_out_as_it_went_in():
     source = world.source(2)
     both = world.union(world.mapped(source), world.mapped(source))
     last = world.mapped(both)
-    work = pickle.loads(closures.pack(Plan(last), function=lambda split, it: (split, sum(it))))
+    work = pickle.loads(
+        closures.serialize_stage(Plan(last), function=lambda split, it: (split, sum(it)))
+    )
     assert work.function(3, [1, 2]) == (3, 3)
     assert work.shuffle is None
     (union,) = work.node.parents
@@ -65,7 +69,7 @@ def test_a_chain_of_thousands_can_be_sent_and_computed(monkeypatch):
     node = world.source(1)
     for _ in range(3000):
         node = world.mapped(node)
-    work = pickle.loads(closures.pack(Plan(node), function=list))
+    work = pickle.loads(closures.serialize_stage(Plan(node), function=list))
     assert limits[0] > 10 * 3000
     count = 0
     each = work.node
@@ -78,16 +82,16 @@ def test_a_chain_of_thousands_can_be_sent_and_computed(monkeypatch):
 def test_parents_behind_a_shuffle_or_a_checkpoint_do_not_go_along():
     world = World()
     shuffled = world.shuffled(world.source(2), 2)
-    work = pickle.loads(closures.pack(Plan(shuffled), function=list))
+    work = pickle.loads(closures.serialize_stage(Plan(shuffled), function=list))
     assert work.node.shuffle.parent is None
     assert shuffled.shuffle is not None
     assert shuffled.shuffle.parent is not None
     saved = world.mapped(shuffled)
     saved.checkpoint = "dir"
-    assert pickle.loads(closures.pack(Plan(saved), function=list)).node.parents == ()
+    assert pickle.loads(closures.serialize_stage(Plan(saved), function=list)).node.parents == ()
     dependency = shuffled.shuffle
     assert dependency.parent is not None
-    before = closures.pack(Plan(dependency.parent), shuffle=dependency)
+    before = closures.serialize_stage(Plan(dependency.parent), shuffle=dependency)
     assert pickle.loads(before).shuffle.partitioner == dependency.partitioner
 
 
@@ -135,7 +139,7 @@ def test_what_only_the_driver_has_is_explained(monkeypatch):
         )
         assert "only the driver has it" in str(refused(lambda _, it: sc.parallelize(it)))
         with pytest.raises(NotPicklable, match="only the driver can call transformations"):
-            closures.pack_value([rdd])
+            closures.serialize_broadcast([rdd])
 
 
 def test_a_repr_that_fails_does_not_hide_the_fault():
@@ -153,12 +157,14 @@ def test_a_repr_that_fails_does_not_hide_the_fault():
 def test_a_large_closure_is_told(caplog):
     large = bytes(2 << 20)
     with caplog.at_level(logging.WARNING):
-        closures.pack(Plan(mapped(lambda _, it: (large, it))), function=list, what="collect")
+        closures.serialize_stage(
+            Plan(mapped(lambda _, it: (large, it))), function=list, what="collect"
+        )
     assert "use a broadcast" in caplog.text
 
 
 def test_a_broadcast_is_a_file_to_be_mapped():
-    assert frames.read_one(memoryview(closures.pack_value({"a": 1}))) == {"a": 1}
+    assert frames.read_value(memoryview(closures.serialize_broadcast({"a": 1}))) == {"a": 1}
 
 
 def test_pythons_of_another_minor_version_do_not_fit():

@@ -12,9 +12,9 @@ import pytest
 
 from frameworks.rdd import SparkContext
 from frameworks.rdd.compute.lineage import Mapped, Node, Shuffled, ShuffleDependency, Slices
-from frameworks.rdd.core.options import Rules
+from frameworks.rdd.core.options import SchedulerOptions
 from frameworks.rdd.core.runner import Job
-from frameworks.rdd.core.wait_warnings import FIRST_S
+from frameworks.rdd.core.wait_warnings import INITIAL_DELAY_S
 from frameworks.rdd.driver.backend import CHUNK_BYTES
 from frameworks.rdd.driver.engine import Engine
 from frameworks.rdd.errors import JobCancelled, JobFailed, NotPicklable
@@ -38,7 +38,7 @@ class Program:
     def __init__(self, on_start: Callable[[ThreadBackend], None] = two, **rules: object) -> None:
         self.backend = ThreadBackend()
         self.backend.on_start = on_start
-        self.engine = Engine(self.backend, Rules(**rules))  # type: ignore[arg-type]
+        self.engine = Engine(self.backend, SchedulerOptions(**rules))  # type: ignore[arg-type]
         self.last = 0
 
     def number(self) -> int:
@@ -302,7 +302,7 @@ def test_a_long_wait_for_executors_is_told(caplog):
     """At once it was told of each program that started."""
     now_s = [100.0]
     backend = ThreadBackend()
-    engine = Engine(backend, Rules(), clock=lambda: now_s[0])
+    engine = Engine(backend, SchedulerOptions(), clock=lambda: now_s[0])
     engine.start()
     try:
         assert backend.listener is not None
@@ -310,7 +310,7 @@ def test_a_long_wait_for_executors_is_told(caplog):
         engine.view()
         assert engine.waiting == "no offers"
         assert not caplog.messages
-        now_s[0] += FIRST_S
+        now_s[0] += INITIAL_DELAY_S
         engine.view()
         assert caplog.messages == ['waiting for executors why="no offers"']
         backend.listener.waiting("")

@@ -3,7 +3,7 @@
 import pytest
 
 from frameworks.rdd.core.options import Pool
-from frameworks.rdd.driver.scheduler_config import read_pools, rules_of
+from frameworks.rdd.driver.scheduler_config import read_pools, scheduler_options
 from mesos_py.errors import InvalidValue
 
 FILE = """<?xml version="1.0"?>
@@ -24,12 +24,12 @@ def test_pools_are_read(tmp_path):
     made = {"production": Pool(weight=2, min_share=3, fair=True), "test": Pool()}
     assert read_pools(str(path)) == read_pools(f"file://{path}") == made
     conf = {"spark.scheduler.mode": "FAIR", "spark.scheduler.allocation.file": str(path)}
-    assert rules_of(conf).pools == made
+    assert scheduler_options(conf).pools == made
     assert read_pools("") == {}
 
 
 def test_jobs_one_after_the_other_have_no_pools():
-    assert rules_of({"spark.scheduler.allocation.file": "/no/such/file"}).pools == {}
+    assert scheduler_options({"spark.scheduler.allocation.file": "/no/such/file"}).pools == {}
 
 
 @pytest.mark.parametrize(

@@ -37,7 +37,7 @@ def test_every_pair_arrives_once_whatever_the_limit(place, parts, limit, map_sid
         how |= {"aggregator": GROUPS, "map_side": map_side}
     needs = dependency(slices(parts), **how)
     outputs = place.write(needs, parts, limit)
-    assert (place.page.spilled_bytes > 0) == (limit != "512m")
+    assert (place.counters.spilled_bytes > 0) == (limit != "512m")
     assert place.files() == {f"published/shuffle/1/{split}-{split + 1}" for split in range(3)}
     found = place.read(needs, outputs, limit)
     expected: dict = defaultdict(list)

@@ -39,7 +39,7 @@ class Remote:
 
 @pytest.fixture
 def remote(tmp_path, monkeypatch):
-    monkeypatch.setattr(reader, "_WAITS_S", (0.0, 0.0))
+    monkeypatch.setattr(reader, "_RETRY_DELAYS_S", (0.0, 0.0))
     with MapServer() as server:
         yield Remote(Place(tmp_path), server)
 

@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from frameworks.rdd.executor.driver_link import Peers
-from frameworks.rdd.executor.user_files import Added
+from frameworks.rdd.executor.driver_link import BlockClient
+from frameworks.rdd.executor.user_files import UserFiles
 from frameworks.rdd.executor.worker_messages import Paths
 from frameworks.rdd.protocol.messages import AddFiles, BlockId
 from mesos_py.errors import Unavailable
@@ -17,7 +17,7 @@ ONE, TWO, NEW = (("file", number, 0) for number in range(3))
 MORE = ("file", 0, 1)
 
 
-class Driver(Peers):
+class Driver(BlockClient):
     """Gives the blocks that it has.  then: called at each."""
 
     def __init__(self) -> None:
@@ -27,14 +27,14 @@ class Driver(Peers):
         self.then: Callable[[], None] = lambda: None
 
     async def fetch_from_any(
-        self, addresses: Sequence[str], block: BlockId, take: Callable[[bytes, int], None]
+        self, addresses: Sequence[str], block: BlockId, on_data: Callable[[bytes, int], None]
     ) -> int:
         assert addresses == ("driver:1",)
         self.asked.append(block)
         self.then()
         if block not in self.content:
             raise Unavailable("the driver is busy")
-        take(self.content[block], 0)
+        on_data(self.content[block], 0)
         return len(self.content[block])
 
 
@@ -44,20 +44,20 @@ def driver() -> Driver:
 
 
 @pytest.fixture
-def added(driver, tmp_path) -> Added:
-    return Added(tmp_path / "files", "driver:1", driver)
+def added(driver, tmp_path) -> UserFiles:
+    return UserFiles(tmp_path / "files", "driver:1", driver)
 
 
 def test_files_come_whole_and_then_their_paths_are_told(driver, added, tmp_path):
     files = tmp_path / "files"
-    assert added.whole
+    assert added.complete
     added.add(AddFiles({"x.py": (ONE, MORE)}, ("x.py",)))
     added.add(AddFiles({"empty": ()}))
-    assert not added.whole
+    assert not added.complete
     assert added.paths == Paths(str(files), ())
     driver.content = {ONE: b"x =", MORE: b" 1"}
     asyncio.run(added.fetch())
-    assert added.whole
+    assert added.complete
     assert added.paths == Paths(str(files), (str(files / "x.py"),))
     assert {each.name: each.read_bytes() for each in files.iterdir()} == {
         "x.py": b"x = 1", "empty": b"",
@@ -69,10 +69,10 @@ def test_one_that_cannot_be_had_is_named_keeps_none_back_and_is_tried_again(driv
     driver.content = {TWO: b"2"}
     with pytest.raises(Unavailable, match=r"addFile: bad: the driver is busy$"):
         asyncio.run(added.fetch())
-    assert not added.whole
+    assert not added.complete
     driver.content[ONE] = b"1"
     asyncio.run(added.fetch())
-    assert added.whole
+    assert added.complete
     assert driver.asked == [ONE, TWO, ONE]
 
 
@@ -85,6 +85,6 @@ def test_what_is_added_meanwhile_comes_too_also_under_a_name_that_is_there(drive
     driver.then = again
     added.add(AddFiles({"x": (ONE,)}))
     asyncio.run(added.fetch())
-    assert added.whole
+    assert added.complete
     assert (tmp_path / "files" / "x").read_bytes() == b"new"
     assert (tmp_path / "files" / "y").read_bytes() == b"2"

@@ -40,7 +40,7 @@ def network() -> Network:
 
 async def use(channels: Channels, *addresses: str) -> None:
     for address in addresses:
-        async with channels.used(address):
+        async with channels.borrow(address):
             pass
 
 
@@ -56,8 +56,8 @@ async def test_who_was_used_longest_ago_goes_when_there_are_many(network):
 
 async def test_those_in_use_stay(network):
     channels = Channels(network.open, 0)
-    channels.held("driver")
-    async with channels.used("a") as first, channels.used("a") as again:
+    channels.pin("driver")
+    async with channels.borrow("a") as first, channels.borrow("a") as again:
         assert first is again
         await use(channels, "b", "driver")
         assert network.open_ones() == ["driver", "a"]
@@ -68,7 +68,7 @@ async def test_those_in_use_stay(network):
 
 async def test_who_is_gone_is_forgotten_when_its_last_user_is(network):
     channels = Channels(network.open)
-    async with channels.used("a"):
+    async with channels.borrow("a"):
         await channels.forget("a")
         await use(channels, "a")
         assert network.open_ones() == ["a", "a"]
@@ -80,13 +80,13 @@ async def test_who_is_gone_is_forgotten_when_its_last_user_is(network):
 
 async def test_who_cannot_be_reached_is_forgotten_and_who_lacks_a_block_is_not(network):
     channels = Channels(network.open)
-    held = channels.held("driver")
+    held = channels.pin("driver")
     for error in (NotFound("block", "x"), Unavailable("is gone")):
         for address in ("a", "driver"):
             with pytest.raises(type(error)):
-                async with channels.used(address):
+                async with channels.borrow(address):
                     raise error
     assert network.open_ones() == ["driver"]
-    assert channels.held("driver") is not held
+    assert channels.pin("driver") is not held
     await channels.close()
     assert network.open_ones() == []

@@ -17,7 +17,7 @@ from frameworks.rdd.protocol import messages
         messages.TaskEnded(1, messages.Succeeded(result=b"x", accumulators=b"y")),
         messages.Forget(stages=("a",)),
         worker_messages.Ready(7),
-        worker_messages.Answer(None, ValueError("x")),
+        worker_messages.Reply(None, ValueError("x")),
     ],
 )
 def test_records_come_back_as_they_were(record):

@@ -10,7 +10,7 @@ import pytest
 from frameworks.rdd.api import checkpoints, output_commit
 from frameworks.rdd.backends.mesos import MesosBackend
 from frameworks.rdd.compute import file_input
-from frameworks.rdd.core.executor_pool import Orders
+from frameworks.rdd.core.executor_pool import PoolCommands
 from frameworks.rdd.executor import settings
 from frameworks.rdd.pairs import ResultIterable
 from frameworks.rdd.protocol import wire
@@ -31,7 +31,7 @@ def test_driver_rejects_another_protocol_before_unpickling(version):
             connect: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
             call = connect(iter([b"not a pickle"]), metadata=metadata)
             code, message = call.code(), call.details()
-        backend.carry_out(Orders(given_up="executors failed to start"))
+        backend.execute(PoolCommands(fatal_error="executors failed to start"))
     finally:
         backend.stop()
     assert code is grpc.StatusCode.FAILED_PRECONDITION
@@ -61,7 +61,7 @@ def read(request, tmp_path):
         path.write_bytes(content)
         if request.param == "checkpoint":
             return list(checkpoints.read(str(tmp_path), 0))
-        return list(file_input.unpickled(file_input.Piece(str(path), 0, len(content))))
+        return list(file_input.read_pickles(file_input.FileSplit(str(path), 0, len(content))))
 
     return read_part
 
@@ -79,6 +79,6 @@ def test_a_newer_format_is_refused_before_its_data_is_unpickled(read):
 def test_saved_groups_have_no_header_and_keep_their_module_path(tmp_path):
     path = tmp_path / "part"
     with path.open("wb") as file:
-        output_commit.pickles(0, file, iter([ResultIterable([1])]))
+        output_commit.write_pickles(0, file, iter([ResultIterable([1])]))
     assert b"frameworks.rdd.pairs" in path.read_bytes()
     assert [list(group) for group in pickle.loads(path.read_bytes())] == [[1]]

@@ -13,7 +13,7 @@ Pair = namedtuple("Pair", "a b")
 
 
 def back(values: list) -> list:
-    found = pickle.loads(pickle.dumps(array_packing.packed(values), 5))
+    found = pickle.loads(pickle.dumps(array_packing.pack(values), 5))
     assert type(found) is list
     return found
 
@@ -36,19 +36,19 @@ def same(one, other) -> bool:
 @pytest.mark.parametrize("shape", [(3,), (2, 2), (1,)])
 def test_arrays_of_one_kind_are_one(dtype, shape):
     values = [numpy.full(shape, n).astype(dtype) for n in range(10)]
-    assert type(array_packing.packed(values)) is Rows
+    assert type(array_packing.pack(values)) is Rows
     assert all(map(same, values, back(values)))
 
 
 def test_arrays_in_tuples_are_one_in_each_column():
     values = [(n, numpy.full(3, n), "x", numpy.full(2, float(n))) for n in range(10)]
-    assert type(array_packing.packed(values)) is Columns
+    assert type(array_packing.pack(values)) is Columns
     assert all(map(same, values, back(values)))
 
 
 def test_each_reader_has_its_own():
     values = [numpy.full(3, n) for n in range(10)]
-    data = pickle.dumps(array_packing.packed(values), 5)
+    data = pickle.dumps(array_packing.pack(values), 5)
     first, second = pickle.loads(data), pickle.loads(data)
     first[0][0] = 7
     assert second[0][0] == 0
@@ -83,9 +83,9 @@ def test_each_reader_has_its_own():
     ],
 )
 def test_all_others_are_left_as_they_are(values):
-    assert array_packing.packed(values) is values
+    assert array_packing.pack(values) is values
 
 
 def test_big_arrays_are_left_for_their_own_buffers():
     values = [numpy.zeros(array_packing.MAX_BYTES // 8) for _ in range(5)]
-    assert array_packing.packed(values) is values
+    assert array_packing.pack(values) is values

@@ -17,7 +17,7 @@ class File:
         self.sink = frames.Sink(lambda data, position: packets.write_all(self.fd, data, position))
 
     def mapped(self) -> memoryview:
-        return frames.mapped(self.fd)
+        return frames.map_file(self.fd)
 
 
 @pytest.fixture
@@ -107,14 +107,14 @@ def test_a_file_that_was_cut_off_is_no_data(file, cut):
 
 def test_one_value():
     value = {"a": numpy.arange(2000)}
-    found = frames.read_one(memoryview(frames.one(value)))
+    found = frames.read_value(memoryview(frames.encode_value(value)))
     assert found["a"].sum() == value["a"].sum()
 
 
-def lengths(count: int, each_bytes: int) -> list[int]:
+def lengths(count: int, record_bytes: int) -> list[int]:
     """Of the batches of so many elements whose pickles take so much."""
     found: list[int] = []
-    for batch in frames.batches(range(count), lambda: each_bytes * sum(found)):
+    for batch in frames.batches(range(count), lambda: record_bytes * sum(found)):
         found.append(len(batch))
     return found
 

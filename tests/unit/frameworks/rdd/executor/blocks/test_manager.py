@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
-from frameworks.rdd.driver.backend import Head
+from frameworks.rdd.driver.backend import BroadcastHeader
 from frameworks.rdd.executor import packets
 from frameworks.rdd.executor.blocks import broadcast
-from frameworks.rdd.executor.blocks.manager import Keeper
+from frameworks.rdd.executor.blocks.manager import BlockManager
 from frameworks.rdd.executor.blocks.store import Block
 from frameworks.rdd.executor.settings import Settings
 from frameworks.rdd.executor.worker_messages import Reserve
@@ -31,7 +31,7 @@ class Driver:
     def send(self, message) -> None:
         self.said.append(message)
 
-    async def where(self, wanted, has=()) -> dict:
+    async def locate(self, wanted, has=()) -> dict:
         return dict.fromkeys(wanted, ("one", "two"))
 
 
@@ -41,18 +41,18 @@ class Peers:
     def __init__(self, content: bytes) -> None:
         self.content = content
 
-    async def fetch_from_any(self, addresses, block, take) -> int:
+    async def fetch_from_any(self, addresses, block, on_data) -> int:
         # The first has broken off.
-        take(b"longer than that of the second", 0)
-        take(self.content, 0)
+        on_data(b"longer than that of the second", 0)
+        on_data(self.content, 0)
         return len(self.content)
 
 
-def keeper_in(directory, content: bytes = b"") -> Keeper:
+def keeper_in(directory, content: bytes = b"") -> BlockManager:
     settings = Settings("e", "d:1", str(directory), 1, 100, "here", "127.0.0.1")
     uplink: Any = Driver()
     peers: Any = Peers(content)
-    return Keeper(settings, uplink, peers)
+    return BlockManager(settings, uplink, peers)
 
 
 def in_memory(data: bytes, **how) -> Block:
@@ -96,7 +96,7 @@ def test_a_block_ends_where_the_one_that_gave_all_of_it_ends(tmp_path):
 def test_a_broadcast_that_is_destroyed_as_it_comes_is_not_given(tmp_path):
     async def scenario() -> None:
         uplink: Any = Driver()
-        peers: Any = Peers(pickle.dumps(Head(0, 0)))
+        peers: Any = Peers(pickle.dumps(BroadcastHeader(0, 0)))
         broadcasts = broadcast.Broadcasts("d:1", uplink, peers)
         getting = asyncio.create_task(broadcasts.get(1))
         await asyncio.sleep(0)

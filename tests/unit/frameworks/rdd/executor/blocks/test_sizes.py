@@ -28,21 +28,21 @@ def test_objects_take_what_is_in_them():
 
 
 def test_what_holds_itself_is_measured_all_the_same():
-    held: list = []
-    held.append(held)
-    assert size_of(held) > 0
+    entries: list = []
+    entries.append(entries)
+    assert size_of(entries) > 0
 
 
 def grown(meter: DictMeter, pairs) -> dict:
     """As a combiner grows it, of (key, value) that are collected in lists."""
-    held: dict = {}
+    entries: dict = {}
     pairs = list(pairs)
     while pairs:
         some, pairs = pairs[: meter.step], pairs[meter.step :]
         for key, value in some:
-            held.setdefault(key, []).append(value)
-        meter.is_over(held, some[-1][0])
-    return held
+            entries.setdefault(key, []).append(value)
+        meter.exceeds_limit(entries, some[-1][0])
+    return entries
 
 
 @pytest.mark.parametrize(
@@ -56,28 +56,28 @@ def grown(meter: DictMeter, pairs) -> dict:
 )
 def test_a_dict_is_measured_within_a_third(key):
     meter = DictMeter(1 << 40)
-    held = grown(meter, ((key(number), f"value {number:08}") for number in range(20_000)))
-    meter._measure(held)
-    true = sys.getsizeof(held) + sum(
+    entries = grown(meter, ((key(number), f"value {number:08}") for number in range(20_000)))
+    meter._measure(entries)
+    true = sys.getsizeof(entries) + sum(
         sys.getsizeof(key) + sys.getsizeof(values) + sum(sys.getsizeof(value) for value in values)
-        for key, values in held.items()
+        for key, values in entries.items()
     )
     assert true * 2 / 3 < meter.size_bytes < true * 4 / 3
 
 
 def test_a_dict_of_big_values_is_over_soon_after_it_is_too_big():
-    meter, held = DictMeter(10_000_000), {}
+    meter, entries = DictMeter(10_000_000), {}
     for number in range(1000):
-        held[number] = bytes(1_000_000)
-        if len(held) % meter.step == 0 and meter.is_over(held, number):
+        entries[number] = bytes(1_000_000)
+        if len(entries) % meter.step == 0 and meter.exceeds_limit(entries, number):
             break
-    assert 10 <= len(held) <= 13
+    assert 10 <= len(entries) <= 13
 
 
 def test_a_list_of_big_values_is_over_as_it_is_too_big():
     meter = ListMeter(10_000_000)
     count = 0
-    while not meter.is_over(bytes(1_000_000), meter.step):
+    while not meter.exceeds_limit(bytes(1_000_000), meter.step):
         count += meter.step
     assert count <= 10
-    assert meter.each_bytes == pytest.approx(1_000_000, rel=0.01)
+    assert meter.record_bytes == pytest.approx(1_000_000, rel=0.01)

@@ -33,7 +33,7 @@ def spills():
 def combined(pairs, how, limit, tmp_path, spills, *, of_combiners=False, batch=100) -> dict:
     batches = (pairs[start : start + batch] for start in range(0, len(pairs), batch))
     found = list(
-        aggregation.combined(batches, how, limit, tmp_path, spills, of_combiners=of_combiners)
+        aggregation.combine(batches, how, limit, tmp_path, spills, of_combiners=of_combiners)
     )
     assert len(dict(found)) == len(found)
     assert not list(tmp_path.iterdir())
@@ -128,7 +128,7 @@ class Same:
 
 def ordered(pairs, ordering, limit, tmp_path, spills, batch=100) -> list:
     batches = (pairs[start : start + batch] for start in range(0, len(pairs), batch))
-    found = list(aggregation.ordered(batches, ordering, limit, tmp_path, spills))
+    found = list(aggregation.external_sort(batches, ordering, limit, tmp_path, spills))
     assert not list(tmp_path.iterdir())
     return found
 
