@@ -21,6 +21,7 @@ from tests.kit.agent.fake_master import (
     eventually,
     running_agent,
 )
+from tests.kit.waiting import LIMIT_S
 
 
 class Answer(NamedTuple):
@@ -302,19 +303,23 @@ async def test_logs_are_rotated_under_a_follower(master, tmp_path):
     flags = ("--max-log-size", "128KB", "--max-log-files", "1")
     async with running_agent(master, tmp_path / "agent", *flags) as agent:
         reader = Reader(master)
-        script = "for i in 1 2; do seq 1 40000; while [ ! -e go$i ]; do sleep 0.05; done; done"
+        script = "for i in 1 2 3 4; do seq 1 20000; while [ ! -e go$i ]; do sleep 0.05; done; done"
         master.run(command("t", script))
         await master.status("t", pb.TASK_RUNNING)
-        following = asyncio.create_task(reader.read("t", follow=True))
-        rotated: set[int] = set()
-        part = agent.sandbox("t") / "stdout.1"
-        for number in (1, 2):
-            await eventually(lambda: part.exists() and part.stat().st_ino not in rotated)
-            rotated.add(part.stat().st_ino)
+        chunks, received = reader.chunks("t", follow=True), b""
+        # Each burst fits in the one retained part, so a slow follower cannot fall behind it.
+        burst = b"".join(b"%d\n" % number for number in range(1, 20001))
+        for number in (1, 2, 3, 4):
+            async with asyncio.timeout(LIMIT_S):
+                while len(received) < number * len(burst):
+                    received += await anext(chunks)
+            await eventually(lambda: (agent.sandbox("t") / "stdout").stat().st_size <= 128 << 10)
             (agent.sandbox("t") / f"go{number}").touch()
         await master.status("t", pb.TASK_FINISHED)
-        whole = b"".join(b"%d\n" % number for number in range(1, 40001)) * 2
-        assert await following == whole
+        received += b"".join([data async for data in chunks])
+        whole = burst * 4
+        assert len(received) == len(whole)
+        assert received == whole
         # What is left is the end of it, in one piece.
         kept = await reader.read("t")
         assert len(kept) < len(whole)
