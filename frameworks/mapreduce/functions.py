@@ -82,7 +82,7 @@ def unpacked(data: bytes) -> Callable[..., Any]:
     from frameworks.runtime import sources
 
     found, texts = cloudpickle.loads(data)
-    sources.remember(texts)
+    sources.register_sources(texts)
     called: Callable[..., Any] = found
     return called
 
@@ -92,7 +92,7 @@ def _pickled(function: Callable[..., Any]) -> bytes:
 
     whole = io.BytesIO()
     pickler = sources.Pickler(whole)
-    pickler.dump((function, sources.Texts(pickler.files)))
+    pickler.dump((function, sources.SourceTexts(pickler.files)))
     return whole.getvalue()
 
 

@@ -19,19 +19,19 @@ log = logs.get("rounds")
 T = TypeVar("T")
 
 # Maximum number of work items per round.
-MOST: Final = 5000
+MAX_BATCH: Final = 5000
 LONG_ROUND_S: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class _Item:
-    """A queued call. `answer` is None if no caller waits for it."""
+    """A queued call. `future` is None if no caller waits for it."""
 
     work: Callable[[], Any]
-    answer: Future[Any] | None
+    future: Future[Any] | None
 
 
-class Rounds:
+class CoreThread:
     """Runs queued work in batches, called rounds, on one thread.
 
     After each round, `settle` persists and performs the resulting effects. It returns the seconds
@@ -80,10 +80,10 @@ class Rounds:
 
         The future fails with the work's MesosPyError, or with Unavailable if the thread stops.
         """
-        answer: Future[T] = Future()
-        if not self._put(_Item(work, answer)):
-            answer.set_exception(self._ended())
-        return answer
+        future: Future[T] = Future()
+        if not self._put(_Item(work, future)):
+            future.set_exception(self._stopped_error())
+        return future
 
     def call(self, work: Callable[[], T], timeout_s: float | None = None) -> T:
         """Run `work` on the core thread and wait for its result."""
@@ -98,24 +98,26 @@ class Rounds:
     def _run(self) -> None:
         failure: BaseException | None = None
         try:
-            self._rounds()
+            self._loop()
         except BaseException as error:
             log.exception("core thread failed", thread=self._name)
             failure = error
-        self._end()
+        self._close()
         if failure is not None:
             self._failed(failure)
 
-    def _rounds(self) -> None:
+    def _loop(self) -> None:
         pause_s: float | None = 0.0
-        going_on = True
-        while going_on:
-            going_on = self._take(pause_s)
+        running = True
+        while running:
+            running = self._take_batch(pause_s)
             began_s = time.monotonic()
-            told = [tell for item in self._items if (tell := _work(item)) is not None]
+            completions = [
+                complete for item in self._items if (complete := _run_item(item)) is not None
+            ]
             pause_s = self._settle()
-            for tell in told:
-                tell()
+            for complete in completions:
+                complete()
             took_s = time.monotonic() - began_s
             if took_s > LONG_ROUND_S:
                 log.info(
@@ -126,20 +128,20 @@ class Rounds:
                 )
             self._items.clear()
 
-    def _take(self, pause_s: float | None) -> bool:
+    def _take_batch(self, pause_s: float | None) -> bool:
         """Wait up to `pause_s` for work and dequeue a batch; return False once stopped."""
         try:
             item = self._queue.get(timeout=None if pause_s is None else max(0.0, pause_s))
             while item is not None:
                 self._items.append(item)
-                if len(self._items) >= MOST:
+                if len(self._items) >= MAX_BATCH:
                     return True
                 item = self._queue.get_nowait()
         except queue.Empty:
             return True
         return False
 
-    def _end(self) -> None:
+    def _close(self) -> None:
         """Close the queue and fail all waiting callers."""
         with self._lock:
             self._open = False
@@ -151,21 +153,21 @@ class Rounds:
             if item is not None:
                 self._items.append(item)
         for item in self._items:
-            if item.answer is not None and not item.answer.done():
-                item.answer.set_exception(self._ended())
+            if item.future is not None and not item.future.done():
+                item.future.set_exception(self._stopped_error())
 
-    def _ended(self) -> Unavailable:
+    def _stopped_error(self) -> Unavailable:
         return Unavailable(f"the {self._name} has ended")
 
 
-def _work(item: _Item) -> Callable[[], None] | None:
+def _run_item(item: _Item) -> Callable[[], None] | None:
     """Run an item; return a callback that completes its future, or None if it has none."""
-    answer = item.answer
-    if answer is None:
+    future = item.future
+    if future is None:
         item.work()
         return None
     try:
         result = item.work()
     except MesosPyError as error:
-        return functools.partial(answer.set_exception, error)
-    return functools.partial(answer.set_result, result)
+        return functools.partial(future.set_exception, error)
+    return functools.partial(future.set_result, result)

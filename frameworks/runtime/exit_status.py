@@ -5,14 +5,14 @@ from __future__ import annotations
 import signal
 
 
-def exit_worded(code: int) -> str:
+def describe_exit(code: int) -> str:
     """Describe a `subprocess` return code, in which a negative value is a signal."""
     if code < 0:
         return f"was killed by {_signal(-code)}"
     if 128 < code <= 128 + signal.SIGRTMAX and (code - 128) in _known_signals():
         return f"ended with exit code {code} (of a shell, for {_signal(code - 128)})"
-    words = {126: " (cannot be executed)", 127: " (not found)"}
-    return f"ended with exit code {code}{words.get(code, '')}"
+    hints = {126: " (cannot be executed)", 127: " (not found)"}
+    return f"ended with exit code {code}{hints.get(code, '')}"
 
 
 def memory_hint(code: int) -> str:

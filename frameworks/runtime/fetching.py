@@ -23,7 +23,7 @@ _PART: Final = 206
 _GONE: Final = (400, 403, 404, 410, 416)
 
 
-class Blame(Enum):
+class FetchFault(Enum):
     """The cause of a failed fetch."""
 
     HOST = auto()  # the connection failed
@@ -36,7 +36,7 @@ class FetchError(MesosPyError):
 
     code = "fetch-failed"
 
-    def __init__(self, url: str, reason: str, blame: Blame) -> None:
+    def __init__(self, url: str, reason: str, blame: FetchFault) -> None:
         super().__init__(f"{url}: {reason}", url=url, reason=reason)
         self.blame = blame
 
@@ -54,41 +54,43 @@ class Fetcher:
         self._sockets: dict[str, socket.socket] = {}
         self._closed = False
 
-    def fetch(self, file: str, first: int, left: int) -> Generator[bytes, None, None]:
-        """Yield `left` bytes (at least one) of the URL `file`, starting at offset `first`.
+    def fetch(self, file: str, first: int, remaining: int) -> Generator[bytes, None, None]:
+        """Yield `remaining` bytes (at least one) of the URL `file`, starting at offset `first`.
 
         Raises FetchError, possibly after yielding data. The caller must verify the content.
         """
         url = urlsplit(file)
         if url.scheme != "http" or not url.netloc:
-            raise FetchError(file, "is not an http URL", Blame.GONE)
-        whole = False
+            raise FetchError(file, "is not an http URL", FetchFault.GONE)
+        complete = False
         try:
-            answer = self._ask(url.netloc, url.path, first, first + left - 1)
-            if answer.status not in (_OK, _PART):
-                blame = Blame.GONE if answer.status in _GONE else Blame.HOST
-                said = answer.read(200).decode("utf-8", "replace").strip()
-                raise FetchError(file, f"{answer.status} {answer.reason} {said}", blame)
-            if answer.status == _OK:
-                for _ in _read(answer, first):
+            response = self._request(url.netloc, url.path, first, first + remaining - 1)
+            if response.status not in (_OK, _PART):
+                blame = FetchFault.GONE if response.status in _GONE else FetchFault.HOST
+                body = response.read(200).decode("utf-8", "replace").strip()
+                raise FetchError(file, f"{response.status} {response.reason} {body}", blame)
+            if response.status == _OK:
+                for _ in _read(response, first):
                     pass
-            elif not answer.getheader("Content-Range", "").startswith(f"bytes {first}-"):
-                raise FetchError(file, "the server returned the wrong range", Blame.OUTPUT)
-            for block in _read(answer, left):
-                left -= len(block)
+            elif not response.getheader("Content-Range", "").startswith(f"bytes {first}-"):
+                raise FetchError(file, "the server returned the wrong range", FetchFault.OUTPUT)
+            for block in _read(response, remaining):
+                remaining -= len(block)
                 yield block
-            whole = not left and answer.isclosed()
-            if left:
-                raise FetchError(file, f"connection closed {left} bytes before its end", Blame.HOST)
+            complete = not remaining and response.isclosed()
+            if remaining:
+                raise FetchError(
+                    file, f"connection closed {remaining} bytes before its end", FetchFault.HOST
+                )
         except (OSError, http.client.HTTPException) as error:
             reason = str(error) or type(error).__name__
-            raise FetchError(file, reason, Blame.HOST) from None
+            raise FetchError(file, reason, FetchFault.HOST) from None
         finally:
-            if not whole:
+            if not complete:
                 self._drop(url.netloc)
 
-    def _ask(self, host: str, path: str, first: int, last: int) -> http.client.HTTPResponse:
-        kept = host in self._connections
+    def _request(self, host: str, path: str, first: int, last: int) -> http.client.HTTPResponse:
+        reused = host in self._connections
         connection = self._connections.get(host)
         if self._closed:
             raise ConnectionAbortedError("closed")
@@ -102,10 +104,10 @@ class Fetcher:
             return connection.getresponse()
         except (ConnectionError, http.client.HTTPException):
             self._drop(host)
-            if not kept:
+            if not reused:
                 raise
             # The server closed the idle connection; retry on a new one.
-            return self._ask(host, path, first, last)
+            return self._request(host, path, first, last)
 
     def _drop(self, host: str) -> None:
         if connection := self._connections.pop(host, None):
@@ -124,7 +126,7 @@ class Fetcher:
                 each.shutdown(socket.SHUT_RDWR)
 
 
-def _read(answer: http.client.HTTPResponse, size: int) -> Iterator[bytes]:
-    while size and (block := answer.read(min(size, _READ))):
+def _read(response: http.client.HTTPResponse, size: int) -> Iterator[bytes]:
+    while size and (block := response.read(min(size, _READ))):
         size -= len(block)
         yield block

@@ -37,10 +37,10 @@ class ForkLoop(Generic[K]):
         signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
         signal.signal(signal.SIGCHLD, lambda *_: None)
 
-    def run(self, obey: Callable[[], bool], reap: Callable[[], None]) -> None:
-        """Call `obey` when the socket is readable and `reap` after SIGCHLD.
+    def run(self, on_request: Callable[[], bool], reap: Callable[[], None]) -> None:
+        """Call `on_request` when the socket is readable and `reap` after SIGCHLD.
 
-        Returns when `obey` returns False, which means that the peer closed the socket.
+        Returns when `on_request` returns False, which means that the peer closed the socket.
         """
         with selectors.DefaultSelector() as selector:
             selector.register(self._link, selectors.EVENT_READ)
@@ -51,14 +51,14 @@ class ForkLoop(Generic[K]):
                         with contextlib.suppress(BlockingIOError):
                             os.read(self._wake, 1 << 16)
                         reap()
-                    elif not obey():
+                    elif not on_request():
                         return
 
-    def kill(self, key: K, which: int = signal.SIGKILL) -> None:
+    def kill(self, key: K, signum: int = signal.SIGKILL) -> None:
         """Signal the process group of the child with this key, if the child still exists."""
         for pid, child in self.children.items():
             if child == key:
-                kill_group(pid, which)
+                kill_group(pid, signum)
 
     def reap(self) -> list[tuple[K, int, int]]:
         """Reap exited children and kill their process groups.
@@ -86,28 +86,28 @@ class ForkLoop(Generic[K]):
         return sweep(timeout_s)
 
 
-def kill_group(pid: int, which: int = signal.SIGKILL) -> None:
+def kill_group(pid: int, signum: int = signal.SIGKILL) -> None:
     """Signal a child's process group, and the child itself in case it has no group yet."""
     for send in (os.killpg, os.kill):
         with contextlib.suppress(ProcessLookupError, PermissionError):
-            send(pid, which)
+            send(pid, signum)
 
 
-def sweep(limit_s: float, spared: Collection[int] = ()) -> set[int]:
+def sweep(timeout_s: float, spared: Collection[int] = ()) -> set[int]:
     """Kill and reap all children except `spared`, including adopted orphans.
 
-    Returns the pids still present after `limit_s`, which are stuck in the kernel.
+    Returns the pids still present after `timeout_s`, which are stuck in the kernel.
     """
-    until_s = time.monotonic() + limit_s
-    while left := processes.own_children() - set(spared):
-        for pid in left:
+    deadline_s = time.monotonic() + timeout_s
+    while remaining := processes.own_children() - set(spared):
+        for pid in remaining:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        for pid in left:
+        for pid in remaining:
             with contextlib.suppress(ChildProcessError):
                 os.waitpid(pid, os.WNOHANG)
-        if time.monotonic() > until_s:
-            return left
+        if time.monotonic() > deadline_s:
+            return remaining
         if processes.own_children() - set(spared):
             time.sleep(_STEP_S)
     return set()

@@ -53,7 +53,7 @@ class Child:
             self.pidfd = -1
 
 
-def forked(run: Callable[[], int], *, fds: Iterable[int], std: tuple[int, int, int]) -> Child:
+def fork_child(run: Callable[[], int], *, fds: Iterable[int], std: tuple[int, int, int]) -> Child:
     """Fork a child that exits with the return value of `run`. The caller must be single-threaded.
 
     `std` becomes the child's stdin, stdout and stderr, and all other descriptors except `fds` are
@@ -63,19 +63,19 @@ def forked(run: Callable[[], int], *, fds: Iterable[int], std: tuple[int, int, i
     sys.stderr.flush()
     pid = os.fork()
     if pid == 0:
-        _be_child(run, set(fds), std)
+        _child_main(run, set(fds), std)
     with contextlib.suppress(OSError):
         # The child does the same, which avoids a race.
         os.setpgid(pid, pid)
     return Child(pid)
 
 
-def _be_child(run: Callable[[], int], fds: set[int], std: tuple[int, int, int]) -> NoReturn:
+def _child_main(run: Callable[[], int], fds: set[int], std: tuple[int, int, int]) -> NoReturn:
     code = 1
     try:
         os.setpgid(0, 0)
         set_parent_death_signal()
-        _keep_only(fds, std)
+        _set_up_fds(fds, std)
         signal.set_wakeup_fd(-1)
         for number in (signal.SIGCHLD, signal.SIGTERM, signal.SIGINT):
             signal.signal(number, signal.SIG_DFL)
@@ -95,7 +95,7 @@ def _be_child(run: Callable[[], int], fds: set[int], std: tuple[int, int, int]) 
         os._exit(code & 0xFF)
 
 
-def _keep_only(fds: set[int], std: tuple[int, int, int]) -> None:
+def _set_up_fds(fds: set[int], std: tuple[int, int, int]) -> None:
     # Move the descriptors above 2 first, so that none is overwritten before it is copied.
     copies = [os.dup(fd) for fd in std]
     moved = [fd if fd > 2 else os.dup(fd) for fd in copies]

@@ -29,25 +29,27 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if type(obj) is not types.CodeType:
             return super().reducer_override(obj)
         self.files.add(obj.co_filename)
-        made, parts = cloudpickle.Pickler.dispatch_table[types.CodeType](obj)
-        return made, tuple(obj.co_filename if part == _NO_FILE else part for part in parts)
+        constructor, parts = cloudpickle.Pickler.dispatch_table[types.CodeType](obj)
+        return constructor, tuple(obj.co_filename if part == _NO_FILE else part for part in parts)
 
 
-class Texts:
-    """Pickles as a dict of file name -> source text, except for paths that start with `ours`.
+class SourceTexts:
+    """Pickles as a dict of file name -> source text, except for paths under `exclude_prefix`.
 
     Pickle it after the functions, so that `files` is complete.
     """
 
-    def __init__(self, files: set[str], ours: str = "\0") -> None:
+    def __init__(self, files: set[str], exclude_prefix: str = "\0") -> None:
         self._files = files
-        self._ours = ours
+        self._exclude_prefix = exclude_prefix
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return dict, (_texts(name for name in self._files if not name.startswith(self._ours)),)
+        return dict, (
+            _texts(name for name in self._files if not name.startswith(self._exclude_prefix)),
+        )
 
 
-def remember(texts: dict[str, str]) -> None:
+def register_sources(texts: dict[str, str]) -> None:
     """Put source text in linecache for tracebacks, overriding local files of the same name."""
     for name, text in texts.items():
         known = linecache.cache.get(name)

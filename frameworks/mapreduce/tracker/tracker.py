@@ -28,7 +28,7 @@ from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from frameworks.mapreduce.tracker.state.store import Store, Summary
 from frameworks.mapreduce.tracker.term import LeaderTerm
 from frameworks.mapreduce.tracker.wire import TrackerInfo
-from frameworks.runtime.core_thread import Rounds
+from frameworks.runtime.core_thread import CoreThread
 from mesos_py import FrameworkID, FrameworkInfo, SchedulerDriver, __version__
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import (
@@ -71,7 +71,7 @@ class Tracker:
         self.options = options
         self.store = Store(options.state)
         self._metrics = TrackerMetrics()
-        self._engine = Rounds(self._settle, self._failed, "tracker")
+        self._engine = CoreThread(self._settle, self._failed, "tracker")
         self._scheduler = TrackerScheduler(self)
         self._term: LeaderTerm | None = None
         self._driver: SchedulerDriver | None = None

@@ -10,7 +10,7 @@ from typing import Final, Literal
 
 from frameworks.mapreduce.model.job import Split
 from frameworks.mapreduce.model.work import Counters, Failure
-from frameworks.runtime.exit_status import exit_worded
+from frameworks.runtime.exit_status import describe_exit
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
 
 Blame = Literal["program", "data", "fetch", "place", "job"]
@@ -99,7 +99,7 @@ def program_failed(what: str, code: int, tail: str, own_files: set[str]) -> Atte
     fails the whole job, since retries cannot help.
     """
     details, last = summarize_stderr(tail)
-    message = f"{what} {exit_worded(code)}"
+    message = f"{what} {describe_exit(code)}"
     if last:
         message += f": {last}"
     blame: Blame = "program"

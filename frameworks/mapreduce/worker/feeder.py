@@ -20,7 +20,7 @@ from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import Blame
 from frameworks.mapreduce.worker.programs import pipe
 from frameworks.runtime import exit_status
-from frameworks.runtime.processes import Child, forked
+from frameworks.runtime.processes import Child, fork_child
 
 _EVERY_S: Final = 0.25
 _FINAL_REPORT_S: Final = 10.0
@@ -59,7 +59,7 @@ class Feeder:
         self.stdin, sink = pipe()
         self._reports, reports = os.pipe()
         try:
-            self.child: Child = forked(
+            self.child: Child = fork_child(
                 lambda: _feed(split, reader, sink, reports),
                 fds=(sink, reports),
                 std=(log, log, log),
@@ -84,7 +84,7 @@ class Feeder:
         if not data and not self.fed.done:
             code = self.child.ended(wait=True) or 0
             raise failures.AttemptFailed(
-                "place", f"the input reader {exit_status.exit_worded(code)}"
+                "place", f"the input reader {exit_status.describe_exit(code)}"
             )
         return bool(data)
 

@@ -20,7 +20,7 @@ from frameworks.mapreduce.worker import failures
 from frameworks.mapreduce.worker.failures import AttemptFailed, Blame
 from frameworks.mapreduce.worker.work_dir import WorkDir, remove_tree
 from frameworks.runtime import exit_status
-from frameworks.runtime.processes import forked
+from frameworks.runtime.processes import fork_child
 
 _SPEC: Final = "job.json"
 _FILES: Final = "files"
@@ -68,7 +68,7 @@ def _fetch_in_child(directory: Path, job_url: str, log: int) -> None:
     read, write = os.pipe()
     with os.fdopen(read, "rb") as report:
         try:
-            child = forked(
+            child = fork_child(
                 lambda: _fetch(directory, job_url, write), fds=(write,), std=(log, log, log)
             )
         finally:
@@ -82,7 +82,7 @@ def _fetch_in_child(directory: Path, job_url: str, log: int) -> None:
         trouble = msgspec.json.decode(received, type=_FetchFailure)
         raise AttemptFailed(trouble.blame, trouble.message)
     if code:
-        raise AttemptFailed("place", f"fetching the job's files {exit_status.exit_worded(code)}")
+        raise AttemptFailed("place", f"fetching the job's files {exit_status.describe_exit(code)}")
 
 
 def _fetch(directory: Path, job_url: str, report: int) -> int:

@@ -17,7 +17,7 @@ from typing import Final
 from frameworks.mapreduce.model.job import Program
 from frameworks.mapreduce.worker import functions
 from frameworks.mapreduce.worker.failures import AttemptFailed
-from frameworks.runtime.processes import Child, forked
+from frameworks.runtime.processes import Child, fork_child
 
 # The default limit for unprivileged processes (/proc/sys/fs/pipe-max-size).
 PIPE_BYTES: Final = 1 << 20
@@ -110,7 +110,7 @@ class Launcher:
                 run = functions.runner(
                     program.function, role, form, self.cwd, self.env, done_write_fd
                 )
-                child = forked(run, fds=(done_write_fd,), std=std)
+                child = fork_child(run, fds=(done_write_fd,), std=std)
         except BaseException:
             for fd in own:
                 os.close(fd)

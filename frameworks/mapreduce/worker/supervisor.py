@@ -203,7 +203,7 @@ class Supervisor:
             self._selector.unregister(self._zygote)
         code = self._zygote.exit_code()
         return Unavailable(
-            f"the process that starts attempts (zygote) {exit_status.exit_worded(code)}"
+            f"the process that starts attempts (zygote) {exit_status.describe_exit(code)}"
             f"{exit_status.memory_hint(code)}"
         )
 
@@ -271,7 +271,7 @@ def _unreported_exit(exited: Exited, hang_reason: str) -> failures.AttemptFailed
         return failures.AttemptFailed(
             "place", f"the attempt's process {hang_reason} and was killed"
         )
-    how = exit_status.exit_worded(exited.code)
+    how = exit_status.describe_exit(exited.code)
     hint = exit_status.memory_hint(exited.code)
     return failures.AttemptFailed("place", f"the attempt's process {how}{hint}")
 

@@ -197,7 +197,7 @@ class LocalBackend:
                 if self._stopping:
                     return
             exit_text = (
-                f"the executor {exit_status.exit_worded(code)}{exit_status.memory_hint(code)}"
+                f"the executor {exit_status.describe_exit(code)}{exit_status.memory_hint(code)}"
             )
             _log.info("executor exited", executor=number, code=code)
             failed_starts = 0 if registered_id else failed_starts + 1

@@ -30,7 +30,7 @@ from frameworks.rdd.driver.executor_links import Link
 from frameworks.rdd.executor.settings import HASH_SEED_ENV, Settings
 from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Shutdown
 from frameworks.runtime.addresses import address_of, own_address
-from frameworks.runtime.core_thread import Rounds
+from frameworks.runtime.core_thread import CoreThread
 from mesos_py import (
     AskedBack,
     FrameworkInfo,
@@ -120,14 +120,14 @@ class _Callbacks(Scheduler):
 
     def inverse_offers(self, driver: SchedulerDriver, offers: Sequence[InverseOffer]) -> None:
         for offer in offers:
-            if (asked := asked_back(offer)) is not None:
-                driver.accept_inverse_offers([asked.offer_id])
-                self._backend.post(functools.partial(self._backend.asked_back, asked))
+            if (revocation := asked_back(offer)) is not None:
+                driver.accept_inverse_offers([revocation.offer_id])
+                self._backend.post(functools.partial(self._backend.asked_back, revocation))
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        cached = TaskStatus()
-        cached.CopyFrom(status)
-        self._backend.post(lambda: self._backend.ended(cached))
+        copy = TaskStatus()
+        copy.CopyFrom(status)
+        self._backend.post(lambda: self._backend.ended(copy))
 
     def agent_lost(self, driver: SchedulerDriver, agent_id: str) -> None:
         self._backend.listener.agent_lost(agent_id, "its agent is lost")
@@ -156,11 +156,11 @@ class MesosBackend:
         own = "python3" if self._image else sys.executable
         self._python = properties.PYTHON.of(conf) or own
         self._uris = properties.URIS.of(conf)
-        word = "".join(letter if letter.isalnum() else "-" for letter in name)[:40].strip("-")
+        prefix = "".join(letter if letter.isalnum() else "-" for letter in name)[:40].strip("-")
         # Task ids only need to be unique within the framework.
-        self.pool = ExecutorPool(word or "rdd", self._size, pool_options(conf))
+        self.pool = ExecutorPool(prefix or "rdd", self._size, pool_options(conf))
         self._link = Link(self._secret, self)
-        self._core_thread = Rounds(self._settle, self._failed, "rdd cluster")
+        self._core_thread = CoreThread(self._settle, self._failed, "rdd cluster")
         framework = FrameworkInfo(
             name=name,
             user=properties.USER.of(conf) or getpass.getuser(),
@@ -247,7 +247,7 @@ class MesosBackend:
         self.post(lambda: self.listener.on_message(executor_id, message))
 
     def on_disconnect(self, executor_id: str, reason: str) -> None:
-        self.post(lambda: self._left(executor_id, reason))
+        self.post(lambda: self._handle_disconnect(executor_id, reason))
 
     # --- Core thread -----------------------------------------------------------------------------
 
@@ -266,8 +266,8 @@ class MesosBackend:
     def ended(self, status: TaskStatus) -> None:
         self.execute(self.pool.status(status, time.monotonic()))
 
-    def asked_back(self, asked: AskedBack) -> None:
-        self.execute(self.pool.asked_back(asked))
+    def asked_back(self, revocation: AskedBack) -> None:
+        self.execute(self.pool.asked_back(revocation))
 
     def execute(self, commands: PoolCommands) -> None:
         driver = self._driver
@@ -332,7 +332,7 @@ class MesosBackend:
         log.info("executor registered", executor=hello.executor_id, host=hello.host)
         self.listener.executor_joined(hello)
 
-    def _left(self, executor_id: str, reason: str) -> None:
+    def _handle_disconnect(self, executor_id: str, reason: str) -> None:
         if executor_id not in self._joined:
             return
         if self._stopping:
@@ -381,10 +381,10 @@ class MesosBackend:
             return
         found = next((text for each in explanations for text in each.findings), "")
 
-        def keep() -> None:
+        def store() -> None:
             self._explanation = found
 
-        self.post(keep)
+        self.post(store)
 
     # --- Executor tasks --------------------------------------------------------------------------
 

@@ -154,9 +154,9 @@ def _hash_object(key: Any) -> int:
         return _hash_numpy_time(key)
     if isinstance(key, numbers.Number):
         return _hash_number(key)
-    for types, of in _HASHERS:
+    for types, hasher in _HASHERS:
         if isinstance(key, types):
-            return of(key)
+            return hasher(key)
     if is_dataclass(key) and _is_generated(kind, "__eq__") and kind.__hash__ not in _NO_HASHES:
         named = (f for f in fields(key) if (f.compare if f.hash is None else f.hash))
         return _hash_sequence([getattr(key, each.name) for each in named])

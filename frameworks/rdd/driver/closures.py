@@ -91,7 +91,7 @@ def _dumps_with_sources(parts: Sequence[Any]) -> bytes:
     """Pickle `parts` and their source text so that unpickling calls `assemble`."""
     content = io.BytesIO()
     pickler = _Pickler(content, protocol=5)
-    pickler.dump(_FlatStage(*parts, sources.Texts(pickler.files, _PACKAGE_DIR)))
+    pickler.dump(_FlatStage(*parts, sources.SourceTexts(pickler.files, _PACKAGE_DIR)))
     return content.getvalue()
 
 
@@ -182,7 +182,7 @@ def assemble(
 
     Increases the recursion limit if necessary, because each node adds nested iterators.
     """
-    sources.remember(texts)
+    sources.register_sources(texts)
     needed = FRAMES + FRAMES_PER_NODE * len(nodes)
     if sys.getrecursionlimit() < needed:
         sys.setrecursionlimit(needed)

@@ -43,7 +43,7 @@ from frameworks.rdd.driver.job_handle import (
 from frameworks.rdd.protocol.block_files import name_and_size
 from frameworks.rdd.protocol.messages import AddFiles, BlockId, FromExecutor, Hello
 from frameworks.rdd.ui.server import StatusServer
-from frameworks.runtime.core_thread import Rounds
+from frameworks.runtime.core_thread import CoreThread
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.telemetry import logs
 
@@ -77,7 +77,7 @@ class Engine:
         self._page = page
         self._bars = bars
         self._core = Core(rules, _serialize_stage, elastic=backend.elastic)
-        self._core_thread = Rounds(self._settle, self._failed, "rdd engine")
+        self._core_thread = CoreThread(self._settle, self._failed, "rdd engine")
         self._runs: dict[int, queue.SimpleQueue[Event]] = {}
         self._numbers = itertools.count()
         self._broadcasts = itertools.count()

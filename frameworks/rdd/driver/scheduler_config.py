@@ -92,7 +92,7 @@ def _parse_pool(element: ElementTree.Element, where: str) -> Pool:
     return Pool(weight=weight, min_share=min_share, fair=_MODES[mode])
 
 
-def _parse_int(text: str, where: str, least: int) -> int:
-    if not (text.isascii() and text.isdecimal()) or len(text) > 9 or int(text) < least:
-        raise InvalidValue(where, text, f"must be an integer of at least {least}")
+def _parse_int(text: str, where: str, minimum: int) -> int:
+    if not (text.isascii() and text.isdecimal()) or len(text) > 9 or int(text) < minimum:
+        raise InvalidValue(where, text, f"must be an integer of at least {minimum}")
     return int(text)

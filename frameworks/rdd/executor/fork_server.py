@@ -64,7 +64,7 @@ class ForkServer:
         The calling process must be single-threaded.
         """
         ours, theirs = packets.pair()
-        child = processes.forked(
+        child = processes.fork_child(
             lambda: _serve(theirs, run, load), fds=(theirs.fileno(),), std=(0, 2, 2)
         )
         theirs.close()
@@ -133,7 +133,7 @@ class _Server:
 
     def _fork(self, message: Fork, link: int, counters: int) -> None:
         try:
-            child = processes.forked(
+            child = processes.fork_child(
                 lambda: self._run(socket.socket(fileno=link), counters),
                 fds=(link, counters),
                 std=(0, 2, 2),

@@ -382,7 +382,7 @@ class Executor:
             self._failed_starts += 1
             if self._failed_starts >= _MAX_FAILED_STARTS:
                 self.shutdown(
-                    f"workers cannot start: one {exit_status.exit_worded(exited.code)}", 1
+                    f"workers cannot start: one {exit_status.describe_exit(exited.code)}", 1
                 )
                 return
         # Back off after start-up failures, which may be transient.
@@ -457,5 +457,5 @@ def _exit_outcome(worker: Worker, exited: WorkerExited) -> Outcome:
         return Died(f"its worker was terminated: {worker.leaving}")
     if exited.code == EXIT_SOCKET_CLOSED:
         return Died(f"its worker process {exited.pid} lost its connection: {_CLOSED}")
-    how = exit_status.exit_worded(exited.code)
+    how = exit_status.describe_exit(exited.code)
     return Died(f"its worker process {exited.pid} {how}{exit_status.memory_hint(exited.code)}")

@@ -46,48 +46,48 @@ class Channels:
 
     @contextlib.asynccontextmanager
     async def borrow(self, address: str) -> AsyncIterator[grpc.aio.Channel]:
-        cached = self._acquire(address)
+        entry = self._acquire(address)
         try:
-            yield cached.channel
+            yield entry.channel
         except Unavailable:
-            self._evict(address, cached)
+            self._evict(address, entry)
             raise
         finally:
-            cached.users -= 1
+            entry.users -= 1
             await self._close_idle()
 
     async def forget(self, address: str) -> None:
         """Evict the channel to `address`. Fetches in progress can finish."""
-        if (cached := self._entries.get(address)) is not None:
-            self._evict(address, cached)
+        if (entry := self._entries.get(address)) is not None:
+            self._evict(address, entry)
             await self._close_idle()
 
     async def close(self) -> None:
         """Close all channels, including those in use."""
-        gone = [*self._entries.values(), *self._evicted]
+        closing = [*self._entries.values(), *self._evicted]
         self._entries.clear()
         self._evicted.clear()
-        for each in gone:
+        for each in closing:
             await each.channel.close()
 
     def _acquire(self, address: str) -> _Entry:
-        cached = self._entries.get(address)
-        if cached is None:
-            cached = self._entries[address] = _Entry(self._open_channel(address))
+        entry = self._entries.get(address)
+        if entry is None:
+            entry = self._entries[address] = _Entry(self._open_channel(address))
         self._entries.move_to_end(address)
-        cached.users += 1
-        return cached
+        entry.users += 1
+        return entry
 
-    def _evict(self, address: str, cached: _Entry) -> None:
-        if self._entries.get(address) is cached:
+    def _evict(self, address: str, entry: _Entry) -> None:
+        if self._entries.get(address) is entry:
             del self._entries[address]
-            self._evicted.add(cached)
+            self._evicted.add(entry)
 
     async def _close_idle(self) -> None:
-        idle = [(address, cached) for address, cached in self._entries.items() if not cached.users]
-        for address, cached in idle[: max(0, len(idle) - self._max_idle)]:
-            self._evict(address, cached)
-        gone = [each for each in self._evicted if not each.users]
-        self._evicted.difference_update(gone)
-        for each in gone:
+        idle = [(address, entry) for address, entry in self._entries.items() if not entry.users]
+        for address, entry in idle[: max(0, len(idle) - self._max_idle)]:
+            self._evict(address, entry)
+        closing = [each for each in self._evicted if not each.users]
+        self._evicted.difference_update(closing)
+        for each in closing:
             await each.channel.close()

@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from frameworks.mapreduce.data.shuffle.fetch_state import MAX_RETRY_S, FetchScheduler
 from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
 from frameworks.mapreduce.model.work import Segment
-from frameworks.runtime.fetching import Blame
+from frameworks.runtime.fetching import FetchFault
 
 MAPS = 5
 HOSTS = ("a", "b", "c")
@@ -75,8 +75,8 @@ class Reduce(RuleBasedStateMachine):
         self.fetched.append(output.map)
 
     @precondition(lambda self: self.fetching)
-    @rule(data=st.data(), blame=st.sampled_from(Blame))
-    def a_fetch_fails(self, data: st.DataObject, blame: Blame) -> None:
+    @rule(data=st.data(), blame=st.sampled_from(FetchFault))
+    def a_fetch_fails(self, data: st.DataObject, blame: FetchFault) -> None:
         output = self.fetching.pop(data.draw(st.integers(0, len(self.fetching) - 1)))
         lost = self.outputs.failed(output, blame, self.now_s)
         assert len(set(lost)) == len(lost)

@@ -23,7 +23,7 @@ from frameworks.mapreduce.data.sort import runs
 from frameworks.mapreduce.data.sort.external_sort import Sorter
 from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
-from frameworks.runtime.fetching import Blame, Fetcher, FetchError
+from frameworks.runtime.fetching import Fetcher, FetchError, FetchFault
 from mesos_py.errors import Unavailable
 from mesos_py.telemetry import logs
 
@@ -235,7 +235,7 @@ class Shuffle:
         try:
             self._fetch(fetcher, output)
         except (FetchError, CorruptSegment, Unreadable) as error:
-            blame = error.blame if isinstance(error, FetchError) else Blame.OUTPUT
+            blame = error.blame if isinstance(error, FetchError) else FetchFault.OUTPUT
             with self._changed:
                 if self._stopped:
                     return

@@ -10,7 +10,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
-from frameworks.runtime.fetching import Blame
+from frameworks.runtime.fetching import FetchFault
 from mesos_py.errors import InvalidValue
 
 # Consecutive failures after which an output is reported as lost.
@@ -158,11 +158,11 @@ class FetchScheduler:
         self._lost.discard(output.map)
         self._finish(self._maps[output.map])
 
-    def failed(self, output: MapOutput, blame: Blame, now_s: float) -> tuple[str, ...]:
+    def failed(self, output: MapOutput, blame: FetchFault, now_s: float) -> tuple[str, ...]:
         """Record a failed fetch and return the map attempts to report as lost."""
         host = self._host(output)
         host.active -= 1
-        if blame is not Blame.HOST:
+        if blame is not FetchFault.HOST:
             host.failures = 0
         elif now_s >= host.due_s:
             # Count concurrent failures only once.
@@ -177,7 +177,7 @@ class FetchScheduler:
             return ()
         entry.tries += 1
         self._wait(entry, output, now_s + self._backoff_s(entry.tries))
-        lost = {output.map} if blame is Blame.GONE or entry.tries >= TRIES else set()
+        lost = {output.map} if blame is FetchFault.GONE or entry.tries >= TRIES else set()
         if host.failures >= TRIES:
             lost |= {each[2] for each in host.waiting if not self._is_stale(each)}
         self._lost |= lost

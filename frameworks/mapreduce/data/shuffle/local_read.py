@@ -8,7 +8,7 @@ from pathlib import Path
 
 from frameworks.mapreduce.data.shuffle.segments import read_raw
 from frameworks.mapreduce.model.messages import MapOutput
-from frameworks.runtime.fetching import Blame, FetchError
+from frameworks.runtime.fetching import FetchError, FetchFault
 
 
 def is_local(output: MapOutput) -> bool:
@@ -29,4 +29,4 @@ def read_local(output: MapOutput, skip: int = 0) -> Iterator[bytes]:
     try:
         yield from read_raw(Path(output.path), output.segment, skip)
     except OSError as error:
-        raise FetchError(output.path, str(error), Blame.OUTPUT) from None
+        raise FetchError(output.path, str(error), FetchFault.OUTPUT) from None

@@ -37,7 +37,7 @@ class BlockManager:
 
     async def get(self, block: BlockId) -> int:
         """Return a descriptor for a local or remote block, or -1. The caller must close it."""
-        if (fd := self._own(block)) >= 0:
+        if (fd := self._dup_local(block)) >= 0:
             return fd
         addresses = (await self._driver_link.locate((block,))).get(block, ())
         if not addresses:
@@ -59,7 +59,7 @@ class BlockManager:
             raise
         return fd
 
-    def _own(self, block: BlockId) -> int:
+    def _dup_local(self, block: BlockId) -> int:
         found = self.store.get(block)
         return -1 if found is None else os.dup(found.fd)
 

@@ -99,10 +99,10 @@ class DictMeter:
 
     def _note(self, key: Any, size: int) -> None:
         if len(self._big) >= _SAMPLE:
-            least = min(self._big, key=self._big.__getitem__)
-            if self._big[least] >= size:
+            smallest = min(self._big, key=self._big.__getitem__)
+            if self._big[smallest] >= size:
                 return
-            del self._big[least]
+            del self._big[smallest]
         self._big[key] = size
 
     def _measure(self, entries: dict[Any, Any]) -> None:

@@ -13,7 +13,7 @@ from frameworks.rdd.errors import FetchFailed
 from frameworks.rdd.executor.shuffle import aggregation, chunks
 from frameworks.rdd.executor.state import WorkerState
 from frameworks.rdd.protocol.messages import MapOutput
-from frameworks.runtime.fetching import Blame, FetchError
+from frameworks.runtime.fetching import FetchError, FetchFault
 
 _BUFFER: Final = 1 << 20
 # Retry delays after a connection failure.
@@ -115,7 +115,7 @@ def _read_remote(
         except chunks.CorruptChunk as error:
             raise _fetch_error(output, str(error)) from error
         except FetchError as error:
-            if error.blame is not Blame.HOST:
+            if error.blame is not FetchFault.HOST:
                 raise _fetch_error(output, str(error)) from error
             if wait_s is None:
                 raise _fetch_error(output, str(error), of_host=True) from error

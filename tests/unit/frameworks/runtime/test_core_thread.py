@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from frameworks.runtime.core_thread import Rounds
+from frameworks.runtime.core_thread import CoreThread
 from mesos_py.errors import NotFound, Unavailable
 
 
@@ -21,7 +21,7 @@ class World:
         self.fault: BaseException | None = None
         self.failure: BaseException | None = None
         self.failed = threading.Event()
-        self.rounds = Rounds(self.settle, self.fail, "test")
+        self.rounds = CoreThread(self.settle, self.fail, "test")
 
     def settle(self) -> float | None:
         if self.fault is not None:
@@ -77,7 +77,7 @@ def test_a_round_comes_when_it_is_due(world):
         rounds.release()
         return 0.001
 
-    world.rounds = Rounds(settle, world.fail, "test")
+    world.rounds = CoreThread(settle, world.fail, "test")
     world.rounds.start()
     for _ in range(3):
         assert rounds.acquire(timeout=30)

@@ -17,4 +17,4 @@ from frameworks.runtime import exit_status
     ],
 )
 def test_exits_in_words(code, words):
-    assert exit_status.exit_worded(code) == words
+    assert exit_status.describe_exit(code) == words

@@ -7,7 +7,7 @@ import pytest
 from frameworks.mapreduce.data.shuffle.fetch_state import MAX_RETRY_S, TRIES, FetchScheduler
 from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
 from frameworks.mapreduce.model.work import Segment
-from frameworks.runtime.fetching import Blame
+from frameworks.runtime.fetching import FetchFault
 from mesos_py.errors import InvalidValue
 
 
@@ -78,7 +78,7 @@ def test_a_later_entry_is_fetched_when_the_earlier_one_fails(outputs):
     taken = outputs.take(0.0)
     outputs.add_locations(maps(1, output(0, attempt=1, host="b")), 0.0)
     assert outputs.take(0.0) is None
-    assert outputs.failed(taken, Blame.GONE, 0.0) == ()
+    assert outputs.failed(taken, FetchFault.GONE, 0.0) == ()
     assert all_from(outputs) == ["m0_1"]
 
 
@@ -97,14 +97,14 @@ def test_an_empty_one_that_replaces_what_is_being_fetched_waits_for_its_end(outp
     taken = outputs.take(0.0)
     outputs.add_locations(maps(3, output(0, attempt=1, length=0)), 0.0)
     assert not outputs.complete
-    outputs.failed(taken, Blame.GONE, 0.0)
+    outputs.failed(taken, FetchFault.GONE, 0.0)
     assert outputs.complete
 
 
 def test_what_is_gone_is_reported_at_once_and_tried_again_later(outputs):
     outputs.add_locations(maps(0, *map(output, range(3))), 0.0)
     assert len(all_from(outputs)) == 3
-    assert outputs.failed(output(0), Blame.GONE, 0.0) == ("m0_0",)
+    assert outputs.failed(output(0), FetchFault.GONE, 0.0) == ("m0_0",)
     assert outputs.needs_locations
     assert outputs.take(0.4) is None
     assert outputs.next_due_s() > 0.4
@@ -118,7 +118,7 @@ def test_what_is_damaged_is_reported_after_some_tries(outputs):
     now_s = 0.0
     for number in range(TRIES):
         taken = outputs.take(now_s)
-        lost = outputs.failed(taken, Blame.OUTPUT, now_s)
+        lost = outputs.failed(taken, FetchFault.OUTPUT, now_s)
         assert lost == (("m0_0",) if number == TRIES - 1 else ())
         now_s += MAX_RETRY_S
 
@@ -127,7 +127,7 @@ def test_pauses_grow_up_to_a_limit(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     now_s, pauses = 0.0, []
     for _ in range(12):
-        outputs.failed(outputs.take(now_s), Blame.HOST, now_s)
+        outputs.failed(outputs.take(now_s), FetchFault.HOST, now_s)
         pauses.append(outputs.next_due_s() - now_s)
         now_s = outputs.next_due_s()
     for number, pause in enumerate(pauses):
@@ -141,22 +141,22 @@ def test_all_of_a_host_that_fails_again_and_again_is_lost(outputs):
     now_s = 0.0
     assert len(all_from(outputs)) == 3
     outputs.done(output(2, host="b"))
-    outputs.failed(output(0), Blame.HOST, now_s)
+    outputs.failed(output(0), FetchFault.HOST, now_s)
     # What breaks at the same time is the same failure of the host.
-    assert outputs.failed(output(1), Blame.HOST, now_s) == ()
+    assert outputs.failed(output(1), FetchFault.HOST, now_s) == ()
     for _ in range(TRIES - 2):
         now_s += MAX_RETRY_S * 2
         taken = outputs.take(now_s)
         assert outputs.take(now_s) is None, "a host that fails is tried by one fetch at a time"
-        assert outputs.failed(taken, Blame.HOST, now_s) == ()
+        assert outputs.failed(taken, FetchFault.HOST, now_s) == ()
     now_s += MAX_RETRY_S * 2
-    assert outputs.failed(outputs.take(now_s), Blame.HOST, now_s) == ("m0_0", "m1_0")
+    assert outputs.failed(outputs.take(now_s), FetchFault.HOST, now_s) == ("m0_0", "m1_0")
 
 
 def test_a_host_that_answers_again_is_as_good_as_any(outputs):
     outputs.add_locations(maps(0, output(0), output(1)), 0.0)
     assert len(all_from(outputs)) == 2
-    outputs.failed(output(0), Blame.HOST, 0.0)
+    outputs.failed(output(0), FetchFault.HOST, 0.0)
     outputs.done(output(1))
     assert outputs.take(1.5).attempt == "m0_0"
 
