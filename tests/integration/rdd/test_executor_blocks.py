@@ -193,7 +193,7 @@ def test_a_stranger_gets_no_blocks(driver):
     address = driver.hello.block_address
     with Driver(1, CONF) as stranger:
         future = stranger.backend.blocks.fetch(address, ("rdd", 7, 0))
-        with pytest.raises(Exception, match="nobody's"):
+        with pytest.raises(Exception, match="missing or invalid secret"):
             future.result(PATIENCE_S)
     found = driver.backend.blocks.fetch(address, ("rdd", 7, 0)).result(PATIENCE_S)
     ((array,),) = frames.read(memoryview(found))

@@ -43,7 +43,7 @@ SECRET = secrets.token_hex(16)
 
 
 class Ends:
-    """Implements link.Ends; answers WhereIs with what executors have said, and keeps all else."""
+    """Implements LinkHandler: answers LocateBlocks and records all other messages."""
 
     def __init__(self) -> None:
         self.hellos: queue.Queue[Hello] = queue.Queue()
@@ -219,7 +219,7 @@ def test_whoever_waits_for_a_block_is_woken_however_the_link_ends(ends):
     late = []
 
     def end() -> None:
-        link._ending.set()
+        link._shutdown.set()
         loop.call_soon(lambda: late.append(link.fetch("127.0.0.1:1", block)))
 
     early = link.fetch("127.0.0.1:1", block)
