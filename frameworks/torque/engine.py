@@ -461,10 +461,10 @@ class Engine:
         if not node_plan.unplaced:
             return ""
         if not self._connected:
-            return "a master: there is no link to one"
+            return "a connection to the master"
         pause_s = self._pool.paused_until_s(now_s) - now_s
         if pause_s > 0:
-            return f"nodes have failed one after the other: none is started for {pause_s:.0f} s"
+            return f"backoff after repeated node failures: next launch in {pause_s:.0f} s"
         if len(self._pool) >= self._options.max_nodes:
             return f"there are {len(self._pool)} nodes, as many as --max-nodes allows"
         return self._share_shortfall(node_plan.unplaced[0]) or next(
@@ -476,8 +476,8 @@ class Engine:
         share, left, role = self._share(), self._remaining(), self._options.role
         if share == Size(0, 0):
             return (
-                f"a guaranteed share: role {role} has none, and nodes are never beyond it "
-                "(--beyond-guarantee: what is taken may be taken back, with the jobs there)"
+                f"a guaranteed share: role {role} has none, so no node can start "
+                "(--beyond-guarantee: start nodes that may be revoked with their jobs)"
             )
         if left.contains(size_of(job) + Size(0, self._backend.overhead_mb)):
             return ""

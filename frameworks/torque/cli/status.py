@@ -27,7 +27,7 @@ def command(state_dir: Path, as_json: bool) -> int:
     view = views.read(state_dir / STATUS_FILE)
     problem = view.problem
     if not view.wrapper_running:
-        problem = "no wrapper runs: nodes neither come nor go (mesos-py torque up)"
+        problem = "`mesos-py torque up` is not running: no nodes are added or released"
     if as_json:
         show_json([{**asdict(view), "problem": problem}])
         return 1 if problem else 0

@@ -30,7 +30,7 @@ class Bounds:
 def infeasibility_reason(job: Job, bounds: Bounds) -> str:
     """Explain in one line why a job exceeds the bounds, or return "" if it fits."""
     if job.nodes > bounds.max_nodes:
-        return f"asks for {job.nodes} nodes, there are never more than {bounds.max_nodes}"
+        return f"asks for {job.nodes} nodes, but --max-nodes is {bounds.max_nodes}"
     why = _check_limit(job, bounds.limit, "its role is limited to {}")
     why = why or _check_limit(job, bounds.share, "no more than {} are guaranteed")
     if why:

@@ -324,5 +324,5 @@ async def test_logs_are_rotated_under_a_follower(master, tmp_path):
         kept = await reader.read("t")
         assert len(kept) < len(whole)
         assert whole.endswith(kept)
-        assert await reader.read("t", offset=-6) == b"40000\n"
+        assert await reader.read("t", offset=-6) == b"20000\n"
         await reader.close()

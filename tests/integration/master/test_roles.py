@@ -34,7 +34,10 @@ def test_what_was_said_is_shown_and_outlives_the_master(cluster):
         *("roles", "set", "eng/web", "--weight", "2", "--priority", "-3", "--limit", "cpus:3"),
         *("--guarantee", "cpus:1.5;mem:64", "--need-limit", "cpus:1", "--agents", "a,later"),
     )
-    assert (said.code, said.err) == (0, "note: no agent is known as later (it may register later)\n")
+    assert (said.code, said.err) == (
+        0,
+        "note: no agent is known as later (it may register later)\n",
+    )
     assert cluster.cli("roles", "set", "ops", "--limit", "cpus:0").code == 0
     before = rows(cluster)
     assert list(before) == ["eng", "eng/web", "ops"]

@@ -185,7 +185,7 @@ def test_who_waits_is_told_what_for(scene):
     assert scene.engine.view.waits_for == "role *: its limit of cpus:2 is reached"
     scene.engine.disconnected()
     scene.round()
-    assert scene.engine.view.waits_for == "a master: there is no link to one"
+    assert scene.engine.view.waits_for == "a connection to the master"
     assert not scene.engine.needs_cluster_info
 
 
@@ -271,7 +271,7 @@ def test_where_nodes_die_at_once_there_is_a_pause(scene):
         else:
             break
     assert len(scene.cluster.launched) <= 3
-    assert "nodes have failed one after the other" in scene.engine.view.waits_for
+    assert "repeated node failures" in scene.engine.view.waits_for
     assert not scene.cluster.wants
 
 

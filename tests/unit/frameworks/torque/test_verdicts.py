@@ -16,7 +16,7 @@ def verdict(job, **bounds) -> str:
     ("job", "bounds", "why"),
     [
         ({"cpus": 4, "mem_mb": 1000}, {}, ""),
-        ({"nodes": 11}, {}, "asks for 11 nodes, there are never more than 10"),
+        ({"nodes": 11}, {}, "asks for 11 nodes, but --max-nodes is 10"),
         ({"nodes": 2, "cpus": 2}, {"share": Size(3, 10)}, "asks for 4 cpus, no more than 3 are"),
         ({"mem_mb": 11}, {"share": Size(3, 10)}, "asks for 11 MB of memory, no more than 10 are"),
         ({"cpus": 3}, {"limit": Size(2, 900)}, "asks for 3 cpus, its role is limited to 2"),
