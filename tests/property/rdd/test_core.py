@@ -49,7 +49,7 @@ class Cluster(RuleBasedStateMachine):
         excludes=few,
     )
     def begin(
-        self, fair: bool, twins: bool, big: bool, wait_s: int, most: int, excludes: int
+        self, fair: bool, speculation: bool, big: bool, wait_s: int, most: int, excludes: int
     ) -> None:
         self.world = CheckedWorld(
             SchedulerOptions(
@@ -58,7 +58,7 @@ class Cluster(RuleBasedStateMachine):
                 exclude_failures=excludes,
                 exclude_s=30.0,
                 fair=fair,
-                speculation=twins,
+                speculation=speculation,
                 speculation_quantile=0.0,
                 speculation_after_s=0.0,
                 speculation_multiplier=0.0,
