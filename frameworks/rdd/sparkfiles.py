@@ -6,11 +6,12 @@ An archive is distributed under a prefixed name and extracted on first access.
 from __future__ import annotations
 
 import shutil
-import tarfile
 import tempfile
 import zipfile
 from pathlib import Path
 from typing import ClassVar, Final
+
+from frameworks.runtime.tar import tarfile
 
 ARCHIVE_PREFIX: Final = ".archive-"
 

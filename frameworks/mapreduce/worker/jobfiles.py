@@ -5,7 +5,6 @@ from __future__ import annotations
 import fcntl
 import os
 import stat
-import tarfile
 import zipfile
 from collections.abc import Mapping
 from pathlib import Path
@@ -21,6 +20,7 @@ from frameworks.mapreduce.worker.failures import AttemptFailed, Blame
 from frameworks.mapreduce.worker.work_dir import WorkDir, remove_tree
 from frameworks.runtime import exit_status
 from frameworks.runtime.processes import fork_child
+from frameworks.runtime.tar import tarfile
 
 _SPEC: Final = "job.json"
 _FILES: Final = "files"
