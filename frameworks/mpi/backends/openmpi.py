@@ -61,7 +61,8 @@ class OpenMpi(Backend):
             return None
         command = _OWN_INTERFACE.sub("", " ".join(args))
         # Keep session files in the sandbox so that they are always cleaned up.
-        return Proxy(int(number), f'TMPDIR="$PWD" {command.strip()}')
+        # Exported, because the command is a subshell if the user's login shell is sh or ksh.
+        return Proxy(int(number), f'export TMPDIR="$PWD"; {command.strip()}')
 
     def entered(self, line: bytes) -> int | None:
         found = _ENTERED.search(line) if self.is_state(line) else None

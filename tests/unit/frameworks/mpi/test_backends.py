@@ -1,5 +1,7 @@
 """What launchers say, and how they are told what to do."""
 
+import subprocess
+
 import pytest
 
 from frameworks.mpi.backends.base import Host, Launch, Proxy
@@ -67,5 +69,11 @@ def test_what_a_rank_says_is_not_the_launchers_word():
 def test_open_mpi_asks_by_its_agent_for_hosts_that_no_resolver_knows():
     words = ["orted", "-mca", "ess", "env", "-mca", "oob_tcp_if_include", '"192.0.2.9/32"']
     asked = OpenMpi().asked("mesos-py-1", words)
-    assert asked == Proxy(1, 'TMPDIR="$PWD" orted -mca ess env')
+    assert asked == Proxy(1, 'export TMPDIR="$PWD"; orted -mca ess env')
     assert OpenMpi().asked("elsewhere", words) is None
+
+
+def test_open_mpi_accepts_the_subshell_that_it_uses_for_an_sh_login_shell(tmp_path):
+    proxy = OpenMpi().asked("mesos-py-0", ["( test ! -r ./.profile;", "printenv", "TMPDIR", ")"])
+    output = subprocess.check_output(proxy.command, shell=True, cwd=tmp_path, text=True)
+    assert output == f"{tmp_path}\n"
