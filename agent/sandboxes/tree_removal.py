@@ -181,6 +181,11 @@ def _entry_and_parent(parent: int, name: str) -> Iterator[int]:
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     try:
         fd = os.open(name, flags, dir_fd=parent)
+    except PermissionError:
+        # Without root, an unreadable directory can be changed only through an O_PATH descriptor.
+        with contextlib.suppress(OSError), _path_only(parent, name) as fd:
+            Path(f"/proc/self/fd/{fd}").chmod(0o700)
+        return
     except OSError:
         return  # symlinks and special files have no flags
     try:
