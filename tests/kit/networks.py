@@ -59,7 +59,7 @@ def beside(work: Callable[P, T]) -> Callable[P, T]:
 @contextlib.contextmanager
 def machine() -> Iterator[Machine]:
     """Raises PermissionError without the rights to make namespaces."""
-    home, here, neighbour = namespaces.own(), namespaces.create(), namespaces.create()
+    here, neighbour, home = namespaces.create(), namespaces.create(), namespaces.own()
     try:
         _enter(here)
         _connect(neighbour)

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import getpass
 import sys
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -117,7 +118,7 @@ class Framework:
 async def test_tasks_messages_kills_and_the_end_of_an_executor(master, work_dir):
     async with (
         master.client() as client,
-        client.subscribed(user="root") as stream,
+        client.subscribed(user=getpass.getuser()) as stream,
         agent_of(master, work_dir),
     ):
         framework = Framework(client, await welcomed(stream))
@@ -147,7 +148,7 @@ async def test_an_executor_that_outlives_its_agent_goes_on_with_the_next(master,
     keep = ("--tasks-on-exit", "keep")
     async with (
         master.client() as client,
-        client.subscribed(user="root", checkpoint=True) as stream,
+        client.subscribed(user=getpass.getuser(), checkpoint=True) as stream,
     ):
         framework = Framework(client, await welcomed(stream))
         async with agent_of(master, work_dir, *keep):

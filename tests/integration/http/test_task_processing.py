@@ -16,6 +16,9 @@ import pytest
 from tests.kit.cluster import Cluster
 from tests.kit.pymesos_programs import TaskProcessing, master_of, need_pymesos, serving
 
+# task_processing always runs its tasks as root.
+pytestmark = pytest.mark.needs("root")
+
 SIZE = "cpus:4;mem:4096;disk:100;ports:[21000-21099]"
 
 

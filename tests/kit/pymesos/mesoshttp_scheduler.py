@@ -5,6 +5,7 @@ framework.  On stdin: {"launch": ["name", "text"]}, {"kill": "name"}, {"reconcil
 {"stop": null}.  At the end of stdin it leaves as one that will come back.
 """
 
+import getpass
 import json
 import sys
 import threading
@@ -36,7 +37,10 @@ class Told:
         self.agent_of = {}
         self.driver: Any = None
         client = self.client = MesosClient(
-            [ASKED["master"]], frameworkId=ASKED["id"] or None, max_reconnect=1000
+            [ASKED["master"]],
+            frameworkId=ASKED["id"] or None,
+            frameworkUser=getpass.getuser(),
+            max_reconnect=1000,
         )
         client.set_failover_timeout(3600)
         client.add_capability("PARTITION_AWARE")

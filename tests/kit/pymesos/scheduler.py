@@ -8,6 +8,7 @@ stdin, as lines of JSON with one key: {"launch": ["name", "text"]},
 stdin it leaves as one that will come back.
 """
 
+import getpass
 import json
 import sys
 import threading
@@ -126,7 +127,7 @@ class Told(Scheduler):
 
 def main():
     framework = {
-        "user": "root",
+        "user": getpass.getuser(),
         "name": "pymesos",
         "hostname": "localhost",
         "checkpoint": True,

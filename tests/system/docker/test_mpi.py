@@ -3,13 +3,14 @@
 import pytest
 
 from agent.isolation.network import namespaces
+from tests.kit.agent.dockerd import NEEDS
 from tests.kit.cluster import Cluster
 from tests.kit.local import Ended
 from tests.kit.mpi.image import IMAGE, PROGRAM, import_mpich
 from tests.kit.mpi.jobs import MPICH
 from tests.kit.mpi.programs import build
 
-pytestmark = pytest.mark.needs("mpiexec.hydra", "mpicc.mpich", "ldd")
+pytestmark = pytest.mark.needs(*NEEDS, "mpiexec.hydra", "mpicc.mpich", "ldd")
 
 
 def test_ranks_run_in_containers_of_an_image(dockerd, tmp_path):
