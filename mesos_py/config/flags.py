@@ -387,10 +387,14 @@ def table_of(env_prefix: str) -> str:
 
 
 def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
-    notes = [f"default: {each.default_text}"]
+    notes = []
+    if each.required:
+        notes.append("required")
+    elif each.default is not None and each.default_text:
+        notes.append(f"default: {each.default_text}")
     if env_prefix:
         notes.append(f"environment: {variable_of(env_prefix, each.name)}")
-    help_text = f"{each.help}  [{'; '.join(notes)}]"
+    help_text = f"{each.help}  [{'; '.join(notes)}]" if notes else each.help
     if each.kind.name == boolean.name:
         return click.option(
             f"--{each.name}/--no-{each.name}",

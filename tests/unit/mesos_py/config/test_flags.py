@@ -291,6 +291,7 @@ def test_help_shows_default_and_variable() -> None:
     assert "--offer-timeout DURATION How long an offer stands" in shown
     assert "[default: 30s; environment: MESOS_PY_MASTER_OFFER_TIMEOUT]" in shown
     assert "--verbose / --no-verbose" in shown
+    assert "default: (none)" not in shown
     assert shown.index("--ip") < shown.index("--port") < shown.index("--offer-timeout")
 
 
