@@ -15,6 +15,7 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.integration.agent.test_warden import POLITE, RUDE
 from tests.kit.agent.core import CAPABILITY, command, framework_info
 from tests.kit.agent.fake_master import (
+    USER,
     AgentProcess,
     FakeMaster,
     children_of,
@@ -125,7 +126,7 @@ def shell_started(program: str) -> pb.TaskInfo:
 
 
 async def test_kill_grace_did_nothing_for_shell_started_commands(master, agent):
-    master.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
+    master.framework = framework_info(CAPABILITY.TASK_KILLING_STATE, user=USER)
     master.run(shell_started(POLITE))
     await master.status("t", pb.TASK_RUNNING)
     await eventually((agent.sandbox("t") / "ready").exists)
@@ -138,7 +139,7 @@ async def test_kill_grace_did_nothing_for_shell_started_commands(master, agent):
 
 
 async def test_at_the_end_of_the_grace_the_whole_group_is_killed(master, agent):
-    master.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
+    master.framework = framework_info(CAPABILITY.TASK_KILLING_STATE, user=USER)
     master.run(shell_started(RUDE))
     await master.status("t", pb.TASK_RUNNING)
     await eventually((agent.sandbox("t") / "ready").exists)

@@ -11,6 +11,7 @@ import asyncio
 import contextlib
 import itertools
 import os
+import pwd
 import signal
 import sys
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -28,6 +29,8 @@ from tests.kit.forkserver import start_daemon
 from tests.kit.waiting import gone
 
 LIMIT_S: Final = 90.0
+# An agent without root can run tasks only as its own user.
+USER: Final = pwd.getpwuid(os.geteuid()).pw_name
 Call = agent_pb2.Call
 Event = agent_pb2.Event
 
@@ -48,7 +51,7 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         self.epoch = epoch
         self.ping_timeout_s = ping_timeout_s
         self.port = 0
-        self.framework = framework_info()
+        self.framework = framework_info(user=USER)
         # Answers to REGISTER that are not REGISTERED, and errors that end the stream.
         self.refusal: Event.Refused | None = None
         self.error: Exception | None = None
