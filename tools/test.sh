@@ -44,7 +44,8 @@ step() {
 }
 
 suite() {
-    step "$1" .venv/bin/python -m pytest -q --basetemp "$scratch/$1" "${selection[@]}" "${@:2}"
+    step "$1" .venv/bin/python -m pytest -q --no-fold-skipped --basetemp "$scratch/$1" \
+        "${selection[@]}" "${@:2}"
 }
 
 process_suite() {

@@ -283,7 +283,7 @@ def test_a_port_in_use_is_said(tmp_path):
     [
         (["--resources", "cpus:-1"], "cpus"),
         (["--resources", "nonsense"], "NAME:VALUE"),
-        (["--attributes", "a:{x,x}"], "twice"),
+        (["--attributes", "a:{x,x}"], "duplicate item"),
         (["--isolation", "posix,nonesuch"], "nonesuch"),
         (["--isolation", "posix,posix"], "twice"),
         (["--ip", "not-an-ip"], "not a valid IP address"),

@@ -3,6 +3,7 @@
 Each is answered with the field and the value at fault, and nothing is changed.
 """
 
+import getpass
 from collections.abc import Iterator
 from typing import Any
 
@@ -138,6 +139,7 @@ def test_a_call_that_cannot_be_is_refused_and_the_next_one_is_heard(raw, case):
 def test_a_kill_with_a_negative_grace(raw):
     offer = raw.offer()
     task = command_task("spared", "spared", offer, ["sleep", "600"], cpus=0.1)
+    task.command.user = getpass.getuser()
     raw.call(Call.ACCEPT, accept=Call.Accept(offer_ids=[offer.id], operations=[launch(task)]))
     raw.acknowledge(raw.status("spared"))
     running = raw.status("spared", count=2)
