@@ -38,6 +38,9 @@ _NO_ULIMIT: Final = (pb.RLimitInfo.RLimit.UNKNOWN, pb.RLimitInfo.RLimit.RLMT_AS)
 _LOG_FILES: Final = "3"
 # Drivers have their own rules. A leading slash would make it a bind mount.
 _VOLUME_NAME: Final = re.compile(r"[^/\0][^\0]*")
+# docker-init signals the whole group and stops the container when the shell exits. A trap makes the
+# shell wait for its child. Status 0 becomes 128 + SIGTERM, because the script did not complete.
+_TERM_TRAP: Final = "trap 'exit $(($? ? $? : 143))' TERM; "
 
 
 @dataclass(frozen=True)
@@ -142,11 +145,9 @@ def _environment(spec: ContainerSpec, name: str) -> dict[str, str]:
 def _command(command: pb.CommandInfo, *, has_init: bool) -> dict[str, Any]:
     """Translate the command as Mesos does: only a shell command replaces the entrypoint."""
     if command.shell or not command.HasField("shell"):
-        # docker-init signals the whole group and stops the container when the shell exits. The trap
-        # makes the shell wait for its child and exit with that status. Without an init, only the
-        # shell gets SIGTERM, so omit the trap and let it exec the program.
-        waiting = "trap exit TERM; " if has_init else ""
-        return {"entrypoint": ["/bin/sh"], "command": ["-c", waiting + command.value]}
+        # Without an init, only the shell gets SIGTERM, so let it exec the program.
+        trap = _TERM_TRAP if has_init else ""
+        return {"entrypoint": ["/bin/sh"], "command": ["-c", trap + command.value]}
     arguments = [command.value] if command.value else []
     arguments += command.arguments
     return {"command": arguments} if arguments else {}

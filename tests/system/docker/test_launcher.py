@@ -153,6 +153,16 @@ async def test_sigterm_reaches_the_program_behind_a_shell(here):
     assert here.output() == "on\ngot\n"
 
 
+@pytest.mark.parametrize(
+    ("interrupt", "expected"),
+    [("kill $$", 143), ("sh -c 'kill $PPID'", 143), ("sh -c 'kill $PPID; exit 3'", 3)],
+)
+async def test_a_script_interrupted_by_sigterm_does_not_succeed(here, interrupt, expected):
+    here.launcher.launch(container_spec(f"echo before; {interrupt}; echo after"))
+    assert await ended(here) == code(expected)
+    assert here.output() == "before\n"
+
+
 async def test_a_container_that_somebody_removes_has_ended_in_an_unknown_way(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
     await here.heard.until("started")

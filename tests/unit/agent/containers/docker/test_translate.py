@@ -82,7 +82,7 @@ def test_a_shells_text_replaces_the_entry_point():
     made = request(container_spec("echo $X"))
     assert made.config["entrypoint"] == ["/bin/sh"]
     # With the init in front, the shell waits for what it runs when both are asked to end.
-    assert made.config["command"] == ["-c", "trap exit TERM; echo $X"]
+    assert made.config["command"] == ["-c", "trap 'exit $(($? ? $? : 143))' TERM; echo $X"]
 
 
 @pytest.mark.parametrize(
