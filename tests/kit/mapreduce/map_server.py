@@ -7,6 +7,7 @@ with MapServer() as server:
 
 from __future__ import annotations
 
+import contextlib
 import re
 import socket
 import threading
@@ -77,7 +78,9 @@ class _Server(ThreadingHTTPServer):
 
     def end(self) -> None:
         for request in list(self._open):
-            request.shutdown(socket.SHUT_RDWR)
+            # The client or the handler's thread may have closed it already.
+            with contextlib.suppress(OSError):
+                request.shutdown(socket.SHUT_RDWR)
         self.server_close()
 
 
