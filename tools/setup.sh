@@ -101,7 +101,9 @@ candidates() {
         echo "$PYTHON"
         return
     fi
-    for name in python3 python3.11 python3.12 python3.13 python3.14 /usr/bin/python3; do
+    # The system Python comes first. It is an optimized build, unlike the default one of pyenv, and
+    # tasks that run as other users can execute it.
+    for name in /usr/bin/python3 python3 python3.11 python3.12 python3.13 python3.14; do
         command -v "$name" || true
     done
     ls -d "${PYENV_ROOT:-${HOME:-/nonexistent}/.pyenv}"/versions/3.*/bin/python3 2>/dev/null || true
@@ -157,7 +159,9 @@ install_package() {
     # The build back end is pinned like the rest, hence no isolated build with the newest one.
     "${pip[@]}" setuptools
     # compat: a plain path entry. The default, an import hook, costs every Python start 10-20 ms.
-    "${pip[@]}" --no-build-isolation --config-settings editable_mode=compat --editable '.[dev]'
+    "${pip[@]}" --no-compile --no-build-isolation --config-settings editable_mode=compat --editable '.[dev]'
+    # pip would compile on one core. Some packages ship files that are not valid Python.
+    "$VENV/bin/python" -m compileall -q -j 0 -x '/tests?/' "$VENV/lib" >/dev/null || true
 }
 
 # Many container images set PYTHONDONTWRITEBYTECODE, which makes every process recompile its imports:
