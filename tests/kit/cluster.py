@@ -29,7 +29,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit import transports
-from tests.kit.forkserver import start_daemon
+from tests.kit.forkserver import run_command, start_daemon
 from tests.kit.local import LIMIT_S, MESOS_PY, Ended, environment
 from tests.kit.waiting import until
 
@@ -370,12 +370,12 @@ class Cluster:
 
     def cli(self, *args: str, **options: Any) -> Ended:
         """Run a `mesos-py` command with this master to its end."""
-        ended = subprocess.run(
-            [*self.mesos_py, *args],
-            cwd=self.directory,
-            env={**environment(self.address), **options.pop("env", {})},
-            capture_output=True,
-            timeout=LIMIT_S,
-            **options,
-        )
+        argv = [*self.mesos_py, *args]
+        env = {**environment(self.address), **options.pop("env", {})}
+        if options:
+            ended = subprocess.run(
+                argv, cwd=self.directory, env=env, capture_output=True, timeout=LIMIT_S, **options
+            )
+        else:
+            ended = run_command(argv, self.directory, env, LIMIT_S)
         return Ended(ended.returncode, ended.stdout, ended.stderr)

@@ -1,6 +1,6 @@
-"""Start daemons from a fork server that has already imported their code.
+"""Start daemons and commands from a fork server that has already imported their code.
 
-Imports are most of the cost of a short cluster test. A forked daemon is still a separate
+Imports are most of the cost of a short cluster test. A forked command is still a separate
 process that runs the real command line. `pytest --exec-daemons` disables the fork server.
 """
 
@@ -11,6 +11,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Mapping, Sequence
@@ -19,7 +20,8 @@ from multiprocessing import forkserver
 from pathlib import Path
 from typing import Final, cast
 
-from tests.kit.local import LIMIT_S, MESOS_PY
+MESOS_PY: Final = (sys.executable, "-m", "mesos_py.cli")
+LIMIT_S: Final = 60.0
 
 _PRELOADED: Final = (
     __name__,
@@ -30,6 +32,9 @@ _PRELOADED: Final = (
     "mesos_py.election.zookeeper.contender",
     "agent.cli",
     "agent.app",
+    "mesos_py.cli.commands.cluster.agents",
+    "mesos_py.cli.commands.tasks.run",
+    "rich.table",
 )
 _CONTEXT: Final = multiprocessing.get_context("forkserver")
 # Empty until the server is started.
@@ -56,22 +61,43 @@ def start_daemon(
     argv: Sequence[str], log: Path, cwd: Path, env: Mapping[str, str]
 ) -> subprocess.Popen[bytes]:
     """Start a command with its output appended to `log`, by forking if that is equivalent."""
+    return _start(argv, (log, log), cwd, env)
+
+
+def run_command(
+    argv: Sequence[str], cwd: Path, env: Mapping[str, str], timeout_s: float = LIMIT_S
+) -> subprocess.CompletedProcess[bytes]:
+    """Run a command without input and capture its output, by forking if that is equivalent."""
+    with tempfile.TemporaryDirectory() as directory:
+        out, err = Path(directory, "stdout"), Path(directory, "stderr")
+        process = _start(argv, (out, err), cwd, env)
+        try:
+            code = process.wait(timeout_s)
+        finally:
+            process.kill()
+            process.wait()
+        return subprocess.CompletedProcess(argv, code, out.read_bytes(), err.read_bytes())
+
+
+def _start(
+    argv: Sequence[str], outputs: tuple[Path, Path], cwd: Path, env: Mapping[str, str]
+) -> subprocess.Popen[bytes]:
     program, args = tuple(argv[: len(MESOS_PY)]), argv[len(MESOS_PY) :]
-    with log.open("ab") as output:
+    with outputs[0].open("ab") as out, outputs[1].open("ab") as err:
         if program == MESOS_PY and _inherited_settings(env) == _server_settings:
-            return cast("subprocess.Popen[bytes]", _Forked(args, log, cwd, dict(env)))
+            return cast("subprocess.Popen[bytes]", _Forked(args, outputs, cwd, dict(env)))
         return subprocess.Popen(
-            argv, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=output, stderr=output
+            argv, cwd=cwd, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=err
         )
 
 
-def _run(args: Sequence[str], log: Path, cwd: Path, env: dict[str, str]) -> None:
+def _run(args: Sequence[str], outputs: Sequence[Path], cwd: Path, env: dict[str, str]) -> None:
     """Run `mesos-py` in the forked process."""
     from mesos_py.cli.main import main
 
-    with log.open("ab") as output:
-        os.dup2(output.fileno(), 1)
-        os.dup2(output.fileno(), 2)
+    for descriptor, path in enumerate(outputs, start=1):
+        with path.open("ab") as output:
+            os.dup2(output.fileno(), descriptor)
     os.chdir(cwd)
     os.environ.clear()
     os.environ.update(env)
@@ -80,15 +106,17 @@ def _run(args: Sequence[str], log: Path, cwd: Path, env: dict[str, str]) -> None
 
 
 class _Forked:
-    """A forked daemon, with the part of the Popen interface that tests use."""
+    """A forked command, with the part of the Popen interface that tests use."""
 
     # Starting a multiprocessing.Process polls all the others, which is not thread-safe.
     _lock: Final = threading.Lock()
 
-    def __init__(self, args: Sequence[str], log: Path, cwd: Path, env: dict[str, str]) -> None:
+    def __init__(
+        self, args: Sequence[str], outputs: Sequence[Path], cwd: Path, env: dict[str, str]
+    ) -> None:
         self.args = args
         self.returncode: int | None = None
-        self._process = _CONTEXT.Process(target=_run, args=(args, log, cwd, env), daemon=True)
+        self._process = _CONTEXT.Process(target=_run, args=(args, outputs, cwd, env), daemon=True)
         with self._lock:
             self._process.start()
         self.pid = cast(int, self._process.pid)

@@ -6,12 +6,10 @@ import json
 import os
 import select
 import subprocess
-import sys
 from pathlib import Path
 from typing import Any, Final
 
-MESOS_PY: Final = (sys.executable, "-m", "mesos_py.cli")
-LIMIT_S: Final = 60.0
+from tests.kit.forkserver import LIMIT_S, MESOS_PY, run_command
 
 
 def environment(master: str | None = None) -> dict[str, str]:
@@ -88,9 +86,9 @@ class Local:
 
     def json(self, *args: str) -> list[dict[str, Any]]:
         """The rows that a listing command prints."""
-        ended = self.cli(*args, "--json")
-        assert ended.code == 0, ended.err
-        rows: list[dict[str, Any]] = json.loads(ended.out)
+        ended = run_command([*MESOS_PY, *args, "--json"], self.directory, environment(self.master))
+        assert ended.returncode == 0, ended.stderr
+        rows: list[dict[str, Any]] = json.loads(ended.stdout)
         return rows
 
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import signal
 import socket
-import subprocess
-import sys
 from collections.abc import AsyncIterator, Sequence
 
 import pytest
@@ -19,6 +17,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import command
 from tests.kit.agent.fake_master import AgentProcess, FakeMaster, processes_of, running_agent
+from tests.kit.agent.host import run_agent
 from tests.kit.sdk.election import until
 from tests.kit.waiting import gone
 
@@ -300,12 +299,3 @@ def test_a_bad_flag_is_a_clear_error_and_leaves_nothing(flags, words, tmp_path):
     assert words in done.stderr
     assert "Traceback" not in done.stderr
     assert not work_dir.exists() or [p.name for p in work_dir.iterdir()] == ["lock"]
-
-
-def run_agent(*flags: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        [sys.executable, "-m", "mesos_py.cli", "agent", *flags],
-        capture_output=True,
-        text=True,
-        timeout=60,
-    )

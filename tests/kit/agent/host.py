@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import subprocess
-import sys
 from pathlib import Path
 from typing import Final
 
 from mesos_py.model.task_states import short_name
 from tests.kit.agent.fake_master import AgentProcess, FakeMaster
+from tests.kit.forkserver import MESOS_PY, run_command
 
 KEEP: Final = ("--tasks-on-exit", "keep")
 
@@ -53,9 +54,15 @@ class Host:
 
 
 def clean_up(work_dir: Path, how: str = "cleanup") -> subprocess.CompletedProcess[str]:
-    argv = [sys.executable, "-m", "mesos_py.cli", "agent", "--master", "127.0.0.1:1"]
-    argv += ["--work-dir", str(work_dir), "--recover", how]
-    return subprocess.run(argv, capture_output=True, text=True)
+    return run_agent("--master", "127.0.0.1:1", "--work-dir", str(work_dir), "--recover", how)
+
+
+def run_agent(*flags: str) -> subprocess.CompletedProcess[str]:
+    """Run an agent that is expected to exit by itself."""
+    done = run_command([*MESOS_PY, "agent", *flags], Path.cwd(), os.environ)
+    return subprocess.CompletedProcess(
+        done.args, done.returncode, done.stdout.decode(), done.stderr.decode()
+    )
 
 
 def warden_of(agent: AgentProcess) -> int:
