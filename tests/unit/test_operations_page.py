@@ -13,6 +13,8 @@ from master.flags import MasterFlags
 from mesos_py.cli.main import GROUP
 from mesos_py.config.flags import flags_of
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 NAMES = ("install", "upgrade", "backup", "maintenance", "troubleshooting")
 PAGE = "".join((ROOT / f"docs/operations/{name}.md").read_text() for name in NAMES)

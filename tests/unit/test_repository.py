@@ -13,6 +13,8 @@ from pathlib import Path
 import grimp
 import pytest
 
+pytestmark = pytest.mark.long
+
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("mesos_py", "master", "agent", "frameworks")
 GENERATED = "mesos_py/v1/"

@@ -12,6 +12,8 @@ from bench.mapreduce.meter import metered, subreaper
 from bench.mapreduce.variants import Environment, Variant
 from bench.processes import BenchFailed, Processes
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def sources(tmp_path, monkeypatch):
@@ -93,7 +95,6 @@ def test_a_pipeline_fails_with_any_of_its_programs(tmp_path, at):
         pipelines.run(stages, tmp_path / "out", tmp_path / "log")
 
 
-@pytest.mark.long
 def test_the_time_of_a_process_whose_parent_has_ended_counts():
     burn = "import time\nwhile time.process_time() < 0.3: pass"
     script = f'"{sys.executable}" -S -c "$0" >/dev/null & echo $!'

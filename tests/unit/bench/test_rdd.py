@@ -12,6 +12,8 @@ from bench.rdd import logistic, points, shuffles, tasks, variants
 from bench.rdd.programs import gradient, records
 from bench.rdd.variants import Environment, Runs, Variant
 
+pytestmark = pytest.mark.long
+
 
 def test_the_points_are_the_same_on_every_machine(tmp_path):
     text = points.write(tmp_path / "points", 100_000, 3)

@@ -21,6 +21,8 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import operator_pb2 as pb
 from tests.unit.mesos_py.cli import fake_master as fake
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def make_master() -> Iterator:

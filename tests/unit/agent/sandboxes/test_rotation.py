@@ -14,6 +14,8 @@ from agent.sandboxes.logfile import START, LogFile, RotationState, load_rotation
 from agent.sandboxes.rotation import Limits, Rotator, enforce_limits, rotate
 from mesos_py.telemetry.metrics import Metrics
 
+pytestmark = pytest.mark.long
+
 LIMITS = Limits(max_bytes=10_000, max_parts=2)
 
 
@@ -122,7 +124,6 @@ def test_a_follower_neither_misses_nor_repeats_a_line(log):
     assert seen == text(0, log.written)
 
 
-@pytest.mark.long
 def test_a_task_that_writes_all_the_time_loses_nothing_where_the_front_is_cut_off(
     tmp_path, lacking
 ):
@@ -268,7 +269,6 @@ def test_a_sweep_looks_at_all_and_touches_only_what_is_too_large(tmp_path):
 
 
 @pytest.mark.parametrize("parts", [1, 3])
-@pytest.mark.long
 def test_bursts_do_not_leave_more_than_the_cap(log, parts):
     limits = Limits(max_bytes=16_384, max_parts=parts)
     for lines in (20_000, 3000, 9000, 5000):

@@ -9,6 +9,8 @@ from mesos_py.testing.allocator_reserved_contract import AllocatorReservedContra
 from mesos_py.testing.allocator_rules_contract import AllocatorRulesContract
 from mesos_py.testing.allocator_volumes_contract import AllocatorVolumesContract
 
+pytestmark = pytest.mark.long
+
 # Four hundred steps of each of a dozen seeds.
 pytest.mark.long(AllocatorRulesContract.test_random_rules_are_kept_and_nobody_is_left_out)
 

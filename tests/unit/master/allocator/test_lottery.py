@@ -12,6 +12,8 @@ from mesos_py.allocation import AllocatorOptions, FrameworkRow
 from mesos_py.policy import RolePolicy
 from mesos_py.testing.allocator_harness import AllocatorHarness, only_hosts, winners
 
+pytestmark = pytest.mark.long
+
 # Chi-square that chance alone passes once in 10,000 times, by degrees of freedom.  Seeds
 # are fixed, so that a test that holds once holds always.
 CHANCE = {1: 15.1, 2: 18.4, 3: 21.1, 4: 23.5, 5: 25.7, 23: 55.0}
@@ -70,7 +72,6 @@ def chances(weights: list[float]) -> dict[str, float]:
 @pytest.mark.parametrize(
     "weights", [[1.0, 1.0, 1.0], [1.0, 2.0, 3.0], [0.1, 0.1, 0.8], [1.0, 1.0, 1.0, 1.0]]
 )
-@pytest.mark.long
 def test_orders_are_those_of_drawing_one_after_the_other_without_replacement(weights):
     expected = chances(weights)
     assert math.isclose(sum(expected.values()), 1)
@@ -90,7 +91,6 @@ def test_an_empty_drum_gives_nothing():
 # ---- The tree -----------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_agents_go_to_roles_by_weight_and_to_the_frameworks_of_a_role_equally():
     h = harness(seed=1)
     h.rule("heavy", weight=3.0)
@@ -100,7 +100,6 @@ def test_agents_go_to_roles_by_weight_and_to_the_frameworks_of_a_role_equally():
     assert fits(drawn(h, 8000), {"f": 3 / 8, "g": 3 / 8, "h": 1 / 4})
 
 
-@pytest.mark.long
 def test_chances_multiply_down_the_tree():
     h = harness(seed=2)
     h.rule("a", weight=2.0)
@@ -150,13 +149,11 @@ def preferred_by_both(kind) -> Counter:
     return drawn(h, 4000)
 
 
-@pytest.mark.long
 def test_a_preferred_agent_is_shared_by_weight_though_the_light_one_always_wants_it():
     assert fits(preferred_by_both(LotteryAllocator), {"heavy": 0.75, "light": 0.25})
     assert set(preferred_by_both(DrfAllocator)) == {"light"}
 
 
-@pytest.mark.long
 def test_tickets_of_those_who_cannot_use_an_agent_are_shared_by_the_others_by_weight():
     h = harness(seed=6)
     for role, weight in (("a", 1.0), ("b", 3.0), ("c", 20.0)):
@@ -167,7 +164,6 @@ def test_tickets_of_those_who_cannot_use_an_agent_are_shared_by_the_others_by_we
     assert fits(drawn(h, 4000), {"A": 0.25, "B": 0.75})
 
 
-@pytest.mark.long
 def test_whoever_wakes_up_together_is_drawn_by_weight_too():
     h = harness(seed=7)
     h.rule("a", weight=3.0)
@@ -273,7 +269,6 @@ def _and_back(h: AllocatorHarness):
     return grants
 
 
-@pytest.mark.long
 def test_a_weight_that_changes_counts_from_the_next_draw():
     h = harness(seed=8)
     h.framework("f", "r")
@@ -286,7 +281,6 @@ def test_a_weight_that_changes_counts_from_the_next_draw():
     assert fits(drawn(h, 2000), {"f": 0.5, "g": 0.5})
 
 
-@pytest.mark.long
 def test_a_role_that_appears_and_one_that_goes():
     h = harness(seed=9)
     h.framework("f", "r")

@@ -11,6 +11,8 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import World
 
+pytestmark = pytest.mark.long
+
 DOUBLES = [0.0, -0.0, 1.0, 0.1, -1.0, 1e-9, 1e300, math.nan, math.inf, -math.inf, 2.0**63]
 WHOLE = [0, 1, 2, 5, 80, 2**31 - 1]
 TEXTS = ["", "a", "*", ".", "a/b", "a\0b", "ü" * 200, "x" * 300, "\u202e", "cpus", "mem", "ports"]
@@ -154,7 +156,6 @@ def test_no_call_of_a_scheduler_raises_or_breaks_the_account(seed):
 
 
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.long
 def test_no_call_of_an_agent_raises_or_breaks_the_account(seed):
     world, (agent, other), framework, ids = scene()
     dice = Dice(seed, ids)

@@ -12,6 +12,8 @@ from master.registry.sqlite import NAME, SqliteStorage
 from mesos_py.errors import InvalidValue, Unavailable
 from tests.kit.master.storage_contract import StorageContract
 
+pytestmark = pytest.mark.long
+
 FIXTURES = Path(__file__).parents[3] / "fixtures"
 
 
@@ -163,7 +165,6 @@ async def test_a_file_that_somebody_holds_is_unavailable(storage, tmp_path):
     assert await read(tmp_path) == {}
 
 
-@pytest.mark.long
 async def test_the_log_does_not_grow_for_ever(storage, tmp_path):
     for n in range(300):
         await storage.write([{"agent/1": bytes([n % 256]) * 50_000}])

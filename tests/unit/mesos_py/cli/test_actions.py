@@ -8,6 +8,8 @@ from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.types_pb2 import TASK_FINISHED, TASK_KILLED, FrameworkID
 from tests.unit.mesos_py.cli import fake_master as fake
 
+pytestmark = pytest.mark.long
+
 F0 = f"{fake.CLUSTER}-0000"
 F1 = f"{fake.CLUSTER}-0001"
 

@@ -16,6 +16,8 @@ from mesos_py.v1.types_pb2 import (
 )
 from tests.unit.mesos_py.cli import fake_master as fake
 
+pytestmark = pytest.mark.long
+
 A0 = f"{fake.CLUSTER}-S0"
 F0 = f"{fake.CLUSTER}-0000"
 

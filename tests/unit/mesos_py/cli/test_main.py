@@ -23,6 +23,8 @@ from mesos_py.errors import (
 )
 from mesos_py.v1.types_pb2 import TaskID
 
+pytestmark = pytest.mark.long
+
 
 def commands_are(monkeypatch, **values: str) -> None:
     entries = [EntryPoint(name, value, main.GROUP) for name, value in values.items()]

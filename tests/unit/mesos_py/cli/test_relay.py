@@ -10,6 +10,8 @@ from mesos_py.errors import NotFound, NotLeader, Refused, Unavailable
 from mesos_py.v1 import operator_pb2 as pb
 from tests.unit.mesos_py.cli import fake_master as fake
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 async def opened():

@@ -10,6 +10,8 @@ from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1 import types_pb2
 from tests.unit.mesos_py.cli import fake_master as fake
 
+pytestmark = pytest.mark.long
+
 A0 = f"{fake.CLUSTER}-S0"
 DRAINING = types_pb2.DrainInfo(state=types_pb2.DRAINING)
 DRAINED = types_pb2.DrainInfo(state=types_pb2.DRAINED)

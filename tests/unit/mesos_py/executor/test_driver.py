@@ -21,6 +21,8 @@ from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.executor_pb2 import Call, Event
 from tests.kit.http.fake_agent import HttpFakeAgent
 
+pytestmark = pytest.mark.long
+
 PATIENCE_S = 10
 QUICK = LinkTimeouts(connect_s=5)
 
@@ -245,7 +247,6 @@ def test_lost_agent_with_checkpointing_is_waited_for(lasting_agent, started):
     assert known.task_id.value == "t1"
 
 
-@pytest.mark.long
 def test_agent_that_does_not_come_back_in_time_means_shutdown(make_agent, started):
     with make_agent(checkpoint=True, recovery_timeout_s=0.2) as agent:
         executor = Recorder()
@@ -268,7 +269,6 @@ def test_launch_said_again_after_a_lost_link_is_shown_once(lasting_agent, starte
     assert executor.next("launch_task")[0].task_id.value == "t2"
 
 
-@pytest.mark.long
 def test_agent_that_was_never_there_ends_run(agent, monkeypatch, started):
     agent.stop_server()
     monkeypatch.setattr(executor_link, "FIRST_CONTACT_S", 0.1)
@@ -367,7 +367,6 @@ ExecutorDriver(Once()).run()
 """
 
 
-@pytest.mark.long
 def test_executor_as_a_process_finds_its_agent_by_the_environment(agent):
     program = subprocess.Popen(
         [sys.executable, "-c", PROGRAM], env={"PYTHONPATH": ":".join(sys.path), **agent.environ}

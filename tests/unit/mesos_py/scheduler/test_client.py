@@ -19,6 +19,8 @@ from mesos_py.testing.fake_master import FakeMaster, update_event
 from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Call, Event
 
+pytestmark = pytest.mark.long
+
 QUICK = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02, connect_s=5)
 
 
@@ -171,7 +173,6 @@ async def test_error_of_the_master_is_raised_by_the_iteration_after_what_came_be
         client.kill_task("t1")
 
 
-@pytest.mark.long
 async def test_connect_timeout_names_what_was_tried():
     client = SchedulerClient(make_framework(), "127.0.0.1:1", timeouts=QUICK, connect_timeout_s=0.5)
 

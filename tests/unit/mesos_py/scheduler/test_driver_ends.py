@@ -16,6 +16,8 @@ from mesos_py.testing.fake_master import FakeMaster
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.sdk.scheduler_driver import PATIENCE_S, QUICK, Recorder, drivers_on
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def master():

@@ -15,6 +15,8 @@ from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.sdk.scheduler_driver import PATIENCE_S, QUICK, Recorder, drivers_on
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def master():
@@ -64,7 +66,6 @@ def test_silence_of_three_heartbeats_is_a_lost_link(started, master):
     scheduler.next("reregistered")
 
 
-@pytest.mark.long
 def test_master_that_accepts_and_never_answers_is_given_up(master):
     master.silent = True
     timeouts = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02, connect_s=0.05)
@@ -100,7 +101,6 @@ def test_master_that_does_not_lead_sends_on_to_the_one_that_does(master):
         assert driver.join(PATIENCE_S)
 
 
-@pytest.mark.long
 def test_masters_that_name_each_other_are_not_asked_without_a_pause():
     with FakeMaster() as one, FakeMaster() as two:
         one.does_not_lead(two.address)
@@ -117,7 +117,6 @@ def test_masters_that_name_each_other_are_not_asked_without_a_pause():
         assert len(one.calls) + len(two.calls) <= 5
 
 
-@pytest.mark.long
 def test_nobody_there_ends_run_with_the_addresses_and_reasons_when_a_limit_is_set():
     scheduler = Recorder()
     driver = SchedulerDriver(

@@ -20,6 +20,8 @@ from mesos_py.v1.scheduler_pb2 import Call, Event
 from tests.kit.master.raw_peers import RawScheduler
 from tests.kit.sdk.scheduler_driver import PATIENCE_S, QUICK, Recorder
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def master():
@@ -161,7 +163,6 @@ def test_silence_of_the_master_is_noticed_while_standing_by(instance, master):
     two.next("standby")
 
 
-@pytest.mark.long
 def test_a_standby_has_found_its_master_in_time(instance):
     one, two = Recorder(), Recorder()
     instance(one, "registered")

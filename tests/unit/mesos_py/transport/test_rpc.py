@@ -23,6 +23,8 @@ from mesos_py.formats import UnsupportedFormat
 from mesos_py.transport import rpc
 from mesos_py.version import VERSION
 
+pytestmark = pytest.mark.long
+
 LOOPBACK = "127.0.0.1"
 
 

@@ -19,6 +19,8 @@ from mesos_py.http.log_file import OwnLog
 from mesos_py.telemetry.metrics import Metrics
 from tests.kit.agent.core import AgentWorld, command
 
+pytestmark = pytest.mark.long
+
 
 class Place:
     """One sandbox and the endpoints over it."""

@@ -12,6 +12,8 @@ from mesos_py.v1.agent_operator_pb2 import Call, Response
 from tests.kit.agent.core import command
 from tests.kit.agent.http_app import JSON, SANDBOX, served
 
+pytestmark = pytest.mark.long
+
 PROTOBUF = {"Content-Type": "application/x-protobuf"}
 RECORDS = {"Content-Type": "application/recordio", "Message-Content-Type": "application/json"}
 NAMES = [name for name, _ in Call.Type.items() if name != "UNKNOWN"]

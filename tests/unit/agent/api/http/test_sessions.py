@@ -30,6 +30,8 @@ from tests.kit.agent.http_app import JSON, ServedAgent, served
 from tests.kit.agent.nested_calls import body
 from tests.kit.http.raw_http import Connection, Head, connected, request
 
+pytestmark = pytest.mark.long
+
 WITHIN_S = 60
 LAUNCH = "LAUNCH_NESTED_CONTAINER_SESSION"
 NAMES = ("c1", "s")

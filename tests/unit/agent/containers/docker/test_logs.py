@@ -6,6 +6,8 @@ from hypothesis import strategies as st
 
 from agent.containers.docker.logs import Entry, Frames, OutputFiles, Positions, TerminalFrames
 
+pytestmark = pytest.mark.long
+
 
 def frame(kind: int, text: bytes) -> bytes:
     return bytes([kind, 0, 0, 0]) + len(text).to_bytes(4, "big") + text

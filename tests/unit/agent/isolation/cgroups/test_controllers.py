@@ -21,6 +21,8 @@ from mesos_py.errors import InsufficientResources, InvalidValue
 from mesos_py.resources import Resources
 from tests.kit.agent.cgroup_tree import FakeTree, container
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def tree(tmp_path: Path) -> FakeTree:

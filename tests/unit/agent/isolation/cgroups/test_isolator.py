@@ -14,6 +14,8 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.cgroup_tree import FakeTree, container, facts
 
+pytestmark = pytest.mark.long
+
 OOM = {
     1: ("memory", "memory.oom_control", "oom_kill_disable 0\nunder_oom 0\noom_kill {}\n"),
     2: ("unified", "memory.events", "max 1\noom 1\noom_kill {}\n"),

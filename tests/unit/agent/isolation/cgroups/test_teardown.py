@@ -10,6 +10,8 @@ from agent.isolation.cgroups.teardown import CgroupKiller, remove
 from mesos_py.errors import Unavailable
 from tests.kit.agent.cgroup_tree import FakeTree
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture(params=[1, 2])
 def tree(tmp_path: Path, request: pytest.FixtureRequest) -> FakeTree:

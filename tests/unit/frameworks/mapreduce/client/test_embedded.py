@@ -18,6 +18,8 @@ from mesos_py.errors import MesosPyError, Unavailable
 from tests.kit.mapreduce.workers import JOB, FakeWorkers, job
 from tests.kit.waiting import until
 
+pytestmark = pytest.mark.long
+
 AGENTS = {"a1": Resources.of(cpus=4, mem=4096)}
 
 

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import pytest
+
 from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
+
+pytestmark = pytest.mark.long
 
 SMALL, LARGE, OTHER = 1, 2, 3
 

@@ -14,6 +14,8 @@ from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.data.input.listing import InputFile
 from frameworks.mapreduce.model.job import Piece
 
+pytestmark = pytest.mark.long
+
 LINES = {"mesos.streaming.records": "lines"}
 
 

@@ -22,6 +22,8 @@ from mesos_py.errors import PortInUse
 from tests.kit.mapreduce.workers import JOB, FakeWorkers, job, succeed
 from tests.kit.waiting import until
 
+pytestmark = pytest.mark.long
+
 
 class Served:
     """blocked: attempts of reduces run until they are killed."""
@@ -69,7 +71,6 @@ def served(tmp_path: Path) -> Iterator[Served]:
         yield served
 
 
-@pytest.mark.long
 def test_a_job_over_http_from_its_submission_to_its_history(served, tmp_path):
     spec = encode(job(tmp_path, maps=3))
     assert served.ask("POST", "/v1/jobs", spec) == (201, {"job_id": JOB})

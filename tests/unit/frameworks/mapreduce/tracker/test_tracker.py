@@ -26,6 +26,8 @@ from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.mapreduce.workers import JOB, FakeWorkers, Result, fail, job, succeed, written
 from tests.kit.waiting import until
 
+pytestmark = pytest.mark.long
+
 AGENTS = {"a1": Resources.of(cpus=4, mem=4096)}
 
 
@@ -380,7 +382,6 @@ def test_a_part_that_is_gone_is_made_again(tmp_path):
     assert sorted(written(spec)) == ["_SUCCESS", "part-00000"]
 
 
-@pytest.mark.long
 def test_many_jobs_at_once_all_end(cluster, tmp_path):
     specs = [job(tmp_path, f"job_20261128141500_{number:04}", maps=1) for number in range(1, 41)]
     with running(cluster, tmp_path) as tracker:

@@ -15,6 +15,8 @@ from frameworks.rdd.compute import hyperloglog
 from frameworks.rdd.compute.sampling import poisson
 from tests.kit.rdd.plain import PlainRunner
 
+pytestmark = pytest.mark.long
+
 
 class Late(PlainRunner):
     """Does not know a job yet when it is cancelled for the first time."""

@@ -20,6 +20,8 @@ from frameworks.rdd.executor.blocks import frames
 from tests.kit.rdd.plain import PlainRunner
 from tests.kit.rdd.world import World
 
+pytestmark = pytest.mark.long
+
 LOCK = threading.Lock()
 
 

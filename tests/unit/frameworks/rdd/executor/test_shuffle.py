@@ -15,6 +15,8 @@ from frameworks.rdd.errors import FetchFailed, Unstable
 from tests.kit.rdd.drivers import dependency, slices
 from tests.kit.rdd.tasks import Place
 
+pytestmark = pytest.mark.long
+
 GROUPS = Aggregator(lambda x: [x], lambda xs, x: [*xs, x], lambda xs, ys: xs + ys)
 
 

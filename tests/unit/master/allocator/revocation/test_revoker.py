@@ -8,6 +8,8 @@ from mesos_py.resources import Resources
 from mesos_py.testing.allocator_harness import winners
 from tests.kit.master.revocable import RevocableHarness, need, victims
 
+pytestmark = pytest.mark.long
+
 
 def full(tasks=8, **options):
     """An agent that `greedy` has filled; `f` wants something and has nothing."""

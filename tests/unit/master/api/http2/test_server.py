@@ -22,6 +22,8 @@ from mesos_py.v1 import (
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
+pytestmark = pytest.mark.long
+
 AGENT = pb.AgentInfo(
     hostname="a",
     resources=[pb.Resource(name="cpus", type=pb.Value.SCALAR, scalar=pb.Value.Scalar(value=2))],

@@ -11,6 +11,8 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import FakeAgent
 from tests.kit.master.scenes import LeaderScene, agent_record, recovered
 
+pytestmark = pytest.mark.long
+
 Event = agent_pb2.Event
 
 

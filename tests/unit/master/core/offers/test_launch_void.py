@@ -8,6 +8,8 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.scenes import PARTITION_AWARE, WHOLE, LaunchScene
 
+pytestmark = pytest.mark.long
+
 Operation = pb.Offer.Operation
 Reason = pb.TaskStatus
 MULTI_ROLE = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)

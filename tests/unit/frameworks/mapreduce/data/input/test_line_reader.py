@@ -10,6 +10,8 @@ from frameworks.mapreduce.data.files import Unreadable
 from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.model.job import Piece
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def memory():

@@ -20,6 +20,8 @@ from frameworks.mapreduce.model.messages import MapOutput, MapOutputs
 from mesos_py.errors import InvalidValue, Unavailable
 from tests.kit.mapreduce.map_server import MapServer
 
+pytestmark = pytest.mark.long
+
 PARTITION = 1
 LARGE = 10**8
 SMALL = 3000

@@ -17,6 +17,8 @@ from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.data.sort.runs import whole_lines
 from frameworks.mapreduce.model.job import JobSpec, Program
 
+pytestmark = pytest.mark.long
+
 MEMORY = 10**9
 
 
@@ -103,7 +105,6 @@ def test_each_partition_has_its_lines_sorted(places, memory, reduces, codec):
 
 @pytest.mark.parametrize("memory", [100_000, MEMORY])
 @pytest.mark.parametrize("combine", [None, counted])
-@pytest.mark.long
 def test_lines_that_come_again_are_kept_once(places, monkeypatch, memory, combine):
     monkeypatch.setattr(MapOutput, "SAMPLE_BYTES", 10_000)
     path, spills = places
@@ -124,7 +125,6 @@ def test_lines_that_come_again_are_kept_once(places, monkeypatch, memory, combin
         assert sum(map(len, found)) < sum(map(len, wanted))
 
 
-@pytest.mark.long
 def test_ten_thousand_partitions_need_no_file_each(places):
     path, spills = places
     job = spec(10_000)
@@ -162,7 +162,6 @@ def test_many_spills_are_merged_on_the_way(places, monkeypatch):
 
 
 @pytest.mark.parametrize("memory", [1, 30_000, MEMORY])
-@pytest.mark.long
 def test_combined_lines_have_the_same_sums(places, memory):
     path, spills = places
     job = spec(3)
@@ -188,7 +187,6 @@ def test_three_spills_are_combined_again(places, monkeypatch):
     ]
 
 
-@pytest.mark.long
 def test_a_combiner_may_change_keys_and_break_the_order(places, monkeypatch):
     monkeypatch.setattr(map_output, "COMBINED_BYTES", 1)
 

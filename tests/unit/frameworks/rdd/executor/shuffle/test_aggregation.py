@@ -10,6 +10,8 @@ from frameworks.rdd.compute.lineage import Aggregator, Ordering
 from frameworks.rdd.errors import Unstable
 from frameworks.rdd.executor.shuffle import aggregation
 
+pytestmark = pytest.mark.long
+
 LISTS = Aggregator(lambda x: [x], lambda xs, x: [*xs, x], operator.add)
 GROUPS = Aggregator(lambda x: [x], lambda xs, x: xs.append(x) or xs, lambda a, b: a.extend(b) or a)
 SUMS = Aggregator(lambda x: x, operator.add, operator.add)
@@ -41,7 +43,6 @@ def combined(pairs, how, limit, tmp_path, spills, *, of_combiners=False, batch=1
 
 
 @pytest.mark.parametrize("limit", [1 << 30, 20_000, 1])
-@pytest.mark.long
 def test_many_keys(tmp_path, spills, limit):
     pairs = [(f"key {number % 300}", number) for number in range(1500)]
     expected: dict = defaultdict(list)

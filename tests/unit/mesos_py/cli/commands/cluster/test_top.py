@@ -14,6 +14,8 @@ from mesos_py.v1.operator_pb2 import Response
 from tests.unit.mesos_py.cli import fake_master as fake
 from tests.unit.mesos_py.test_usage import container
 
+pytestmark = pytest.mark.long
+
 Usage = Response.GetUsage
 Container = AgentResponse.GetContainers.Container
 

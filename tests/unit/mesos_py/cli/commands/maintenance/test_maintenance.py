@@ -11,6 +11,8 @@ from mesos_py.v1.maintenance_pb2 import ClusterStatus, InverseOfferStatus, Sched
 from mesos_py.v1.types_pb2 import FrameworkID, MachineID, TimeInfo
 from tests.kit.master.operators import machine, window
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 def planned(master):

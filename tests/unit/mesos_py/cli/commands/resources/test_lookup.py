@@ -13,6 +13,8 @@ from mesos_py.v1.types_pb2 import TASK_FINISHED, AgentID
 from tests.kit.master.reserving import amount, by, volume
 from tests.unit.mesos_py.cli import fake_master as fake
 
+pytestmark = pytest.mark.long
+
 A0 = f"{fake.CLUSTER}-S0"
 A1 = f"{fake.CLUSTER}-S1"
 NODE = f"agent {A0} (host0)"

@@ -9,6 +9,8 @@ from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1 import types_pb2
 from tests.unit.mesos_py.cli import fake_master as fake
 
+pytestmark = pytest.mark.long
+
 F0 = f"{fake.CLUSTER}-0000"
 
 

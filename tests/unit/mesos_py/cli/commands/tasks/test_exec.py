@@ -19,6 +19,8 @@ from mesos_py.v1.types_pb2 import (
 from tests.unit.mesos_py.cli import fake_master as fake
 from tests.unit.mesos_py.cli.fake_agent import Data, FakeAgent
 
+pytestmark = pytest.mark.long
+
 
 @pytest.fixture
 async def agent(master) -> AsyncIterator[FakeAgent]:
