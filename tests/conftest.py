@@ -36,8 +36,8 @@ signal.signal(signal.SIGHUP, signal.SIG_DFL)
 os.environ["SSL_CERT_FILE"] = os.devnull
 
 # --- hypothesis ---------------------------------------------------------------------------------
-# HYPOTHESIS_PROFILE selects fast (make test-fast), ci (derandomized; make test), dev (random; the
-# default for plain pytest) or long.
+# HYPOTHESIS_PROFILE selects fast (make test-fast), ci (make test), full (make test-all), dev (the
+# default for plain pytest) or long. ci and full are derandomized.
 
 _SLOW_MACHINE = (HealthCheck.too_slow,)
 settings.register_profile(
@@ -46,7 +46,8 @@ settings.register_profile(
 settings.register_profile(
     "fast", settings.get_profile("dev"), max_examples=20, stateful_step_count=20
 )
-settings.register_profile("ci", settings.get_profile("dev"), derandomize=True, database=None)
+settings.register_profile("full", settings.get_profile("dev"), derandomize=True, database=None)
+settings.register_profile("ci", settings.get_profile("full"), max_examples=30)
 settings.register_profile(
     "long", settings.get_profile("dev"), max_examples=5000, stateful_step_count=200
 )

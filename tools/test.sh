@@ -8,7 +8,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 case "${1:-}" in
     fast) profile=fast selection=(-m 'not long and not extended') ;;
     default) profile=ci selection=(-m 'not extended') ;;
-    all) profile=ci selection=(--exec-daemons) ;;
+    all) profile=full selection=(--exec-daemons) ;;
     *) echo "usage: $0 fast|default|all [PYTEST ARGUMENT]..." >&2; exit 2 ;;
 esac
 readonly mode=$1 NO_TESTS_SELECTED=5 MAX_CORES=8

@@ -278,6 +278,7 @@ def test_the_demo_with_no_master_there_fails():
     assert "Traceback" not in ended.stderr
 
 
+@pytest.mark.extended
 def test_the_demo_on_a_cluster_that_is_too_small_says_why(tmp_path):
     argv = [*MESOS_PY, "local", "--resources", "cpus:0.1;mem:10", "--"]
     argv += [sys.executable, "-m", "examples.stdlib_census", "--patience", "3"]

@@ -424,6 +424,7 @@ def test_an_unmodified_mrjob_program_runs_on_the_cluster(cluster, tmp_path):
     assert mrjob_runs.lines(found) == mrjob_runs.lines(inline) == ['150\t"the"']
 
 
+@pytest.mark.extended
 def test_a_failing_mrjob_program_shows_its_traceback_from_the_cluster(cluster, served, tmp_path):
     (tmp_path / "text").write_text("good\npoison\n")
     homes.make(tmp_path / "hadoop", tracker=served.url)

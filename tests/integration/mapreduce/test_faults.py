@@ -181,6 +181,7 @@ def written(cluster, kind, attempt):
 
 
 @pytest.mark.parametrize("reduces", [0, 2])
+@pytest.mark.extended
 def test_of_twin_maps_each_part_is_there_once(cluster, reduces):
     """The last map reads nothing until it has a twin; then both go on at once."""
     # More than fits into a pipe.
@@ -212,6 +213,7 @@ def lines_of(spec, part):
 
 
 @pytest.mark.parametrize("reduces", [0, 2])
+@pytest.mark.extended
 def test_an_agent_that_was_cut_off_changes_nothing_when_it_is_back(tmp_path, reduces):
     """What ran there is done elsewhere and committed; then its attempts go on."""
     phase = "reduce" if reduces else "map"

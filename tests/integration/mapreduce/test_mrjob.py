@@ -66,6 +66,7 @@ def test_the_output_is_that_of_the_inline_runner(home, here, program, args):
     assert [path for path in (home / "fs").rglob("*") if path.is_file()] == []
 
 
+@pytest.mark.extended
 def test_counters_come_back(home, here):
     done = run("word_count", "hadoop", "b.txt", directory=here, home=home)
     assert lines(done)
@@ -85,6 +86,7 @@ def test_files_variables_and_setup_reach_the_tasks(home, here):
     ]
 
 
+@pytest.mark.extended
 def test_input_on_hdfs_and_output_kept_there(home, here):
     (home / "fs" / "books").mkdir()
     for name in ("a.txt", "b.txt"):
@@ -133,6 +135,7 @@ def test_a_job_ends_with_the_terminal_that_mrjob_gave_it(home, here):
     assert not (home / "fs" / "out").exists()
 
 
+@pytest.mark.extended
 def test_an_output_that_is_there_is_refused(home, here):
     (home / "fs" / "counted").mkdir()
     args = ["--output-dir", "hdfs:///counted", "b.txt"]

@@ -58,6 +58,7 @@ def test_one_per_agent_is_one_per_agent(cluster):
     assert (ended.code, "at most 1 on an agent; 2 agents have room for 2" in ended.err) == (5, True)
 
 
+@pytest.mark.extended
 def test_a_job_that_does_not_get_done_is_ended(cluster, program):
     """For its time is over; or for a rank, with a descriptor of two digits, that left early."""
     late, early = end(

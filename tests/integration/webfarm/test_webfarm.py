@@ -235,6 +235,7 @@ def test_a_balancer_that_is_killed_is_back_with_its_servers(farm):
     assert farm.log.count("instance launched") == 2
 
 
+@pytest.mark.extended
 def test_a_port_in_use_and_a_site_that_is_not_there_are_said_and_cost_nobody(farm, users):
     """The first instance meets a port that is held, wherever it goes.  Sites come by HTTP."""
     good = farm.site("good", "good")

@@ -212,7 +212,7 @@ class Machine(RuleBasedStateMachine):
 
 TestMachine = Machine.TestCase
 TestMachine.settings = settings(
-    max_examples=settings().max_examples * 3 // 2,  # 150 but in the fast profile
+    max_examples=settings().max_examples * 3 // 2,  # 150 in the full profile
     stateful_step_count=min(40, settings().stateful_step_count),
     deadline=None,
 )

@@ -31,7 +31,7 @@ EVERYBODY = {**BY_SHARES, "lottery": LotteryAllocator}
 # By shares all take turns; by lot somebody has bad luck now and then: 20 times the mean
 # once in half a billion draws.
 _SPREAD = {"drf": 2, "priority": 2, "lottery": 20}
-# The fast profile plays less of what is long.
+# Long scenarios are shorter in the fast and ci profiles.
 _WHOLE = settings().max_examples >= 100
 
 
@@ -102,7 +102,7 @@ def test_each_grant_goes_to_the_lowest_weighted_share_that_can_use_it(
 @pytest.mark.parametrize("name", BY_SHARES)
 def test_thousands_of_small_clusters_are_dealt_out_as_the_model_says_ties_included(name):
     checked = 0
-    clusters = (20 if _WHOLE else 5) * settings().max_examples  # 2,000 but in the fast profile
+    clusters = (20 if _WHOLE else 5) * settings().max_examples  # 2,000 in the full profile
     for seed in range(clusters):
         checked += dealt(name, seed)
     assert checked > clusters / 2, "too poor to show anything"
@@ -148,7 +148,7 @@ def happens(h: FairHarness, dice: random.Random) -> None:
 
 @pytest.mark.extended
 def test_100_000_random_events_keep_the_rules_and_leave_nobody_out():
-    # 100,000 but in the fast profile
+    # 100,000 in the full profile
     steps = (1000 if _WHOLE else 250) * settings().max_examples
     run = RandomRun(AllocatorHarness(DrfAllocator()), random.Random(1))
     run.go(steps)

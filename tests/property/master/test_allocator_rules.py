@@ -65,7 +65,7 @@ class PlainAllocator(DrfAllocator):
 @pytest.mark.parametrize("seed", range(8))
 def test_without_rules_grants_are_those_of_an_allocator_that_knows_none(seed):
     histories = []
-    steps = min(1000, 15 * settings().max_examples)  # 1,000 but in the fast profile
+    steps = min(1000, 15 * settings().max_examples)  # 1,000 in the full profile
     for make in (DrfAllocator, PlainAllocator):
         options = AllocatorOptions(policies={"s": RolePolicy(weight=2.0)}, seed=seed)
         h = AllocatorHarness(make(options), options)

@@ -286,7 +286,7 @@ def test_whatever_is_taken_back_is_above_a_guarantee_needed_and_of_use(seed, vic
 
 @pytest.mark.long
 def test_100_000_random_steps_keep_the_rules():
-    steps = 1000 * settings().max_examples  # 100,000 but in the fast profile
+    steps = 1000 * settings().max_examples  # 100,000 in the full profile
     kills = alone = 0
     for seed in range(max(1, steps // 2000)):
         campaign = Campaign(seed)

@@ -12,7 +12,9 @@ from tests.kit.chaos.workload import Plan
 pytestmark = pytest.mark.needs("root", "nft", "unshare", "nsenter", *zookeeper.NEEDS)
 
 
-@pytest.mark.parametrize(("masters", "zookeepers"), [(1, 0), (3, 3)])
+@pytest.mark.parametrize(
+    ("masters", "zookeepers"), [(1, 0), pytest.param(3, 3, marks=pytest.mark.extended)]
+)
 def test_without_faults_all_work_is_done_and_nothing_is_left(tmp_path, masters, zookeepers):
     plan = Plan("", "", short=40, long=2, seconds=0.2)
     # Nobody is to lose the lead, whatever else the machine does.

@@ -32,6 +32,7 @@ def cluster(dockerd: kit.PrivateDockerd, tmp_path: Path) -> Iterator[Compose]:
     assert {each["Name"] for each in client.networks()} == {"bridge", "host", "none"}
 
 
+@pytest.mark.extended
 def test_the_image_needs_no_root_and_says_whether_it_is_well(dockerd):
     image = dockerd.client.inspect_image(images.MESOS_PY)["Config"]
     assert image["User"] == "10001:10001"

@@ -103,6 +103,7 @@ def test_an_agent_cut_off_after_its_maps_costs_exactly_their_outputs(cluster, tr
     cluster.on_tracker(play)
 
 
+@pytest.mark.extended
 def test_a_twin_that_has_committed_stands_when_the_agent_of_the_other_one_is_back(cluster, tracker):
     """Which goes on behind the cut, and writes its part when the job is done already."""
     job = job_id(2)
@@ -134,6 +135,7 @@ def test_a_twin_that_has_committed_stands_when_the_agent_of_the_other_one_is_bac
     cluster.on_tracker(play)
 
 
+@pytest.mark.extended
 def test_a_link_cut_between_two_agents_costs_what_cannot_be_fetched(cluster, tracker):
     """Master and tracker see both of them all the time."""
     job = job_id(3)

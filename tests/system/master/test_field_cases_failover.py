@@ -128,6 +128,7 @@ def test_what_ended_while_its_agent_was_dead_is_told_and_not_run_again(tmp_path)
         cluster.prove()
 
 
+@pytest.mark.extended
 def test_a_full_disk_of_an_agent_costs_no_task_its_end(tmp_path):
     plan = Plan("", "", short=100_000, long=2, seconds=0.5)
     with ChaosCluster(tmp_path, plan, disks=["agent0"]) as cluster:

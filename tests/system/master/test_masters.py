@@ -163,6 +163,7 @@ def test_without_zookeeper_a_leader_that_is_asked_to_end_does_so_within_ten_seco
     masters.wait_for_leader(other_than=leader)
 
 
+@pytest.mark.extended
 def test_servers_of_zookeeper_are_replaced_one_after_the_other_under_running_tasks(tmp_path):
     with Masters(tmp_path, count=2, servers=3) as masters:
         masters.start_agent("a", **BACK_SOON)

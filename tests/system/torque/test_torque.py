@@ -124,6 +124,7 @@ def _many_at_once(batch: Batch) -> None:
     batch.wait_for_no_nodes()
 
 
+@pytest.mark.extended
 def test_each_part_may_be_killed(batch):
     """kill -9 of the wrapper, of the master, an agent, a node's daemon, the server: no job is
     lost, or runs twice at a time."""

@@ -6,6 +6,8 @@ from bench.revocation.scenario import EXPECTED, REACTIVE_S, WORKLOADS
 from bench.revocation.simulated import Simulation, options
 from master.allocator.drf import DrfAllocator
 
+pytestmark = pytest.mark.long
+
 CASES = [pytest.param(*key, id=f"{key[0]}: {key[1].name}") for key in EXPECTED]
 
 
@@ -20,7 +22,6 @@ def mean(values):
 
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
-@pytest.mark.long
 def test_without_revocation_the_reactive_one_waits_for_the_greedy_ones_tasks(scenario, reading):
     story = run(scenario, reading, revocation=False)
     least, average, most = EXPECTED[scenario, reading].without
@@ -32,7 +33,6 @@ def test_without_revocation_the_reactive_one_waits_for_the_greedy_ones_tasks(sce
     assert story.reactive()[0].start_s == 180
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
 def test_with_revocation_it_is_as_if_it_was_alone(scenario, reading):
     story = run(scenario, reading)
@@ -45,7 +45,6 @@ def test_with_revocation_it_is_as_if_it_was_alone(scenario, reading):
 
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
-@pytest.mark.long
 def test_no_more_is_killed_than_is_needed_and_nothing_after_the_first_round(scenario, reading):
     story = run(scenario, reading)
     expected = EXPECTED[scenario, reading]
@@ -70,7 +69,7 @@ def test_time_to_choose_what_to_give_up_is_added_to_the_first_tasks_only(grace_s
 
 @pytest.mark.parametrize("response_s", [0.5, 1.0, 5.0])
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
-@pytest.mark.long
+@pytest.mark.extended
 def test_frameworks_that_take_their_time_to_answer_cost_no_more_tasks(
     scenario, reading, response_s
 ):

@@ -14,8 +14,7 @@ from tests.property.master.model.leaders import LeaderRun
 
 STEPS: Final = 500
 PARTS: Final = 5
-# In so many everything is met that histories are meant to meet; in the 20 of the fast profile it
-# is a matter of luck.
+# Minimum number of histories that reliably reach every situation that the tests expect.
 ENOUGH: Final = 100
 
 
@@ -24,7 +23,7 @@ class Campaign:
 
     def __init__(self, kind: type[LeaderRun], variable: str) -> None:
         profile = settings()
-        self.histories = profile.max_examples
+        self.histories = max(profile.max_examples, ENOUGH)
         # What the histories met; "histories" counts them.
         self.met: Counter[str] = Counter()
         self._kind = kind
