@@ -237,6 +237,7 @@ def test_a_given_work_directory_keeps_sandboxes_and_logs(tmp_path):
     assert out.read_text() == "kept\n"
 
 
+@pytest.mark.extended
 def test_a_work_directory_can_be_used_again(tmp_path):
     for _ in range(2):
         with Local(tmp_path, "--agents", "1") as cluster:

@@ -125,6 +125,7 @@ def test_a_daemon_that_is_killed_and_comes_back_costs_no_attempt(patient_cluster
     cluster.settled()
 
 
+@pytest.mark.extended
 def test_a_tracker_that_is_killed_in_mid_commit_has_committed_each_part_once(tmp_path, monkeypatch):
     """First when it has written down which attempt it is, and nothing is moved, while a twin
     runs that cannot be told; its follower, when the part was moved and that is not written down."""

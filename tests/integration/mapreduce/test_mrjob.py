@@ -75,6 +75,7 @@ def test_counters_come_back(home, here):
     assert "\t\tMap input records=5\n" in counters
 
 
+@pytest.mark.extended
 def test_files_variables_and_setup_reach_the_tasks(home, here):
     (here / "wanted").write_text("The the\n")
     (here / "helper.sh").write_text("export GREETING=$BASE-from-setup\n")

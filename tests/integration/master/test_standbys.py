@@ -98,6 +98,7 @@ def test_three_instances_of_which_the_active_one_is_killed_each_time(
 
 
 @pytest.mark.only_over_grpc
+@pytest.mark.extended
 def test_an_active_instance_that_stands_still_is_replaced_and_stands_by_when_it_wakes(
     cluster: Cluster, framework_id: str, tmp_path: Path
 ) -> None:

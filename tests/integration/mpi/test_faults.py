@@ -57,6 +57,7 @@ def test_of_two_jobs_on_room_for_one_each_runs_in_turn(cluster, program):
             assert len(ended.out.splitlines()) == 8
 
 
+@pytest.mark.extended
 def test_offers_that_do_not_last_until_the_launcher_has_answered_are_gathered_again(
     cluster, program, tmp_path
 ):

@@ -58,6 +58,7 @@ def untouched(cluster: ChaosCluster) -> bool:
     return {f"long{number}.1" for number in range(BUSY.long)} <= running
 
 
+@pytest.mark.extended
 def test_a_leader_that_loses_zookeeper_stops_before_another_one_can_lead(tmp_path):
     with three_masters(tmp_path, zookeepers=3) as cluster:
         cluster.wait_until(lambda: untouched(cluster))

@@ -258,6 +258,7 @@ async def test_the_server_is_killed_in_the_middle_of_writing(tmp_path, path) -> 
         assert await stored(ensemble.url(path)) == list(prefixes(asked))[len(asked)]
 
 
+@pytest.mark.extended
 async def test_the_leader_of_three_servers_is_killed_in_the_middle_of_writing(
     tmp_path, path
 ) -> None:

@@ -41,6 +41,7 @@ def path(request: pytest.FixtureRequest) -> str:
     return f"/{request.node.originalname}"
 
 
+@pytest.mark.extended
 async def test_the_whole_ensemble_stands_still_and_goes_on(zk, path) -> None:
     async with contending(zk.url(path), SESSION_S, 5001) as first:
         await first.wait_for(LEADING)
