@@ -79,6 +79,7 @@ def test_idle_frameworks_absorb_cycles_a_newcomer_with_work_waits(seed, own_role
 @pytest.mark.parametrize("own_roles", [False, True])
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.long
+@pytest.mark.extended
 def test_idle_frameworks_absorb_cycles_one_that_worked_a_moment_ago_waits(seed, own_roles):
     dice = random.Random(seed)
     h = harness(seed=seed)
