@@ -14,7 +14,7 @@ _CHUNK: Final = 1 << 16
 
 class Proxy:
     """Forwards TCP from a port of its own to `target` ("host:port"); and from another one to
-    where that serves HTTP, if frameworks come that way (faces.py).
+    where that serves HTTP, if frameworks come that way (transports.py).
 
     `cut` breaks what is open and refuses what comes; `block` swallows everything in
     both directions and says nothing, like a network that drops packets; `restore` lets

@@ -92,7 +92,7 @@ def launch(*tasks: pb.TaskInfo) -> pb.Offer.Operation:
     return Operation(type=Operation.LAUNCH, launch=Operation.Launch(task_infos=tasks))
 
 
-# ---- Streams of tests.kit.core ----------------------------------------------
+# ---- Streams of tests.kit.master.core ---------------------------------------
 
 
 def statuses(framework: FakeFramework) -> list[pb.OperationStatus]:

@@ -3,7 +3,7 @@
     MASTER_CORE_HISTORY=1234:1000 pytest tests/property/master/test_core.py
 
 plays that one history (seed and number of steps) again; HYPOTHESIS_PROFILE=long plays
-thousands.  What must hold is in model_truth.py, model_offers.py and model_scheduler.py.
+thousands.  What must hold is in model/truth.py, model/offers.py and model/scheduler.py.
 """
 
 from __future__ import annotations

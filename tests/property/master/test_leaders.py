@@ -2,7 +2,7 @@
 
     MASTER_LEADERS_HISTORY=1234:500 pytest tests/property/master/test_leaders.py
 
-plays that one history again.  What must hold is in model_leaders.py, on top of what must
+plays that one history again.  What must hold is in model/leaders.py, on top of what must
 hold for one master alone.
 """
 

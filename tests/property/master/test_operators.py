@@ -2,7 +2,7 @@
 
     MASTER_OPERATORS_HISTORY=1234:500 pytest tests/property/master/test_operators.py
 
-plays that one history again.  What must hold is in model_operators.py, on top of what must
+plays that one history again.  What must hold is in model/operators.py, on top of what must
 hold for one master alone.
 """
 

@@ -1,7 +1,7 @@
 """A master with its agents, frameworks, operator and network, and all that can happen.
 
 What a step does depends on the number it is given and the state of the world alone
-(see model_history.py).  After each step everything is proved anew.
+(see model/history.py).  After each step everything is proved anew.
 """
 
 from __future__ import annotations
