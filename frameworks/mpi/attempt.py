@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import secrets
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Final
 
 from frameworks.common.gang import AgentSlots, scale_resources
@@ -221,24 +222,35 @@ class Attempt:
     async def _probe_agent(self, agent: Agent) -> None:
         """Probe an agent to detect its loss sooner than the master's one-minute timeout would."""
         assert self.job is not None
-        if not agent.port or not await is_reachable(agent, _PROBE_TIMEOUT_S):
-            return  # Not reachable from this host, so rely on the master.
-        last_seen_s = self._now_s()
-        while True:
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_PROBE_INTERVAL_S):
-                    await self._unexplained.wait()
-            # A stale event would turn this into a busy loop.
-            self._unexplained.clear()
-            timeout_s = 0.0 if self.job.unexplained else _AGENT_TIMEOUT_S
-            if await is_reachable(agent, _PROBE_TIMEOUT_S):
-                last_seen_s = self._now_s()
-                if self.job.unexplained:
-                    return
-            elif self._now_s() - last_seen_s >= timeout_s:
-                self.job.agent_lost(agent.agent_id, "stopped responding", self._now_s())
-                self.wakeup.set()
-                return
+        if agent.port:
+            probe = functools.partial(is_reachable, agent, _PROBE_TIMEOUT_S)
+            await wait_for_agent_loss(probe, self.job, self._unexplained, self._now_s)
+            self.job.agent_lost(agent.agent_id, "stopped responding", self._now_s())
+            self.wakeup.set()
+
+
+async def wait_for_agent_loss(
+    probe: Callable[[], Awaitable[bool]],
+    state: job.Job,
+    probe_now: asyncio.Event,
+    now_s: Callable[[], float],
+) -> None:
+    """Return when an agent stops responding. After a launcher failure, one failed probe suffices.
+
+    An agent that has never responded may just be unreachable from this host, so it is not lost.
+    """
+    last_seen_s: float | None = None
+    while True:
+        timeout_s = 0.0 if state.unexplained else _AGENT_TIMEOUT_S
+        if await probe():
+            last_seen_s = now_s()
+        elif last_seen_s is not None and now_s() - last_seen_s >= timeout_s:
+            return
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(_PROBE_INTERVAL_S):
+                await probe_now.wait()
+        # A stale event would turn this into a busy loop.
+        probe_now.clear()
 
 
 def host_names(agents: Sequence[Agent]) -> list[str]:
