@@ -31,9 +31,7 @@ check() {
         >"$(site_packages "$python")/overlay.pth"
     "$python" -c 'import sys, google.protobuf as p; assert "protobuf==" + p.__version__ in sys.argv' "$@"
 
-    # The excluded test quotes an error message of the pinned grpcio version.
-    "$python" -m pytest -q -p no:cacheprovider -m 'not long' \
-        -k 'not test_without_a_master_the_code_says_so' "${tests[@]}"
+    "$python" -m pytest -q -p no:cacheprovider -m 'not extended' "${tests[@]}"
     timeout 300 "$python" -m mesos_py.cli local --agents 1 -- sh -ec '
         "$0" -m mesos_py.cli run -- echo a task ran
         "$0" -m examples.custom_executor | grep "2,262 primes"' "$python"

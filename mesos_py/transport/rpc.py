@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import json
+import re
 import socket
 from collections.abc import AsyncIterator, Coroutine
 from dataclasses import dataclass
@@ -380,6 +381,8 @@ def _error_from_code(code: grpc.StatusCode, details: str, peer: str) -> errors.M
         case grpc.StatusCode.UNAVAILABLE:
             # gRPC nests its messages, with the OS error last.
             reason = message.rsplit("Failed to connect to remote host: ", 1)[-1]
+            # Older grpcio versions add the system call and errno.
+            reason = re.sub(r"^connect: (.*) \(\d+\)$", r"\1", reason)
             return errors.Unavailable(f"cannot reach {peer}: {reason}", address=peer)
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return errors.Unavailable(f"{peer} did not respond in time", address=peer)

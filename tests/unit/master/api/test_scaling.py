@@ -7,6 +7,7 @@ import pytest
 from master.api.metrics.role_metrics import share_families
 from master.api.v0.pages import Pages
 from mesos_py.resources.reservation_keys import Reservation
+from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.operators import machine, window
 from tests.kit.master.reserving import amount, volume
 from tests.unit.master.api.operator.test_service import Scene
@@ -36,7 +37,7 @@ def calls(size, agent_id, framework_id):
     """Yield (type, arguments) of calls that each name `size` things, then of the listings."""
     numbers = range(size)
     weights = [{"role": f"r{n}", "weight": n + 1} for n in numbers]
-    limits = [{"role": f"r{n}", "limits": {"cpus": {"value": 2}}} for n in numbers]
+    limits = [{"role": f"r{n}", "limits": {"cpus": pb.Value.Scalar(value=2)}} for n in numbers]
     owners = [{"role": f"own{n}", "policy": {"agents": [f"h{n}"]}} for n in numbers]
     # Before the rules: a simulated cycle checks every excluded framework on every free agent.
     yield "EXPLAIN", {"framework_id": {"value": framework_id}}

@@ -142,7 +142,7 @@ def test_an_error_that_is_not_ours_tells_its_type_only() -> None:
             "failed to connect to all addresses; last error: UNKNOWN: ipv4:127.0.0.1:1: "
             "Failed to connect to remote host: connect: Connection refused (111)",
             errors.Unavailable,
-            "cannot reach peer:1: connect: Connection refused (111)",
+            "cannot reach peer:1: Connection refused",
         ),
         (grpc.StatusCode.UNAVAILABLE, "Socket closed", errors.Unavailable, "peer:1"),
         (grpc.StatusCode.UNAVAILABLE, None, errors.Unavailable, "peer:1: no reason given"),
