@@ -266,6 +266,9 @@ def test_progress_is_what_the_program_has_read_and_all_of_it_is_not_the_end(
     said = attempts.until(Reported).running
     while said.status != "read" or said.counters[TASKS].get("MAP_INPUT_RECORDS") != 100:
         said = attempts.until(Reported).running
+    # The feeder can count the records of a chunk one report before it advances its position.
+    while count and not said.progress:
+        said = attempts.until(Reported).running
     assert said.progress == progress
 
 

@@ -160,13 +160,20 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         self.send(self.run_order(*tasks))
 
     def run_order(self, *tasks: pb.TaskInfo) -> Event:
-        order = Event.RunTasks(framework_info=self.framework, tasks=tasks)
+        order = Event.RunTasks(framework_info=self.framework, tasks=self._placed(tasks))
         return Event(type=Event.RUN_TASKS, run_tasks=order)
 
     def run_group(self, *tasks: pb.TaskInfo, new: str = "ex") -> None:
-        order = Event.RunTasks(framework_info=self.framework, tasks=tasks, group=True)
+        order = Event.RunTasks(framework_info=self.framework, tasks=self._placed(tasks), group=True)
         order.new_executors.add(value=new)
         self.send(Event(type=Event.RUN_TASKS, run_tasks=order))
+
+    def _placed(self, tasks: Sequence[pb.TaskInfo]) -> list[pb.TaskInfo]:
+        """Add the agent ID, which a real master requires and an HTTP executor must send back."""
+        placed = [pb.TaskInfo(agent_id=pb.AgentID(value=self.agent_id)) for _ in tasks]
+        for copy, task in zip(placed, tasks, strict=True):
+            copy.MergeFrom(task)
+        return placed
 
     def kill(self, task_id: str, grace_s: float | None = None) -> None:
         order = Event.KillTask(framework_id=self.framework.id, task_id=pb.TaskID(value=task_id))
