@@ -107,6 +107,7 @@ def test_custom_executor_shares_a_process_among_tasks_and_exchanges_messages(clu
     assert frameworks(cluster) == []
 
 
+@pytest.mark.extended
 def test_mapreduce_programs_write_what_pipelines_write(cluster, tmp_path):
     (tmp_path / "alpha.py").write_text("import beta\nimport sys\n\nprint(beta.x)\n")
     (tmp_path / "beta.py").write_text("from gamma import y\nx = y\n")

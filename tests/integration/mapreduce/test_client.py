@@ -228,6 +228,7 @@ def test_control_c_kills_the_job_says_so_and_leaves_nothing(cluster, tmp_path):
     until(lambda: cluster.json("tasks") == [])
 
 
+@pytest.mark.extended
 def test_a_job_goes_on_after_kill_9_of_its_tracker(cluster, tmp_path):
     go, begun = tmp_path / "go", tmp_path / "begun"
     mapper = f"sh -c 'touch {begun}; while [ ! -e {go} ]; do sleep 0.1; done; cat'"

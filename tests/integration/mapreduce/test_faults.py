@@ -105,6 +105,7 @@ def test_what_is_killed_with_a_worker_is_done_again(cluster, role):
 
 
 @pytest.mark.parametrize("who", ["agent", "master"])
+@pytest.mark.extended
 def test_a_daemon_that_is_killed_and_comes_back_costs_no_attempt(patient_cluster, who):
     """Once while maps run, once while reduces do; what ends meanwhile is told later."""
     cluster = patient_cluster

@@ -61,6 +61,7 @@ def test_a_tracker_that_is_killed_is_followed_by_one_that_goes_on(cluster, phase
     cluster.settled()
 
 
+@pytest.mark.extended
 def test_attempts_that_end_while_there_is_no_tracker_count(cluster):
     spec = cluster.wordcount(*TEXTS, gated="map", conf=ALONE)
     tracker = cluster.active(cluster.tracker())
@@ -104,6 +105,7 @@ def test_a_standby_takes_over(cluster):
     cluster.settled()
 
 
+@pytest.mark.extended
 def test_a_tracker_that_stood_still_changes_nothing_when_it_goes_on(cluster):
     """SIGSTOP; its successor does the job; then it wakes up."""
     spec = cluster.wordcount(*TEXTS, gated="reduce")
@@ -190,6 +192,7 @@ def test_an_agent_that_was_cut_off_and_is_back_changes_nothing(tmp_path):
         assert output(spec) == COUNTS
 
 
+@pytest.mark.extended
 def test_a_framework_that_was_removed_is_followed_by_another_one(cluster):
     """An operator has torn it down while no tracker was there: its tasks are gone."""
     spec = cluster.wordcount(*TEXTS, gated="reduce")

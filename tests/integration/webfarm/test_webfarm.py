@@ -299,6 +299,7 @@ async def test_another_server_behind_another_balancer(ground, tmp_path):
     assert state.record() is None
 
 
+@pytest.mark.extended
 def test_up_registers_again_after_removal_and_serves_odd_paths(farm, operator):
     site = farm.directory / 'a "b" ${HOME} [x]* #\\\nListen 1'
     site.mkdir()

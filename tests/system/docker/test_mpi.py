@@ -13,6 +13,7 @@ from tests.kit.mpi.programs import build
 pytestmark = pytest.mark.needs(*NEEDS, "mpiexec.hydra", "mpicc.mpich", "ldd")
 
 
+@pytest.mark.extended
 def test_ranks_run_in_containers_of_an_image(dockerd, tmp_path):
     """On the network of their hosts: here, that of the dockerd.  All that they say is heard, and
     how one of them ends."""

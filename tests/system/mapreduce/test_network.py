@@ -71,6 +71,7 @@ def assert_complete(spec: JobSpec) -> None:
     assert directory.joinpath("_SUCCESS").stat().st_mtime_ns >= max(parts)
 
 
+@pytest.mark.extended
 def test_an_agent_cut_off_after_its_maps_costs_exactly_their_outputs(cluster, tracker):
     """One of its maps goes on behind the cut, and has ended when the agent is heard of again."""
     job = job_id(1)

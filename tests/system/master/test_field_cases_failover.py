@@ -112,6 +112,7 @@ def test_20_failovers_of_master_and_scheduler_leave_long_tasks_alone(tmp_path):
         assert [run.task_id for run in cluster.runs() if "long" in run.task_id] == [*before]
 
 
+@pytest.mark.extended
 def test_what_ended_while_its_agent_was_dead_is_told_and_not_run_again(tmp_path):
     plan = Plan("", "", short=100_000, long=2, seconds=2.0)
     with ChaosCluster(tmp_path, plan, agents=1) as cluster:

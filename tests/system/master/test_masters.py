@@ -128,6 +128,7 @@ def test_without_zookeeper_nothing_is_decided_and_afterwards_all_goes_on(masters
         end(framework, running)
 
 
+@pytest.mark.extended
 def test_masters_are_replaced_one_after_the_other_under_running_tasks(masters):
     masters.start_agents("a", "b", **BACK_SOON)
     with Framework(masters.url) as framework:
@@ -154,6 +155,7 @@ def test_what_an_operator_was_told_is_known_to_every_later_leader(masters):
         leader.start()
 
 
+@pytest.mark.extended
 def test_without_zookeeper_a_leader_that_is_asked_to_end_does_so_within_ten_seconds(masters):
     leader = masters.leader()
     masters.zookeeper.kill()

@@ -28,6 +28,7 @@ def masters(tmp_path: Path, lacking: Callable[[str], NoReturn]) -> Iterator[Mast
 
 
 @pytest.mark.parametrize("library", [Scheduler, MesosHttpScheduler], ids=["pymesos", "mesoshttp"])
+@pytest.mark.extended
 def test_it_finds_the_next_master_and_its_tasks_go_on(
     masters: Masters, tmp_path: Path, library: type[Scheduler]
 ) -> None:

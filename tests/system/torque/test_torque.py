@@ -185,6 +185,7 @@ def _kill(batch: Batch, *names: str) -> None:
     until(come_again, LIMIT_S)
 
 
+@pytest.mark.extended
 def test_up_registers_again_after_the_framework_was_removed(batch):
     before = batch.framework_id
     batch.kill()

@@ -22,6 +22,7 @@ def mean(values):
 
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
+@pytest.mark.extended
 def test_without_revocation_the_reactive_one_waits_for_the_greedy_ones_tasks(scenario, reading):
     story = run(scenario, reading, revocation=False)
     least, average, most = EXPECTED[scenario, reading].without
@@ -34,6 +35,7 @@ def test_without_revocation_the_reactive_one_waits_for_the_greedy_ones_tasks(sce
 
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
+@pytest.mark.extended
 def test_with_revocation_it_is_as_if_it_was_alone(scenario, reading):
     story = run(scenario, reading)
     alone = run(scenario, reading, greedy=False).latencies()

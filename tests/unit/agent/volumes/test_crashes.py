@@ -157,6 +157,7 @@ def test_the_agent_dies_at_any_of_its_writes(fate, tmp_path, case, after):
 
 @pytest.mark.parametrize("case", ["destroy one", "anew and away"])
 @pytest.mark.long
+@pytest.mark.extended
 def test_the_agent_dies_at_any_write_of_the_start_after_that_too(fate, tmp_path, case):
     before, infos, then = CASES[case]
     for first in itertools.count():
