@@ -94,10 +94,11 @@ async def test_streams_and_plain_calls_share_a_connection(client):
     agent = await register(client.channel)
     framework = scheduler_pb2_grpc.SchedulerServiceStub(client.channel).Subscribe()
     await framework.write(subscription())
-    first = await framework.read()
-    assert first.events[0].type == scheduler_pb2.Event.SUBSCRIBED
-    while not any(e.type == scheduler_pb2.Event.OFFERS for e in (await framework.read()).events):
-        pass
+    batch = await framework.read()
+    assert batch.events[0].type == scheduler_pb2.Event.SUBSCRIBED
+    # The offer may be in the same batch.
+    while not any(e.type == scheduler_pb2.Event.OFFERS for e in batch.events):
+        batch = await framework.read()
     stub = operator_pb2_grpc.OperatorServiceStub(client.channel)
     answer = await stub.Execute(op.Call(type=op.Call.GET_AGENTS))
     assert [each.agent_info.hostname for each in answer.get_agents.agents] == ["a"]
