@@ -1,6 +1,8 @@
 """Apache's command: what agents fetch, and a shell that is no surprise to a shell."""
 
+import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -124,6 +126,11 @@ def test_a_port_that_is_in_use_has_a_code_of_its_own(tmp_path):
     assert run(tmp_path, "sh -c 'exit 7'") == 7
 
 
+def catches_sigterm(pid):
+    mask = Path(f"/proc/{pid}/status").read_text().partition("SigCgt:")[2].split()[0]
+    return int(mask, 16) >> (signal.SIGTERM - 1) & 1
+
+
 def test_it_serves_on_for_a_while_when_it_is_told_to_end(tmp_path):
     script = run_until_told(
         "sh -c 'trap \"exit 5\" USR1; touch up; while :; do sleep 0.01; done'", "USR1"
@@ -134,6 +141,8 @@ def test_it_serves_on_for_a_while_when_it_is_told_to_end(tmp_path):
     path = f"{tmp_path}:/usr/bin:/bin"
     process = subprocess.Popen(["sh", "-c", script], cwd=tmp_path, env={"PATH": path})
     until((tmp_path / "up").exists)
+    # The shell sets its trap after it has started the server.
+    until(lambda: catches_sigterm(process.pid))
     process.terminate()
     assert process.wait(30) == 5
     assert (tmp_path / "slept").read_text() == f"{LINGER_S:g}\n"
