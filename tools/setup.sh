@@ -153,14 +153,24 @@ make_venv() {
     "$python" -m venv --clear "$VENV"
 }
 
+pip_install() { "$VENV/bin/python" -m pip --disable-pip-version-check install -qq --no-compile "$@"; }
+
+# uv is ten times faster than pip but ignores pip's settings, so use it only with the default index.
+uv_install() {
+    ! "$VENV/bin/python" -m pip config list | grep -qE '\.(index-url|no-index)=' &&
+        pip_install --constraint constraints.txt uv &&
+        "$VENV/bin/uv" pip install --quiet --link-mode copy --python "$VENV/bin/python" "$@"
+}
+
 install_package() {
-    local pip=("$VENV/bin/python" -m pip --disable-pip-version-check install -qq --constraint constraints.txt)
-    say "installing mesos-py and its development tools into $VENV (a minute or two the first time)"
+    say "installing mesos-py and its development tools into $VENV"
     # The build back end is pinned like the rest, hence no isolated build with the newest one.
-    "${pip[@]}" setuptools
+    pip_install --constraint constraints.txt setuptools
     # compat: a plain path entry. The default, an import hook, costs every Python start 10-20 ms.
-    "${pip[@]}" --no-compile --no-build-isolation --config-settings editable_mode=compat --editable '.[dev]'
-    # pip would compile on one core. Some packages ship files that are not valid Python.
+    local args=(--constraint constraints.txt --no-build-isolation --config-settings editable_mode=compat
+                --editable '.[dev]')
+    uv_install "${args[@]}" || pip_install "${args[@]}"
+    # The installers would compile on one core. Some packages ship files that are not valid Python.
     "$VENV/bin/python" -m compileall -q -j 0 -x '/tests?/' "$VENV/lib" >/dev/null || true
 }
 
