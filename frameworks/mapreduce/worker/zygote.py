@@ -221,9 +221,11 @@ def main() -> None:
     """Run the zygote on the socket whose descriptor is the first argument."""
     processes.become_subreaper()
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    # Imports create little garbage, and collecting during them slows the start.
+    gc.disable()
     _preload()
-    gc.collect()
     gc.freeze()
+    gc.enable()
     server = _Server(socket.socket(fileno=int(sys.argv[1])))
     try:
         server.serve()
