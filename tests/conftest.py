@@ -79,8 +79,18 @@ def pytest_configure(config: pytest.Config) -> None:
     transports.choose(config.getoption("--transport"))
 
 
+def _mark_extended_variants(items: list[pytest.Item]) -> None:
+    """Mark the parameter sets that `extended_except` does not name as `extended`."""
+    for item in items:
+        marker = item.get_closest_marker("extended_except")
+        if marker is not None and not any(part in item.callspec.id for part in marker.args):
+            item.add_marker(pytest.mark.extended)
+
+
+@pytest.hookimpl(tryfirst=True)  # before -m deselects
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Run slow directories first, and deselect gRPC-only tests when running over HTTP."""
+    _mark_extended_variants(items)
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: not item.nodeid.startswith(SLOW_DIRECTORIES))
     if transports.is_http():
@@ -98,6 +108,7 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(20_000)
         gc.enable()
 
 

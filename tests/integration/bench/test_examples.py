@@ -40,6 +40,7 @@ def test_hello_runs_five_tasks_and_leaves_nothing(cluster):
     assert frameworks(cluster) == []
 
 
+@pytest.mark.extended
 def test_hello_without_a_cluster_ends_with_what_it_tried():
     ended = subprocess.run(
         [sys.executable, "-m", "examples.hello"],

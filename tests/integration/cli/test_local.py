@@ -51,6 +51,7 @@ def pids_below(pid: int) -> list[int]:
 @pytest.mark.parametrize(
     ("script", "code"), [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill $$", 143)]
 )
+@pytest.mark.extended_except("exit 7")
 def test_it_ends_as_its_command_ends(tmp_path, script, code):
     assert local(tmp_path, "--agents", "1", "--", "sh", "-c", script).code == code
 
@@ -100,6 +101,7 @@ def test_a_command_that_does_not_exist_is_said_before_anything_starts(tmp_path):
     assert ended.err == "mesos-py: error: COMMAND: 'no-such-program': no such program\n"
 
 
+@pytest.mark.extended
 def test_tasks_of_a_command_that_is_terminated_end_with_it(tmp_path):
     command = [*MESOS_PY, "run", f"echo $$ > {tmp_path}/pid; sleep 600"]
     argv = [*MESOS_PY, "local", "--agents", "1", "--", *command]
@@ -167,6 +169,7 @@ def read_until(terminal: int, wanted: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
+@pytest.mark.extended_except("15")
 def test_a_signal_ends_it_in_peace_with_tasks_running(tmp_path, number):
     with Local(tmp_path, "--agents", "2") as cluster:
         file = tmp_path / "pid"
@@ -208,6 +211,7 @@ def test_when_it_is_killed_outright_nothing_stays(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["master", "agent-2"])
+@pytest.mark.extended_except("agent")
 def test_a_daemon_that_dies_ends_it_and_the_end_of_its_log_is_shown(tmp_path, name):
     with Local(tmp_path, "--agents", "2") as cluster:
         (keeper,) = map(int, _children(cluster.process.pid))
@@ -228,6 +232,7 @@ def _children(pid: int) -> list[str]:
     return Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
 
 
+@pytest.mark.extended
 def test_a_given_work_directory_keeps_sandboxes_and_logs(tmp_path):
     with Local(tmp_path, "--agents", "1") as cluster:
         cluster.cli("run", "echo kept")
@@ -247,6 +252,7 @@ def test_a_work_directory_can_be_used_again(tmp_path):
 # --- resources ----------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_agents_of_one_machine_share_no_port(tmp_path):
     command = [*MESOS_PY, "agents", "--json"]
     text = "cpus:1;mem:64;ports:[20100-20199]"
@@ -278,6 +284,7 @@ def test_a_port_in_use_is_named(tmp_path):
     assert f"port {port} on 127.0.0.1 is in use" in ended.err
 
 
+@pytest.mark.extended
 def test_two_at_the_same_work_directory_do_not_disturb_each_other(tmp_path):
     with Local(tmp_path, "--agents", "1") as first:
         ended = local(tmp_path, "--work-dir", str(first.work_dir), "--", "true")
@@ -307,6 +314,7 @@ def test_an_agent_answers_at_its_host_name_and_is_selected_by_its_alias(tmp_path
         assert cluster.cli("drain", "agent-1").code == 0
 
 
+@pytest.mark.extended
 def test_warnings_about_flags_reach_the_terminal(tmp_path):
     flags = ["--master-flag=--quorum=2", "--master-flag=log-level=error"]
     flags += ["--agent-flag=quiet", "--agent-flag=log-format=json"]

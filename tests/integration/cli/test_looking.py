@@ -193,6 +193,7 @@ def test_kill_gives_the_grace_that_is_named(cluster, tmp_path):
     assert gone(int((tmp_path / "pid").read_text()))
 
 
+@pytest.mark.extended
 def test_ids_by_their_beginning_and_names_that_are_shared(cluster, tmp_path, go):
     runs = [
         cluster.start("run", "--name", "twin", "--cpus", "0.1", f"touch {tmp_path}/{n}; {go}")

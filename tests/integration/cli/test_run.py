@@ -97,6 +97,7 @@ def test_a_reader_that_goes_away_ends_the_task(cluster, tmp_path):
     ("command", "code"),
     [("true", 0), ("exit 7", 7), ("exit 255", 255), ("kill -9 $$", 137), ("kill $$", 143)],
 )
+@pytest.mark.extended_except("exit 7", "kill -9")
 def test_it_ends_as_its_command_ends(cluster, command, code):
     assert cluster.cli("run", command).code == code
 
@@ -187,6 +188,7 @@ def test_what_can_never_fit_is_explained_while_it_waits(cluster):
     process.communicate()
 
 
+@pytest.mark.extended
 def test_a_host_that_is_not_there_is_explained_too(cluster):
     ended = cluster.cli("run", "--host", "no-such-host", "--timeout", "8s", "true")
     assert ended.code == 124
@@ -275,6 +277,7 @@ def test_a_framework_that_is_torn_down_is_an_error(cluster, tmp_path):
     until(lambda: gone(pid))
 
 
+@pytest.mark.extended
 def test_tasks_of_a_run_that_is_killed_outright_end_soon(cluster, tmp_path):
     process, pid = running(cluster, tmp_path)
     process.kill()

@@ -167,6 +167,7 @@ time.sleep(600)
     assert "attempt_" in stopped
 
 
+@pytest.mark.extended
 def test_a_syntax_error_is_said_once_before_any_retry(cluster, tmp_path):
     (tmp_path / "m.py").write_text("def broken(:\n")
     words = ["-mapper", "python3 m.py", "-file", tmp_path / "m.py"]
@@ -184,6 +185,7 @@ def test_a_syntax_error_is_said_once_before_any_retry(cluster, tmp_path):
         (["-input", "in", "-mapper", "cat", "-D", "mapreduce.map.memory.mb=x"], "memory.mb"),
     ],
 )
+@pytest.mark.extended
 def test_what_cannot_run_is_refused_in_one_line_and_leaves_nothing(cluster, tmp_path, words, text):
     done = run(cluster, *words, "-output", tmp_path / "out")
     assert done.code in (1, 2)
@@ -275,6 +277,7 @@ def test_jobs_of_a_tracker_that_is_served(cluster, served, tmp_path):
     assert job_id in history.out.decode()
 
 
+@pytest.mark.extended
 def test_a_job_in_the_background_is_listed_and_killed(cluster, served, tmp_path):
     env = {"MESOS_PY_MAPREDUCE_TRACKER": served.url}
     words = ["-input", "in", "-output", tmp_path / "out", "-mapper", "sleep 600", "-background"]
@@ -415,6 +418,7 @@ def test_a_program_that_is_interrupted_ends_its_job(cluster, here, where):
 # ---- mrjob ---------------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_an_unmodified_mrjob_program_runs_on_the_cluster(cluster, tmp_path):
     (tmp_path / "text").write_text(TEXT)
     homes.make(tmp_path / "hadoop", master=cluster.master)

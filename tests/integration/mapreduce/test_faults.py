@@ -71,6 +71,7 @@ def all_failed(cluster, tracker, kind, count=1):
 
 
 @pytest.mark.parametrize("role", ["attempt", "zygote", "worker"])
+@pytest.mark.extended_except("worker")
 def test_what_is_killed_with_a_worker_is_done_again(cluster, role):
     """Once while maps run, once while reduces do."""
     spec = cluster.wordcount(*TEXTS, gated="map reduce", conf=NO_TWINS)
@@ -278,6 +279,7 @@ def test_outputs_of_an_agent_that_is_lost_are_made_again_and_no_others(tmp_path)
 # ---- A disk that is full ------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_where_the_disk_is_full_nothing_more_is_tried(cluster):
     """Another job has left the workers there; then one disk is full."""
     tracker = cluster.active(cluster.tracker())

@@ -175,6 +175,7 @@ def keys_and_seed(line):
         yield key, 1
 
 
+@pytest.mark.extended
 def test_each_key_is_there_once_whatever_the_seeds_of_hashes(shared):
     """Maps run on four agents, of which each has hashes of its own."""
     here = shared.directory()
@@ -305,6 +306,7 @@ def test_a_syntax_error_is_said_once_and_nothing_is_tried_again(shared):
 # ---- Rooms --------------------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_maps_of_one_job_do_not_keep_another_one_s_reduces_from_room(tmp_path):
     """Two cpus; a job without reduces fills them, then one with maps and early reduces comes."""
     with MapReduce(tmp_path) as cluster:
@@ -326,6 +328,7 @@ def test_maps_of_one_job_do_not_keep_another_one_s_reduces_from_room(tmp_path):
             cluster.settled(spec.job_id)
 
 
+@pytest.mark.extended
 def test_without_jobs_workers_are_released_and_nothing_is_launched(tmp_path):
     with MapReduce(tmp_path) as cluster:
         cluster.start_agents("a", "b")

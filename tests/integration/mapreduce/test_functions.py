@@ -149,6 +149,7 @@ def test_lines_of_any_bytes_come_through(jobs):
     assert sorted(b"".join(jobs.parts).split(b"\n")[:-1]) == sorted(lines)
 
 
+@pytest.mark.extended
 def test_a_reducer_need_not_take_all_values(jobs):
     def mapper(line):
         return [(line[:1], line)]

@@ -104,6 +104,7 @@ def test_an_interrupted_job_leaves_nothing(jobs):
     assert list((jobs.directory / "between").iterdir()) == []
 
 
+@pytest.mark.extended
 def test_many_files_are_many_maps(jobs):
     paths = [jobs.file(f"many/f{number:03}", f"{number}\n") for number in range(60)]
     outcome = jobs.run((str(Path(paths[0]).parent),), "cat", "cat", reduces=1)

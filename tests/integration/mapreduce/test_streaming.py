@@ -46,6 +46,7 @@ def test_word_count_is_what_a_pipeline_gives(jobs):
     assert list((jobs.directory / "between").iterdir()) == []
 
 
+@pytest.mark.extended
 def test_parts_of_many_reduces_are_together_what_one_gives(jobs):
     script = jobs.script(
         "sum.py",

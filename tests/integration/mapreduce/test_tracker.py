@@ -42,6 +42,7 @@ def test_words_are_counted(cluster):
 
 
 @pytest.mark.parametrize("phase", ["map", "reduce"])
+@pytest.mark.extended_except("reduce")
 def test_a_tracker_that_is_killed_is_followed_by_one_that_goes_on(cluster, phase):
     """Attempts of this phase run meanwhile: they are taken over, and not run again."""
     spec = cluster.wordcount(*TEXTS, gated=phase, conf=ALONE)
@@ -77,6 +78,7 @@ def test_attempts_that_end_while_there_is_no_tracker_count(cluster):
     assert [len(task.attempts) for task in tasks] == [1, 1, 1, 1]
 
 
+@pytest.mark.extended
 def test_files_are_removed_although_the_tracker_was_killed_when_the_job_had_ended(cluster):
     spec = cluster.wordcount(*TEXTS)
     tracker = cluster.active(cluster.tracker())
@@ -172,6 +174,7 @@ def test_of_twin_attempts_one_is_committed(cluster):
     cluster.settled()
 
 
+@pytest.mark.extended
 def test_an_agent_that_was_cut_off_and_is_back_changes_nothing(tmp_path):
     """Its attempts go on meanwhile, and have ended when it is heard of again."""
     with MapReduce(tmp_path, agent_ping_interval="1s", max_agent_ping_timeouts="2") as cluster:

@@ -79,6 +79,7 @@ def ring(size: int) -> list[str]:
 
 
 @pytest.mark.parametrize("size", [1, 7])
+@pytest.mark.extended_except("7")
 def test_a_ring_goes_round_at_several_sizes(cluster, mpi, program, size):
     options = ("-n", str(size), "--placement", "spread")
     ended = end_of(lambda: end(run(cluster, mpi, *options, program))[0])
@@ -145,6 +146,7 @@ def test_a_rank_that_ends_ends_the_job_and_is_named(cluster, mpi, program, tmp_p
     assert last.code == 128 + signal.SIGTERM, last
 
 
+@pytest.mark.extended
 def test_a_program_that_is_not_there_is_told(cluster, mpi):
     ended = end_of(lambda: end(run(cluster, mpi, "-n", "2", "/no/such/program"))[0])
     assert ended.code == 127
@@ -211,6 +213,7 @@ def test_a_hangup_ends_all(parts):
     assert (code, "interrupted by SIGHUP" in err) == (129, True), err
 
 
+@pytest.mark.extended_except("openmpi")
 def test_a_program_built_with_the_other_mpi_fails_and_names_its_backend(cluster, mpi, tmp_path):
     other = OPENMPI if mpi is MPICH else MPICH
     program = str(build(tmp_path, other.compiler))

@@ -207,6 +207,7 @@ def submit(cluster, *words):
     )
 
 
+@pytest.mark.extended
 def test_programs_end_as_they_say_and_leave_nothing_however_they_end(cluster):
     with submit(cluster, "x") as program:
         out, err = program.communicate(timeout=LIMIT_S)

@@ -80,6 +80,7 @@ def test_the_shell_has_a_session_and_runs_no_local_file(tmp_path):
     assert done.stdout == "Row(n=0)\n", done.stderr
 
 
+@pytest.mark.extended
 def test_engine_errors_are_one_line_and_program_errors_keep_their_traceback(tmp_path):
     (tmp_path / "job.py").write_text("import pyspark\npyspark.SparkContext('yarn')")
     done = rdd(tmp_path, "submit", "job.py")

@@ -112,6 +112,7 @@ def test_no_request_is_lost_from_six_servers_to_one_to_six_and_when_all_are_repl
     assert farm.balancer_counts()["hrsp_5xx"] == 0
 
 
+@pytest.mark.extended
 def test_servers_leave_before_their_room_does(ground, operator, farm, users):
     """The room of one of two is wanted by somebody who is owed more; then the agent of one is
     announced to be absent; then that of one is drained."""
@@ -151,6 +152,7 @@ def test_servers_leave_before_their_room_does(ground, operator, farm, users):
     assert "Preempted" not in farm.log
 
 
+@pytest.mark.extended
 def test_each_part_is_killed_in_turn():
     with Ground(agents=4) as ground, ground.farm() as farm:
         users = Users(farm.port)

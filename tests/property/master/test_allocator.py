@@ -178,6 +178,7 @@ def test_equal_agents_are_dealt_out_by_weight(weights, agents):
 
 
 @pytest.mark.parametrize("name", ["drf", "priority", "lottery"])
+@pytest.mark.extended_except("drf")
 def test_nobody_starves_under_constant_demand(name):
     for seed in range(settings().max_examples // 2):
         kept_waiting(name, seed)

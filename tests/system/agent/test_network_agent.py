@@ -172,6 +172,7 @@ async def test_a_task_goes_on_in_its_network_while_its_agent_is_away_and_is_take
     assert device_names() == PLAIN
 
 
+@pytest.mark.extended
 async def test_a_clean_up_removes_all_that_is_left_of_the_agent(here, master, tmp_path):
     flags = (*FLAGS, "--tasks-on-exit", "keep")
     agent = AgentProcess(master.address, tmp_path / "agent", *flags)
@@ -195,6 +196,7 @@ async def test_without_forwarding_the_agent_does_not_start_and_says_what_to_do(
     assert "sysctl -w net.ipv4.ip_forward=1" in agent.log.read_text()
 
 
+@pytest.mark.extended
 def test_run_asks_for_a_network_and_limits_on_the_command_line(here, tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", isolation="network,rlimits")

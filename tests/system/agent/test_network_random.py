@@ -117,6 +117,7 @@ class Lives:
 
 
 @pytest.mark.parametrize("seed", range(3))
+@pytest.mark.extended_except("0")
 def test_whatever_happens_each_container_has_what_is_its_own(here, seed):
     lives = Lives(seed)
     steps = [lives.start, lives.start, lives.end, lives.cleanup, lives.update, lives.restart]

@@ -105,6 +105,7 @@ async def test_what_was_taken_up_can_be_killed_and_measured(first, dockerd, tmp_
         assert (await second.heard.until("ended"))[2] == Exit(15)
 
 
+@pytest.mark.extended
 async def test_leftovers_of_this_agent_go_and_look_alikes_stay(first, dockerd, tmp_path):
     """Field case: containers of others were killed since their names began like ours."""
     await started(first, "sleep 1000", "mine")
@@ -258,6 +259,7 @@ async def test_a_launch_waits_for_a_dockerd_that_stands_still_and_runs_once(dock
         assert here.orphans == 0
 
 
+@pytest.mark.extended
 async def test_tasks_that_dockerd_takes_with_it_are_told_when_it_is_back(own_dockerd, tmp_path):
     async with rig(own_dockerd, tmp_path / "agent", timeout_s=2) as here:
         await started(here, COUNT, "c1")

@@ -75,6 +75,7 @@ def test_one_master_leads_and_the_others_send_everybody_to_it(masters):
 
 
 @pytest.mark.parametrize("how", ["kill", "stop"])
+@pytest.mark.extended_except("kill")
 def test_when_the_leader_goes_the_next_one_takes_over_and_no_task_is_touched(masters, how):
     masters.start_agents("a", "b", **BACK_SOON)
     with Framework(masters.url) as framework:
@@ -183,6 +184,7 @@ def test_servers_of_zookeeper_are_replaced_one_after_the_other_under_running_tas
             end(framework, running)
 
 
+@pytest.mark.extended
 def test_commands_outlast_an_election_that_exceeds_their_timeout(tmp_path):
     with Masters(tmp_path, count=2, zk_session_timeout="16s") as masters:
         masters.start_agent("a", **BACK_SOON)

@@ -243,6 +243,7 @@ async def _until_confirmed(confirmed: list[int], more: int) -> None:
             await asyncio.sleep(0.005)
 
 
+@pytest.mark.extended
 async def test_the_server_is_killed_in_the_middle_of_writing(tmp_path, path) -> None:
     asked: list[Operation] = []
     confirmed: list[int] = []

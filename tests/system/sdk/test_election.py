@@ -499,6 +499,7 @@ async def test_agents_and_commands_find_the_master(zk, path, tmp_path) -> None:
         await asyncio.to_thread(keeps_its_link)
 
 
+@pytest.mark.extended
 async def test_a_detector_finds_the_leader_after_zookeeper_is_rebuilt(tmp_path) -> None:
     with Ensemble(tmp_path, 1) as ensemble:
         url = ensemble.url("/mesos")

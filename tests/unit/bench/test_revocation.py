@@ -88,5 +88,6 @@ def test_the_greedy_one_keeps_what_it_is_guaranteed():
     assert mean(used) >= 7.9
 
 
+@pytest.mark.extended
 def test_the_same_run_is_the_same_story():
     assert run("B", WORKLOADS[1]).runs == run("B", WORKLOADS[1]).runs

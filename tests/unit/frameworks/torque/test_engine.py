@@ -387,6 +387,7 @@ def test_a_new_subscription_makes_offers_void(scene):
 @pytest.mark.parametrize("come_first", [True, False])
 @pytest.mark.parametrize("after_s", [0.2, 3.0])
 @pytest.mark.long
+@pytest.mark.extended_except("3.0-True")
 def test_nodes_that_die_at_once_are_not_started_in_a_loop(scene, after_s, come_first):
     """Whatever agents they are on, and also if they are there for a moment."""
     scene.batch.submit("1")

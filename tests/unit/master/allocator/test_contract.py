@@ -1,4 +1,5 @@
 import pytest
+from hypothesis import settings
 
 from master.allocator.drf import DrfAllocator
 from master.allocator.lottery import LotteryAllocator
@@ -11,26 +12,26 @@ from mesos_py.testing.allocator_volumes_contract import AllocatorVolumesContract
 
 pytestmark = pytest.mark.long
 
-# Four hundred steps of each of a dozen seeds.
-pytest.mark.long(AllocatorRulesContract.test_random_rules_are_kept_and_nobody_is_left_out)
 
-
-class TestDrf(
+class Contract(
     AllocatorContract, AllocatorRulesContract, AllocatorReservedContract, AllocatorVolumesContract
 ):
+    # `make test-all` runs all seeds.
+    if settings().max_examples < 100:
+        seeds = AllocatorContract.seeds[:1]
+        ruled_seeds = AllocatorRulesContract.ruled_seeds[:3]
+
+
+class TestDrf(Contract):
     def make(self, options: AllocatorOptions) -> Allocator:
         return DrfAllocator(options)
 
 
-class TestLottery(
-    AllocatorContract, AllocatorRulesContract, AllocatorReservedContract, AllocatorVolumesContract
-):
+class TestLottery(Contract):
     def make(self, options: AllocatorOptions) -> Allocator:
         return LotteryAllocator(options)
 
 
-class TestPriority(
-    AllocatorContract, AllocatorRulesContract, AllocatorReservedContract, AllocatorVolumesContract
-):
+class TestPriority(Contract):
     def make(self, options: AllocatorOptions) -> Allocator:
         return PriorityAllocator(options)

@@ -148,6 +148,7 @@ async def standing(agent: ServedAgent, executors: Executors) -> object:
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
+@pytest.mark.extended_except("1")
 async def test_requests_of_every_kind(agent: ServedAgent, seed: int) -> None:
     dice = random.Random(seed)
     known = endpoints(dice)

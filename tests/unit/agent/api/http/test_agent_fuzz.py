@@ -71,6 +71,7 @@ def altered(dice, text):
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
+@pytest.mark.extended_except("1")
 async def test_calls(agent, seed):
     dice = random.Random(seed)
     fuzz = Fuzz(dice, ids=["F1", "t1", "c1", SANDBOX])

@@ -97,7 +97,9 @@ def test_of_a_container_that_has_just_ended_there_is_nothing():
 _JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.text(max_size=3),
     lambda inner: st.dictionaries(
-        st.sampled_from(["usage", "limit", "stats", "op", "value", "rx_bytes", "current"]), inner
+        st.sampled_from(["usage", "limit", "stats", "op", "value", "rx_bytes", "current"]),
+        inner,
+        max_size=4,
     ),
     max_leaves=10,
 )

@@ -380,6 +380,7 @@ def check_health(world, well, steps):
 
 @pytest.mark.parametrize("restart", [False, True])
 @pytest.mark.long
+@pytest.mark.extended_except("True")
 def test_an_outside_failure_costs_one_instance_however_long_it_lasts(restart):
     world = World(wanted=3).steps(3)
     world.ill = {1}

@@ -168,6 +168,7 @@ async def standing(master: HttpMaster) -> list[bytes]:
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
+@pytest.mark.extended_except("1")
 async def test_requests_of_every_kind(master: HttpMaster, seed: int) -> None:
     dice = random.Random(seed)
     known = endpoints(master, dice)

@@ -105,6 +105,7 @@ def test_each_partition_has_its_lines_sorted(places, memory, reduces, codec):
 
 @pytest.mark.parametrize("memory", [100_000, MEMORY])
 @pytest.mark.parametrize("combine", [None, counted])
+@pytest.mark.extended_except("counted")
 def test_lines_that_come_again_are_kept_once(places, monkeypatch, memory, combine):
     monkeypatch.setattr(MapOutput, "SAMPLE_BYTES", 10_000)
     path, spills = places
@@ -125,6 +126,7 @@ def test_lines_that_come_again_are_kept_once(places, monkeypatch, memory, combin
         assert sum(map(len, found)) < sum(map(len, wanted))
 
 
+@pytest.mark.extended
 def test_ten_thousand_partitions_need_no_file_each(places):
     path, spills = places
     job = spec(10_000)
@@ -161,7 +163,7 @@ def test_many_spills_are_merged_on_the_way(places, monkeypatch):
     assert contents(path, job, segments) == due(lines, job)
 
 
-@pytest.mark.parametrize("memory", [1, 30_000, MEMORY])
+@pytest.mark.parametrize("memory", [pytest.param(1, marks=pytest.mark.extended), 30_000, MEMORY])
 def test_combined_lines_have_the_same_sums(places, memory):
     path, spills = places
     job = spec(3)
