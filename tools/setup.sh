@@ -157,7 +157,7 @@ pip_install() { "$VENV/bin/python" -m pip --disable-pip-version-check install -q
 
 # uv is ten times faster than pip but ignores pip's settings, so use it only with the default index.
 uv_install() {
-    ! "$VENV/bin/python" -m pip config list | grep -qE '\.(index-url|no-index)=' &&
+    ! "$VENV/bin/python" -m pip config list | grep -qE '\.(no-)?index[-=]' &&
         pip_install --constraint constraints.txt uv &&
         "$VENV/bin/uv" pip install --quiet --link-mode copy --python "$VENV/bin/python" "$@"
 }
