@@ -115,10 +115,14 @@ async def test_a_file_that_was_there_is_waited_for_when_it_is_not(master, opened
 
 
 async def test_a_file_that_never_comes_is_given_up(master, opened, monkeypatch):
-    monkeypatch.setattr(relay, "PATIENCE_S", 0.05)
+    # The timeout expires with the third read, however long the reads take.
+    loop = asyncio.get_running_loop()
+    real_time = loop.time
+    monkeypatch.setattr(relay, "PATIENCE_S", 3600)
+    monkeypatch.setattr(loop, "time", lambda: real_time() + 3600 * (len(master.reads) >= 3))
     with pytest.raises(NotFound):
         await read(opened(master), known=True)
-    assert len(master.reads) > 1
+    assert len(master.reads) == 3
 
 
 async def test_a_reader_that_is_cancelled_leaves_nothing(master, opened):
