@@ -153,7 +153,9 @@ async def test_one_that_does_not_come_back_in_time_is_ended(master, host):
     await host.start("--executor-reregistration-timeout", "100ms")
     lost = await master.status("a", pb.TASK_LOST)
     assert lost.reason == pb.TaskStatus.REASON_EXECUTOR_REREGISTRATION_TIMEOUT
-    await master.call(agent_pb2.Call.EXECUTOR_EXITED)
+    # If it exited before the agent re-registered, the registration omits it instead.
+    if (await master.registered(2)).executors:
+        await master.call(agent_pb2.Call.EXECUTOR_EXITED)
     assert not processes_of("ex")
 
 
