@@ -55,6 +55,7 @@ def test_hello_without_a_cluster_ends_with_what_it_tried():
     assert "127.0.0.1:1" in ended.stderr
 
 
+@pytest.mark.extended
 def test_batch_retries_limits_and_sums_up(cluster, tmp_path):
     commands = tmp_path / "commands.txt"
     commands.write_text(

@@ -85,6 +85,7 @@ def test_a_task_that_is_lost_with_its_agent_has_code_4(hasty):
     until(lambda: hasty.strays() == [])
 
 
+@pytest.mark.extended
 def test_a_task_that_is_lost_can_be_run_again_elsewhere(hasty, tmp_path):
     first = hasty.start_agent("first")
     command = f"echo attempt $MESOS_PY_ATTEMPT; {holding(tmp_path)}"

@@ -133,6 +133,7 @@ def test_ctrl_c_in_a_terminal_is_the_commands_to_act_on(tmp_path):
     ("command", "sign", "code"),
     [([], b"Ctrl-C to stop", 0), (["--", "sh", "-c", "echo up; exec sleep 600"], b"up", 129)],
 )
+@pytest.mark.extended
 def test_a_terminal_that_is_closed_ends_everything(tmp_path, command, sign, code):
     pid, terminal = in_a_terminal(tmp_path, "--agents", "1", *command)
     try:
@@ -301,6 +302,7 @@ def test_impossible_numbers_are_bad_input(tmp_path, args):
 # --- host names, flags and the working directory --------------------------------
 
 
+@pytest.mark.extended
 def test_an_agent_answers_at_its_host_name_and_is_selected_by_its_alias(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]

@@ -104,6 +104,7 @@ def test_an_interrupted_follower_has_code_130_and_says_nothing(cluster, tmp_path
 
 
 @pytest.mark.parametrize("path", ["../../x", "/etc/passwd", "none"])
+@pytest.mark.extended_except("../")
 def test_only_files_of_the_sandbox_can_be_read(cluster, path):
     cluster.cli("run", "--name", "boxed", "true")
     ended = cluster.cli("logs", "boxed-", "--file", path)

@@ -132,6 +132,7 @@ def test_a_failing_program_is_shown_first_and_the_output_is_gone(cluster, tmp_pa
     assert hidden(tmp_path) == []
 
 
+@pytest.mark.extended
 def test_the_cause_comes_first_and_siblings_are_listed_as_stopped_because_of_it(cluster, tmp_path):
     (tmp_path / "in").mkdir()
     for number in range(8):
@@ -205,6 +206,7 @@ def test_without_a_master_nothing_is_begun(tmp_path):
     assert [path.name for path in tmp_path.iterdir()] == ["in"]
 
 
+@pytest.mark.extended
 def test_an_output_that_is_there_is_refused(cluster, tmp_path):
     (tmp_path / "out").mkdir()
     done = run(cluster, "-input", "in", "-output", tmp_path / "out", "-mapper", "cat")
@@ -255,6 +257,7 @@ def test_a_job_goes_on_after_kill_9_of_its_tracker(cluster, tmp_path):
 # ---- A tracker that is served --------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_jobs_of_a_tracker_that_is_served(cluster, served, tmp_path):
     env = {"MESOS_PY_MAPREDUCE_TRACKER": served.url}
     words = ["-input", "in", "-output", tmp_path / "out", *WORDS]

@@ -83,6 +83,7 @@ def test_separators_for_programs_do_not_change_what_functions_say_to_each_other(
     assert jobs.text.splitlines() == expected_counts()
 
 
+@pytest.mark.extended
 def test_keys_and_values_of_all_kinds_meet_whatever_the_seed_of_hashes(tmp_path):
     """Each map has another one, as it would on machines of a cluster."""
     program = """

@@ -61,6 +61,7 @@ def run(data, words):
     ],
     ids=["line ends", "map only", "aggregate", "offsets", "separators", "key-value", "combiner"],
 )
+@pytest.mark.extended_except("line ends", "aggregate", "combiner")
 def test_records(data, words, expected):
     assert run(data, words) == expected
 
@@ -79,6 +80,7 @@ def test_programs_get_the_users_variables_but_not_our_python_path(monkeypatch):
     assert not Path("out/_SUCCESS").exists()
 
 
+@pytest.mark.extended
 def test_the_hadoop_command_pads_keys_and_does_not_run_users_modules():
     for name in MODULES:
         Path(name).write_text("raise SystemExit('executed')")

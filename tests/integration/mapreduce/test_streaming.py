@@ -223,6 +223,7 @@ def test_much_on_stderr_blocks_nobody_and_its_end_is_kept(jobs):
     assert jobs.log(outcome).count("\n") == 200_000
 
 
+@pytest.mark.extended
 def test_what_a_program_leaves_running_is_not_waited_for(jobs):
     outcome = jobs.run("a\n", "sh -c 'cat; sleep 1000 & echo end'")
     assert outcome.failure is None
@@ -406,6 +407,7 @@ def test_a_silent_program_is_ended(jobs):
     assert outcome.failure.blame == "program"
 
 
+@pytest.mark.extended
 def test_a_program_that_says_something_is_not_silent(jobs):
     conf = {**ONCE, "mapreduce.task.timeout": "5000"}
     patient = "sh -c 'for i in 1 2 3 4 5 6; do sleep 1; echo reporter:status:$i >&2; done'"

@@ -155,6 +155,7 @@ def test_an_agent_that_is_lost_after_the_maps_costs_its_outputs_only(tmp_path):
         assert attempts == [2 if host == lost else 1 for host in hosts]
 
 
+@pytest.mark.extended
 def test_of_twin_attempts_one_is_committed(cluster):
     """A reduce that waits gets a twin; then both go on at once."""
     spec = cluster.wordcount(

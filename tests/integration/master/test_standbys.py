@@ -189,6 +189,7 @@ def test_they_are_shown(cluster: Cluster, framework_id: str) -> None:
 
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)])
+@pytest.mark.extended_except("order1")
 def test_after_a_change_of_the_master_the_active_instance_leads_on(
     tmp_path: Path, framework_id: str, order: tuple[int, int]
 ) -> None:

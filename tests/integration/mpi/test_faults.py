@@ -49,6 +49,7 @@ def test_a_job_outlives_a_change_of_the_master_and_ends_with_an_agent(cluster, p
 ROUNDS = int(os.environ.get("MPI_GANGS", "2"))
 
 
+@pytest.mark.extended
 def test_of_two_jobs_on_room_for_one_each_runs_in_turn(cluster, program):
     """One round more or less, each of them guaranteed half of what it needs while both wait."""
     for _ in range(ROUNDS):

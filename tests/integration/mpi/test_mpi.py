@@ -89,6 +89,7 @@ def test_a_ring_goes_round_at_several_sizes(cluster, mpi, program, size):
 # --- output and input -------------------------------------------------------------------------
 
 
+@pytest.mark.extended_except("mpich")
 def test_stdin_goes_to_rank_0_and_stdout_and_stderr_are_kept_apart(cluster, mpi):
     script = f"cat; echo out ${mpi.rank}; echo err ${mpi.rank} >&2"
     argv = ("mpi", "run", "--backend", mpi.name, "-n", "2", "sh", "-c", script)

@@ -213,6 +213,7 @@ def kill_each_part(ground: Ground, farm: Farm, users: Users) -> None:
     farm.until(lambda: server["task_id"] not in ids(farm) and len(farm.servers()) == 3)
 
 
+@pytest.mark.extended
 def test_a_balancer_that_is_killed_is_back_with_its_servers(farm):
     """Who comes while it is not there is refused, and nobody else."""
     farm.up("--min", "2", "--max", "3", *QUICK)

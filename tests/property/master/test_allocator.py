@@ -100,6 +100,7 @@ def test_each_grant_goes_to_the_lowest_weighted_share_that_can_use_it(
 
 
 @pytest.mark.parametrize("name", BY_SHARES)
+@pytest.mark.extended_except("drf")
 def test_thousands_of_small_clusters_are_dealt_out_as_the_model_says_ties_included(name):
     checked = 0
     clusters = (20 if _WHOLE else 5) * settings().max_examples  # 2,000 in the full profile

@@ -31,6 +31,7 @@ def histories(model: type[VolumesModel], steps: int) -> Counter[str]:
     return seen
 
 
+@pytest.mark.extended
 def test_random_histories_end_in_agreement() -> None:
     seen = histories(VolumesModel, 250)
     assert min(seen[name] for name in ("cut", "agent killed", "master killed")) > 20, seen

@@ -112,6 +112,7 @@ def test_a_leader_that_stood_still_is_followed_by_another_and_does_nothing_when_
         end(framework, running)
 
 
+@pytest.mark.extended
 def test_without_zookeeper_nothing_is_decided_and_afterwards_all_goes_on(masters):
     masters.start_agent("a", **BACK_SOON)
     with Framework(masters.url) as framework:

@@ -276,6 +276,7 @@ async def test_the_leader_of_three_servers_is_killed_in_the_middle_of_writing(
         assert await stored(ensemble.url(path)) == list(prefixes(asked))[len(asked)]
 
 
+@pytest.mark.extended
 async def test_servers_that_do_not_come_back_end_the_leadership_and_lose_nothing(
     tmp_path, path
 ) -> None:

@@ -7,6 +7,7 @@ from tests.kit.masters import Masters
 pytestmark = pytest.mark.needs("java")
 
 
+@pytest.mark.extended
 def test_a_driver_started_after_the_leader_died_waits_for_the_next(tmp_path, monkeypatch):
     # Shorter than the election, which lasts until the dead leader's session expires.
     monkeypatch.setattr(mesos, "_CONNECT_S", 3.0)

@@ -139,6 +139,7 @@ def settled(machine, after):
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
 @pytest.mark.parametrize("case", CASES)
 @pytest.mark.long
+@pytest.mark.extended_except("after")
 def test_the_agent_dies_at_any_of_its_writes(fate, tmp_path, case, after):
     before, infos, then = CASES[case]
     written = set()

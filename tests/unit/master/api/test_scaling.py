@@ -93,6 +93,7 @@ async def measure(size):
 
 
 @pytest.mark.long
+@pytest.mark.extended
 async def test_four_times_the_size_costs_about_four_times_the_work():
     small, large = await measure(40), await measure(160)
     ratios = {name: round(large[name] / small[name], 1) for name in small}

@@ -60,6 +60,7 @@ def _run(shell: Shell, rng: random.Random) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.extended
 def test_waiting_a_little_brings_nearly_all_maps_to_their_input():
     without, near_without, took_without_s = locality(0.0)
     second, near_second, took_second_s = locality(1.0)

@@ -50,6 +50,7 @@ class Writes:
     ids=str,
 )
 @pytest.mark.long
+@pytest.mark.extended_except("1-", "4-", "7-")
 def test_the_next_one_completes_the_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, after: bool
 ):

@@ -175,6 +175,7 @@ STEPS = ("back", "vanish", "stored", "wait", "pong")
 
 @pytest.mark.long
 @pytest.mark.parametrize("first", STEPS)
+@pytest.mark.extended
 def test_whatever_the_order_all_agree_in_the_end(first):
     for others in itertools.product(STEPS, repeat=3):
         _play((first, *others))

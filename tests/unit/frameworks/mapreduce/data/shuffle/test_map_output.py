@@ -189,6 +189,7 @@ def test_three_spills_are_combined_again(places, monkeypatch):
     ]
 
 
+@pytest.mark.extended
 def test_a_combiner_may_change_keys_and_break_the_order(places, monkeypatch):
     monkeypatch.setattr(map_output, "COMBINED_BYTES", 1)
 
