@@ -79,18 +79,27 @@ def pytest_configure(config: pytest.Config) -> None:
     transports.choose(config.getoption("--transport"))
 
 
-def _mark_extended_variants(items: list[pytest.Item]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem():
     """Mark the parameter sets that `extended_except` does not name as `extended`."""
-    for item in items:
-        marker = item.get_closest_marker("extended_except")
-        if marker is not None and not any(part in item.callspec.id for part in marker.args):
-            item.add_marker(pytest.mark.extended)
+    items = yield
+    if (
+        isinstance(items, list)
+        and items
+        and (marker := items[0].get_closest_marker("extended_except"))
+    ):
+        for part in marker.args:
+            if not any(part in item.callspec.id for item in items):
+                raise pytest.UsageError(f"{items[0].nodeid}: no parameter set matches {part!r}")
+        for item in items:
+            if not any(part in item.callspec.id for part in marker.args):
+                item.add_marker(pytest.mark.extended)
+    return items
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m deselects
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Run slow directories first, and deselect gRPC-only tests when running over HTTP."""
-    _mark_extended_variants(items)
     if hasattr(config, "workerinput"):
         items.sort(key=lambda item: not item.nodeid.startswith(SLOW_DIRECTORIES))
     if transports.is_http():
