@@ -10,6 +10,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from mesos_py.v1 import cell_pb2 as _cell_pb2
 from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -364,6 +365,10 @@ class Call(_message.Message):
         ACKNOWLEDGE_OPERATION_STATUS: Call._Type.ValueType  # 15
         RECONCILE_OPERATIONS: Call._Type.ValueType  # 16
         UPDATE_FRAMEWORK: Call._Type.ValueType  # 17
+        WATCH_CELL: Call._Type.ValueType  # 1000
+        """Shared-state scheduling; see cell.proto."""
+        ACKNOWLEDGE_CELL: Call._Type.ValueType  # 1001
+        COMMIT: Call._Type.ValueType  # 1002
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -384,6 +389,10 @@ class Call(_message.Message):
     ACKNOWLEDGE_OPERATION_STATUS: Call.Type.ValueType  # 15
     RECONCILE_OPERATIONS: Call.Type.ValueType  # 16
     UPDATE_FRAMEWORK: Call.Type.ValueType  # 17
+    WATCH_CELL: Call.Type.ValueType  # 1000
+    """Shared-state scheduling; see cell.proto."""
+    ACKNOWLEDGE_CELL: Call.Type.ValueType  # 1001
+    COMMIT: Call.Type.ValueType  # 1002
 
     @_typing.final
     class Subscribe(_message.Message):
@@ -869,6 +878,8 @@ class Call(_message.Message):
     ACKNOWLEDGE_OPERATION_STATUS_FIELD_NUMBER: _builtins.int
     RECONCILE_OPERATIONS_FIELD_NUMBER: _builtins.int
     UPDATE_FRAMEWORK_FIELD_NUMBER: _builtins.int
+    WATCH_CELL_FIELD_NUMBER: _builtins.int
+    COMMIT_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     """Optional because the HTTP API distinguishes UNKNOWN from unset."""
     @_builtins.property
@@ -905,6 +916,10 @@ class Call(_message.Message):
     def reconcile_operations(self) -> Global___Call.ReconcileOperations: ...
     @_builtins.property
     def update_framework(self) -> Global___Call.UpdateFramework: ...
+    @_builtins.property
+    def watch_cell(self) -> _cell_pb2.Watch: ...
+    @_builtins.property
+    def commit(self) -> _cell_pb2.Commit: ...
     def __init__(
         self,
         *,
@@ -926,10 +941,12 @@ class Call(_message.Message):
         acknowledge_operation_status: Global___Call.AcknowledgeOperationStatus | None = ...,
         reconcile_operations: Global___Call.ReconcileOperations | None = ...,
         update_framework: Global___Call.UpdateFramework | None = ...,
+        watch_cell: _cell_pb2.Watch | None = ...,
+        commit: _cell_pb2.Commit | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "accept", b"accept", "accept_inverse_offers", b"accept_inverse_offers", "acknowledge", b"acknowledge", "acknowledge_operation_status", b"acknowledge_operation_status", "decline", b"decline", "decline_inverse_offers", b"decline_inverse_offers", "framework_id", b"framework_id", "kill", b"kill", "message", b"message", "reconcile", b"reconcile", "reconcile_operations", b"reconcile_operations", "request", b"request", "revive", b"revive", "shutdown", b"shutdown", "subscribe", b"subscribe", "suppress", b"suppress", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "accept", b"accept", "accept_inverse_offers", b"accept_inverse_offers", "acknowledge", b"acknowledge", "acknowledge_operation_status", b"acknowledge_operation_status", "commit", b"commit", "decline", b"decline", "decline_inverse_offers", b"decline_inverse_offers", "framework_id", b"framework_id", "kill", b"kill", "message", b"message", "reconcile", b"reconcile", "reconcile_operations", b"reconcile_operations", "request", b"request", "revive", b"revive", "shutdown", b"shutdown", "subscribe", b"subscribe", "suppress", b"suppress", "type", b"type", "update_framework", b"update_framework", "watch_cell", b"watch_cell"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "accept", b"accept", "accept_inverse_offers", b"accept_inverse_offers", "acknowledge", b"acknowledge", "acknowledge_operation_status", b"acknowledge_operation_status", "decline", b"decline", "decline_inverse_offers", b"decline_inverse_offers", "framework_id", b"framework_id", "kill", b"kill", "message", b"message", "reconcile", b"reconcile", "reconcile_operations", b"reconcile_operations", "request", b"request", "revive", b"revive", "shutdown", b"shutdown", "subscribe", b"subscribe", "suppress", b"suppress", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "accept", b"accept", "accept_inverse_offers", b"accept_inverse_offers", "acknowledge", b"acknowledge", "acknowledge_operation_status", b"acknowledge_operation_status", "commit", b"commit", "decline", b"decline", "decline_inverse_offers", b"decline_inverse_offers", "framework_id", b"framework_id", "kill", b"kill", "message", b"message", "reconcile", b"reconcile", "reconcile_operations", b"reconcile_operations", "request", b"request", "revive", b"revive", "shutdown", b"shutdown", "subscribe", b"subscribe", "suppress", b"suppress", "type", b"type", "update_framework", b"update_framework", "watch_cell", b"watch_cell"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
     _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
@@ -969,6 +986,9 @@ class Event(_message.Message):
         """Status of the framework's needs. Sent after each REQUEST and on every change."""
         GUARANTEE: Event._Type.ValueType  # 1003
         """The framework's guaranteed share has changed."""
+        CELL: Event._Type.ValueType  # 1004
+        """Shared-state scheduling; see cell.proto."""
+        COMMIT_RESULT: Event._Type.ValueType  # 1005
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Event.Type.ValueType  # 0
@@ -993,6 +1013,9 @@ class Event(_message.Message):
     """Status of the framework's needs. Sent after each REQUEST and on every change."""
     GUARANTEE: Event.Type.ValueType  # 1003
     """The framework's guaranteed share has changed."""
+    CELL: Event.Type.ValueType  # 1004
+    """Shared-state scheduling; see cell.proto."""
+    COMMIT_RESULT: Event.Type.ValueType  # 1005
 
     @_typing.final
     class Standby(_message.Message):
@@ -1336,6 +1359,8 @@ class Event(_message.Message):
     STANDBY_FIELD_NUMBER: _builtins.int
     NEEDS_FIELD_NUMBER: _builtins.int
     GUARANTEE_FIELD_NUMBER: _builtins.int
+    CELL_FIELD_NUMBER: _builtins.int
+    COMMIT_RESULT_FIELD_NUMBER: _builtins.int
     type: Global___Event.Type.ValueType
     @_builtins.property
     def subscribed(self) -> Global___Event.Subscribed: ...
@@ -1365,6 +1390,10 @@ class Event(_message.Message):
     def needs(self) -> Global___Event.Needs: ...
     @_builtins.property
     def guarantee(self) -> Global___Event.Guarantee: ...
+    @_builtins.property
+    def cell(self) -> _cell_pb2.Update: ...
+    @_builtins.property
+    def commit_result(self) -> _cell_pb2.CommitResult: ...
     def __init__(
         self,
         *,
@@ -1383,10 +1412,12 @@ class Event(_message.Message):
         standby: Global___Event.Standby | None = ...,
         needs: Global___Event.Needs | None = ...,
         guarantee: Global___Event.Guarantee | None = ...,
+        cell: _cell_pb2.Update | None = ...,
+        commit_result: _cell_pb2.CommitResult | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failure", b"failure", "guarantee", b"guarantee", "inverse_offers", b"inverse_offers", "message", b"message", "needs", b"needs", "offers", b"offers", "refused", b"refused", "rescind", b"rescind", "rescind_inverse_offer", b"rescind_inverse_offer", "standby", b"standby", "subscribed", b"subscribed", "update", b"update", "update_operation_status", b"update_operation_status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["cell", b"cell", "commit_result", b"commit_result", "error", b"error", "failure", b"failure", "guarantee", b"guarantee", "inverse_offers", b"inverse_offers", "message", b"message", "needs", b"needs", "offers", b"offers", "refused", b"refused", "rescind", b"rescind", "rescind_inverse_offer", b"rescind_inverse_offer", "standby", b"standby", "subscribed", b"subscribed", "update", b"update", "update_operation_status", b"update_operation_status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["error", b"error", "failure", b"failure", "guarantee", b"guarantee", "inverse_offers", b"inverse_offers", "message", b"message", "needs", b"needs", "offers", b"offers", "refused", b"refused", "rescind", b"rescind", "rescind_inverse_offer", b"rescind_inverse_offer", "standby", b"standby", "subscribed", b"subscribed", "type", b"type", "update", b"update", "update_operation_status", b"update_operation_status"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cell", b"cell", "commit_result", b"commit_result", "error", b"error", "failure", b"failure", "guarantee", b"guarantee", "inverse_offers", b"inverse_offers", "message", b"message", "needs", b"needs", "offers", b"offers", "refused", b"refused", "rescind", b"rescind", "rescind_inverse_offer", b"rescind_inverse_offer", "standby", b"standby", "subscribed", b"subscribed", "type", b"type", "update", b"update", "update_operation_status", b"update_operation_status"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
