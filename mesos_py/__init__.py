@@ -1,8 +1,8 @@
 """The mesos-py SDK for writing schedulers and executors.
 
 Subclass `Scheduler` and run it with a `SchedulerDriver`, or iterate over a `SchedulerClient` in
-asyncio code. For a custom executor, subclass `Executor` and run it with an `ExecutorDriver`.
-Messages are the protobuf types of the Mesos v1 API.
+asyncio code. `SharedStateScheduler` places tasks without offers. For a custom executor, subclass
+`Executor` and run it with an `ExecutorDriver`. Messages are the protobuf types of the Mesos v1 API.
 
 Exports are imported lazily, so code that only needs errors or `Resources` does not load gRPC.
 
@@ -48,6 +48,10 @@ if TYPE_CHECKING:
         volume_on,
         volumes_in,
     )
+    from mesos_py.cell.loop import Job, JobLoop
+    from mesos_py.cell.scheduler import SharedStateScheduler
+    from mesos_py.cell.transaction import Transaction
+    from mesos_py.cell.view import CellAgent, CellTask, CellView
     from mesos_py.errors import (
         AlreadyExists,
         Conflict,
@@ -94,6 +98,7 @@ if TYPE_CHECKING:
     from mesos_py.scheduler.api import Scheduler
     from mesos_py.scheduler.driver import SchedulerDriver
     from mesos_py.scheduler.needs import AskedBack, Need, asked_back
+    from mesos_py.v1.cell_pb2 import CommitResult, Rejection
     from mesos_py.v1.types_pb2 import (
         AgentID,
         AgentInfo,
@@ -131,6 +136,11 @@ os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
 _HOMES = {
     "builders.containers": "docker_container plain_container",
+    "cell.loop": "Job JobLoop",
+    "cell.scheduler": "SharedStateScheduler",
+    "cell.transaction": "Transaction",
+    "cell.view": "CellAgent CellTask CellView",
+    "v1.cell_pb2": "CommitResult Rejection",
     "errors": (
         "AlreadyExists Conflict InsufficientResources InternalError InvalidResources "
         "InvalidValue MasterUnreachable MesosPyError NotFound NotLeader PortInUse Refused "
@@ -201,8 +211,12 @@ __all__ = [
     "AlreadyExists",
     "AskedBack",
     "Attribute",
+    "CellAgent",
+    "CellTask",
+    "CellView",
     "CheckInfo",
     "CommandInfo",
+    "CommitResult",
     "Conflict",
     "ContainerInfo",
     "Environment",
@@ -221,6 +235,8 @@ __all__ = [
     "InvalidResources",
     "InvalidValue",
     "InverseOffer",
+    "Job",
+    "JobLoop",
     "KillPolicy",
     "Label",
     "Labels",
@@ -235,17 +251,20 @@ __all__ = [
     "OperationStatus",
     "PortInUse",
     "Refused",
+    "Rejection",
     "Resource",
     "Resources",
     "Room",
     "Scheduler",
     "SchedulerClient",
     "SchedulerDriver",
+    "SharedStateScheduler",
     "TaskID",
     "TaskInfo",
     "TaskState",
     "TaskStatus",
     "TooLarge",
+    "Transaction",
     "Unavailable",
     "UnsupportedProtocol",
     "__version__",

@@ -14,6 +14,7 @@ The master calls it as follows:
 - `revocations(view, now_s)` and `called_off()` after each cycle, to start and cancel revocations.
   The master notifies the framework, waits and kills tasks. The allocator holds the freed resources
   for the beneficiary.
+- `claim_gate(...)` for each transaction of a shared-state scheduler, between cycles.
 - `explain`, `standings`, `guarantees` and `waiting` for operator queries. These may be slow, but
   must not change state.
 
@@ -98,6 +99,8 @@ class FrameworkRow:
         silent: Whether the framework left offers unanswered. If so, it is inactive until it sends a
             call or a backoff period ends. Its refusals stay in effect.
         refines: Whether the framework may be offered refined reservations.
+        watching: Whether the framework watches the cell state. It can then use revoked resources
+            through transactions, even in suppressed roles.
     """
 
     framework_id: str
@@ -112,6 +115,7 @@ class FrameworkRow:
     needs: tuple[Need, ...] = ()
     silent: bool = False
     refines: bool = False
+    watching: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,6 +224,7 @@ class Tenant:
         since_s: Launch time on the monotonic clock, or -inf if the agent did not report it.
         cost: Cost of killing the task, if the framework declared one.
         short: Whether the task uses capacity set aside for short tasks.
+        precedence: The precedence of the transaction that launched the task, otherwise 0.
     """
 
     framework_id: str
@@ -229,6 +234,7 @@ class Tenant:
     since_s: float
     cost: float | None = None
     short: bool = False
+    precedence: int = 0
 
 
 class ClusterView(Protocol):
@@ -444,6 +450,42 @@ class AllocatorOptions:
     seed: int = 0
 
 
+class ClaimGate(Protocol):
+    """The allocator's rules for the claims of one transaction, in one framework and role.
+
+    A gate is valid until the ledger changes or the allocator is called again, but `excludes` stays
+    valid when other gates are created. Only `claimed` has a lasting effect, because the
+    transaction may still be rejected.
+    """
+
+    def excludes(self, agent_id: str) -> Skip | None:
+        """Return the reason why the framework may not use the agent at all, or None."""
+        ...
+
+    def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
+        """Return the reason why `resources` may not be taken from `available`, or None.
+
+        `available` contains `resources`, and the agent is not excluded.
+        """
+        ...
+
+    def charge(self, agent_id: str, resources: Resources) -> None:
+        """Count resources as taken in later checks."""
+        ...
+
+    def release(self, agent_id: str, tenant: Tenant, sign: int = 1) -> None:
+        """Count a task or offer as ended in later checks, or undo that if `sign` is -1."""
+        ...
+
+    def protects(self, tenant: Tenant) -> bool:
+        """Return whether a guarantee forbids preempting the task."""
+        ...
+
+    def claimed(self, agent_id: str, resources: Resources) -> None:
+        """Record that the ledger has allocated the resources."""
+        ...
+
+
 class Allocator(ABC):
     """Base class of allocators. The module docstring describes the call sequence."""
 
@@ -494,6 +536,15 @@ class Allocator(ABC):
         The master rescinds an offer before `--offer-timeout` only if some framework could.
         True by default."""
         return True
+
+    def claim_gate(
+        self, framework_id: str, role: str, view: ClusterView, now_s: float
+    ) -> ClaimGate | None:
+        """Return the rules for a transaction, or None to refuse it (the default).
+
+        Transactions bypass `allocate`, so an allocator must opt in to keep its policy enforced.
+        """
+        return None
 
     def waiting(self) -> Mapping[str, str]:
         """Return the reason for each framework that is not admitted, by id (default: empty)."""

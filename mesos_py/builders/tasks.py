@@ -44,7 +44,7 @@ Uri: TypeAlias = CommandInfo.URI | str
 def command_task(
     name: str,
     task_id: str,
-    offer: Place,
+    offer: Place | None,
     command: Command,
     *,
     cpus: float | None = None,
@@ -64,7 +64,7 @@ def command_task(
     Args:
         name: Display name.
         task_id: Id that is unique within the framework.
-        offer: Offer to launch on, or the id of its agent.
+        offer: Offer to launch on, or the id of its agent. None leaves it to a `Transaction`.
         command: Shell command, or an argv list to execute without a shell.
         cpus: Number of CPUs.
         mem: Memory in MB.
@@ -395,21 +395,17 @@ def task_status(
 def _task(
     name: str,
     task_id: str,
-    target: Place,
+    target: Place | None,
     cpus: float | None,
     mem: float | None,
     resources: Resources | None,
 ) -> TaskInfo:
-    if isinstance(target, Offer):
-        agent_id = target.agent_id.value
-    else:
-        agent_id = target if isinstance(target, str) else target.value
-    return TaskInfo(
-        name=name,
-        task_id=TaskID(value=check_id("task_id", task_id)),
-        agent_id=AgentID(value=check_id("agent_id", agent_id)),
-        resources=_total_resources(cpus, mem, resources).to_proto(),
-    )
+    task = TaskInfo(name=name, task_id=TaskID(value=check_id("task_id", task_id)))
+    if target is not None:
+        agent = target.agent_id if isinstance(target, Offer) else target
+        task.agent_id.value = check_id("agent_id", agent if isinstance(agent, str) else agent.value)
+    task.resources.extend(_total_resources(cpus, mem, resources).to_proto())
+    return task
 
 
 def _total_resources(

@@ -447,7 +447,10 @@ def total(bundles: Iterable[Resources]) -> Resources:
     result = EMPTY
     scalars: dict[str, int] = {}
     for bundle in bundles:
-        if bundle.ranges or bundle.sets:
+        # The first bundle is not copied, because it is usually the only one.
+        if result is EMPTY:
+            result = bundle
+        elif bundle.ranges or bundle.sets:
             result = result + bundle
         else:
             for name, milli in bundle.scalars.items():

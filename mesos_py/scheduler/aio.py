@@ -45,7 +45,7 @@ class SchedulerClient(SchedulerCalls):
     Events are the messages of scheduler.proto in the order sent, except HEARTBEAT, ERROR and
     duplicates of acknowledged updates. Each resubscription yields SUBSCRIBED and invalidates all
     earlier offers. A standby instance receives STANDBY whenever its queue position changes, and its
-    calls yield REFUSED.
+    calls yield REFUSED. A CELL event has no content; read the new state with `cell`.
 
     The client reconnects indefinitely. Iteration ends after `stop` or `abort`, or raises a fatal
     error: Refused (rejected by the master or replaced by another instance), InvalidValue,
@@ -115,6 +115,8 @@ class SchedulerClient(SchedulerCalls):
         self._inbox: Inbox[Item] = Inbox()
         self._wakeup = Doorbell(self._flush)
         self._shared.wake = self._wakeup.ring
+        self._recheck: asyncio.TimerHandle | None = None
+        self._shared.notify_later = lambda s: self._wakeup.call(lambda: self._recheck_in(s))
 
     # --- Lifecycle -------------------------------------------------------------------------------
 
@@ -189,6 +191,8 @@ class SchedulerClient(SchedulerCalls):
         except Exception as error:
             failure = error  # re-raised by the event iterator
         finally:
+            if self._recheck is not None:
+                self._recheck.cancel()
             # Calls do nothing from now on.
             with self._shared.lock:
                 self._shared.session.close(teardown=False)
@@ -241,6 +245,20 @@ class SchedulerClient(SchedulerCalls):
         if item.type in (Event.SUBSCRIBED, Event.STANDBY):
             with self._shared.lock:
                 self._active = item.type == Event.SUBSCRIBED
+
+    def _recheck_in(self, delay_s: float) -> None:
+        loop = asyncio.get_running_loop()
+        if self._recheck is not None:
+            if self._recheck.when() <= loop.time() + delay_s:
+                return
+            self._recheck.cancel()
+        self._recheck = loop.call_later(delay_s, self._recheck_now)
+
+    def _recheck_now(self) -> None:
+        self._recheck = None
+        with self._shared.lock:
+            self._shared.session.notify_cell()
+        self._flush()
 
     def _flush(self) -> None:
         if self._link is not None:

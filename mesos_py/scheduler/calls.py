@@ -6,6 +6,8 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 
 from mesos_py.base.ids import check_id
+from mesos_py.cell.transaction import Transaction
+from mesos_py.cell.view import CellView
 from mesos_py.errors import Conflict, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.scheduler import validation
@@ -23,6 +25,7 @@ from mesos_py.scheduler.validation import (
     TaskLike,
     text_of,
 )
+from mesos_py.v1.cell_pb2 import Watch
 from mesos_py.v1.scheduler_pb2 import Call
 from mesos_py.v1.types_pb2 import (
     AgentID,
@@ -47,6 +50,8 @@ class SharedSession:
         self.session = session
         self.lock = threading.Lock()
         self.wake: Callable[[], None] = lambda: None
+        # Schedules `SchedulerSession.notify_cell` after a number of seconds.
+        self.notify_later: Callable[[float], None] = lambda _: None
         # Once set, entering the block raises Unavailable.
         self.failure: BaseException | None = None
         self.default_user = default_user
@@ -248,6 +253,58 @@ class SchedulerCalls:
         ids, checked = validation.inverse_offer_ids_of(offers), validation.filters_of(filters)
         with self._shared as session:
             session.answer_inverse(ids, False, checked)
+
+    # --- Shared state ----------------------------------------------------------------------------
+
+    def watch_cell(self, *, tasks: bool = False, required: bool = True) -> None:
+        """Follow the state of all agents, which arrives through `Scheduler.cell_changed`.
+
+        The setting persists across reconnects. With `tasks`, the view also lists the tasks of all
+        frameworks. A scheduler that uses no offers should call `set_needs_offers(False)`. If the
+        master does not support transactions, the driver fails with UnsupportedProtocol. If
+        `required` is false, that is reported through `Scheduler.call_refused` instead.
+        """
+        with self._shared as session:
+            session.watch_cell(Watch(tasks=tasks), required=required)
+
+    def unwatch_cell(self) -> None:
+        """Stop following the state of the agents."""
+        with self._shared as session:
+            session.watch_cell(None)
+
+    def cell(self) -> CellView | None:
+        """Return the latest cell state, or None while disconnected or receiving a snapshot.
+
+        It includes the effects of every commit whose result has been delivered. A
+        `SchedulerClient` yields no further CELL event until this has been called.
+        """
+        with self._shared as session:
+            return session.cell()
+
+    def recheck_cell(self, delay_s: float = 0.0) -> None:
+        """Request a `Scheduler.cell_changed` call after `delay_s`, even if nothing has changed.
+
+        Of several outstanding delays, only the one that ends first is kept.
+        """
+        if validation.seconds("delay_s", delay_s):
+            self._shared.notify_later(delay_s)
+            return
+        with self._shared as session:
+            session.notify_cell()
+
+    def commit(self, transaction: Transaction) -> str:
+        """Send a transaction and return its ID. The result arrives in `Scheduler.commit_result`.
+
+        The commit is resent after reconnects until it has a final result, and is applied at most
+        once.
+
+        Raises:
+            InvalidValue: The transaction is empty, or one with its ID has no final result yet.
+            TooLarge: The tasks exceed the message size limit.
+            Unavailable: 1000 commits have no final result yet.
+        """
+        with self._shared as session:
+            return session.commit(transaction.message)
 
     # --- Offer preferences -----------------------------------------------------------------------
 

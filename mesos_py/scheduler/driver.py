@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from mesos_py.base.clock import Clock
+from mesos_py.cell.view import CellView
 from mesos_py.election import Detector
 from mesos_py.errors import MesosPyError
 from mesos_py.resources import Resources
@@ -14,6 +15,7 @@ from mesos_py.scheduler.session import Disconnected, Item
 from mesos_py.telemetry import logs
 from mesos_py.transport.driver_threads import CallbackDriver
 from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
+from mesos_py.v1.cell_pb2 import CommitResult
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from mesos_py.v1.types_pb2 import (
     FrameworkInfo,
@@ -99,6 +101,25 @@ class Scheduler:
 
         This can race with accepting the offer. In that case, `status_update` reports the outcome
         for each task.
+        """
+
+    def cell_changed(self, driver: SchedulerDriver, view: CellView) -> None:
+        """Handle a new state of the cluster, after `driver.watch_cell`.
+
+        Changes are merged while a callback runs, so `view` is always the latest state.
+        """
+
+    def commit_result(self, driver: SchedulerDriver, result: CommitResult) -> None:
+        """Handle the result of `driver.commit`.
+
+        `result.rejections` lists the tasks that were not launched, each with a reason. The others
+        are reported through `status_update`. `result.outcome` is one of:
+
+        - COMMITTED, PARTIAL, REJECTED: all, some or none of the tasks were launched.
+        - PENDING: some tasks wait for offers or preempted tasks. A final result follows, which
+          repeats any rejections. Killing a pending task withdraws its claim.
+        - UNKNOWN: the master failed over before it answered. Treat the tasks as launched. The
+          driver reconciles them, and those that were not get TASK_GONE or TASK_LOST.
         """
 
     def inverse_offers(self, driver: SchedulerDriver, offers: Sequence[InverseOffer]) -> None:
@@ -332,6 +353,11 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
             scheduler.resource_offers(self, item.offers.offers)
         elif item.type == Event.RESCIND:
             scheduler.offer_rescinded(self, item.rescind.offer_id.value)
+        elif item.type == Event.CELL:
+            if (view := self.cell()) is not None:
+                scheduler.cell_changed(self, view)
+        elif item.type == Event.COMMIT_RESULT:
+            scheduler.commit_result(self, item.commit_result)
         elif item.type == Event.SUBSCRIBED:
             self._dispatch_subscribed(item.subscribed)
         elif item.type == Event.FAILURE:

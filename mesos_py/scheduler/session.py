@@ -11,6 +11,7 @@ One session spans all reconnects:
 - Acknowledgements and reconciliations are queued while disconnected. Reconciliations that may have
   been lost are resent (see `unconfirmed_calls`).
 - Needs, suppressed roles and filters are resent on each subscription (see `preferences`).
+- The cell is watched again on each subscription, and commits without a final result are resent.
 - A duplicate of an acknowledged update is acknowledged again but not delivered.
 
 A standby neither sends nor queues calls, because promotion may come weeks later, when a queued kill
@@ -26,7 +27,16 @@ from dataclasses import dataclass
 from typing import Final, TypeAlias
 
 from mesos_py.base.clock import Clock
-from mesos_py.errors import InvalidResources, InvalidValue, MesosPyError, Refused, Unavailable
+from mesos_py.cell.session import CellSession
+from mesos_py.cell.view import CellView
+from mesos_py.errors import (
+    InvalidResources,
+    InvalidValue,
+    MesosPyError,
+    Refused,
+    Unavailable,
+    UnsupportedProtocol,
+)
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 from mesos_py.scheduler import local_updates, needs, validation
@@ -37,6 +47,7 @@ from mesos_py.scheduler.tasks import News, TaskBook
 from mesos_py.scheduler.unconfirmed_calls import Written
 from mesos_py.transport import rpc
 from mesos_py.v1 import scheduler_pb2 as pb
+from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection, Watch
 from mesos_py.v1.types_pb2 import (
     Filters,
     FrameworkInfo,
@@ -120,6 +131,8 @@ class SchedulerSession:
         self._unconfirmed = Written()
         self._tasks = TaskBook(implicit_acknowledgements)
         self._heartbeats = 0
+        self._cell = CellSession()
+        self._transactions = 0
 
     @property
     def framework_id(self) -> str:
@@ -162,8 +175,12 @@ class SchedulerSession:
                 self._receive_standby(event)
             elif kind == Event.ERROR:
                 self.fatal = Refused(event.error.message)
-            elif kind == Event.REFUSED and not self.linked:
-                self.fatal = local_updates.error_of(event.refused)
+            elif kind == Event.REFUSED and (error := self._fatal_error_of(event.refused)):
+                self.fatal = error
+            elif kind == Event.CELL:
+                self._receive_cell(event)
+            elif kind == Event.COMMIT_RESULT:
+                self._receive_result(event)
             elif kind in SHOWN:
                 self._track_event(event)
                 self._items.append(event)
@@ -179,6 +196,7 @@ class SchedulerSession:
         self.subscribed = self.standing_by = False
         self.offers.lose_all("its subscription has ended")
         self._tasks.lost()
+        self._cell.replica.ready = False
         to_resend = self._unconfirmed.lost(self._clock.now().monotonic_s, self._items)
         waiting, self._outgoing = [*to_resend, *self._outgoing], deque()
         for call, size in waiting:
@@ -207,6 +225,8 @@ class SchedulerSession:
             self._unconfirmed.note(call, size, now_s)
             if call.type == Call.ACCEPT:
                 self._tasks.wrote(call.accept)
+            elif call.type == Call.COMMIT:
+                self._wrote_commit(call.commit)
         return pb.Calls(calls=batch)
 
     def take_items(self) -> list[Item]:
@@ -228,6 +248,8 @@ class SchedulerSession:
         if self.tearing_down:
             self._outgoing.append((self._call(Call.TEARDOWN), _BASE_CALL_BYTES))
             return
+        # Commits go first, because a kill may refer to one of their tasks.
+        self._outgoing.extend((each.call, each.size) for each in self._cell.commits.values())
         queued_ids = {id(call) for call, _ in waiting}
         for call in self._tasks.kills.values():
             if id(call) not in queued_ids:
@@ -239,7 +261,18 @@ class SchedulerSession:
         if self.wants.stated:
             # Send even an empty list, because the master keeps the previous needs.
             self._request()
+        if self._cell.watch is not None:
+            self.say(Call.WATCH_CELL, watch_cell=self._cell.watch)
         self._items.append(event)
+
+    def _fatal_error_of(self, refusal: pb.Event.Refused) -> MesosPyError | None:
+        if not self.linked:
+            return local_updates.error_of(refusal)
+        # An older master does not know the call's type, and reports its number.
+        unknown = (refusal.field, refusal.value) == ("type", str(Call.WATCH_CELL))
+        if self._cell.required and (unknown or refusal.call == Call.WATCH_CELL):
+            return UnsupportedProtocol(f"the master accepts no transactions: {refusal.message}")
+        return None
 
     def _receive_standby(self, event: pb.Event) -> None:
         self.heartbeat_s = event.standby.heartbeat_interval_seconds or DEFAULT_HEARTBEAT_S
@@ -254,6 +287,7 @@ class SchedulerSession:
             *(c for c, _ in waiting),
         ]:
             self._queue_or_fail(call, _BASE_CALL_BYTES, _STANDBY_REASON)
+        self._fail_commits()
         self._items.append(event)
 
     def _receive_update(self, status: TaskStatus) -> bool:
@@ -346,6 +380,79 @@ class SchedulerSession:
         else:
             refused = Call.DeclineInverseOffers(inverse_offer_ids=ids, filters=filters)
             self.say(Call.DECLINE_INVERSE_OFFERS, decline_inverse_offers=refused)
+
+    # --- Shared state ----------------------------------------------------------------------------
+
+    def watch_cell(self, watch: Watch | None, *, required: bool = False) -> None:
+        """Start, change or (with None) stop watching the cell."""
+        self._cell.required = required
+        if watch != self._cell.watch:
+            self._cell.watch, self._cell.replica.ready = watch, False
+            self.say(Call.WATCH_CELL, watch_cell=Watch(stop=True) if watch is None else watch)
+
+    def cell(self) -> CellView | None:
+        """Return the cell state, and allow the next CELL event."""
+        self._cell.notified = False
+        return self._cell.replica.view() if self._cell.watch is not None else None
+
+    def notify_cell(self) -> None:
+        """Queue a CELL event, unless the scheduler has yet to react to the previous one."""
+        state = self._cell
+        if state.watch is not None and state.replica.ready and not state.notified:
+            state.notified = True
+            self._items.append(Event(type=Event.CELL))
+
+    def commit(self, commit: Commit) -> str:
+        """Queue a COMMIT and return its transaction ID."""
+        if not commit.claims:
+            raise InvalidValue("claims", 0, "the transaction has no tasks")
+        call = self._call(Call.COMMIT, commit=commit)
+        if not commit.transaction_id:
+            self._transactions += 1
+            call.commit.transaction_id = f"{self._instance}-{self._transactions}"
+        size = validation.checked_size("the transaction", call.ByteSize(), self._max_call_bytes)
+        if not self.closed:
+            self._cell.open(call, size)
+            self._tasks.launching(claim.task for claim in commit.claims)
+            self._send(call, size)
+            if self.standing_by:
+                self._fail_commits()
+        return call.commit.transaction_id
+
+    def _wrote_commit(self, commit: Commit) -> None:
+        found = self._cell.commits.get(commit.transaction_id)
+        if found is not None:
+            found.sent += 1
+            if found.sent == 1:
+                self._tasks.wrote_commit(commit)
+
+    def _receive_cell(self, event: pb.Event) -> None:
+        self._cell.replica.apply(event.cell)
+        self.say(Call.ACKNOWLEDGE_CELL)
+        self.notify_cell()
+
+    def _receive_result(self, event: pb.Event) -> None:
+        result = event.commit_result
+        found = self._cell.answer(result)
+        if found is None:
+            return
+        if result.outcome != CommitResult.PENDING:
+            for rejection in result.rejections:
+                self._tasks.rejected(rejection.task_id)
+        if result.outcome == CommitResult.UNKNOWN and self.subscribed:
+            task_ids = (claim.task.task_id.value for claim in found.call.commit.claims)
+            doubtful = self._tasks.doubtful
+            if unconfirmed := [(each, doubtful[each]) for each in task_ids if each in doubtful]:
+                self.reconcile(unconfirmed)
+        self._items.append(event)
+
+    def _fail_commits(self) -> None:
+        """End the open commits of an instance that is now a standby."""
+        for transaction_id, found in list(self._cell.commits.items()):
+            result = CommitResult(transaction_id=transaction_id, message=_STANDBY_REASON)
+            if not found.sent:
+                result.outcome, result.reason = CommitResult.REJECTED, Rejection.STALE_EPOCH
+            self._receive_result(Event(type=Event.COMMIT_RESULT, commit_result=result))
 
     # ---- Calls about tasks --------------------------------------------------
 

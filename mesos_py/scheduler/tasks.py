@@ -10,6 +10,7 @@ from mesos_py.base.bounded_set import Recent
 from mesos_py.model.task_states import TASK_UNKNOWN, TERMINAL
 from mesos_py.scheduler import validation
 from mesos_py.v1 import scheduler_pb2 as pb
+from mesos_py.v1.cell_pb2 import Commit
 from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
 
 MAX_KILLS: Final = 100_000
@@ -43,6 +44,15 @@ class TaskBook:
         for operation in accept.operations:
             for task in validation.tasks_of(operation):
                 self._launched[task.task_id.value] = task.agent_id.value
+
+    def wrote_commit(self, commit: Commit) -> None:
+        for claim in commit.claims:
+            self._launched[claim.task.task_id.value] = claim.task.agent_id.value
+
+    def rejected(self, task_id: str) -> None:
+        """Forget a task whose claim was rejected."""
+        self._launched.pop(task_id, None)
+        self.doubtful.pop(task_id, None)
 
     def lost(self) -> None:
         """Mark unconfirmed launches for reconciliation after the stream has ended."""

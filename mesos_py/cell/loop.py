@@ -1,0 +1,194 @@
+"""The retry loop of a shared-state scheduler. It does no I/O and reads no clock."""
+
+from __future__ import annotations
+
+import math
+from collections import deque
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Final, TypeAlias
+
+from mesos_py.cell.transaction import CONFLICTS, ConflictCheck, Transaction
+from mesos_py.cell.view import CellView
+from mesos_py.errors import InvalidValue
+from mesos_py.v1.cell_pb2 import CommitResult, Rejection
+from mesos_py.v1.types_pb2 import TaskInfo
+
+FIRST_BACKOFF_S: Final = 0.05
+MAX_BACKOFF_S: Final = 5.0
+# Transactions that may be pending at once, well within the driver's limit on open commits.
+MAX_PENDING: Final = 500
+
+
+def backoff_s(failures: int, jitter: float) -> float:
+    """Return the pause after consecutive failed commits. `jitter` is random in [0, 1).
+
+    The first retry is immediate, because a result brings the current state of its agents.
+    """
+    if failures < 2:
+        return 0.0
+    return jitter * min(MAX_BACKOFF_S, FIRST_BACKOFF_S * 2.0 ** min(failures - 2, 20))
+
+
+@dataclass(eq=False)
+class Job:
+    """Tasks to be placed together. The options are those of `Transaction`.
+
+    Attributes:
+        name: The job's name.
+        tasks: The tasks that have not been launched yet. They need no agent ID.
+        attempts: The number of commits made for the job.
+    """
+
+    name: str
+    tasks: Sequence[TaskInfo]
+    gang: bool = False
+    check: ConflictCheck = "resources"
+    precedence: int = 0
+    preempt: bool = False
+    role: str = ""
+    attempts: int = 0
+
+
+Place: TypeAlias = Callable[[Transaction, Sequence[TaskInfo]], None]
+
+
+@dataclass(slots=True)
+class _Entry:
+    job: Job
+    # Consecutive commits that launched nothing.
+    failures: int = 0
+    not_before_s: float = -math.inf
+    # The revision of the view that had no room for the job.
+    full_at: int | None = None
+    cancelled: bool = False
+
+
+@dataclass
+class JobLoop:
+    """A queue of jobs that are placed, committed and retried until all their tasks are launched.
+
+    One commit is in flight at a time, so that the scheduler does not conflict with itself. A job
+    with tasks left goes to the back of the queue. A job without room waits for the cell to change.
+
+    Attributes:
+        place: Adds as many of the given tasks to the transaction as it can.
+        id_prefix: Makes transaction IDs unique among the framework's scheduler instances.
+        jitter: Returns a random number in [0, 1).
+        on_failed: Called with a job that can never be committed, and the reason.
+        commits: The number of final results.
+        conflicts: The number of final results with a conflict.
+    """
+
+    place: Place
+    id_prefix: str
+    jitter: Callable[[], float]
+    on_failed: Callable[[Job, str], None]
+    commits: int = 0
+    conflicts: int = 0
+    _queue: deque[_Entry] = field(default_factory=deque)
+    _open: dict[str, tuple[_Entry, Transaction]] = field(default_factory=dict)
+    _in_flight: str = ""
+    _count: int = 0
+
+    @property
+    def idle(self) -> bool:
+        """Whether every job has been launched, cancelled or has failed."""
+        return not self._queue and not self._open
+
+    def submit(self, job: Job) -> None:
+        """Queue a job. Raises InvalidValue if it has no tasks or repeats a task ID."""
+        ids = {task.task_id.value for task in job.tasks}
+        if not ids or len(ids) < len(job.tasks):
+            raise InvalidValue("tasks", job.name, "must be one or more tasks with distinct IDs")
+        self._queue.append(_Entry(job))
+
+    def cancel(self, job: Job) -> None:
+        """Stop placing a job. Tasks that are already committed must be killed separately."""
+        self._queue = deque(entry for entry in self._queue if entry.job is not job)
+        for entry, _ in self._open.values():
+            entry.cancelled |= entry.job is job
+
+    def next_s(self, now_s: float) -> float | None:
+        """Return the time at which a backoff ends, or None."""
+        later = (entry.not_before_s for entry in self._queue if entry.not_before_s > now_s)
+        return min(later, default=None)
+
+    def step(self, view: CellView, now_s: float) -> Transaction | None:
+        """Return the next transaction to commit, or None if no job can proceed."""
+        if self._in_flight or len(self._open) >= MAX_PENDING:
+            return None
+        skipped = []
+        transaction = None
+        try:
+            while self._queue and transaction is None:
+                entry = self._queue.popleft()
+                if entry.not_before_s > now_s or entry.full_at == view.revision:
+                    skipped.append(entry)
+                    continue
+                try:
+                    transaction = self._decide(entry, view)
+                except InvalidValue as error:
+                    self.on_failed(entry.job, error.message)
+                    continue
+                if transaction is None:
+                    entry.full_at = view.revision
+                    skipped.append(entry)
+        finally:
+            self._queue.extendleft(reversed(skipped))
+        return transaction
+
+    def _decide(self, entry: _Entry, view: CellView) -> Transaction | None:
+        job = entry.job
+        if job.gang and len(job.tasks) > view.max_claims:
+            reason = f"a gang may have at most {view.max_claims} (--max-commit-claims)"
+            raise InvalidValue("tasks", len(job.tasks), reason)
+        transaction_id = f"{self.id_prefix}-{self._count}"
+        transaction = Transaction(
+            view,
+            gang=job.gang,
+            check=job.check,
+            precedence=job.precedence,
+            preempt=job.preempt,
+            role=job.role,
+            job=job.name,
+            transaction_id=transaction_id,
+        )
+        self.place(transaction, job.tasks[: view.max_claims])
+        if len(transaction) < (len(job.tasks) if job.gang else 1):
+            return None
+        self._count += 1
+        job.attempts += 1
+        self._open[transaction_id] = entry, transaction
+        self._in_flight = transaction_id
+        return transaction
+
+    def on_result(self, result: CommitResult, now_s: float) -> None:
+        """Apply the result of a commit. Results of other transactions are ignored."""
+        if result.transaction_id == self._in_flight:
+            self._in_flight = ""
+        if result.outcome == CommitResult.PENDING or result.transaction_id not in self._open:
+            return
+        entry, transaction = self._open.pop(result.transaction_id)
+        job = entry.job
+        self.commits += 1
+        self.conflicts += any(each.reason in CONFLICTS for each in result.rejections)
+        rejected = {each.task_id for each in result.rejections}
+        withdrawn = {e.task_id for e in result.rejections if e.reason == Rejection.WITHDRAWN}
+        job.tasks = [
+            task
+            for task in job.tasks
+            if (task_id := task.task_id.value) not in withdrawn
+            and (task_id in rejected or task_id not in transaction)
+        ]
+        invalid = next((e for e in result.rejections if e.reason == Rejection.INVALID), None)
+        if entry.cancelled or not job.tasks:
+            return
+        if invalid is not None:
+            self.on_failed(job, invalid.message)
+        elif withdrawn and job.gang:
+            self.on_failed(job, f"task {min(withdrawn)!r} of the gang was killed")
+        else:
+            entry.failures = 0 if result.launched else entry.failures + 1
+            entry.not_before_s = now_s + backoff_s(entry.failures, self.jitter())
+            self._queue.append(entry)

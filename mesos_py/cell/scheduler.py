@@ -1,0 +1,103 @@
+"""A scheduler base class that runs the retry loop on a driver."""
+
+from __future__ import annotations
+
+import random
+import secrets
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Sequence
+
+from mesos_py.cell.loop import Job, JobLoop
+from mesos_py.cell.transaction import Transaction
+from mesos_py.cell.view import CellView
+from mesos_py.errors import MesosPyError, TooLarge
+from mesos_py.scheduler.driver import Scheduler, SchedulerDriver
+from mesos_py.v1.cell_pb2 import CommitResult, Rejection
+from mesos_py.v1.types_pb2 import MasterInfo, Offer, TaskInfo
+
+
+class SharedStateScheduler(Scheduler, ABC):
+    """A scheduler that places jobs on the whole cluster instead of waiting for offers.
+
+    Implement `place` and call `submit`. Rejected tasks are placed again, and launched tasks are
+    reported through `status_update`. An override of another callback of this class must call the
+    inherited one.
+
+    Attributes:
+        loop: The job queue, with its counts of commits and conflicts.
+    """
+
+    def __init__(self, *, watch_tasks: bool = False) -> None:
+        """Create the scheduler. Set `watch_tasks` to see all tasks, which preemption requires."""
+        self.loop = JobLoop(self.place, secrets.token_hex(6), random.random, self.job_failed)
+        self._watch_tasks = watch_tasks
+        self._lock = threading.RLock()
+        self._driver: SchedulerDriver | None = None
+
+    @abstractmethod
+    def place(self, transaction: Transaction, tasks: Sequence[TaskInfo]) -> None:
+        """Choose agents for as many of one job's tasks as fit, with `transaction.launch`.
+
+        Runs on the driver's callback thread, and again for tasks that are left or rejected.
+        """
+
+    def job_failed(self, job: Job, message: str) -> None:
+        """Handle a job whose remaining tasks can never be launched, for example invalid ones.
+
+        By default, this raises MesosPyError, which stops the driver.
+        """
+        raise MesosPyError(f"job {job.name!r}: {message}")
+
+    def submit(self, job: Job) -> None:
+        """Queue a job, from any thread. Raises InvalidValue unless its task IDs are distinct."""
+        with self._lock:
+            self.loop.submit(job)
+            driver = self._driver
+        if driver is not None:
+            driver.recheck_cell()
+
+    def cancel(self, job: Job) -> None:
+        """Stop placing a job, from any thread. This does not kill its tasks."""
+        with self._lock:
+            self.loop.cancel(job)
+
+    def registered(
+        self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
+    ) -> None:
+        """Suppress offers and start watching the cell."""
+        with self._lock:
+            self._driver = driver
+        driver.set_needs_offers(False)
+        driver.watch_cell(tasks=self._watch_tasks)
+
+    def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
+        """Decline the offers that were made before the master saw the suppression."""
+        driver.decline_offers(offers)
+
+    def cell_changed(self, driver: SchedulerDriver, view: CellView) -> None:
+        """Commit the next job that fits."""
+        with self._lock:
+            now_s = time.monotonic()
+            transaction = self.loop.step(view, now_s)
+            if transaction is None:
+                if (next_s := self.loop.next_s(now_s)) is not None:
+                    driver.recheck_cell(next_s - now_s)
+                return
+            try:
+                driver.commit(transaction)
+            except TooLarge as error:
+                result = CommitResult(transaction_id=transaction.message.transaction_id)
+                for claim in transaction.message.claims:
+                    task_id = claim.task.task_id.value
+                    result.rejections.add(
+                        task_id=task_id, reason=Rejection.INVALID, message=error.message
+                    )
+                self.commit_result(driver, result)
+
+    def commit_result(self, driver: SchedulerDriver, result: CommitResult) -> None:
+        """Requeue the rejected tasks."""
+        with self._lock:
+            self.loop.on_result(result, time.monotonic())
+        driver.recheck_cell()

@@ -1,0 +1,154 @@
+"""A scheduler's copy of the cell state, and the replica from which copies are taken."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from mesos_py.cell.tables import read_table
+from mesos_py.resources import Resources
+from mesos_py.v1 import cell_pb2 as cell
+from mesos_py.v1.types_pb2 import AgentInfo, Unavailability
+
+
+class CellTask(NamedTuple):
+    """A task of any framework that is not being killed. `resources` excludes reserved ones."""
+
+    framework_id: str
+    task_id: str
+    role: str
+    precedence: int
+    resources: Resources
+
+
+class CellAgent(NamedTuple):
+    """The state of one agent.
+
+    Attributes:
+        id: The agent ID.
+        info: Host name, attributes and fault domain. Do not modify it.
+        total: All resources of the agent.
+        roles: The roles of this framework that may use the agent. Dedicated agents, GPUs and the
+            framework's filters can exclude a role.
+        inactive: Why the agent accepts no tasks; empty if it does.
+        unavailability: The agent's maintenance window, if any.
+        free: Resources that no task holds, including those on offer to other frameworks.
+        version: Increases with every claim on the agent, but not when resources are released.
+        tasks: The tasks on the agent, if requested with `watch_cell(tasks=True)`.
+    """
+
+    id: str
+    info: AgentInfo
+    total: Resources
+    roles: tuple[str, ...]
+    inactive: str
+    unavailability: Unavailability | None
+    free: Resources
+    version: int
+    tasks: tuple[CellTask, ...] = ()
+
+    @property
+    def hostname(self) -> str:
+        """The agent's host name."""
+        return self.info.hostname
+
+
+@dataclass(frozen=True, slots=True)
+class CellView:
+    """An immutable copy of the state of all agents. Iterating over it yields the agents.
+
+    Attributes:
+        agents: The agents by ID.
+        epoch: Identifies the master's leader term. Commits based on an older one are rejected.
+        revision: Increases with every change that this scheduler receives.
+        max_claims: The maximum number of tasks in one transaction.
+        max_precedence: The highest precedence allowed in each of the framework's roles.
+        has_tasks: Whether `CellAgent.tasks` is filled in.
+    """
+
+    agents: Mapping[str, CellAgent]
+    epoch: str = ""
+    revision: int = 0
+    max_claims: int = 10_000
+    max_precedence: Mapping[str, int] = field(default_factory=lambda: {"*": 0})
+    has_tasks: bool = False
+
+    def __iter__(self) -> Iterator[CellAgent]:
+        return iter(self.agents.values())
+
+    def utilization(self) -> float:
+        """Return the allocated fraction of active agents' CPUs or memory, whichever is higher."""
+        total: Counter[str] = Counter()
+        free: Counter[str] = Counter()
+        for agent in self:
+            if not agent.inactive:
+                for name in ("cpus", "mem"):
+                    total[name] += agent.total.plain.scalars.get(name, 0)
+                    free[name] += agent.free.plain.scalars.get(name, 0)
+        return max((1 - free[name] / milli for name, milli in total.items() if milli), default=0.0)
+
+
+class Replica:
+    """The cell state as assembled from the master's updates."""
+
+    def __init__(self) -> None:
+        self._agents: dict[str, CellAgent] = {}
+        self._snapshot = cell.Snapshot()
+        self._view: CellView | None = None
+        self._revision = 0
+        # Whether a complete snapshot has arrived on the current stream.
+        self.ready = False
+
+    def apply(self, update: cell.Update) -> None:
+        """Apply an update from a CELL event."""
+        if update.HasField("snapshot"):
+            self._agents = {}
+            self._snapshot.CopyFrom(update.snapshot)
+        for agent_id in update.removed:
+            self._agents.pop(agent_id, None)
+        # A submessage keeps its whole update in memory, which is wasteful if most of it is rows.
+        sparse = len(update.agents) < len(update.agent_ids) or len(update.tasks) > 0
+        for message, total in zip(update.agents, read_table(update.totals), strict=True):
+            own = message
+            if sparse:
+                own = cell.Update.Agent()
+                own.CopyFrom(message)
+            window = own.unavailability if own.HasField("unavailability") else None
+            info, roles = own.info, tuple(own.roles)
+            agent = CellAgent(info.id.value, info, total, roles, own.inactive, window, total, 0)
+            self._agents[agent.id] = agent
+        self.apply_rows(update)
+        self.ready = not update.incomplete
+
+    def apply_rows(self, update: cell.Update) -> None:
+        """Apply the free resources, versions and tasks of agents that are already known."""
+        tasks: dict[int, list[CellTask]] = {}
+        for task, resources in zip(update.tasks, read_table(update.task_resources), strict=True):
+            found = CellTask(task.framework_id, task.task_id, task.role, task.precedence, resources)
+            tasks.setdefault(task.row, []).append(found)
+        agents = self._agents
+        rows = zip(update.agent_ids, read_table(update.free), update.versions, strict=True)
+        for row, (agent_id, free, version) in enumerate(rows):
+            agents[agent_id] = CellAgent._make(
+                (*agents[agent_id][:-3], free, version, tuple(tasks.get(row, ())))
+            )
+        self._revision += 1
+        self._view = None
+
+    def view(self) -> CellView | None:
+        """Return a copy of the current state, or None until a snapshot is complete."""
+        if not self.ready:
+            return None
+        if self._view is None:
+            snapshot = self._snapshot
+            self._view = CellView(
+                self._agents.copy(),
+                snapshot.epoch,
+                self._revision,
+                snapshot.max_claims,
+                dict(snapshot.max_precedence),
+                snapshot.tasks,
+            )
+        return self._view
