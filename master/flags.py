@@ -8,6 +8,7 @@ from typing import Final
 
 from master.allocation_flags import AllocationFlags, first_offer_timeout_s
 from master.core.state.cluster import Options
+from master.transaction_flags import TransactionFlags, limits_of
 from mesos_py.base.ids import check_role
 from mesos_py.config import flags as config
 from mesos_py.config.flags import at_least, between, flag
@@ -18,7 +19,7 @@ ENV_PREFIX: Final = "MESOS_PY_MASTER_"
 
 
 @dataclass(frozen=True)
-class MasterFlags(AllocationFlags):
+class MasterFlags(TransactionFlags, AllocationFlags):
     """The configuration of a master."""
 
     ip: str = flag(
@@ -363,4 +364,5 @@ def options_of(flags: MasterFlags, *, durable: bool) -> Options:
         allocation_window_s=flags.allocation_window_s,
         protocol_version=rpc.PROTOCOL_VERSION,
         durable=durable,
+        transactions=limits_of(flags),
     )

@@ -18,6 +18,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import Final, Protocol, TypeAlias
 
+from master.allocator.claims import Gate
 from master.allocator.cycle import Cycle, Outcome
 from master.allocator.explain import Explainer
 from master.allocator.failures import Failures
@@ -35,6 +36,7 @@ from mesos_py.allocation import (
     AgentRow,
     Allocator,
     AllocatorOptions,
+    ClaimGate,
     ClusterView,
     Event,
     Failure,
@@ -302,6 +304,22 @@ class Engine(Allocator):
             lambda one, other: self.options.preempt and self.outranks(one, other),
             self._failures.record,
         )
+
+    def claim_gate(
+        self, framework_id: str, role: str, view: ClusterView, now_s: float
+    ) -> ClaimGate | None:
+        contender = self.roster.contender(framework_id, role)
+        if contender is None:
+            return None
+        self._reload_policies()
+        self._headroom.begin(view, self._dirty)
+        return Gate(contender, self._agents, self._headroom, self._claimed)
+
+    def _claimed(self, grant: Grant) -> None:
+        if self._headroom.quota:
+            # The free totals behind quota are refreshed only for changed agents.
+            self._dirty[grant.agent_id] = None
+        self.revoker.progress.granted([grant])
 
     def called_off(self) -> list[Revocation]:
         return self.revoker.progress.called_off()

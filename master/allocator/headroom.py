@@ -28,8 +28,9 @@ from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
 # Allocation stages, in order: unmet role guarantees, unmet framework needs within guarantees,
-# resources for tasks of any duration, and the short-task share.
-Stage: TypeAlias = Literal["owed", "needed", "long", "short"]
+# resources for tasks of any duration, and the short-task share. Transactions use "claim", which is
+# "long" without the cap on offer sizes.
+Stage: TypeAlias = Literal["owed", "needed", "long", "short", "claim"]
 
 UnmetByContender: TypeAlias = dict[Contender, UnmetNeeds]
 
@@ -307,7 +308,7 @@ class Headroom:
         if not free.has_reserved:
             return self._apply_rules(contender, agent, free, stage, taken) if enough else _TOO_SMALL
         own = EMPTY
-        if stage == "long":
+        if stage in ("long", "claim"):
             # A role's own reservations are exempt from all rules.
             own = free.only(partial(_is_reserved_for, contender))
         rest = free.unreserved
@@ -371,7 +372,7 @@ class Headroom:
         if stage == "needed":
             lacking = self.wanted.get(contender)
             rest = lacking.of(agent.agent_id, rest) if lacking is not None else EMPTY
-        elif self._max_offer:
+        elif self._max_offer and stage != "claim":
             rest = self._cap_to_max_offer(rest, taken)
         if not rest:
             return Part(EMPTY, code)
@@ -402,6 +403,22 @@ class Headroom:
                         self._backlog.update(self.quota)
                     self.quota.charge_reserved(contender.role, owner, amounts)
                 self._reserved.put(agent.agent_id, left)
+
+    def restricts(self, contender: Contender) -> bool:
+        """Return whether a rule may keep unreserved resources of shared agents from a claim."""
+        return bool(
+            self.quota
+            or self._holds
+            or self.options.short_share
+            or contender.framework_id in self.admission.waiting
+        )
+
+    def charge_claim(self, contender: Contender, agent: AgentRow, resources: Resources) -> None:
+        """Account for a tentative claim, which `begin` forgets."""
+        if self._holds:
+            self._charge_hold(contender, agent, Part(resources))
+        if self.quota or self.options.short_share:
+            self.assume(contender.role, agent, resources.unreserved.scalars)
 
     def _charge_hold(self, contender: Contender, agent: AgentRow, part: Part) -> None:
         self.held.charge(contender, agent, part.resources)

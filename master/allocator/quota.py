@@ -248,6 +248,17 @@ class Quota:
             self._tolerated = {}
             self._caps.clear()
 
+    def breaks_guarantee(self, role: str, taken: Mapping[str, int], taker: str) -> bool:
+        """Return whether moving resources from `role` to `taker` leaves a guarantee unmet."""
+        shared = self.chain(taker)
+        return any(
+            node.held.get(name, 0) - taken[name] < guarantee
+            for node in self.chain(role)
+            if node not in shared
+            for name, guarantee in node.guarantee.items()
+            if name in taken
+        )
+
     def held(self, role: str, name: str) -> int:
         return self._nodes[role].held.get(name, 0)
 

@@ -49,6 +49,7 @@ class Contender:
         "refusals",
         "role",
         "skips",
+        "watching",
     )
 
     def __init__(self, framework_id: str, role: str) -> None:
@@ -57,6 +58,7 @@ class Contender:
         self.name = ""
         self.priority = 0
         self.contending = False
+        self.watching = False
         self.gpu_capable = False
         self.refines = False
         self.constraint: Constraint | None = None
@@ -90,6 +92,7 @@ class Contender:
         self.name = row.name
         self.priority = row.priority
         self.contending = contending
+        self.watching = row.watching
         self.gpu_capable = row.gpu_capable
         self.refines = row.refines
         self.constraint = constraint

@@ -15,6 +15,7 @@ from master.core.roles import needs
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
 from master.core.state.registry import AGENT
+from master.core.transactions import report
 from mesos_py.allocation import Skip, Standing
 from mesos_py.base.clock import Now
 from mesos_py.base.enums import name_of
@@ -39,6 +40,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
         found.append("the framework is not connected, so it is offered nothing")
     found.extend(_standby_findings(c, framework))
     found.extend(revocation.findings(c, framework, now))
+    found.extend(report.blockers(c, framework, now))
     found.extend(needs.findings(c, framework))
     uncovered = _uncovered(c, framework)
     for need in uncovered:
@@ -47,6 +49,10 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     if running and not uncovered:
         tasks = "1 task is running" if running == 1 else f"{running} tasks are running"
         found.append(f"{tasks}; the framework has declared no unmet needs")
+    found.extend(report.summary(c, framework, now))
+    watching = framework.framework_id in c.transactions.watchers
+    if watching and framework.suppressed.issuperset(framework.roles):
+        return [*found, *_unreachable(c), *share_findings(c, framework)]
     if framework.connected:
         found.extend(_offer_findings(c, framework))
         skips = c.allocator.explain(framework.framework_id, c.ledger, now.monotonic_s)
@@ -105,7 +111,9 @@ def _unmet(c: Cluster, framework: Framework, need: pb.Request) -> list[str]:
     totals = [agent.total.unreserved for agent in allowed]
     if not any(total.contains(wanted) for total in totals):
         return [f"{what} {_too_large(wanted, totals)}"]
-    free = [c.ledger.free(agent.agent_id) for agent in allowed]
+    watching = framework.framework_id in c.transactions.watchers
+    free_on = c.ledger.unallocated if watching else c.ledger.free
+    free = [free_on(agent.agent_id) for agent in allowed]
     offered = [c.offers[offer_id].resources for offer_id in framework.offers]
     if not any(amount.contains(wanted) for amount in [*free, *offered]):
         return [f"{what} {_not_free(wanted, free)}"]

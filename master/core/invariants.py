@@ -19,6 +19,7 @@ def check(c: Cluster) -> None:
     _require(count == len(c.framework_of_link), "connected frameworks", str(count))
     _check_standbys(c)
     _check_revocations(c)
+    _check_transactions(c)
     for link, agent_id in c.agent_of_link.items():
         _require(c.agents[agent_id].link == link, "agent link", agent_id)
     count = sum(agent.connected for agent in c.agents.values())
@@ -80,6 +81,25 @@ def _check_revocations(c: Cluster) -> None:
         _require(has_timer == framework.silent, "silent framework", framework.framework_id)
 
 
+def _check_transactions(c: Cluster) -> None:
+    """Check that earmarks are indexed consistently, stay within their claims and will end."""
+    state = c.transactions
+    pending = [each for history in state.histories.values() for each in history.pending.values()]
+    listed = {id(earmark) for each in pending for earmark in each.earmarks.values()}
+    queued = [earmark for queue in state.earmarks.values() for earmark in queue]
+    _require(listed == set(map(id, queued)), "earmarks", str(len(queued)))
+    _require(all(each.earmarks for each in pending), "commit without earmarks", "")
+    for earmark in queued:
+        name = earmark.holder.name
+        _require(("earmarks", earmark.agent_id) in c.timers, "earmark without timer", name)
+        held = c.ledger.allocation(earmark.agent_id, earmark.holder)
+        _require(held is None or earmark.wanted.contains(held), "earmark amount", name)
+    claims = sum(len(history.pending_tasks) for history in state.histories.values())
+    _require(claims == sum(len(earmark.tasks) for earmark in queued), "pending claims", str(claims))
+    _require(state.histories.keys() <= c.frameworks.keys(), "history without framework", "")
+    _require(all(c.frameworks[name].connected for name in state.watchers), "watchers", "")
+
+
 def _check_offers(c: Cluster) -> None:
     for offer_id, offer in c.offers.items():
         framework, agent = c.frameworks[offer.framework_id], c.agents[offer.agent_id]
@@ -135,6 +155,9 @@ def _check_holders(c: Cluster) -> None:
                 raise InternalError("charged to a framework that is gone", holder=holder)
             if holder.kind == "task":
                 _require(holder.name in framework.tasks, "charge without task", holder.name)
+            elif holder.kind == "earmark":
+                known = any(e.holder == holder for e in c.transactions.earmarks.get(agent_id, ()))
+                _require(known, "charge without earmark", holder.name)
             else:
                 known = (agent_id, holder.name) in framework.executors
                 _require(known, "charge without executor", holder.name)

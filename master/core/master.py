@@ -33,6 +33,7 @@ from master.core.state.cluster import LIVENESS_TIMERS, STALL_S, Cluster, Options
 from master.core.state.outbox import Outbox
 from master.core.state.records import Task
 from master.core.tasks import kills
+from master.core.transactions import earmarks, watch
 from mesos_py.allocation import Allocator
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import IdSource, check_role
@@ -198,6 +199,8 @@ class Master:
         if due is None and not c.recovery.held:
             # A pending cycle already covers the allocator's own wake-up.
             due = c.allocator.next_wake_s()
+        if c.transactions.watchers and (update := watch.due_s(c)) is not None:
+            due = update if due is None else min(due, update)
         if timer is None or due is None:
             return due if timer is None else timer
         return min(timer, due)
@@ -236,6 +239,8 @@ class Master:
                 c.allocation.not_before_s = now.monotonic_s + c.options.allocation_window_s
             else:
                 self._allocate(now, seconds_of)
+        if c.transactions.watchers:
+            watch.send_updates(c, now)
 
     def _overdue(self, now: Now) -> bool:
         clock = self.cluster.allocation
@@ -293,6 +298,7 @@ class Master:
         # If the allocator raises, the cycle stays pending and is retried.
         c.allocation.not_before_s = now.monotonic_s + _RETRY_S
         revocation.check_progress(c, now)
+        earmarks.advance_touched(c, now)
         grants = c.allocator.allocate(c.ledger, now.monotonic_s)
         c.allocation.wanted_since_s = c.allocation.postponed_s = None
         offer_lifecycle.make_offers(c, grants, now)
@@ -326,6 +332,7 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "offer": offer_lifecycle.expire,
     "silent": offer_lifecycle.pause_expired,
     "revoke": revocation.on_deadline,
+    "earmarks": earmarks.advance,
     "guarantees": guarantees.push,
     "inverse": inverse_offers.expire,
     "inverse-again": inverse_offers.expire_filter,

@@ -11,6 +11,7 @@ from master.core.roles import needs
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from master.core.tasks import reconcile
+from master.core.transactions import commit, watch
 from mesos_py.base.clock import Now
 from mesos_py.base.enums import name_of
 from mesos_py.errors import InvalidValue
@@ -52,6 +53,9 @@ HANDLERS: Final[dict[int, Handler]] = {
     Call.SHUTDOWN: lambda c, f, call, now: executor_messages.shutdown_executor(
         c, f, call.shutdown, now
     ),
+    Call.WATCH_CELL: lambda c, f, call, now: watch.watch(c, f, call.watch_cell, now),
+    Call.ACKNOWLEDGE_CELL: lambda c, f, call, now: watch.acknowledge(c, f),
+    Call.COMMIT: lambda c, f, call, now: commit.commit(c, f, call.commit, now),
     Call.TEARDOWN: lambda c, f, call, now: framework_lifecycle.remove(c, f, "was torn down", now),
 }
 

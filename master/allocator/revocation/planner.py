@@ -429,9 +429,13 @@ class Round:
                 and self._rules.old_enough(tenant)
             ):
                 yield tenant
+        # A task with precedence would preempt the beneficiary in turn, unless an operator's
+        # guarantee protects it.
+        guaranteed = bool(self._rules.headroom.quota.owed(contender.role))
         for tenant in self._view.tenants(agent_id):
             if (
                 tenant.framework_id != contender.framework_id
+                and (guaranteed or tenant.precedence <= 0)
                 and not tenant.short
                 and tenant.task_id not in state.taken
             ):

@@ -223,6 +223,8 @@ class Revoker:
         guarantees = self.guarantees(view, on_failure)
         found = {}
         for one, unmet in lacking.items():
+            if not one.contending:
+                continue
             try:
                 held = view.held(one.framework_id, one.role)
             except Exception as error:
@@ -247,7 +249,7 @@ class Revoker:
         for framework_id, by_role in self._demands.items() if self._policy else ():
             for role, demand in by_role.items():
                 contender = self._roster.contender(framework_id, role)
-                if contender is None or not contender.contending:
+                if contender is None or not (contender.contending or contender.watching):
                     continue
                 try:
                     lacking = demand.lacking(view.held(framework_id, role))
@@ -314,7 +316,9 @@ class Revoker:
         window = self._window(view, [one.resources for one in islice(wanted, _MAX_BUNDLE_KINDS)])
         planned = self._round(window, view, now_s, headroom(), outranks, on_failure)
         # Serve claims left over from the last round first, to avoid starvation.
-        claimants = [one for one in order().walk(frozenset(lacking)) if one in due]
+        ranked = order().walk(frozenset(one for one in lacking if one.contending))
+        unranked = (one for one in lacking if not one.contending)
+        claimants = [one for one in (*ranked, *unranked) if one in due]
         claimants.sort(key=lambda one: (one.framework_id, one.role) not in self._left_over)
         served = 0
         for contender in claimants[:_MAX_CLAIMS]:

@@ -30,6 +30,7 @@ _PAYLOAD_FIELDS: Final[dict[int, str]] = {
     Call.MESSAGE: "message",
     Call.REQUEST: "request",
     Call.UPDATE_FRAMEWORK: "update_framework",
+    Call.COMMIT: "commit",
 }
 _TYPES: Final = frozenset(Call.Type.values())
 

@@ -18,7 +18,13 @@ from mesos_py.v1 import types_pb2 as pb
 PREFIX: Final = "mesos_py_master_"
 _INVALID_NAME_CHARS: Final = re.compile(r"[^a-z0-9_]+")
 # Counters named GROUP/MEMBER form one family; this maps GROUP to the label for MEMBER.
-_GROUPS: Final = {"task_states": "state", "dropped": "reason", "revocations": "stage"}
+_GROUPS: Final = {
+    "task_states": "state",
+    "dropped": "reason",
+    "revocations": "stage",
+    "commits": "outcome",
+    "claims_rejected": "reason",
+}
 _HELP: Final = {
     "leading": "Whether this master is the leader",
     "epoch": "Epoch of the current leader term; 0 if not the leader",
@@ -45,6 +51,8 @@ def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
         "standbys": len(c.standby_of_link),
         "offers_outstanding": len(c.offers),
         "revocations_outstanding": len(c.revocations.by_name),
+        "cell_watchers": len(c.transactions.watchers),
+        "claims_pending": sum(len(h.pending_tasks) for h in c.transactions.histories.values()),
         "frameworks_not_admitted": len(c.needs.waiting),
         "frameworks_silent": sum(f.silent for f in c.frameworks.values()),
         "tasks": len(tasks),

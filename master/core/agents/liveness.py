@@ -289,6 +289,7 @@ def _detach(c: Cluster, agent: Agent, why: str, now: Now) -> list[tuple[Framewor
     if c.ledger.has(agent_id):
         c.ledger.remove_agent(agent_id)
     c.allocator.tell(alloc.AgentRemoved(agent_id))
+    c.recheck_earmarks(agent_id, now)
     c.request_allocation(now)
     lost: list[tuple[Framework, Task]] = []
     for framework_id, task_id in sorted(agent.tasks):

@@ -11,6 +11,7 @@ from master.core.roles import guarantees, needs
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, StreamAttempt
 from master.core.tasks import master_updates
+from master.core.transactions import earmarks, watch
 from master.core.validation.framework_checks import (
     check_info,
     checked_min_free,
@@ -234,6 +235,7 @@ def _displace(c: Cluster, framework: Framework, now: Now) -> None:
     c.outbox.to_framework(framework.link, event)
     c.outbox.close(framework.link, "framework failed over to another instance")
     del c.framework_of_link[framework.link]
+    watch.stop(c, framework)
     framework.link = None
     framework.requests = []
     # The new instance does not inherit decline filters or offer timeout penalties.
@@ -372,6 +374,7 @@ def disconnected(c: Cluster, link: int, now: Now) -> None:
     framework = c.frameworks[framework_id]
     framework.link = None
     framework.requests = []
+    watch.stop(c, framework)
     offer_lifecycle.drop_all(c, framework.offers, "the framework disconnected", now, notify=False)
     offer_lifecycle.resume_offers(c, framework, now)
     c.timers.cancel(("heartbeat", framework.framework_id))
@@ -418,6 +421,8 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
     """
     framework_id = framework.framework_id
     offer_lifecycle.drop_all(c, framework.offers, "the framework was removed", now, notify=False)
+    watch.stop(c, framework)
+    earmarks.forget_framework(c, framework, now)
     for agent_id in sorted(agents_of(framework)):
         send_shutdown(c, c.agents[agent_id], framework_id)
     for task in [*framework.tasks.values(), *framework.unreachable_tasks.values()]:

@@ -9,6 +9,7 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, Task
 from master.core.tasks import master_updates, reconcile
 from master.core.tasks.kills import copy_policy, send_kill
+from master.core.transactions import earmarks
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import UUID_BYTES, check_id
 from mesos_py.errors import InvalidValue
@@ -193,6 +194,8 @@ def kill(c: Cluster, framework: Framework, call: sched.Call.Kill, now: Now) -> N
         c.refuse_call(framework, sched.Call.KILL, error, now)
         return
     if task is None:
+        if earmarks.withdraw(c, framework, task_id, now):
+            return
         agent_id = call.agent_id.value
         if reconcile.may_reregister(c, framework, agent_id, now):
             _remember_kill(framework, task_id, policy)

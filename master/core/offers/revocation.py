@@ -1,10 +1,10 @@
-"""Execute the revocations that the allocator plans.
+"""Execute the revocations that the allocator or a preempting transaction plans.
 
 1. The framework gets an inverse offer with the resources, deadline, chosen tasks and reason.
    Anything it releases on that agent in that role counts. Declining has no effect.
 2. At the deadline, as many of the chosen tasks as necessary are killed, with
    REASON_CONTAINER_PREEMPTED.
-3. The allocator is notified once the resources are free or nothing more can be freed.
+3. The planner is notified once the resources are free or nothing more can be freed.
 
 The deadline also applies to disconnected frameworks. A revocation without tasks rescinds offers
 immediately. Revocations are not persisted; a new leader plans again.
@@ -38,7 +38,7 @@ def apply_plans(c: Cluster, now: Now) -> None:
     """Start and cancel revocations as the allocator requests after a cycle."""
     for plan in c.allocator.revocations(c.ledger, now.monotonic_s):
         c.counters["revocations/planned"] += 1
-        _begin(c, plan, now)
+        begin(c, plan, now)
 
     for plan in c.allocator.called_off():
         _cancel(c, plan, now)
@@ -48,27 +48,38 @@ def _cancel(c: Cluster, plan: alloc.Revocation, now: Now) -> None:
     """Cancel a revocation, unless its deadline has already passed."""
     account = c.revocations.accounts.get(AccountKey(plan.agent_id, plan.framework_id, plan.role))
     for revocation in list(account.revocations) if account is not None else ():
-        if revocation.plan == plan and not revocation.overdue and account is not None:
-            c.counters["revocations/called_off"] += 1
-            _finish(c, account, revocation, {}, False, now)
+        if revocation.plan == plan:
+            call_off(c, revocation, now)
 
 
-def _begin(c: Cluster, plan: alloc.Revocation, now: Now) -> None:
+def call_off(c: Cluster, revocation: ActiveRevocation, now: Now) -> None:
+    """Cancel a revocation that is still in its grace period."""
+    if not revocation.overdue and revocation.name in c.revocations.by_name:
+        c.counters["revocations/called_off"] += 1
+        _finish(c, c.revocations.accounts[revocation.key], revocation, {}, False, now)
+
+
+def begin(
+    c: Cluster, plan: alloc.Revocation, now: Now, *, for_commit: bool = False
+) -> ActiveRevocation | None:
+    """Start a revocation and return its record, or None if the plan is out of date."""
     framework = c.frameworks.get(plan.framework_id)
     if framework is None or not c.ledger.has(plan.agent_id) or not plan.resources.scalars:
         c.drop("revocation-stale", framework=plan.framework_id, agent=plan.agent_id)
-        _notify_allocator(c, plan, False, now)
-        return
+        if not for_commit:
+            _notify_allocator(c, plan, False, now)
+        return None
     grace_s = c.options.revocation_grace_s if plan.task_ids else 0.0
     revocation = ActiveRevocation(
         c.ids.offer_id(), plan, now.monotonic_s + grace_s, now.wall_s + grace_s
     )
+    revocation.for_commit = for_commit
     key = revocation.key
     c.revocations.open(revocation, c.ledger.held_on(*key))
     if grace_s > 0:
         c.timers.set(("revoke", revocation.name), revocation.deadline_s)
         _send_inverse_offers(c, framework, [revocation])
-        return
+        return revocation
     revocation.overdue = True
     if not plan.task_ids:
         agent = c.agents[plan.agent_id]
@@ -76,6 +87,7 @@ def _begin(c: Cluster, plan: alloc.Revocation, now: Now) -> None:
         ids = [offer.offer_id for offer in offers if offer.role == plan.role]
         offer_lifecycle.drop_all(c, ids, f"revoked: {plan.reason}", now, notify=True)
     _advance(c, key, now)
+    return revocation
 
 
 # --- Inverse offers ------------------------------------------------------------------------------
@@ -273,7 +285,10 @@ def _finish(
     _rescind_inverse_offer(c, revocation)
     c.revocations.close(revocation)
     c.counters["revocations/freed" if freed else "revocations/void"] += 1
-    _notify_allocator(c, revocation.plan, freed, now)
+    if revocation.for_commit:
+        c.recheck_earmarks(revocation.plan.agent_id, now)
+    else:
+        _notify_allocator(c, revocation.plan, freed, now)
 
 
 def _notify_allocator(c: Cluster, plan: alloc.Revocation, freed: bool, now: Now) -> None:

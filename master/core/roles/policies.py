@@ -275,6 +275,9 @@ def take_effect(c: Cluster, changed: Mapping[str, RolePolicy], now: Now) -> None
             c.policies[role] = policy
         c.allocator.tell(PolicyChanged(role, policy))
     needs.policy_changed(c, now)
+    if any(policy.agents != before[role].agents for role, policy in changed.items()):
+        for watcher in c.transactions.watchers.values():
+            watcher.describe(c.agents)
     if c.offers:
         _rescind_reserved(c, before, now)
         offers = _offers_by_role(c)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, OrderedDict, deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from master.core.state.address_index import AddressIndex
@@ -30,6 +30,7 @@ from master.core.state.records import (
 from master.core.state.registry import AGENT, Registry
 from master.core.state.removal_limiter import RemovalLimiter
 from master.core.state.revocations import Revocations
+from master.core.state.transactions import TransactionLimits, Transactions
 from mesos_py import allocation as alloc
 from mesos_py.allocation import AgentRow, Allocator, FrameworkRow
 from mesos_py.base.clock import Now
@@ -96,6 +97,7 @@ class Options:
     allocation_recovery_timeout_s: float = 10.0
     # Maximum unreachable agents remembered, and separately, maximum gone agents.
     max_remembered_agents: int = 10_000
+    transactions: TransactionLimits = field(default_factory=TransactionLimits)
 
 
 @dataclass(slots=True)
@@ -171,6 +173,7 @@ class Cluster:
         self.inverse = InverseOfferState()
         self.needs, self.guarantees = NeedsState(), GuaranteeThrottle()
         self.revocations = Revocations()
+        self.transactions = Transactions(f"{info.id}-{epoch}")
         # Pending registry writes for operator requests, by agent ID.
         self.pending_agent_changes: Counter[str] = Counter()
         self.counters: Counter[str] = Counter()
@@ -294,7 +297,14 @@ class Cluster:
         self.allocator.tell(alloc.Freed(agent_id))
         if agent_id in self.revocations.agents:
             self.revocations.touched.add(agent_id)
+        self.recheck_earmarks(agent_id, now)
         self.request_allocation(now)
+
+    def recheck_earmarks(self, agent_id: str, now: Now) -> None:
+        """Let the agent's pending claims advance before anything else takes its resources."""
+        if agent_id in self.transactions.earmarks:
+            self.transactions.touched[agent_id] = None
+            self.timers.set(("earmarks", agent_id), now.monotonic_s)
 
     def publish_agent(self, agent: Agent, now: Now, attributes_changed: bool = False) -> None:
         """Publish the agent's current state to the allocator and the observer."""
@@ -308,6 +318,9 @@ class Cluster:
             self.inverse.agents.add(agent.agent_id)
         if self.observer is not None:
             self.observer.agent_changed(agent)
+        for watcher in self.transactions.watchers.values():
+            watcher.describe((agent.agent_id,))
+        self.recheck_earmarks(agent.agent_id, now)
         self.request_allocation(now)
 
     def publish_framework(self, framework: Framework, now: Now) -> None:
@@ -326,8 +339,12 @@ class Cluster:
             priority=framework.info.priority,
             needs=framework.needs.rows,
             refines=framework.refines,
+            watching=framework.framework_id in self.transactions.watchers,
         )
         self.allocator.tell(alloc.FrameworkChanged(row))
+        watcher = self.transactions.watchers.get(framework.framework_id)
+        if watcher is not None:
+            watcher.restart_unless((row.roles, row.gpu_capable, dict(row.constraints)))
         if self.machines:
             self.inverse.agents.update(self.agents)
         if self.observer is not None:

@@ -39,6 +39,7 @@ class TenantLedger(Ledger):
                     task.launched_s,
                     task.revocation_cost,
                     holder.short,
+                    task.precedence,
                 )
             )
         return found

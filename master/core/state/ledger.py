@@ -31,8 +31,8 @@ _ancestors = lru_cache(maxsize=10_000)(ancestors)
 class Holder(NamedTuple):
     """The task or executor that owns an allocation.
 
-    `kind` is "task" or "executor", `role` is the role charged, and `short` marks use of the
-    short-task share.
+    `kind` is "task", "executor" or "earmark" (set aside for a pending transaction). `role` is the
+    role charged, and `short` marks use of the short-task share.
     """
 
     framework_id: str
@@ -75,6 +75,8 @@ class Ledger:
         self._cluster: dict[str, int] = {}
         # Initial version of new rows. A returning agent must not reuse an earlier version.
         self._first_version = 0
+        # Agents whose total or allocations changed; None while nobody watches the cell state.
+        self.changed: dict[str, None] | None = None
 
     # --- Reading (ClusterView) -------------------------------------------------------------------
 
@@ -111,6 +113,11 @@ class Ledger:
     def offered(self, agent_id: str) -> Resources:
         row = self._rows.get(agent_id)
         return total(o.resources for o in row.offered.values()) if row is not None else EMPTY
+
+    def unallocated(self, agent_id: str) -> Resources:
+        """Return the agent's free and offered resources."""
+        row = self._rows[agent_id]
+        return row.free + self.offered(agent_id) if row.offered else row.free
 
     def offers(self, agent_id: str) -> list[Offered]:
         """Return the agent's outstanding offers."""
@@ -167,6 +174,7 @@ class Ledger:
             amount, amount - used, self._first_version, allocated=dict(allocated)
         )
         _add(self._cluster, amount.plain)
+        self.touch(agent_id)
         for holder, resources in allocated.items():
             self._hold(row, holder, resources)
 
@@ -179,6 +187,7 @@ class Ledger:
             self._unhold(row, holder, resources)
         _subtract(self._cluster, row.total.plain)
         del self._rows[agent_id]
+        self.touch(agent_id)
         self._first_version = max(self._first_version, row.version + 1)
 
     # --- Offers ----------------------------------------------------------------------------------
@@ -267,6 +276,7 @@ class Ledger:
             self._hold(row, holder, resources)
         row.free = row.free + rest if offers else rest
         row.version += 1
+        self.touch(agent_id)
         return rest
 
     def release(self, agent_id: str, holder: Holder) -> Resources:
@@ -277,7 +287,13 @@ class Ledger:
             return EMPTY
         row.free = row.free + resources
         self._unhold(row, holder, resources)
+        self.touch(agent_id)
         return resources
+
+    def touch(self, agent_id: str) -> None:
+        """Mark an agent as changed for the watchers of the cell state."""
+        if self.changed is not None:
+            self.changed[agent_id] = None
 
     # --- Invariant check -------------------------------------------------------------------------
 

@@ -18,6 +18,7 @@ from master.core.state.status_history import StatusHistory
 from mesos_py.allocation import Need
 from mesos_py.base.clock import Now
 from mesos_py.constraints import Constraint, Host
+from mesos_py.model.precedence import precedence_of
 from mesos_py.model.task_states import TASK_STAGING, TaskState
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
@@ -73,6 +74,10 @@ class Task:
     @property
     def holder(self) -> Holder:
         return Holder(self.framework_id, self.role, "task", self.task_id, self.short)
+
+    @property
+    def precedence(self) -> int:
+        return 0 if self.extras is None else precedence_of(self.extras.labels)
 
     @property
     def reported_state(self) -> TaskState.ValueType:

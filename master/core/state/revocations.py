@@ -28,6 +28,7 @@ class ActiveRevocation:
         offer_id: The unanswered inverse offer, which was sent over `link`.
         answer: "accepted", "declined", or "" before the framework responds.
         overdue: Whether the deadline has passed.
+        for_commit: Whether a transaction requested it, rather than the allocator.
     """
 
     name: str
@@ -38,6 +39,7 @@ class ActiveRevocation:
     link: int | None = None
     answer: str = ""
     overdue: bool = False
+    for_commit: bool = False
 
     @property
     def key(self) -> AccountKey:

@@ -13,6 +13,7 @@ from mesos_py.model.task_states import (
     NOT_ON_AGENT,
     TASK_GONE,
     TASK_GONE_BY_OPERATOR,
+    TASK_STAGING,
     TASK_UNKNOWN,
     TASK_UNREACHABLE,
     TaskState,
@@ -36,6 +37,15 @@ def reconcile_task(c: Cluster, framework: Framework, task_id: str, agent_id: str
     task = framework.tasks.get(task_id)
     if task is not None:
         send_current_state(c, framework, task, now)
+        return
+    earmark = c.transactions.earmark_of(framework.framework_id, task_id)
+    if earmark is not None:
+        why = "reconciliation: its claim is pending"
+        reason = pb.TaskStatus.REASON_RECONCILIATION
+        status = master_updates.master_status(
+            task_id, earmark.agent_id, TASK_STAGING, reason, why, now
+        )
+        master_updates.send(c, framework, status)
         return
     agent = c.agents.get(agent_id)
     if may_reregister(c, framework, agent_id, now):

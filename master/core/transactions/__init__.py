@@ -1,0 +1,1 @@
+"""Shared-state scheduling: the cell-state stream and optimistic transactions."""

@@ -1,0 +1,125 @@
+"""Count, remember and send the results of transactions."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from master.core.state.cluster import Cluster
+from master.core.state.records import Framework
+from master.core.state.transactions import History
+from master.core.transactions import watch
+from mesos_py.allocation import Skip
+from mesos_py.base.clock import Now
+from mesos_py.cell.transaction import CONFLICTS
+from mesos_py.v1 import scheduler_pb2 as sched
+from mesos_py.v1.cell_pb2 import CommitResult, Rejection
+
+# The results kept per framework for repeated commits.
+MAX_RESULTS: Final = 2000
+MAX_RESULT_BYTES: Final = 16 * 1024 * 1024
+_MAX_CONTENDED: Final = 1000
+_SKIP_REASONS: Final = {
+    "limit": Rejection.LIMIT,
+    "quota": Rejection.GUARANTEE,
+    "held": Rejection.GUARANTEE,
+    "short-only": Rejection.GUARANTEE,
+}
+
+
+class Why(NamedTuple):
+    """The reason for rejecting a claim or a whole commit."""
+
+    reason: Rejection.Reason.ValueType
+    message: str
+
+
+GANG: Final = Why(Rejection.GANG, "another claim of the gang was rejected")
+
+
+def why_skipped(skip: Skip) -> Why:
+    """Convert the allocator's reason for withholding resources."""
+    return Why(_SKIP_REASONS.get(skip.code, Rejection.NOT_ALLOWED), skip.message)
+
+
+def why_unusable(c: Cluster, agent_id: str) -> Why | None:
+    """Return the reason why an agent accepts no tasks, or None."""
+    if not c.ledger.has(agent_id):
+        return Why(Rejection.AGENT_GONE, "the agent is unknown or unreachable")
+    inactive = c.agents[agent_id].why_inactive
+    return Why(Rejection.AGENT_INACTIVE, inactive) if inactive else None
+
+
+def reject(result: CommitResult, task_id: str, agent_id: str, why: Why) -> None:
+    """Add a rejected claim to a result."""
+    result.rejections.add(
+        task_id=task_id, agent_id=agent_id, reason=why.reason, message=why.message
+    )
+
+
+def send(c: Cluster, framework: Framework, result: CommitResult, agent_ids: Iterable[str]) -> None:
+    """Send a result together with the current state of the given agents."""
+    event = sched.Event(type=sched.Event.COMMIT_RESULT, commit_result=result)
+    watch.attach_rows(c, framework, agent_ids, event.commit_result)
+    c.to_framework(framework, event)
+
+
+def finish(
+    c: Cluster,
+    framework: Framework,
+    result: CommitResult,
+    digest: bytes | None,
+    agent_ids: Iterable[str],
+    now: Now,
+) -> None:
+    """Set the final outcome and send it. With a digest, also keep it for repeated commits."""
+    history = c.transactions.histories[framework.framework_id]
+    result.pending = 0
+    if not result.launched:
+        result.outcome = CommitResult.REJECTED
+    else:
+        result.outcome = CommitResult.PARTIAL if result.rejections else CommitResult.COMMITTED
+        history.last_launch_s = now.monotonic_s
+    _count(c, history, result)
+    if digest is not None:
+        _remember(history, digest, result)
+    send(c, framework, result, agent_ids)
+
+
+def _count(c: Cluster, history: History, result: CommitResult) -> None:
+    history.commits += 1
+    c.counters[f"commits/{CommitResult.Outcome.Name(result.outcome).lower()}"] += 1
+    c.counters["claims_launched"] += result.launched
+    history.last_rejection = result.message
+    if result.reason:
+        name = Rejection.Reason.Name(result.reason).lower()
+        history.rejected[name] += 1
+        c.counters[f"claims_rejected/{name}"] += 1
+    conflicted = False
+    for rejection in result.rejections:
+        name = Rejection.Reason.Name(rejection.reason).lower()
+        history.rejected[name] += 1
+        c.counters[f"claims_rejected/{name}"] += 1
+        if rejection.reason != Rejection.GANG:
+            history.last_rejection = history.last_rejection or rejection.message
+        if rejection.reason in CONFLICTS:
+            conflicted = True
+            history.contended[rejection.agent_id] += 1
+    if conflicted:
+        history.conflicts += 1
+        c.counters["commit_conflicts"] += 1
+    if len(history.contended) > _MAX_CONTENDED:
+        kept = history.contended.most_common(_MAX_CONTENDED // 2)
+        history.contended.clear()
+        history.contended.update(dict(kept))
+
+
+def _remember(history: History, digest: bytes, result: CommitResult) -> None:
+    data = result.SerializeToString()
+    history.results[result.transaction_id] = digest, data
+    history.result_bytes += len(data)
+    while len(history.results) > MAX_RESULTS or (
+        history.result_bytes > MAX_RESULT_BYTES and len(history.results) > 1
+    ):
+        _, (_, oldest) = history.results.popitem(last=False)
+        history.result_bytes -= len(oldest)

@@ -1,0 +1,210 @@
+"""Stream the cell state to frameworks: a snapshot, then the agents that have changed.
+
+A watcher has at most one unacknowledged update, or two pages of a snapshot. Changes made in the
+meantime are merged, so a slow scheduler neither fills its queue nor delays its status updates.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import islice
+from typing import Final, TypeAlias
+
+from master.core.state.cluster import Cluster
+from master.core.state.records import Framework
+from master.core.state.transactions import Watcher
+from mesos_py.allocation import ClaimGate
+from mesos_py.base.clock import Now
+from mesos_py.cell.tables import fill_table
+from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.v1 import cell_pb2 as cell
+from mesos_py.v1 import scheduler_pb2 as sched
+
+# Bounds the size of an update and the time for which encoding it blocks the master.
+MAX_ROWS: Final = 2500
+
+# Watchers that keep up get the same rows, which are encoded once. The key is (tasks, agent IDs).
+_EncodedRows: TypeAlias = dict[tuple[bool, tuple[str, ...]], cell.Update]
+
+
+def gate_for(c: Cluster, framework: Framework, role: str, now: Now) -> ClaimGate:
+    """Return the allocator's rules for claims. Raises InvalidValue if it accepts none."""
+    gate = c.allocator.claim_gate(framework.framework_id, role, c.ledger, now.monotonic_s)
+    if gate is None:
+        name = type(c.allocator).__name__
+        raise InvalidValue("--allocator", name, "does not accept transactions of this framework")
+    return gate
+
+
+def watch(c: Cluster, framework: Framework, call: cell.Watch, now: Now) -> None:
+    """Handle WATCH_CELL."""
+    if call.stop:
+        stop(c, framework)
+    else:
+        try:
+            for role in framework.roles:
+                gate_for(c, framework, role, now)
+        except MesosPyError as error:
+            c.refuse_call(framework, sched.Call.WATCH_CELL, error, now)
+            return
+        if c.ledger.changed is None:
+            c.ledger.changed = {}
+        watcher = c.transactions.watchers.setdefault(framework.framework_id, Watcher(call.tasks))
+        watcher.tasks, watcher.restart = call.tasks, True
+    c.publish_framework(framework, now)
+
+
+def stop(c: Cluster, framework: Framework) -> None:
+    """Stop the framework's updates, if any."""
+    c.transactions.watchers.pop(framework.framework_id, None)
+    if not c.transactions.watchers:
+        c.ledger.changed = None
+
+
+def acknowledge(c: Cluster, framework: Framework) -> None:
+    """Handle ACKNOWLEDGE_CELL."""
+    watcher = c.transactions.watchers.get(framework.framework_id)
+    if watcher is not None and watcher.unacknowledged:
+        watcher.unacknowledged -= 1
+
+
+def due_s(c: Cluster) -> float | None:
+    """Return the time at which `send_updates` has work to do, or None."""
+    state = c.transactions
+    waiting = bool(c.ledger.changed)
+    for watcher in state.watchers.values():
+        if watcher.wants_page:
+            return 0.0
+        waiting = waiting or watcher.wants_update
+    return max(0.0, state.updated_s + c.options.transactions.update_interval_s) if waiting else None
+
+
+def send_updates(c: Cluster, now: Now) -> None:
+    """Send each watcher that is ready the next part of its backlog.
+
+    Changes are sent once per interval. The pages of a snapshot follow each other without a pause.
+    """
+    state, due = c.transactions, due_s(c)
+    if due is None or due > now.monotonic_s:
+        return
+    periodic = state.updated_s + c.options.transactions.update_interval_s <= now.monotonic_s
+    if periodic:
+        state.updated_s = now.monotonic_s
+        _queue_changes(c)
+    encoded: _EncodedRows = {}
+    for framework_id, watcher in list(state.watchers.items()):
+        if watcher.wants_page or (periodic and watcher.wants_update):
+            _send_update(c, c.frameworks[framework_id], watcher, encoded, now)
+
+
+def _queue_changes(c: Cluster) -> None:
+    changed, c.ledger.changed = c.ledger.changed or {}, {}
+    for watcher in c.transactions.watchers.values():
+        backlog, known = watcher.backlog, watcher.known
+        for agent_id in changed:
+            if agent_id in known or c.ledger.has(agent_id):
+                backlog.setdefault(agent_id, False)
+            elif not watcher.snapshot_left:
+                # The agent came and went unseen. Forgetting it keeps the backlog bounded.
+                backlog.pop(agent_id, None)
+
+
+def _send_update(
+    c: Cluster, framework: Framework, watcher: Watcher, encoded: _EncodedRows, now: Now
+) -> None:
+    event = sched.Event(type=sched.Event.CELL)
+    update = event.cell
+    if watcher.restart:
+        _begin_snapshot(c, framework, watcher, update.snapshot)
+    page = {agent_id: watcher.backlog.pop(agent_id) for agent_id in _first(watcher.backlog)}
+    watcher.snapshot_left = max(0, watcher.snapshot_left - len(page))
+    update.incomplete = watcher.snapshot_left > 0
+    present, described = [], []
+    for agent_id, describe in page.items():
+        if c.ledger.has(agent_id):
+            present.append(agent_id)
+            if describe or agent_id not in watcher.known:
+                described.append(agent_id)
+        elif agent_id in watcher.known:
+            watcher.known.remove(agent_id)
+            update.removed.append(agent_id)
+    if described:
+        _describe(c, framework, described, update, now)
+        watcher.known.update(described)
+    key = watcher.tasks, tuple(present)
+    if (rows := encoded.get(key)) is None:
+        rows = encoded[key] = cell.Update()
+        _add_rows(c, watcher, present, rows)
+    update.MergeFrom(rows)
+    watcher.unacknowledged += 1
+    c.counters["cell_updates"] += 1
+    c.to_framework(framework, event)
+
+
+def _first(backlog: Mapping[str, bool]) -> list[str]:
+    return list(islice(backlog, MAX_ROWS))
+
+
+def _begin_snapshot(
+    c: Cluster, framework: Framework, watcher: Watcher, snapshot: cell.Snapshot
+) -> None:
+    limits = c.options.transactions
+    snapshot.epoch, snapshot.max_claims = c.transactions.epoch, limits.max_claims
+    snapshot.max_precedence.update({role: limits.precedence_for(role) for role in framework.roles})
+    snapshot.tasks = watcher.tasks
+    watcher.restart, watcher.known = False, set()
+    watcher.backlog = dict.fromkeys(c.agents, True)
+    watcher.snapshot_left = len(watcher.backlog)
+
+
+def _describe(
+    c: Cluster, framework: Framework, agent_ids: list[str], update: cell.Update, now: Now
+) -> None:
+    agents = [c.agents[agent_id] for agent_id in agent_ids]
+    gates = {
+        role: c.allocator.claim_gate(framework.framework_id, role, c.ledger, now.monotonic_s)
+        for role in framework.roles
+    }
+    add = update.agents.add
+    for agent in agents:
+        message = add()
+        message.info.MergeFrom(agent.info)
+        if inactive := agent.why_inactive:
+            message.inactive = inactive
+        if agent.unavailability is not None:
+            message.unavailability.MergeFrom(agent.unavailability)
+        for role, gate in gates.items():
+            if gate is not None and gate.excludes(agent.agent_id) is None:
+                message.roles.append(role)
+    fill_table(update.totals, [agent.total for agent in agents])
+
+
+def attach_rows(
+    c: Cluster, framework: Framework, agent_ids: Iterable[str], result: cell.CommitResult
+) -> None:
+    """Add the current state of agents to a result, so that a retry need not wait for an update."""
+    watcher = c.transactions.watchers.get(framework.framework_id)
+    if watcher is not None:
+        present = [each for each in agent_ids if each in watcher.known and c.ledger.has(each)]
+        _add_rows(c, watcher, present, result.rows)
+
+
+def _add_rows(c: Cluster, watcher: Watcher, agent_ids: list[str], update: cell.Update) -> None:
+    ledger = c.ledger
+    update.agent_ids.extend(agent_ids)
+    update.versions.extend(map(ledger.version, agent_ids))
+    fill_table(update.free, [ledger.unallocated(agent_id) for agent_id in agent_ids])
+    if not watcher.tasks:
+        return
+    resources = []
+    for row, agent_id in enumerate(agent_ids):
+        for tenant in ledger.tenants(agent_id):
+            update.tasks.add(
+                row=row,
+                framework_id=tenant.framework_id,
+                task_id=tenant.task_id,
+                role=tenant.role,
+                precedence=tenant.precedence,
+            )
+            resources.append(tenant.resources)
+    fill_table(update.task_resources, resources)

@@ -1,0 +1,82 @@
+"""The cell-state stream."""
+
+from master.core.transactions import watch
+from mesos_py.model.task_states import TASK_FINISHED
+from mesos_py.policy import RolePolicy
+from mesos_py.resources import Resources
+from mesos_py.v1 import agent_pb2
+from mesos_py.v1.cell_pb2 import Watch
+from mesos_py.v1.scheduler_pb2 import Call
+from tests.kit.master.core import World
+from tests.kit.master.transactions import INTERVAL_S, SharedFramework
+
+
+def test_snapshot_is_paged_and_ready_only_when_complete(monkeypatch):
+    monkeypatch.setattr(watch, "MAX_ROWS", 2)
+    world = World()
+    agents = [world.agent(rack=str(n)) for n in range(5)]
+    f = SharedFramework(world)
+    rounds = []
+    for _ in range(2):
+        world.advance(0.001)
+        rounds.append(([len(update.agent_ids) for update in f.receive()], f.replica.ready))
+    assert rounds == [([2, 2], False), ([1], True)]
+    assert {a.id: a.info.attributes[0].text.value for a in f.view()} == {
+        agent.id: str(n) for n, agent in enumerate(agents)
+    }
+
+
+def test_empty_cluster_has_a_snapshot():
+    assert SharedFramework(World()).view().agents == {}
+
+
+def test_slow_watcher_gets_one_merged_update():
+    world = World()
+    a, f, slow = world.agent(), SharedFramework(world), SharedFramework(world)
+    world.advance(INTERVAL_S)
+    for number in range(50):
+        f.commit(f.claim(str(number), a))
+        a.report(str(number), TASK_FINISHED, f)
+        passing = world.agent()
+        world.advance(INTERVAL_S)
+        passing.call(type=agent_pb2.Call.UNREGISTER)
+        world.stored()
+        world.advance(INTERVAL_S)
+    f.commit(f.claim("last", a, "cpus:3"))
+    assert list(world.cluster.transactions.watchers[slow.id].backlog) == [a.id]
+    assert len(slow.receive()) == 1
+    assert [agent.free for agent in slow.view()] == [Resources.of(cpus=1, mem=4096)]
+
+
+def test_offers_do_not_change_the_view():
+    world = World()
+    a, f = world.agent(), SharedFramework(world)
+    before = f.view()
+    other = world.framework()
+    assert other.offers()
+    assert f.view() is before
+    assert SharedFramework(world).view().agents[a.id].free == before.agents[a.id].total
+
+
+def test_view_follows_agents_and_policies():
+    world = World()
+    f = SharedFramework(world)
+    f.view()
+    a = world.agent("one", "cpus:2;cpus(ads):1;ports:[1-9]")
+    assert f.view().agents[a.id].free == Resources.parse_reserved("cpus:2;cpus(ads):1;ports:[1-9]")
+    world.core.set_policy("ads", RolePolicy(agents=frozenset({"one"})), world.clock.now())
+    assert f.view().agents[a.id].roles == ()
+    a.disconnect()
+    assert f.view().agents[a.id].inactive == "the agent is disconnected"
+    world.advance(80)
+    world.stored()
+    assert f.view().agents == {}
+
+
+def test_stopping_frees_the_state():
+    world = World()
+    f = SharedFramework(world)
+    f.call(type=Call.WATCH_CELL, watch_cell=Watch(stop=True))
+    world.agent()
+    assert f.view() is None
+    assert world.cluster.ledger.changed is None
