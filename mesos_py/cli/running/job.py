@@ -5,6 +5,7 @@ It turns offers and status updates into launches, retries and an exit code.
 
 from __future__ import annotations
 
+import math
 from collections import Counter, deque
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
@@ -155,6 +156,11 @@ class Job:
         return [each for each in self.instances if each.stage is Stage.WAITING]
 
     @property
+    def queued(self) -> int:
+        """The number of instances that are ready to launch."""
+        return len(self._queue)
+
+    @property
     def live(self) -> list[Instance]:
         """The instances that have a launched, non-terminal task."""
         return [each for each in self.instances if each.stage in (Stage.LAUNCHED, Stage.RUNNING)]
@@ -205,10 +211,11 @@ class Job:
 
     # ---- Offers ----------------------------------------------------------
 
-    def on_offers(self, offers: Iterable[Offer]) -> list[Answer]:
+    def on_offers(self, offers: Iterable[Offer], limit: float = math.inf) -> list[Answer]:
         """Assign queued instances to offers round-robin and return a decision for each offer.
 
-        Offers with a maximum task duration are declined because the run time is unknown.
+        At most `limit` instances are assigned. Offers with a maximum task duration are declined
+        because the run time is unknown.
         """
         capacities = [_OfferCapacity(offer) for offer in offers]
         waiting = self._queue
@@ -217,13 +224,25 @@ class Job:
             for capacity in capacities
             if not capacity.time_limited and capacity.fits(self.spec)
         ]
-        while waiting and usable:
+        stay = max(0, len(waiting) - limit)
+        while len(waiting) > stay and usable:
             for capacity in usable:
-                if not waiting:
+                if len(waiting) <= stay:
                     break
                 capacity.tasks.append(self._launch(waiting.popleft(), capacity))
             usable = [capacity for capacity in usable if capacity.fits(self.spec)]
         return [Answer(capacity.offer, capacity.tasks) for capacity in capacities]
+
+    def on_rejected(self, task_id: str) -> None:
+        """Queue an instance again because its claim was rejected."""
+        if not self.is_live(task_id):
+            return
+        instance = self._by_task[task_id]
+        if self.given_up is not None:
+            self._finish(instance, Exit.NOT_RUN, "never ran")
+            return
+        self._set_stage(instance, Stage.WAITING)
+        self._queue.appendleft(instance)
 
     def _launch(self, instance: Instance, capacity: _OfferCapacity) -> TaskInfo:
         resources, ports = capacity.take(self.spec)

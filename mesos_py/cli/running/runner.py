@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import random
 import signal
 import sys
 from collections.abc import AsyncGenerator, Sequence
@@ -17,12 +18,15 @@ from mesos_py.cli.running.job import Heard, Instance, Job
 from mesos_py.cli.running.multiplexer import Multiplexer
 from mesos_py.cli.running.progress import Bar
 from mesos_py.cli.running.relay import Relay
+from mesos_py.cli.running.shared import SharedOptions, SharedPlacement
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.cli.running.sink import Sink
 from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.errors import InvalidValue, TooLarge
 from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_KILLED
 from mesos_py.scheduler import SchedulerClient
 from mesos_py.transport.rpc import LinkTimeouts
+from mesos_py.v1.cell_pb2 import CommitResult
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskStatus
 
@@ -57,6 +61,8 @@ class Settings:
     prefix: bool = False
     quiet: bool = False
     bar: bool = False
+    # Set to launch through transactions instead of offers.
+    shared: SharedOptions | None = None
 
 
 class Runner:
@@ -83,6 +89,7 @@ class Runner:
         self._copies = Copies(
             self._logs, self._sink, self._warn, self._on_broken_pipe, prefix=settings.prefix
         )
+        self._placement = SharedPlacement(job, settings.shared) if settings.shared else None
         self._signalled_at: float | None = None
         self._launched_at = 0.0
         self._last_wait_reason = ""
@@ -95,6 +102,9 @@ class Runner:
         spec = self._job.spec
         self._launched_at = asyncio.get_running_loop().time()
         self._client.set_filters(hosts=self._settings.hosts or None, min_free=spec.each)
+        if self._settings.shared is not None:
+            self._client.set_needs_offers(False)
+            self._client.watch_cell(tasks=self._settings.shared.preempt)
         self._send_needs()
         helpers: list[asyncio.Task[None]] = []
         try:
@@ -146,6 +156,10 @@ class Runner:
                         self._on_offers(event.offers.offers)
                     case Event.UPDATE:
                         self._on_update(event.update.status)
+                    case Event.CELL:
+                        self._on_cell()
+                    case Event.COMMIT_RESULT:
+                        self._on_result(event.commit_result)
                     case Event.REFUSED:
                         self._info(f"the master refused a call: {event.refused.message}")
                 if self._bar is not None:
@@ -160,6 +174,42 @@ class Runner:
                 self._client.decline_offers(response.offer, REFUSE_S)
         self._update_demand()
 
+    def _on_cell(self) -> None:
+        assert self._placement is not None
+        view, now_s = self._client.cell(), asyncio.get_running_loop().time()
+        if now_s < self._placement.not_before_s:
+            self._client.recheck_cell(self._placement.not_before_s - now_s)
+            return
+        try:
+            transaction = self._placement.decide(view) if view is not None else None
+            if transaction is not None:
+                self._client.commit(transaction)
+        except (InvalidValue, TooLarge) as error:
+            self._placement.abandon()
+            self._fail(error.message, Exit.USAGE)
+
+    def _on_result(self, result: CommitResult) -> None:
+        assert self._placement is not None
+        now_s = asyncio.get_running_loop().time()
+        invalid = self._placement.on_result(result, now_s, random.random())
+        if result.launched:
+            self._launched_at = now_s
+        if result.outcome == CommitResult.PENDING:
+            if self._placement.preempting:
+                self._info("preempting tasks of lower precedence")
+        else:
+            for rejection in result.rejections:
+                self._unconfirmed.pop(rejection.task_id, None)
+        if invalid:
+            self._fail(invalid, Exit.NOT_RUN)
+        elif self._job.done:
+            self._finished.set()
+        self._revive()
+
+    def _fail(self, message: str, code: int) -> None:
+        self._warn(f"error: {message}")
+        self._abort(code, "")
+
     def _update_demand(self) -> None:
         if not self._job.wants():
             self._client.set_needs_offers(False)
@@ -168,10 +218,18 @@ class Runner:
 
     def _send_needs(self) -> None:
         self._needs_timer = None
+        if self._settings.shared is not None and self._settings.shared.gang and self._job.queued:
+            # Needs would make the master revoke tasks for a part of the gang.
+            self._client.request_resources([])
+            self._client.state_waiting(self._job.wants())
+            return
+        self._client.state_waiting([])
         self._client.request_resources(self._job.needs())
 
     def _revive(self) -> None:
-        if self._job.wants():
+        if self._placement is not None:
+            self._client.recheck_cell()
+        elif self._job.wants():
             self._client.set_needs_offers(True)
         self._update_demand()
 
@@ -245,7 +303,8 @@ class Runner:
     def _abort(self, code: int, why: str) -> None:
         live = self._job.give_up(code)
         tasks = f"; killing {len(live)} task{'s' if len(live) > 1 else ''}" if live else ""
-        self._info(f"{why}{tasks}")
+        if why:
+            self._info(f"{why}{tasks}")
         for each in live:
             self._client.kill_task(each.task_id, each.agent_id)
         self._update_demand()
@@ -286,6 +345,8 @@ class Runner:
     async def _print_wait_reason(self) -> None:
         findings = await self._relay.explain(self._client.framework_id)
         text = findings[0] if findings else "no offer so far"
+        if self._placement is not None:
+            text = self._placement.wait_reason or text
         waiting = len(self._job.waiting)
         if waiting and text != self._last_wait_reason:
             self._last_wait_reason = text

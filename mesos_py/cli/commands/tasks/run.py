@@ -22,6 +22,7 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from mesos_py.cli.running.job import Job, Spec
     from mesos_py.cli.running.runner import Settings
+    from mesos_py.cli.running.shared import SharedOptions
     from mesos_py.v1.types_pb2 import CommandInfo, ContainerInfo, HealthCheck
 
 _INVALID_ID_CHARS: Final = re.compile(r"[^A-Za-z0-9_.-]+")
@@ -99,6 +100,19 @@ RETRY_DELAY_S: Final = 0.5
 )
 @click.option("--name", help="Framework and task name.  [default: the program name]")
 @click.option("--role", default="*", show_default=True, help="Role to run under.")
+@click.option(
+    "--scheduling",
+    type=click.Choice(["offers", "shared"]),
+    help="Wait for offers, or claim resources in the shared cell state with transactions.  "
+    "[default: shared with --gang or --precedence, otherwise offers]",
+)
+@click.option("--gang", is_flag=True, help="Start all instances together or none.")
+@click.option(
+    "--precedence",
+    type=int,
+    metavar="N",
+    help="Preempt tasks of lower precedence if resources are short. Other tasks have 0 by default.",
+)
 @click.option("--image", help="Docker image to run the command in.")
 @click.option(
     "--volume",
@@ -357,7 +371,21 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
         prefix=options["prefix"] if options["prefix"] is not None else several,
         quiet=options["quiet"],
         bar=several and not options["quiet"] and sys.stderr.isatty(),
+        shared=shared_options_of(options),
     )
+
+
+def shared_options_of(options: dict[str, Any]) -> SharedOptions | None:
+    """Return the transaction options, or None to use offers. Raises InvalidValue."""
+    from mesos_py.cli.running.shared import SharedOptions
+
+    scheduling, gang, precedence = map(options.get, ("scheduling", "gang", "precedence"))
+    implied_by = "--gang" if gang else "--precedence" if precedence is not None else ""
+    if implied_by and scheduling == "offers":
+        raise InvalidValue("--scheduling", scheduling, f"{implied_by} requires shared")
+    if not implied_by and scheduling != "shared":
+        return None
+    return SharedOptions(bool(gang), precedence or 0, preempt=precedence is not None)
 
 
 def command_of(
