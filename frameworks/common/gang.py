@@ -65,6 +65,13 @@ class GangRequest:
         )
         return min(fit, self.max_per_agent)
 
+    def place(self, free: Mapping[str, Resources]) -> dict[str, int] | None:
+        """Return the slots to place on each agent, or None if the gang does not fit."""
+        fits = {agent: count for agent, each in free.items() if (count := self.slots_in(each))}
+        if sum(fits.values()) < self.slots:
+            return None
+        return (packed if self.placement is Placement.PACK else spread)(fits, self.slots)
+
 
 @dataclass(frozen=True)
 class GangOffer:
@@ -146,18 +153,14 @@ class Gang:
         `pack` uses as few of the offered agents as possible and `spread` as many. The caller
         declines held offers that the result does not use.
         """
-        fits = {
-            agent: self.ask.slots_in(resources)
-            for agent, resources in self._held_by_agent().items()
-        }
-        if sum(fits.values()) < self.ask.slots:
+        placed = self.ask.place(self._held_by_agent())
+        if placed is None:
             return None
-        pick = packed if self.ask.placement is Placement.PACK else spread
         return tuple(
             AgentSlots(
                 agent, tuple(p.offer_id for p in self._held.values() if p.agent_id == agent), n
             )
-            for agent, n in pick(fits, self.ask.slots).items()
+            for agent, n in placed.items()
         )
 
     def _held_by_agent(self) -> dict[str, Resources]:

@@ -60,6 +60,13 @@ def command() -> None:
     show_default=True,
     help="MPI implementation that the program was built with.",
 )
+@click.option(
+    "--scheduling",
+    type=click.Choice(["offers", "shared"]),
+    default="offers",
+    show_default=True,
+    help="Collect offers for all ranks, or claim them in the shared cell state at once.",
+)
 @click.option("--image", help="Docker image to run the ranks in. It must include MPI.")
 @click.option("--role", default="*", show_default=True, help="Role to run under.")
 @click.option("--user", help="User to run as on the agents.  [default: the current user]")
@@ -151,8 +158,9 @@ def run(master: str | None, **options: Any) -> None:
     --backend must match the MPI that it was built with, which must also be installed on this
     machine. Stdin goes to rank 0.
 
-    The job starts only when all ranks fit, and holds offers only briefly while it waits. If a rank,
-    proxy, agent or the launcher fails, the whole job is terminated.
+    The job starts only when all ranks fit, and holds offers only briefly while it waits, or not at
+    all with --scheduling shared. If a rank, proxy, agent or the launcher fails, the whole job is
+    terminated.
 
     Exits with the code of the first failed rank (128+N for signal N), 4 if a proxy or agent was
     lost, 5 if the job exceeds the cluster, role limit or guarantee, 124 after --timeout, or 130
@@ -229,6 +237,7 @@ def build_settings(master: str, options: dict[str, Any]) -> Settings:
         start_timeout_s=options["start_timeout_s"],
         prefix=options["prefix"],
         quiet=options["quiet"],
+        shared=options.get("scheduling") == "shared",
     )
 
 

@@ -1,4 +1,4 @@
-"""The MPI scheduler, which holds offers until all ranks fit and then launches them together."""
+"""The MPI scheduler, which launches all ranks together from held offers or one transaction."""
 
 from __future__ import annotations
 
@@ -15,10 +15,21 @@ from frameworks.mpi.attempt import Attempt
 from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason
 from frameworks.mpi.core.contention import ContentionBackoff, Transition
 from frameworks.mpi.core.job import LOST, JobResult
+from frameworks.mpi.core.shared import SharedGang
 from frameworks.mpi.output import Output
 from frameworks.mpi.settings import Settings
 from frameworks.runtime import failover
-from mesos_py import FrameworkInfo, MesosPyError, Need, Offer, Resources, SchedulerClient
+from mesos_py import (
+    CommitResult,
+    FrameworkInfo,
+    MesosPyError,
+    Need,
+    Offer,
+    Rejection,
+    Resources,
+    SchedulerClient,
+    TaskInfo,
+)
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli.exit_codes import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
@@ -61,6 +72,7 @@ class Runner:
             on_disconnected=self._disconnected,
         )
         self._gang = Gang(settings.request)
+        self._shared = SharedGang(settings.request) if settings.shared else None
         self._agents: dict[str, Agent] = {}
         self._output = Output(prefix=settings.prefix)
         self._attempt: Attempt | None = None
@@ -92,6 +104,9 @@ class Runner:
         self._backoff = ContentionBackoff(
             settings.request, beyond_guarantee=settings.beyond_guarantee
         )
+        if self._shared is not None:
+            self._client.set_needs_offers(False)
+            self._client.watch_cell()
         with on_ending_signals(self._on_signal):
             async with self._client:
                 self._contend()
@@ -167,6 +182,10 @@ class Runner:
                         self._unconfirmed.pop(event.update.status.task_id.value, None)
                         if self._attempt is not None:
                             self._attempt.status(event.update.status)
+                    case Event.CELL:
+                        await self._on_cell()
+                    case Event.COMMIT_RESULT:
+                        self._on_result(event.commit_result)
                     case Event.NEEDS:
                         self._on_needs(event.needs)
                     case Event.REFUSED:
@@ -190,6 +209,33 @@ class Runner:
             short = offer.HasField("max_task_duration")
             if short or not known or not self._gang.offered(piece, now_s, hold_s):
                 self._client.decline_offers(offer, REFUSE_S)
+
+    async def _on_cell(self) -> None:
+        assert self._shared is not None
+        # Without a call to `cell`, no further CELL event arrives while the job runs.
+        view = self._client.cell() if self._attempt is None else None
+        if view is not None and any(not a.inactive and a.id not in self._agents for a in view):
+            self._agents = await self._master.agents()
+
+    def _on_result(self, result: CommitResult) -> None:
+        assert self._shared is not None
+        attempt, tasks = self._attempt, self._shared.committed
+        if result.outcome == CommitResult.PENDING or attempt is None or self._result is not None:
+            return
+        if not result.rejections:
+            self._client.state_waiting([])
+            attempt.begin(tasks)
+        elif result.reason == Rejection.INVALID:
+            self._finish(JobResult(LOST, result.message))
+        else:
+            self._claim_again(attempt)
+
+    def _claim_again(self, attempt: Attempt) -> None:
+        """Keep the launcher for the next transaction. A conflict does not count as a launch."""
+        assert self._shared is not None
+        self._shared.back_off(self._now_s(), random.random())
+        self._attempts -= 1
+        self._prepared, self._attempt = attempt, None
 
     @property
     def _gathering(self) -> bool:
@@ -223,7 +269,10 @@ class Runner:
         request = self._settings.request
         self._client.request_resources(self._needs())
         self._client.state_waiting([("rank", request.each, request.slots)])
-        self._client.set_needs_offers(True)
+        if self._shared is None:
+            self._client.set_needs_offers(True)
+        else:
+            self._client.recheck_cell()
 
     def _withdraw(self) -> None:
         if held := self._gang.release():
@@ -255,7 +304,10 @@ class Runner:
             self._withdraw()
         if not self._gathering:
             return
-        shares = self._gang.complete()
+        if self._shared is None:
+            shares = self._gang.complete()
+        else:
+            shares = self._shared.place(self._client.cell(), self._agents, now_s)
         if shares is not None and not self._backoff.shortfall(share):
             self._launch(shares)
         elif self._gang.due(now_s):
@@ -286,6 +338,9 @@ class Runner:
         except MesosPyError as error:
             self._finish(JobResult(LOST, str(error)))
             return
+        if self._shared is not None:
+            self._commit(attempt, tasks)
+            return
         # Launch only if every offer is still valid.
         wanted = [offer for share in attempt.shares for offer in share.offer_ids]
         held = set(self._gang.release())
@@ -305,6 +360,14 @@ class Runner:
         self._client.state_waiting([])
         self._client.set_needs_offers(False)
         self._wake.set()
+
+    def _commit(self, attempt: Attempt, tasks: Sequence[TaskInfo]) -> None:
+        assert self._shared is not None
+        transaction = self._shared.transaction(self._client.cell(), tasks)
+        if transaction is None:
+            self._claim_again(attempt)
+        else:
+            self._client.commit(transaction)
 
     async def _discard_attempt(self, attempt: Attempt, why: str) -> None:
         await attempt.close()

@@ -24,6 +24,7 @@ class Settings:
         address: The launcher's address, or "" to derive it from the route to the agents.
         beyond_guarantee: Whether the job may exceed its guaranteed share.
         hold_s: An incomplete set of offers is held for one to two times this duration.
+        shared: Whether to claim all slots with one transaction instead of collecting offers.
     """
 
     master: str
@@ -45,3 +46,4 @@ class Settings:
     hold_s: float = 0.7
     prefix: bool = True
     quiet: bool = False
+    shared: bool = False

@@ -221,3 +221,12 @@ def test_a_program_built_with_the_other_mpi_fails_and_names_its_backend(cluster,
     ended = end_of(lambda: end(run(cluster, mpi, "-n", "2", *SMALL, "env", program))[0])
     assert ended.code != 0
     assert f"use --backend {other.name}" in ended.err
+
+
+@pytest.mark.extended_except("mpich")
+def test_shared_scheduling_claims_all_ranks_in_one_transaction(cluster, mpi, program):
+    before = cluster.metrics().get("master/commits/committed", 0)
+    options = ("-n", "7", "--scheduling", "shared")
+    ended = end_of(lambda: end(run(cluster, mpi, *options, program))[0])
+    assert (ended.code, sorted(ended.out.decode().splitlines())) == (0, ring(7)), ended.err
+    assert cluster.metrics()["master/commits/committed"] > before
