@@ -450,6 +450,27 @@ LOCATIONS = _declare(
     "",
     "Source of input locations: auto, webhdfs://host:port, or the URL of a manifest.",
 )
+SLOTS = _declare(
+    "mesos.slots", _integer(0, 1_000_000), 0, "Number of tasks to run at once; 0 means no limit."
+)
+OPPORTUNISTIC = _declare(
+    "mesos.opportunistic.policy",
+    _one_of("none", "max-parallelism", "global-cap", "relative-job-size"),
+    "none",
+    "How far the job may exceed mesos.slots while the cluster has idle resources.",
+)
+TARGET_UTILIZATION = _declare(
+    "mesos.opportunistic.utilization",
+    _number(0, 1),
+    0.6,
+    "With global-cap: the cluster utilization from which no slots are added.",
+)
+SIZE_FACTOR = _declare(
+    "mesos.opportunistic.factor",
+    _number(1, 1_000_000),
+    4.0,
+    "With relative-job-size: the maximum as a multiple of mesos.slots.",
+)
 
 
 def normalize(given: Mapping[str, str]) -> dict[str, str]:
@@ -466,6 +487,17 @@ def normalize(given: Mapping[str, str]) -> dict[str, str]:
         if name in ALL:
             ALL[name].parse(name, text)
     return found
+
+
+def check_slots(conf: Mapping[str, str]) -> None:
+    """Raise InvalidValue for an opportunistic property that would have no effect."""
+    policy = OPPORTUNISTIC.of(conf)
+    if policy != "none" and not SLOTS.of(conf):
+        raise InvalidValue(OPPORTUNISTIC.name, policy, f"requires {SLOTS.name}")
+    for setting, needed in ((TARGET_UTILIZATION, "global-cap"), (SIZE_FACTOR, "relative-job-size")):
+        if setting.name in conf and policy != needed:
+            reason = f"requires {OPPORTUNISTIC.name}={needed}"
+            raise InvalidValue(setting.name, conf[setting.name], reason)
 
 
 def task_variables(conf: Mapping[str, str], kind: str) -> dict[str, str]:

@@ -26,6 +26,21 @@ class PhaseOptions:
 
 
 @dataclass(frozen=True, slots=True)
+class SlotOptions:
+    """How many of a job's tasks run at once. `requested` is 0 for no limit."""
+
+    requested: int = 0
+    policy: str = "none"
+    utilization: float = 0.6
+    factor: float = 4.0
+
+    @property
+    def opportunistic(self) -> bool:
+        """Whether the job may exceed the requested number."""
+        return self.policy != "none"
+
+
+@dataclass(frozen=True, slots=True)
 class JobOptions:
     """A job's scheduling options. Reduces start after `start_reduces_at` maps are done."""
 
@@ -36,11 +51,13 @@ class JobOptions:
     failures_per_agent: int
     wait_host_s: float
     wait_rack_s: float
+    slots: SlotOptions = SlotOptions()
 
 
 def parse_job_options(conf: Mapping[str, str], maps: int) -> JobOptions:
     """Parse the scheduling options of a job with `maps` map tasks. Raises InvalidValue."""
     conf = props.normalize(conf)
+    props.check_slots(conf)
     percent = props.MAX_MAP_FAILURES_PERCENT.of(conf)
     slowstart = props.SLOWSTART.of(conf)
     return JobOptions(
@@ -63,6 +80,12 @@ def parse_job_options(conf: Mapping[str, str], maps: int) -> JobOptions:
         failures_per_agent=props.FAILURES_PER_AGENT.of(conf),
         wait_host_s=props.WAIT_HOST_S.of(conf),
         wait_rack_s=props.WAIT_RACK_S.of(conf),
+        slots=SlotOptions(
+            props.SLOTS.of(conf),
+            props.OPPORTUNISTIC.of(conf),
+            props.TARGET_UTILIZATION.of(conf),
+            props.SIZE_FACTOR.of(conf),
+        ),
     )
 
 

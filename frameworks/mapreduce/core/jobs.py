@@ -85,6 +85,7 @@ class Job:
         troubles: Output errors being retried, by operation.
         missing_programs: Program name -> {agent id: hostname} of agents that lack it.
         wait_reason: Why the job did not use the latest offers.
+        slots: How many attempts may run at once; 0 means no limit.
     """
 
     def __init__(
@@ -120,12 +121,18 @@ class Job:
         self.starved_since_s: float | None = None
         self.counters: dict[str, dict[str, int]] = {}
         self.held_milli = 0
+        self.slots = rules.slots.requested
         self.agents: set[str] = set()
 
     @property
     def active(self) -> bool:
         """Whether the job's outcome is still undecided."""
         return self.state in ("waiting", "running")
+
+    @property
+    def may_launch(self) -> bool:
+        """Whether the job is active and has a free slot."""
+        return self.active and not 0 < self.slots <= len(self.maps.live) + len(self.reduces.live)
 
     @property
     def ended(self) -> bool:

@@ -45,18 +45,18 @@ def has_work(job: Job) -> bool:
 
 def _has_ready(job: Job) -> bool:
     """Return whether the job has pending maps, or pending reduces with all maps done."""
-    if not job.active:
+    if not job.may_launch:
         return False
     return bool(job.maps.waiting.count or (job.reduces.waiting.count and job.maps.settled))
 
 
 def _has_early(job: Job) -> bool:
     """Return whether slow start lets reduces launch while maps are still running."""
-    return job.active and job.reduces_may_start() and not job.maps.settled
+    return job.may_launch and job.reduces_may_start() and not job.maps.settled
 
 
 def _has_stragglers(job: Job) -> bool:
-    return job.active and bool(job.maps.stragglers or job.reduces.stragglers)
+    return job.may_launch and bool(job.maps.stragglers or job.reduces.stragglers)
 
 
 class Round:

@@ -16,6 +16,7 @@ from frameworks.mapreduce.core import (
     periodic,
     placement,
     results,
+    slots,
     view_builders,
     worker_loss,
     worker_messages,
@@ -29,6 +30,7 @@ from frameworks.mapreduce.core.effects import (
 )
 from frameworks.mapreduce.core.job_options import parse_job_options
 from frameworks.mapreduce.core.journal import Record, Submitted
+from frameworks.mapreduce.core.opportunism import Capacity
 from frameworks.mapreduce.core.options import Options
 from frameworks.mapreduce.core.state import State
 from frameworks.mapreduce.core.views import AgentView, JobView, TaskState, TaskView, Trouble
@@ -102,6 +104,10 @@ class SchedulerCore:
         """Accept or decline each offer immediately, so that rescinds need no handling."""
         self._state.advance_clock(now_s)
         placement.place(self._state, offers)
+
+    def set_capacity(self, capacity: Capacity) -> None:
+        """Share the cluster's idle resources among the opportunistic jobs."""
+        slots.replan(self._state, capacity)
 
     def started(self, attempt: str, now_s: float) -> None:
         """Handle TASK_RUNNING, killing the attempt if it is unknown."""
@@ -195,6 +201,10 @@ class SchedulerCore:
     def wants_offers(self) -> bool:
         """Return whether offers are wanted, as of the last `take_effects`."""
         return self._state.offers_wanted
+
+    def wants_capacity(self) -> bool:
+        """Return whether any job depends on regular `set_capacity` calls."""
+        return bool(slots.opportunistic_jobs(self._state))
 
     def waiting(self) -> list[Demand]:
         """Return the demand of tasks that are waiting for resources, for `state_waiting`."""

@@ -33,6 +33,7 @@ class State(apply_records.JournaledState):
         restored_s: When the journal was replayed, or 0.0.
         offers_wanted: Offers are not suppressed.
         connected: The tracker is subscribed to the master.
+        task_history: Mean task durations of opportunistic jobs, by job name and task kind.
     """
 
     def __init__(self, options: Options) -> None:
@@ -49,6 +50,7 @@ class State(apply_records.JournaledState):
         self.connected = True
         self.speculated_s = 0.0
         self.hold: Hold | None = None
+        self.task_history: dict[tuple[str, str], float] = {}
 
     def advance_clock(self, now_s: float) -> float:
         """Advance the clock to `now_s`, never backwards, and return the current time."""

@@ -60,6 +60,8 @@ def _job_view(state: State, job: Job, offered: Set[Resources]) -> JobView:
 
 
 def _waiting_for(state: State, job: Job, offered: Set[Resources]) -> str:
+    if job.active and not job.may_launch and (job.maps.waiting.count or job.reduces_may_start()):
+        return f"a free slot; it may run {job.slots} at once"
     if not has_work(job):
         return ""
     phase = job.maps if job.maps.waiting.count else job.reduces

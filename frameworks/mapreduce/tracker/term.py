@@ -20,6 +20,7 @@ from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.job import JobSpec, Split
 from frameworks.mapreduce.model.messages import JobPurged, PurgeJob
 from frameworks.mapreduce.model.work import Failure
+from frameworks.mapreduce.tracker.capacity import CapacityWatch
 from frameworks.mapreduce.tracker.cleanup.finalize import JobFinalizer
 from frameworks.mapreduce.tracker.cleanup.plan import (
     TASK_PREFIX,
@@ -155,6 +156,7 @@ class LeaderTerm:
         self._awaiting_result: dict[str, float] = {}
         self._reconciliation = Reconciliation()
         self._report_demand_s = 0.0
+        self._capacity = CapacityWatch(driver, self._core)
         self._begin()
 
     def _new_core(self) -> SchedulerCore:
@@ -334,6 +336,7 @@ class LeaderTerm:
         """
         now_s = self._now()
         self._expire_exited_workers(now_s)
+        self._capacity.poll(now_s)
         next_s = self._core.tick(now_s)
         effects = self._core.take_effects()
         self._write(effects)
@@ -359,7 +362,7 @@ class LeaderTerm:
             *self._awaiting_result.values(),
             *(at_s for at_s, _ in self._exited_workers.values()),
         ]
-        times += [self._reconciliation.next_s(), self._report_demand_s]
+        times += [self._reconciliation.next_s(), self._report_demand_s, self._capacity.next_s]
         return max(0.0, min(at_s for at_s in times if at_s is not None) - self._now())
 
     def _write(self, effects: Sequence[Effect]) -> None:

@@ -250,3 +250,17 @@ def test_three_hundred_jobs_of_ten_clients_all_end(tmp_path):
     tasks = {name.task_id for each in pretended.works if (name := parse_attempt(each))}
     assert len(tasks) == 600
     assert list((tmp_path / "state" / "jobs").iterdir()) == []
+
+
+def test_an_opportunistic_job_exceeds_its_slots_up_to_its_factor(cluster):
+    policy = {"mesos.opportunistic.policy": "relative-job-size", "mesos.opportunistic.factor": "3"}
+    spec = cluster.wordcount(
+        *TEXTS, reduces=1, gated="map", conf={**ALONE, "mesos.slots": "1", **policy}
+    )
+    tracker = cluster.active(cluster.tracker())
+    tracker.client.submit(spec)
+    cluster.wait_running(tracker, "map", 3)
+    assert cluster.view(tracker).waiting_for == "a free slot; it may run 3 at once"
+    cluster.open()
+    assert cluster.end_of(tracker).state == "succeeded"
+    assert output(spec) == COUNTS

@@ -1,0 +1,50 @@
+"""Follow the cell state while opportunistic jobs run, to tell the core what is idle."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from frameworks.mapreduce.core.opportunism import Capacity
+from frameworks.mapreduce.core.scheduler import SchedulerCore
+from mesos_py import CellView, SchedulerDriver
+
+REPLAN_S: Final = 0.5
+
+
+class CapacityWatch:
+    """The tracker's subscription to the cell state. Use only on the engine thread."""
+
+    def __init__(self, driver: SchedulerDriver, core: SchedulerCore) -> None:
+        self._driver = driver
+        self._core = core
+        # When to plan again, or None while no job is opportunistic.
+        self.next_s: float | None = None
+
+    def poll(self, now_s: float) -> None:
+        """Start or stop watching as needed, and update the core when due."""
+        if not self._core.wants_capacity():
+            if self.next_s is not None:
+                self._driver.unwatch_cell()
+            self.next_s = None
+        elif self.next_s is None or now_s >= self.next_s:
+            # Other jobs must keep running on a master that has no cell state.
+            self._driver.watch_cell(tasks=True, required=False)
+            self.next_s = now_s + REPLAN_S
+            if (view := self._driver.cell()) is not None:
+                self._core.set_capacity(capacity_of(view, self._driver.framework_id))
+
+
+def capacity_of(view: CellView, framework_id: str) -> Capacity:
+    """Sum the agents that the framework may use, and what is held there except by its tasks."""
+    total: Counter[str] = Counter()
+    taken: Counter[str] = Counter()
+    for agent in view:
+        if agent.roles and not agent.inactive:
+            total.update(agent.total.plain.scalars)
+            taken.update(agent.total.plain.scalars)
+            taken.subtract(agent.free.plain.scalars)
+            for task in agent.tasks:
+                if task.framework_id == framework_id:
+                    taken.subtract(task.resources.scalars)
+    return Capacity(total, taken)
