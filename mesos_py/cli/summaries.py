@@ -47,6 +47,7 @@ SECTIONS: Final[dict[str, dict[str, str]]] = {
         "explain": "Explain why a framework, task or role is waiting.",
     },
     "Other": {
+        "simulate": "Compare scheduler architectures or replay a trace in virtual time.",
         "version": "Show the version.",
         "completion": "Print the completion script for a shell.",
     },

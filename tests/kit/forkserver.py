@@ -102,6 +102,8 @@ def _run(args: Sequence[str], outputs: Sequence[Path], cwd: Path, env: dict[str,
     os.environ.clear()
     os.environ.update(env)
     sys.argv = ["mesos-py", *args]
+    # A daemonic process could not start worker processes of its own.
+    multiprocessing.current_process().daemon = False
     main()
 
 

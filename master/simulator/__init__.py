@@ -1,0 +1,1 @@
+"""Cluster simulation in virtual time, on a fast model or on the real master core."""

@@ -1,0 +1,259 @@
+"""Run the real master core in virtual time, with simulated agents and no network delay."""
+
+from __future__ import annotations
+
+import itertools
+import math
+from collections import deque
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final
+
+from master.core.master import Master
+from master.core.state.cluster import Options
+from master.core.state.transactions import TransactionLimits
+from master.simulator.events import EventLoop
+from master.term import ALLOCATORS
+from mesos_py.allocation import Allocator, AllocatorOptions
+from mesos_py.base import plugins
+from mesos_py.base.clock import Now
+from mesos_py.base.ids import MasterIds
+from mesos_py.cell.transaction import Transaction
+from mesos_py.cell.view import CellView, Replica
+from mesos_py.errors import InternalError
+from mesos_py.model.task_states import TASK_FINISHED
+from mesos_py.resources import Resources
+from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.cell_pb2 import CommitResult, Rejection, Watch
+from mesos_py.v1.scheduler_pb2 import Call, Event
+
+# Heartbeats, pings and filters would only add events.
+NEVER_S: Final = 1e15
+_OPTIONS: Final = Options(
+    offer_timeout_s=0,
+    first_offer_timeout_s=0,
+    heartbeat_s=NEVER_S,
+    agent_ping_s=NEVER_S,
+    max_refuse_s=NEVER_S,
+    max_completed_tasks=0,
+    allocation_window_s=0,
+    transactions=TransactionLimits(
+        max_claims=2**31, max_rate=0, offer_protection_s=0, update_interval_s=0
+    ),
+)
+
+
+def allocator_factory(name: str) -> Callable[[AllocatorOptions], Allocator]:
+    """Return the built-in or installed allocator of this name. Raises InvalidValue."""
+    factory: Callable[[AllocatorOptions], Allocator]
+    factory = plugins.resolve("mesos_py.allocators", ALLOCATORS, name, "--allocator")
+    return factory
+
+
+class VirtualCluster:
+    """A master core and its agents. It is also the core's outbox.
+
+    An agent reports one status per task, TASK_FINISHED, after the time given in `durations`.
+    """
+
+    def __init__(self, loop: EventLoop, allocator: str, options: AllocatorOptions) -> None:
+        self.loop = loop
+        self.durations: dict[str, float] = {}
+        self._numbers = itertools.count(1)
+        factory = allocator_factory(allocator)
+        info = pb.MasterInfo(id="simulated")
+        self.core = Master(_OPTIONS, info, MasterIds("sim", self._uuid), self, factory(options))
+        self._agent_ids: dict[int, str] = {}
+        self._frameworks: dict[int, VirtualFramework] = {}
+        # The core must not be called while it runs, so its output waits here.
+        self._deliveries: deque[Callable[[], None]] = deque()
+        self._delivering = False
+        self._tick_s = math.inf
+
+    def _uuid(self) -> bytes:
+        return next(self._numbers).to_bytes(16, "big")
+
+    def _now(self) -> Now:
+        return Now(self.loop.now_s, self.loop.now_s)
+
+    def add_agent(self, resources: Resources) -> str:
+        """Register an agent and return its ID."""
+        link = next(self._numbers)
+        call = agent_pb2.Call(type=agent_pb2.Call.REGISTER)
+        call.register.protocol_version = _OPTIONS.protocol_version
+        info = call.register.agent_info
+        info.hostname, info.port = f"machine-{len(self._agent_ids)}", 5051
+        info.resources.extend(resources.to_proto())
+        self.core.agent_call(link, call, self._now())
+        self._deliver()
+        return self._agent_ids[link]
+
+    def attach(self, framework: VirtualFramework) -> int:
+        """Open a stream for a framework and return its link."""
+        link = next(self._numbers)
+        self._frameworks[link] = framework
+        return link
+
+    def call(self, link: int, call: Call) -> None:
+        """Send a framework's call, and deliver the master's responses."""
+        self.core.framework_call(link, call, self._now())
+        self._deliver()
+
+    def settle(self) -> None:
+        """Run the allocation cycles and cell updates that are due now."""
+        while (due_s := self.core.next_deadline_s()) is not None and due_s <= self.loop.now_s:
+            self.core.tick(self._now())
+            self._deliver()
+
+    def _deliver(self) -> None:
+        if self._delivering:
+            return
+        self._delivering = True
+        while self._deliveries:
+            self._deliveries.popleft()()
+        self._delivering = False
+        due_s = self.core.next_deadline_s()
+        if due_s is not None and due_s < min(self._tick_s, NEVER_S):
+            self._tick_s = max(due_s, self.loop.now_s)
+            self.loop.at(self._tick_s, self._tick, None)
+
+    def _tick(self, _: None) -> None:
+        if self._tick_s <= self.loop.now_s:
+            self._tick_s = math.inf
+            self.core.tick(self._now())
+            self._deliver()
+
+    def _finish(self, task: tuple[int, str, str]) -> None:
+        link, framework_id, task_id = task
+        call = agent_pb2.Call(type=agent_pb2.Call.UPDATE)
+        update, status = call.update, call.update.status
+        update.framework_id.value, status.task_id.value = framework_id, task_id
+        status.agent_id.value, status.uuid = self._agent_ids[link], self._uuid()
+        status.state = update.latest_state = TASK_FINISHED
+        self.core.agent_call(link, call, self._now())
+        self._deliver()
+
+    # --- Outbox of the core ----------------------------------------------------------------------
+
+    def to_framework(self, link: int, event: Event) -> None:
+        self._deliveries.append(partial(self._frameworks[link].receive, event))
+
+    def to_agent(self, link: int, event: agent_pb2.Event) -> None:
+        if event.type == agent_pb2.Event.REGISTERED:
+            self._agent_ids[link] = event.registered.agent_id.value
+        for task in event.run_tasks.tasks:
+            task_id = task.task_id.value
+            if (duration_s := self.durations.pop(task_id)) < math.inf:
+                ids = link, event.run_tasks.framework_info.id.value, task_id
+                self.loop.after(duration_s, self._finish, ids)
+
+    def store(self, number: int, changes: Mapping[str, bytes | None]) -> None:
+        self._deliveries.append(lambda: self.core.stored(number, self._now()))
+
+    def close(self, link: int, reason: str) -> None:
+        raise InternalError(f"the simulated master closed a stream: {reason}")
+
+    def newer_epoch(self, epoch: int) -> None:
+        raise InternalError("a simulated agent reported an epoch")
+
+    def dropped(self, reason: str, **ids: object) -> None:
+        raise InternalError(f"the simulated master dropped an input: {reason} {ids}")
+
+
+class VirtualFramework:
+    """A framework of a `VirtualCluster` that starts with offers suppressed.
+
+    Attributes:
+        offers: The outstanding offers by ID.
+        on_offers: Called after offers have arrived.
+        on_finished: Called with the ID of each task that has finished.
+    """
+
+    def __init__(self, cluster: VirtualCluster, role: str, *, watch: bool = False) -> None:
+        self.offers: dict[str, pb.Offer] = {}
+        self.on_offers: Callable[[], None] = lambda: None
+        self.on_finished: Callable[[str], None] = lambda _: None
+        self._cluster = cluster
+        self._role = role
+        self._replica = Replica()
+        self._result = CommitResult()
+        self._numbers = itertools.count()
+        self._link = cluster.attach(self)
+        info = pb.FrameworkInfo(name=role, user="nobody", role=role)
+        info.capabilities.add(type=pb.FrameworkInfo.Capability.GPU_RESOURCES)
+        subscribe = Call.Subscribe(framework_info=info, suppressed_roles=[role])
+        self._send(Call(type=Call.SUBSCRIBE, subscribe=subscribe))
+        if watch:
+            self._send(Call(type=Call.WATCH_CELL, watch_cell=Watch()))
+
+    def _send(self, call: Call) -> None:
+        self._cluster.call(self._link, call)
+
+    def receive(self, event: Event) -> None:
+        """Handle an event from the master."""
+        if event.type == Event.UPDATE:
+            status = event.update.status
+            if status.state != TASK_FINISHED:
+                raise InternalError(f"a simulated task failed: {status.message}")
+            ack = Call.Acknowledge(
+                agent_id=status.agent_id, task_id=status.task_id, uuid=status.uuid
+            )
+            self._send(Call(type=Call.ACKNOWLEDGE, acknowledge=ack))
+            self.on_finished(status.task_id.value)
+        elif event.type == Event.CELL:
+            self._replica.apply(event.cell)
+            self._send(Call(type=Call.ACKNOWLEDGE_CELL))
+        elif event.type == Event.COMMIT_RESULT:
+            self._result = event.commit_result
+            self._replica.apply_rows(self._result.rows)
+        elif event.type == Event.OFFERS:
+            self.offers.update((offer.id.value, offer) for offer in event.offers.offers)
+            self.on_offers()
+        elif event.type == Event.RESCIND:
+            del self.offers[event.rescind.offer_id.value]
+
+    def new_task(self, resources: Resources, duration_s: float) -> pb.TaskInfo:
+        """Build a task that will run for the given time."""
+        task = pb.TaskInfo(name="simulated", resources=resources.to_proto())
+        task.task_id.value = task_id = f"{self._link}-{next(self._numbers)}"
+        task.command.value = "true"
+        self._cluster.durations[task_id] = duration_s
+        return task
+
+    def set_needs_offers(self, needs: bool) -> None:
+        """Revive or suppress offers."""
+        self._send(Call(type=Call.REVIVE if needs else Call.SUPPRESS))
+
+    def answer(self, offer: pb.Offer, tasks: list[pb.TaskInfo]) -> None:
+        """Launch tasks on an offer, and refuse the rest until it grows or offers are revived."""
+        del self.offers[offer.id.value]
+        call = Call(type=Call.ACCEPT if tasks else Call.DECLINE)
+        part = call.accept if tasks else call.decline
+        part.offer_ids.append(offer.id)
+        part.filters.refuse_seconds = NEVER_S
+        if tasks:
+            for task in tasks:
+                task.agent_id.CopyFrom(offer.agent_id)
+            call.accept.operations.add(type=pb.Offer.Operation.LAUNCH).launch.task_infos.extend(
+                tasks
+            )
+        self._send(call)
+
+    def view(self) -> CellView:
+        """Return the cell state as last received."""
+        view = self._replica.view()
+        assert view is not None, "the framework does not watch the cell"
+        return view
+
+    def commit(self, transaction: Transaction) -> CommitResult:
+        """Commit a transaction and return its final result. Do not call from a callback."""
+        message = transaction.message
+        message.transaction_id = str(next(self._numbers))
+        self._send(Call(type=Call.COMMIT, commit=message))
+        result = self._result
+        if result.outcome == CommitResult.PENDING or result.reason != Rejection.UNKNOWN:
+            raise InternalError(f"a simulated commit did not settle: {result.message}")
+        for rejection in result.rejections:
+            del self._cluster.durations[rejection.task_id]
+        return result

@@ -1,0 +1,1 @@
+"""Reproduce the published figures of the Mesos and Omega studies."""

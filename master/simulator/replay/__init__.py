@@ -1,0 +1,1 @@
+"""Replay a recorded workload on the real master core under other settings."""

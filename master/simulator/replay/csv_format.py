@@ -1,0 +1,176 @@
+"""Read a CSV trace, including the dialects that spreadsheets write."""
+
+from __future__ import annotations
+
+import csv
+import difflib
+import io
+import re
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Final
+
+from master.simulator.replay.trace import (
+    MAX_COUNT,
+    Trace,
+    TraceJob,
+    checked_resources,
+    checked_seconds,
+)
+from mesos_py.base.ids import check_role
+from mesos_py.config.types import duration_s, megabytes
+from mesos_py.errors import InvalidValue
+
+REQUIRED: Final = ("submit", "duration", "cpus")
+COLUMNS: Final = (*REQUIRED, "mem", "disk", "gpus", "role", "count", "gang", "start")
+_CLOCK_TIME: Final = re.compile(r"([0-9]{1,7}):([0-5][0-9]):([0-5][0-9](?:\.[0-9]+)?)")
+_NUMBER: Final = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?")
+_BOOLEANS: Final = {"": False, "0": False, "false": False, "no": False}
+_BOOLEANS.update({"1": True, "true": True, "yes": True})
+
+
+def read_csv(name: str, text: str) -> Trace:
+    """Read one job per row. Raises InvalidValue naming the line and column."""
+    delimiter, skipped = _find_delimiter(text)
+    rows = ((where, cells) for where, cells in _rows(name, text, delimiter, skipped) if any(cells))
+    trace = Trace()
+    where, header = next(rows, (f"{name} line 1", []))
+    columns = _check_header(where, header, trace)
+    dated: set[bool] = set()
+    for where, cells in rows:
+        if any(cells[len(columns) :]):
+            reason = f"has {len(cells)} fields, but the header has {len(columns)}"
+            raise InvalidValue(where, delimiter.join(cells), reason)
+        row = _Row(where, dict(zip(columns, cells, strict=False)), delimiter == ";", dated)
+        trace.jobs.append(row.job())
+    return trace
+
+
+def _find_delimiter(text: str) -> tuple[str, int]:
+    """Return the delimiter and the number of lines to skip. Excel may name it in the first line."""
+    named = re.match(r'"?sep=([,;\t|])"?\n', text, re.IGNORECASE)
+    if named:
+        return named[1], 1
+    header = text.lstrip().partition("\n")[0]
+    return max(",;\t", key=header.count), 0
+
+
+def _rows(name: str, text: str, delimiter: str, skipped: int) -> Iterator[tuple[str, list[str]]]:
+    lines = io.StringIO(text.split("\n", skipped)[-1])
+    reader = csv.reader(lines, delimiter=delimiter, skipinitialspace=True, strict=True)
+    while True:
+        where = f"{name} line {reader.line_num + skipped + 1}"
+        try:
+            cells = next(reader, None)
+        except csv.Error as error:
+            raise InvalidValue(where, "", f"invalid CSV: {error}") from None
+        if cells is None:
+            return
+        yield where, [cell.strip() for cell in cells]
+
+
+def _check_header(where: str, header: list[str], trace: Trace) -> list[str]:
+    columns = [cell.lower() for cell in header]
+    for column in columns:
+        if column in COLUMNS and columns.count(column) > 1:
+            raise InvalidValue(where, column, "is in the header twice")
+        if column and column not in COLUMNS:
+            absent = [each for each in COLUMNS if each not in columns]
+            near = [each for each in absent if column.startswith(each)]
+            if near := near or difflib.get_close_matches(column, absent, n=1, cutoff=0.8):
+                raise InvalidValue(where, column, f"is not a column; did you mean {near[0]}?")
+            trace.notes[f"ignored the column {column!r}"] = 0
+    if missing := [column for column in REQUIRED if column not in columns]:
+        reason = f"lacks the column {missing[0]}; known columns: {', '.join(COLUMNS)}"
+        raise InvalidValue(where, ",".join(header), reason)
+    return columns
+
+
+class _Row:
+    """The cells of one row. `dated` collects whether the file's times are dates or numbers."""
+
+    def __init__(
+        self, where: str, cells: dict[str, str], decimal_comma: bool, dated: set[bool]
+    ) -> None:
+        self._where = where
+        self._cells = cells
+        self._decimal_comma = decimal_comma
+        self._dated = dated
+
+    def job(self) -> TraceJob:
+        for column in REQUIRED:
+            if not self._text(column):
+                raise self._invalid(column, "must not be empty")
+        amounts = {name: self._number(name, 0) for name in ("cpus", "gpus")}
+        amounts |= {name: self._size(name) for name in ("mem", "disk")}
+        each = checked_resources(self._where, amounts)
+        if not each:
+            raise self._invalid("cpus", "the job must need some resources")
+        count = self._number("count", 1)
+        if not 1 <= count <= MAX_COUNT or count % 1:
+            raise self._invalid("count", f"must be an integer from 1 to {MAX_COUNT}")
+        gang = _BOOLEANS.get(self._text("gang").lower())
+        if gang is None:
+            raise self._invalid("gang", "must be true or false")
+        submit_s = self._time("submit")
+        wait_s = self._time("start") - submit_s if self._text("start") else None
+        if wait_s is not None and wait_s < 0:
+            raise self._invalid("start", "is before the submit time")
+        role = check_role(f"{self._where}: role", self._cells.get("role") or "*")
+        return TraceJob(
+            self._where, role, submit_s, self._duration(), each, int(count), gang, wait_s
+        )
+
+    def _text(self, column: str) -> str:
+        text = self._cells.get(column, "")
+        return text.replace(",", ".") if self._decimal_comma else text
+
+    def _invalid(self, column: str, reason: str) -> InvalidValue:
+        return InvalidValue(f"{self._where}: {column}", self._cells.get(column, ""), reason)
+
+    def _number(self, column: str, default: float) -> float:
+        text = self._text(column)
+        if text and not _NUMBER.fullmatch(text):
+            raise self._invalid(column, "must be a number, such as 2 or 0.5")
+        return float(text) if text else default
+
+    def _size(self, column: str) -> float:
+        text = self._text(column)
+        if not text or _NUMBER.fullmatch(text):
+            return self._number(column, 0)
+        try:
+            return megabytes.read(text)
+        except ValueError:
+            raise self._invalid(column, "must be megabytes, or a size such as 2GB") from None
+
+    def _seconds(self, column: str) -> float | None:
+        text = self._text(column)
+        if clock := _CLOCK_TIME.fullmatch(text):
+            return 3600 * int(clock[1]) + 60 * int(clock[2]) + float(clock[3])
+        if _NUMBER.fullmatch(text):
+            return checked_seconds(f"{self._where}: {column}", float(text))
+        return None
+
+    def _duration(self) -> float:
+        seconds = self._seconds("duration")
+        if seconds is not None:
+            return seconds
+        try:
+            seconds = duration_s.read(self._text("duration"))
+        except ValueError:
+            raise self._invalid("duration", "must be seconds, H:MM:SS or such as 5m") from None
+        return checked_seconds(f"{self._where}: duration", seconds)
+
+    def _time(self, column: str) -> float:
+        seconds = self._seconds(column)
+        self._dated.add(seconds is None)
+        if seconds is None:
+            try:
+                moment = datetime.fromisoformat(self._text(column))
+            except ValueError:
+                reason = "must be seconds or a date such as 2025-03-01 14:30:00"
+                raise self._invalid(column, reason) from None
+            seconds = (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
+        if len(self._dated) > 1:
+            raise self._invalid(column, "the file mixes dates and seconds")
+        return seconds

@@ -1,0 +1,83 @@
+"""The cluster on which a trace is replayed, and defaults for it that are derived from the trace."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from master.simulator.replay.trace import TraceJob
+from mesos_py.allocation import AllocatorOptions
+from mesos_py.errors import InvalidValue
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI
+
+MAX_AGENTS: Final = 100_000
+_DEFAULT_CPUS: Final = 8 * MILLI
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """A cluster of equal agents with an allocator and its options."""
+
+    agents: int
+    each: Resources
+    allocator: str = "drf"
+    options: AllocatorOptions = field(default_factory=AllocatorOptions)
+
+    @property
+    def name(self) -> str:
+        """A short description for tables."""
+        agents = "1 agent" if self.agents == 1 else f"{self.agents} agents"
+        return f"{self.allocator}, {agents}" + (", policy" if self.options.policies else "")
+
+    def require_fit(self, jobs: Sequence[TraceJob]) -> None:
+        """Raise InvalidValue for the first job that would not fit the empty cluster."""
+        for job in jobs:
+            fitting = count_fitting(self.each, job.each)
+            if not fitting:
+                reason = f"does not fit on an agent with {self.each} (--agent-resources)"
+                raise InvalidValue(job.where, str(job.each), reason)
+            if job.gang and job.count > fitting * self.agents:
+                reason = f"does not fit on {self.agents} agents with {self.each} (--agents)"
+                raise InvalidValue(job.where, f"{job.count} x {job.each}", reason)
+
+
+def count_fitting(available: Resources, each: Resources) -> int:
+    """Return how many tasks of a size fit into the available resources."""
+    return min(available.scalars.get(name, 0) // milli for name, milli in each.scalars.items())
+
+
+def default_agent(jobs: Sequence[TraceJob]) -> Resources:
+    """Return an agent of at least 8 CPUs that fits any task and runs out of CPUs first."""
+    shapes = {job.each for job in jobs}
+    cpus = max(_DEFAULT_CPUS, *(each.scalars.get("cpus", 0) for each in shapes))
+    amounts = {"cpus": cpus}
+    for each in shapes:
+        copies = cpus // each.scalars.get("cpus", cpus)
+        for name, milli in each.scalars.items():
+            amounts[name] = max(amounts.get(name, 0), copies * milli)
+    return Resources(amounts)
+
+
+def default_agents(jobs: Sequence[TraceJob], each: Resources) -> int:
+    """Return the number of agents that covers the trace's peak usage and its largest gang."""
+    changes = []
+    for job in jobs:
+        start_s = job.submit_s + (job.wait_s or 0.0)
+        changes += [
+            (start_s, job.count, job.each),
+            (start_s + job.duration_s, -job.count, job.each),
+        ]
+    used: Counter[str] = Counter()
+    peak = 1.0
+    for _, count, shape in sorted(changes, key=lambda change: change[:2]):
+        for name, milli in shape.scalars.items():
+            used[name] += count * milli
+            peak = max(peak, used[name] / each.scalars.get(name, math.inf))
+    for job in jobs:
+        if job.gang:
+            peak = max(peak, job.count / max(1, count_fitting(each, job.each)))
+    return min(math.ceil(peak), MAX_AGENTS)

@@ -1,0 +1,62 @@
+"""The records of a trace, and the parsing of values that all formats share."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Final
+
+from mesos_py.errors import InvalidValue
+from mesos_py.resources import Resources
+
+# Larger values are usually milliseconds, and would lose precision in virtual time.
+MAX_SECONDS: Final = 1e11
+MAX_COUNT: Final = 1_000_000
+
+
+@dataclass(frozen=True, slots=True)
+class TraceJob:
+    """`count` equal tasks that were submitted together.
+
+    Attributes:
+        where: The job's position in the file, for messages.
+        wait_s: The recorded time from submission to start, if known.
+        gang: Whether the tasks must start together.
+    """
+
+    where: str
+    role: str
+    submit_s: float
+    duration_s: float
+    each: Resources
+    count: int = 1
+    gang: bool = False
+    wait_s: float | None = None
+
+
+@dataclass(slots=True)
+class Trace:
+    """The jobs of a file. `notes` counts the skipped or interpreted records by reason."""
+
+    jobs: list[TraceJob] = field(default_factory=list)
+    notes: Counter[str] = field(default_factory=Counter)
+
+
+def checked_seconds(where: str, value: object) -> float:
+    """Return a time or duration. Raises InvalidValue unless it is a number in range."""
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise InvalidValue(where, value, "must be a number of seconds")
+    if not 0 <= value <= MAX_SECONDS or math.isnan(value):
+        raise InvalidValue(where, value, f"must be from 0 to {MAX_SECONDS:g} seconds")
+    return float(value)
+
+
+def checked_resources(where: str, amounts: dict[str, float]) -> Resources:
+    """Convert amounts by name, leaving out zeros. Raises InvalidValue."""
+    if "ports" in amounts:
+        raise InvalidValue(f"{where}: ports", amounts["ports"], "must be ranges")
+    try:
+        return Resources.of(None, **{name: value for name, value in amounts.items() if value})
+    except InvalidValue as error:
+        raise InvalidValue(f"{where}: {error.field}", error.value, error.reason) from None

@@ -1,0 +1,184 @@
+"""Trace formats and replays."""
+
+import gzip
+import json
+
+import pytest
+
+from master.simulator.replay.formats import read_trace
+from mesos_py.cli.main import run as main
+from mesos_py.errors import InvalidValue
+from mesos_py.resources import Resources
+
+pytestmark = pytest.mark.long
+
+HEADER = "submit,duration,cpus,mem,role,count\n"
+CSV = HEADER + "0,90,0.5,2048,web,1\n60,3600,2,512,ci,4\n"
+
+
+def swf(number, submit, wait, run, processors, group):
+    times = f"{number} {submit} {wait} {run}"
+    return f"{times} {processors} -1 -1 {processors} -1 -1 1 1 {group} -1 1 -1 -1 -1\n"
+
+
+@pytest.fixture
+def write(tmp_path):
+    def write(content, name="trace"):
+        path = tmp_path / name
+        path.write_bytes(content if isinstance(content, bytes) else content.encode())
+        return path
+
+    return write
+
+
+@pytest.fixture
+def replay(write, capsys):
+    def replay(content, *args, code=0):
+        assert main(["simulate", "replay", str(write(content)), "--json", *args]) == code
+        out, err = capsys.readouterr()
+        return json.loads(out) if out else err
+
+    return replay
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        CSV,
+        b"\xef\xbb\xbf" + CSV.replace("\n", "\r\n").encode(),
+        CSV.replace(",", "\t").encode("utf-16"),
+        CSV.replace(",", ";").replace("0.5", "0,5") + ";;;;;\n",
+        "sep=;\n" + CSV.replace(",", ";"),
+        ' Role ,"Count",Submit,Duration,CPUs,Mem,Note,\n'
+        'ci,4,2025-03-01 10:01:00,1:00:00,2,512,"a\nb",\n'
+        "\nweb,,2025-03-01T10:00:00Z,90s,.5,2GB\n",
+    ],
+)
+def test_csv_dialects(write, content):
+    jobs = read_trace(write(content)).jobs
+    assert [(j.role, j.submit_s, j.duration_s, j.each, j.count) for j in jobs] == [
+        ("web", 0, 90, Resources.of(cpus=0.5, mem=2048), 1),
+        ("ci", 60, 3600, Resources.of(cpus=2, mem=512), 4),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("content", "message"),
+    [
+        (CSV + "\n5,ten,1,1,a,1\n", "line 5: duration: 'ten'"),
+        (CSV + "5,-1,1,1,a,1\n", "line 4: duration: -1"),
+        (CSV + "5,1,nan,1,a,1\n", "line 4: cpus: 'nan'"),
+        (CSV + "5,1,-1,1,a,1\n", "line 4: cpus: -1"),
+        (CSV + '5,1,"1,5",1,a,1\n', "line 4: cpus: '1,5'"),
+        (CSV + "5,1,1,5,1,a,1\n", "line 4: .* has 7 fields"),
+        (CSV + "5,1\n", "line 4: cpus: '': must not be empty"),
+        (CSV + "5,1,1,1,a b,1\n", "line 4: role"),
+        (CSV + "5,1,1,1,a,1.5\n", "line 4: count"),
+        (CSV + "2025-01-01,1,1,1,a,1\n", "line 4: submit: .* mixes dates and seconds"),
+        (CSV + '5,1,"1\n', "line 4: .* invalid CSV"),
+        (CSV.replace("mem", "memory"), "line 1: 'memory': .* did you mean mem"),
+        ("submit,cpus\n", "lacks the column duration"),
+        (HEADER, "has no jobs"),
+        ("; header\n" + swf(1, 0, 0, 5, 1, 1) + "2 3\n", "line 3: .* has 2 fields"),
+        (swf(1, 0, 0, "x", 1, 1), "line 1: field 4: 'x'"),
+        ('[\n{"a": }]', "line 2: .* invalid JSON"),
+        ('[{"launched": "x", "ended": 1, "resources": {"cpus": 1}}]', "entry 1: launched"),
+        ("[" * 100_000, "too deep"),
+    ],
+    ids=lambda value: value[-30:],
+)
+def test_bad_input_names_its_place(write, content, message):
+    with pytest.raises(InvalidValue, match=message):
+        read_trace(write(content))
+
+
+def test_swf_is_read_as_gangs(write):
+    text = "; Version: 2\n" + swf(1, 100, 7, 50, 16, 3) + swf(2, 110, -1, -1, 4, 3)
+    trace = read_trace(write(gzip.compress(text.encode()), "log.swf.gz"))
+    assert [(j.role, j.count, j.gang, j.wait_s) for j in trace.jobs] == [("group-3", 16, True, 7)]
+    assert list(trace.notes.values()) == [1]
+
+
+def test_task_listing_is_read(write):
+    tasks = [
+        {
+            "launched": 10,
+            "ended": 30,
+            "role": "a",
+            "resources": {"cpus": 1, "cpus(a)": 1, "ports": "[1-2]"},
+        },
+        {"launched": 15, "ended": None, "role": None, "resources": {"gpus": 1}},
+        {"launched": None, "ended": 16, "resources": {}},
+    ]
+    jobs = read_trace(write(json.dumps(tasks))).jobs
+    assert [(j.role, j.submit_s, j.duration_s, str(j.each)) for j in jobs] == [
+        ("a", 0, 20, "cpus:2"),
+        ("*", 5, 15, "gpus:1"),
+    ]
+
+
+TWO_ROLES = HEADER + "0,10,1,,a,8\n0,10,1,,b,8\n"
+ONE_CPU = ("--agent-resources", "cpus:1")
+
+
+def test_cluster_sizes_are_compared(replay):
+    large, small = replay(TWO_ROLES, *ONE_CPU, "--agents", "16", "--agents", "4")["scenarios"]
+    assert (large["wait_mean_s"], large["makespan_s"]) == (0, 10)
+    assert (small["makespan_s"], small["utilization"]) == (40, {"cpus": 1})
+    assert [(r["wait_mean_s"], r["utilization"]["cpus"]) for r in small["roles"].values()] == [
+        (15, 0.5)
+    ] * 2
+
+
+@pytest.mark.parametrize(
+    ("args", "waits"),
+    [
+        ("--allocator priority --priority b=1", [25, 5]),
+        ("--limit a=cpus:1", [35, 8.75]),
+        ("--weight b=3", [21.25, 8.75]),
+    ],
+)
+def test_policy_is_compared_with_the_baseline(replay, args, waits):
+    scenarios = replay(TWO_ROLES, *ONE_CPU, "--agents", "4", *args.split())["scenarios"]
+    assert [[role["wait_mean_s"] for role in each["roles"].values()] for each in scenarios] == [
+        [15, 15],
+        waits,
+    ]
+
+
+def test_gangs_of_several_roles_take_turns_and_small_jobs_backfill(replay):
+    trace = (
+        swf(1, 0, 0, 10, 12, 1)
+        + swf(2, 1, 9, 10, 16, 2)
+        + swf(3, 2, 0, 3, 4, 2)
+        + swf(4, 3, 17, 5, 16, 1)
+    )
+    result = replay(trace)
+    (scenario,) = result["scenarios"]
+    assert (scenario["agents"], scenario["makespan_s"], scenario["never_started"]) == (2, 25, 0)
+    assert result["recorded"]["wait_mean_s"] == 6.5
+
+
+def test_long_queue_drains(replay):
+    (scenario,) = replay(HEADER + "0,1,1,,a,1\n" * 250, "--agents", "30")["scenarios"]
+    assert (scenario["never_started"], scenario["makespan_s"]) == (0, 2)
+
+
+def test_tasks_that_never_start_are_an_error(replay):
+    result = replay(TWO_ROLES, "--limit", "a=cpus:0.5", code=1)
+    assert result["scenarios"][1]["roles"]["a"]["never_started"] == 8
+
+
+@pytest.mark.parametrize(
+    ("args", "message"),
+    [
+        ("--agent-resources cpus:0.5", "line 2"),
+        ("--weight c=1", "with a role of the trace: a, b"),
+        ("--weight a=x", "--weight: 'a=x'"),
+        ("--priority a=1", "requires --allocator priority"),
+        ("--limit a=cpu:1", "the agents have no cpu"),
+        ("--allocator none", "--allocator"),
+    ],
+)
+def test_invalid_scenario(replay, args, message):
+    assert message in replay(TWO_ROLES, *args.split(), code=2)
