@@ -96,6 +96,10 @@ class ChaosCluster:
         self.plan = replace(given, master=self.address, directory=str(directory))
         host = self.network.host("scheduler0")
         self.scheduler = SchedulerDaemon(host, directory, self.plan)
+        (directory / "shared").mkdir()
+        own = str(directory / "shared")
+        self.shared_plan = replace(self.plan, directory=own, long=1, shared=True)
+        self.shared = SchedulerDaemon(self.network.host("scheduler1"), directory, self.shared_plan)
         self._operator = self.network.host("operator")
         self._writer = WriterDaemon(self._operator, directory, self._addresses)
         # Daemons that are down on purpose, and what ended without having been asked to.
@@ -134,7 +138,7 @@ class ChaosCluster:
 
     @property
     def daemons(self) -> list[Anything]:
-        return [*self.zookeepers, *self.masters, *self.agents, self.scheduler]
+        return [*self.zookeepers, *self.masters, *self.agents, self.scheduler, self.shared]
 
     @property
     def hosts(self) -> dict[str, Host]:
@@ -162,7 +166,9 @@ class ChaosCluster:
                     daemon.ready()
             self._writer.launch()
             if self._start_scheduler:
+                self.shared.launch()
                 self.scheduler.start()
+                self.shared.ready()
             self.wait_until(lambda: any(write.accepted for write in self.writes()))
         except BaseException:
             self._kill_all()
@@ -177,13 +183,13 @@ class ChaosCluster:
         assert set(codes.values()) <= {0}, codes
 
     def _end(self) -> dict[str, int]:
-        codes = {self.scheduler.name: self.scheduler.stop()}
+        codes = {each.name: each.stop() for each in (self.scheduler, self.shared) if each.started}
         codes |= {agent.name: agent.end() for agent in self.agents}
         return codes | {master.name: master.stop() for master in self.masters}
 
     def _kill_all(self) -> None:
         """Whatever has been started, tasks too."""
-        for daemon in (self._writer, self.scheduler, *self.agents, *self.masters):
+        for daemon in (self._writer, self.scheduler, self.shared, *self.agents, *self.masters):
             if daemon.alive:
                 daemon.kill()
         end = time.monotonic() + REST_S
@@ -239,6 +245,9 @@ class ChaosCluster:
     def ledger(self) -> list[Entry]:
         return ledger.read(self.plan.ledger)
 
+    def shared_ledger(self) -> list[Entry]:
+        return ledger.read(self.shared_plan.ledger)
+
     def count(self, kind: str, **fields: Any) -> int:
         """How many entries of this kind with these fields are in the ledger."""
         wanted = {"kind": kind, **fields}.items()
@@ -268,8 +277,8 @@ class ChaosCluster:
 
     def summary(self) -> str:
         """How many tasks there were, and how many statuses of each kind."""
-        entries = self.ledger()
-        counts = Counter(entry.get("state", entry["kind"]) for entry in entries)
+        counts = Counter(entry.get("state", entry["kind"]) for entry in self.ledger())
+        counts.update(f"shared {e.get('state', e['kind'])}" for e in self.shared_ledger())
         return ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
 
     def runs_since(self, moment_s: float) -> list[marks.Run]:
@@ -281,9 +290,13 @@ class ChaosCluster:
 
     def finish(self, limit_s: float = DONE_S) -> None:
         """No new work, and wait until the framework has heard of everything's end."""
-        self.plan.release.touch()
-        self.plan.enough.touch()
+        for plan in (self.plan, self.shared_plan):
+            plan.release.touch()
+            plan.enough.touch()
         self._patiently(lambda: self.count("enough") and self.count("done"), limit_s)
+        if self.shared.started:
+            ends = {"enough", "done"}
+            self._patiently(lambda: ends <= {e["kind"] for e in self.shared_ledger()}, limit_s)
 
     def findings(self, limit_s: float = DONE_S) -> list[str]:
         """What is wrong after all has been healed; see `checker`."""
@@ -298,6 +311,11 @@ class ChaosCluster:
         found += checker.findings(
             plan.short, plan.long, self.ledger(), self.runs(), may_fail=may_fail
         )
+        if self.shared.started:
+            plan, entries = self.shared_plan, self.shared_ledger()
+            runs = marks.read(plan.marks)
+            shared = checker.findings(plan.short, plan.long, entries, runs, may_fail=may_fail)
+            found += [f"shared: {text}" for text in shared]
         return found + [
             f"{daemon.name} failed: {record}"
             for daemon in self.daemons

@@ -60,7 +60,7 @@ def roster_of(cluster: ChaosCluster) -> Roster:
     return Roster(
         masters=(*masters, LEADER) if len(masters) > 1 else masters,
         agents=agents,
-        schedulers=(cluster.scheduler.name,),
+        schedulers=(cluster.scheduler.name, cluster.shared.name),
         disks=tuple(agent.name for agent in cluster.agents if agent.disk is not None),
         zookeepers=tuple(each.name for each in cluster.zookeepers),
     )

@@ -28,11 +28,13 @@ from mesos_py.base.atomic_files import write_atomically
 from mesos_py.base.enums import name_of
 from mesos_py.builders.offer_matching import Room
 from mesos_py.builders.tasks import command_task
+from mesos_py.cell.transaction import Transaction
 from mesos_py.resources import Resources
 from mesos_py.scheduler.aio import SchedulerClient
 from mesos_py.scheduler.session import Disconnected, Item
 from mesos_py.telemetry import logs
 from mesos_py.transport.rpc import LinkTimeouts
+from mesos_py.v1.cell_pb2 import CommitResult
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo, Offer, TaskInfo, TaskStatus
 from tests.kit.chaos import book
@@ -50,6 +52,7 @@ _ASK_AFTER_S: Final = 5.0
 _MEM_MB: Final = 8
 # What is left of an offer, or not used, comes again after so many seconds.
 _REFUSE_S: Final = 0.2
+_MAX_SHARED_TASKS: Final = 4
 
 
 @dataclass(frozen=True)
@@ -65,6 +68,8 @@ class Plan:
     seconds: float = 1.0
     cpus: float = 0.5
     port_file: str = ""
+    # Launch through transactions instead of offers.
+    shared: bool = False
 
     def write(self) -> Path:
         path = self.path("plan.json")
@@ -152,6 +157,8 @@ class Workload:
                 offers.update({offer.id.value: offer for offer in item.offers.offers})
             elif item.type == Event.RESCIND:
                 offers.pop(item.rescind.offer_id.value, None)
+            elif item.type == Event.COMMIT_RESULT:
+                entries += _of_result(item.commit_result)
             elif item.type == Event.REFUSED:
                 entries.append({"kind": "refused", "message": item.refused.message})
             elif item.type == Event.SUBSCRIBED:
@@ -194,7 +201,7 @@ class Workload:
         self._file.write(entries)
         self._client.launch_tasks(offer, tasks, filters=_REFUSE_S)
 
-    def _task(self, work: str, task_id: str, offer: Offer) -> TaskInfo:
+    def _task(self, work: str, task_id: str, offer: Offer | None) -> TaskInfo:
         plan = self._plan
         if book.is_long(work):
             command = long_command(task_id, plan.marks, plan.release)
@@ -230,6 +237,57 @@ class Workload:
             self._client.reconcile_tasks(unheard)
 
 
+class SharedWorkload(Workload):
+    """The same work, placed by transactions in all their modes beside an offer-based framework."""
+
+    def __init__(self, plan: Plan) -> None:
+        super().__init__(plan)
+        self._commits = 0
+        self._client.set_needs_offers(False)
+        self._client.watch_cell()
+
+    def _settle(self) -> None:
+        # Keeps the base class from reviving offers.
+        self._needs = self._book.wants_offers
+        super()._settle()
+        view = self._client.cell()
+        if view is None:
+            return
+        number = self._commits
+        check = "version" if number % 3 == 0 else "resources"
+        transaction = Transaction(
+            view, gang=number % 2 == 0, check=check, precedence=number % 5 // 4
+        )
+        entries = []
+        for agent in 2 * list(transaction.agents()):
+            if not self._book.wants_offers or len(self._book.open) >= _MAX_SHARED_TASKS:
+                break
+            work, task_id = self._book.next_work()
+            task = self._task(work, task_id, None)
+            if not transaction.free(agent).contains(Resources.from_proto("task", task.resources)):
+                # The other framework keeps the CPUs busy, and this one must still get work done.
+                del task.resources[:]
+                task.resources.extend(Resources.of(mem=_MEM_MB).to_proto())
+            transaction.launch(task, agent)
+            launch = {"kind": "launch", "work": work, "task": task_id, "host": agent.hostname}
+            entries.append(self._enter({**launch, "agent": agent.id}))
+        if entries:
+            self._commits += 1
+            self._file.write(entries)
+            self._client.commit(transaction)
+
+
+def _of_result(result: CommitResult) -> list[Entry]:
+    """Record a result. A rejected task counts as dropped, so the checker proves it never ran."""
+    entries: list[Entry] = [{"kind": f"commit {CommitResult.Outcome.Name(result.outcome)}"}]
+    if result.outcome != CommitResult.PENDING:
+        entries += [
+            {"kind": "update", "task": each.task_id, "state": "DROPPED", "message": each.message}
+            for each in result.rejections
+        ]
+    return entries
+
+
 def _update(status: TaskStatus) -> Entry:
     entry: dict[str, Any] = {
         "kind": "update",
@@ -251,7 +309,7 @@ def main(argv: Sequence[str]) -> None:
     """The scheduler of the plan in the file that is named."""
     logs.setup("info")
     plan = Plan(**json.loads(Path(argv[0]).read_text()))
-    asyncio.run(Workload(plan).run())
+    asyncio.run((SharedWorkload if plan.shared else Workload)(plan).run())
 
 
 if __name__ == "__main__":

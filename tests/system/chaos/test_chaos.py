@@ -25,6 +25,7 @@ def test_without_faults_all_work_is_done_and_nothing_is_left(tmp_path, masters, 
         cluster.wait_for("update", 40, state="FINISHED")
         cluster.prove()
         assert len(cluster.runs()) == 42
+        assert any(entry.get("state") == "FINISHED" for entry in cluster.shared_ledger())
         assert len(cluster.terms()) == 1
 
 
