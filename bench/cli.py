@@ -28,6 +28,8 @@ BENCHES: Final = {
     "isolation": "bench.isolation",
     "failover": "bench.failover",
     "scale": "bench.scale",
+    "transactions": "bench.transactions",
+    "simulator": "bench.simulator",
     "allocation": "bench.allocation",
     "revocation": "bench.revocation",
     "mapreduce": "bench.mapreduce",
@@ -63,7 +65,7 @@ BENCHES: Final = {
     "--front",
     type=click.Choice(["lean", "grpc"]),
     default="lean",
-    help="Value of the master's --front flag (scale).",
+    help="Value of the master's --front flag (scale, transactions).",
 )
 @click.option("--size-mb", type=click.IntRange(1), help="Input size in MB (mapreduce, rdd).")
 @click.option("--shuffle-mb", type=click.IntRange(1), help="Shuffle size in MB (rdd).")
@@ -113,6 +115,8 @@ def main(
 
             wanted = SIZES if sizes is None else tuple(map(int, sizes.split(",")))
             args = (quick, Options(wanted, front, peer, peer_load))
+        elif name == "transactions":
+            args = (quick, front)
         elif name == "mapreduce":
             from bench import mapreduce
 
