@@ -39,6 +39,7 @@ nav:
       - concepts/overview.md
       - concepts/allocation.md
       - concepts/revocation.md
+      - concepts/shared-state.md
       - concepts/high-availability.md
       - concepts/glossary.md
   - Operations:
@@ -48,6 +49,7 @@ nav:
       - operations/maintenance.md
       - operations/monitoring.md
       - operations/troubleshooting.md
+      - operations/simulator.md
       - operations/isolation.md
       - operations/limits.md
       - operations/networks.md
@@ -69,6 +71,7 @@ nav:
       - frameworks/webfarm.md
   - SDK:
       - sdk/schedulers.md
+      - sdk/shared-state.md
       - sdk/executors.md
       - sdk/testing.md
       - sdk/plugins.md
@@ -104,12 +107,14 @@ nav:
           - internals/decisions/0008-rdd.md
           - internals/decisions/0009-clients-in-the-tests.md
           - internals/decisions/0010-master-performance.md
+          - internals/decisions/0011-transactions.md
   - Benchmarks:
       - benchmarks/index.md
       - benchmarks/tasks.md
       - benchmarks/isolation.md
       - benchmarks/allocation.md
       - benchmarks/scale.md
+      - benchmarks/shared-state.md
       - benchmarks/failover.md
       - benchmarks/http.md
       - benchmarks/mapreduce.md
