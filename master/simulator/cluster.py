@@ -14,18 +14,17 @@ from master.core.state.cluster import Options
 from master.core.state.transactions import TransactionLimits
 from master.simulator.events import EventLoop
 from master.term import ALLOCATORS
-from mesos_py.allocation import Allocator, AllocatorOptions
+from mesos_py.allocation import Allocator, AllocatorOptions, ClaimGate
 from mesos_py.base import plugins
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import MasterIds
-from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView, Replica
 from mesos_py.errors import InternalError
 from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
-from mesos_py.v1.cell_pb2 import CommitResult, Rejection, Watch
+from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection, Watch
 from mesos_py.v1.scheduler_pb2 import Call, Event
 
 # Heartbeats, pings and filters would only add events.
@@ -55,11 +54,13 @@ class VirtualCluster:
     """A master core and its agents. It is also the core's outbox.
 
     An agent reports one status per task, TASK_FINISHED, after the time given in `durations`.
+    `changed` collects the agents whose allocations have changed, for a caller to clear.
     """
 
     def __init__(self, loop: EventLoop, allocator: str, options: AllocatorOptions) -> None:
         self.loop = loop
         self.durations: dict[str, float] = {}
+        self.changed: dict[str, None] = {}
         self._numbers = itertools.count(1)
         factory = allocator_factory(allocator)
         info = pb.MasterInfo(id="simulated")
@@ -131,6 +132,7 @@ class VirtualCluster:
         update.framework_id.value, status.task_id.value = framework_id, task_id
         status.agent_id.value, status.uuid = self._agent_ids[link], self._uuid()
         status.state = update.latest_state = TASK_FINISHED
+        self.changed[self._agent_ids[link]] = None
         self.core.agent_call(link, call, self._now())
         self._deliver()
 
@@ -142,6 +144,8 @@ class VirtualCluster:
     def to_agent(self, link: int, event: agent_pb2.Event) -> None:
         if event.type == agent_pb2.Event.REGISTERED:
             self._agent_ids[link] = event.registered.agent_id.value
+        if event.type != agent_pb2.Event.ACKNOWLEDGE:
+            self.changed[self._agent_ids[link]] = None
         for task in event.run_tasks.tasks:
             task_id = task.task_id.value
             if (duration_s := self.durations.pop(task_id)) < math.inf:
@@ -246,9 +250,15 @@ class VirtualFramework:
         assert view is not None, "the framework does not watch the cell"
         return view
 
-    def commit(self, transaction: Transaction) -> CommitResult:
+    def gate(self) -> ClaimGate | None:
+        """Return the allocator's rules for this framework's claims, if it accepts any."""
+        c = self._cluster.core.cluster
+        framework_id, now_s = c.framework_of_link[self._link], self._cluster.loop.now_s
+        return c.allocator.claim_gate(framework_id, self._role, c.ledger, now_s)
+
+    def commit(self, message: Commit) -> CommitResult:
         """Commit a transaction and return its final result. Do not call from a callback."""
-        message = transaction.message
+        message.epoch = self._cluster.core.cluster.transactions.epoch
         message.transaction_id = str(next(self._numbers))
         self._send(Call(type=Call.COMMIT, commit=message))
         result = self._result

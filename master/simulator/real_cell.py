@@ -77,7 +77,7 @@ class RealCell(SimulatedCell):
         for machine in machines:
             agent = transaction.view.agents[self._agent_ids[machine]]
             transaction.launch(framework.new_task(_TASK, job.duration_s), agent)
-        result = framework.commit(transaction)
+        result = framework.commit(transaction.message)
         self._launched(scheduler, result.launched, job.duration_s)
         return result.launched, sum(each.reason in CONFLICTS for each in result.rejections)
 

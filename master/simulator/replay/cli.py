@@ -73,7 +73,7 @@ def command(trace: Path, kind: str | None, *, as_json: bool, **options: Any) -> 
 
     Exits with 1 if a policy keeps some task from ever starting.
     """
-    from master.simulator.replay import player
+    from master.simulator.replay import player, summary
     from master.simulator.replay.formats import read_trace
 
     found = read_trace(trace, kind)
@@ -85,7 +85,7 @@ def command(trace: Path, kind: str | None, *, as_json: bool, **options: Any) -> 
         scenario.require_fit(jobs)
     with progress_bar("replaying", len(scenarios) * sum(job.count for job in jobs)) as advance:
         results = [player.replay(jobs, scenario, advance) for scenario in scenarios]
-    recorded = player.recorded(jobs)
+    recorded = summary.recorded(jobs)
     if as_json:
         output = {"recorded": recorded, "scenarios": results, "notes": found.notes}
         click.echo(json.dumps(output, indent=2))
@@ -102,7 +102,12 @@ def command(trace: Path, kind: str | None, *, as_json: bool, **options: Any) -> 
 
 def _scenarios(jobs: Sequence[TraceJob], options: dict[str, Any]) -> list[Scenario]:
     from master.simulator.cluster import allocator_factory
-    from master.simulator.replay.scenario import Scenario, default_agent, default_agents
+    from master.simulator.replay.scenario import (
+        Scenario,
+        default_agent,
+        default_agents,
+        smallest_offer,
+    )
     from mesos_py.allocation import AllocatorOptions
     from mesos_py.resources import Resources
 
@@ -116,8 +121,7 @@ def _scenarios(jobs: Sequence[TraceJob], options: dict[str, Any]) -> list[Scenar
         allocator_factory(name)
     if options["priority"] and set(allocators) <= {"drf", "lottery"}:
         raise InvalidValue("--priority", options["priority"][0], "requires --allocator priority")
-    # Without a minimum offer size, tasks of any shape can run.
-    plain = AllocatorOptions(min_offer=(), seed=options["seed"])
+    plain = AllocatorOptions(min_offer=smallest_offer(jobs), seed=options["seed"])
     changed = replace(plain, policies=_policies({job.role for job in jobs}, options, each.scalars))
     scenarios = [Scenario(sizes[0], each, "drf", plain)]
     scenarios += [Scenario(size, each, name, changed) for size in sizes for name in allocators]

@@ -7,9 +7,10 @@ import difflib
 import io
 import re
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from dataclasses import dataclass, field
 from typing import Final
 
+from master.simulator.replay.dates import DateReader
 from master.simulator.replay.trace import (
     MAX_COUNT,
     Trace,
@@ -25,6 +26,10 @@ REQUIRED: Final = ("submit", "duration", "cpus")
 COLUMNS: Final = (*REQUIRED, "mem", "disk", "gpus", "role", "count", "gang", "start")
 _CLOCK_TIME: Final = re.compile(r"([0-9]{1,7}):([0-5][0-9]):([0-5][0-9](?:\.[0-9]+)?)")
 _NUMBER: Final = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?")
+# In a file with decimal commas, 4.096 may have a thousands separator.
+_GROUPED: Final = re.compile(r"[1-9][0-9]{0,2}(\.[0-9]{3})+(,[0-9]+)?")
+# The years 2000 to 2050 in the day numbers that spreadsheets store.
+_SERIAL_DAYS: Final = (36_526, 55_153)
 _BOOLEANS: Final = {"": False, "0": False, "false": False, "no": False}
 _BOOLEANS.update({"1": True, "true": True, "yes": True})
 
@@ -36,13 +41,22 @@ def read_csv(name: str, text: str) -> Trace:
     trace = Trace()
     where, header = next(rows, (f"{name} line 1", []))
     columns = _check_header(where, header, trace)
-    dated: set[bool] = set()
+    records = []
     for where, cells in rows:
         if any(cells[len(columns) :]):
             reason = f"has {len(cells)} fields, but the header has {len(columns)}"
             raise InvalidValue(where, delimiter.join(cells), reason)
-        row = _Row(where, dict(zip(columns, cells, strict=False)), delimiter == ";", dated)
-        trace.jobs.append(row.job())
+        records.append((where, dict(zip(columns, cells, strict=False))))
+    dates = DateReader(cells.get(key, "") for _, cells in records for key in ("submit", "start"))
+    dialect = _Dialect(delimiter == ";", dates)
+    trace.jobs = [_Row(where, cells, dialect).job() for where, cells in records]
+    times = [job.submit_s for job in trace.jobs]
+    if all(_SERIAL_DAYS[0] < each < _SERIAL_DAYS[1] for each in times) and any(
+        t % 1 for t in times
+    ):
+        trace.notes[
+            "read submit as seconds; if it holds spreadsheet dates, format them as dates"
+        ] = 0
     return trace
 
 
@@ -86,16 +100,22 @@ def _check_header(where: str, header: list[str], trace: Trace) -> list[str]:
     return columns
 
 
-class _Row:
-    """The cells of one row. `dated` collects whether the file's times are dates or numbers."""
+@dataclass
+class _Dialect:
+    """How a file writes its values. `dated` collects whether its times are dates or numbers."""
 
-    def __init__(
-        self, where: str, cells: dict[str, str], decimal_comma: bool, dated: set[bool]
-    ) -> None:
+    decimal_comma: bool
+    dates: DateReader
+    dated: set[bool] = field(default_factory=set)
+
+
+class _Row:
+    """The cells of one row."""
+
+    def __init__(self, where: str, cells: dict[str, str], dialect: _Dialect) -> None:
         self._where = where
         self._cells = cells
-        self._decimal_comma = decimal_comma
-        self._dated = dated
+        self._dialect = dialect
 
     def job(self) -> TraceJob:
         for column in REQUIRED:
@@ -123,7 +143,11 @@ class _Row:
 
     def _text(self, column: str) -> str:
         text = self._cells.get(column, "")
-        return text.replace(",", ".") if self._decimal_comma else text
+        if not self._dialect.decimal_comma:
+            return text
+        if _GROUPED.fullmatch(text):
+            raise self._invalid(column, "is ambiguous; remove the point or use a decimal comma")
+        return text.replace(",", ".")
 
     def _invalid(self, column: str, reason: str) -> InvalidValue:
         return InvalidValue(f"{self._where}: {column}", self._cells.get(column, ""), reason)
@@ -163,14 +187,12 @@ class _Row:
 
     def _time(self, column: str) -> float:
         seconds = self._seconds(column)
-        self._dated.add(seconds is None)
+        self._dialect.dated.add(seconds is None)
         if seconds is None:
             try:
-                moment = datetime.fromisoformat(self._text(column))
-            except ValueError:
-                reason = "must be seconds or a date such as 2025-03-01 14:30:00"
-                raise self._invalid(column, reason) from None
-            seconds = (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
-        if len(self._dated) > 1:
+                seconds = self._dialect.dates.seconds(self._cells[column])
+            except ValueError as error:
+                raise self._invalid(column, str(error)) from None
+        if len(self._dialect.dated) > 1:
             raise self._invalid(column, "the file mixes dates and seconds")
         return seconds

@@ -35,6 +35,10 @@ def read_trace(path: Path, kind: str | None = None) -> Trace:
     line or entry.
     """
     text = _read(path)
+    if not text.strip():
+        raise InvalidValue("TRACE", str(path), "is empty")
+    if kind is None and path.suffix == ".json":
+        kind = "json"
     reader = {"json": _read_tasks, "csv": read_csv, "swf": _read_swf}[kind or _detect(text)]
     trace = reader(str(path), text)
     if not trace.jobs:

@@ -1,220 +1,119 @@
-"""Run a trace's jobs on a virtual cluster, with one framework per role."""
+"""Run a trace's jobs on a virtual cluster, with one framework per role.
+
+When several roles can start a job, the allocator's offers decide whose turn it is. A role without
+rivals uses transactions, which obey the same policy and avoid an offer for every idle agent. Gangs
+always do, because the allocator may divide their resources among several roles.
+"""
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
-from itertools import islice
-from typing import Final
+from collections.abc import Callable, Sequence
+from functools import partial
 
-from master.simulator.cluster import VirtualCluster, VirtualFramework
+from master.simulator.cluster import VirtualCluster
 from master.simulator.events import EventLoop
-from master.simulator.metrics import Json, percentile
-from master.simulator.replay.scenario import Scenario, count_fitting
+from master.simulator.metrics import Json
+from master.simulator.replay.free_pool import FreePool
+from master.simulator.replay.role_queue import RoleQueue
+from master.simulator.replay.scenario import Scenario, multiple
+from master.simulator.replay.summary import Start, summarize
 from master.simulator.replay.trace import TraceJob
-from mesos_py.cell.transaction import Transaction
-from mesos_py.resources import Resources
-from mesos_py.v1.types_pb2 import TaskInfo
-
-# How far past blocked jobs a role looks for others that fit.
-LOOKAHEAD: Final = 100
+from mesos_py.errors import InvalidValue
 
 
-@dataclass(frozen=True, slots=True)
-class Start:
-    """The start of `count` tasks of a job. A gang's wait counts once, and other waits per task."""
-
-    job: TraceJob
-    count: int
-    wait_s: float
-
-
-@dataclass(slots=True, eq=False)
-class _Queued:
-    job: TraceJob
-    left: int
-
-
-class _Role:
-    """A framework that runs its jobs in order of submission, skipping those that do not fit.
-
-    Offers decide whose turn it is. A gang then takes its resources with a transaction, because the
-    allocator may have divided them among several roles.
-    """
-
+class _Player:
     def __init__(
-        self, cluster: VirtualCluster, role: str, gangs: bool, on_start: Callable[[Start], None]
+        self, jobs: Sequence[TraceJob], scenario: Scenario, on_start: Callable[[Start], None]
     ) -> None:
-        self.framework = VirtualFramework(cluster, role, watch=gangs)
-        self.framework.on_offers = lambda: cluster.loop.after(0, self._take_turn, None)
-        self.has_gangs = gangs
-        self._loop = cluster.loop
-        self._on_start = on_start
-        self._queue: deque[_Queued] = deque()
-        self._reviving = False
+        self.loop = EventLoop()
+        self._cluster = cluster = VirtualCluster(self.loop, scenario.allocator, scenario.options)
+        for _ in range(scenario.agents):
+            cluster.add_agent(scenario.each)
+        pool, names = FreePool(cluster), sorted({job.role for job in jobs})
+        self._roles = {name: RoleQueue(cluster, pool, name, on_start) for name in names}
+        self._transactions = all(each.framework.gate() for each in self._roles.values())
+        if not self._transactions and any(job.gang for job in jobs):
+            reason = "does not accept transactions, which the trace's gangs need"
+            raise InvalidValue("--allocator", scenario.allocator, reason)
+        self._revived: dict[RoleQueue, None] = {}
+        # The roles that have offers, in the allocator's order.
+        self._turns: dict[RoleQueue, None] = {}
+        self._scheduled = False
+        for role in self._roles.values():
+            role.framework.on_offers = partial(self._on_offers, role)
+            role.framework.on_finished = lambda _: self._schedule()
+        for job in jobs:
+            self.loop.at(job.submit_s, self._submit, job)
 
-    def submit(self, job: TraceJob) -> None:
-        self._queue.append(_Queued(job, job.count))
-        if len(self._queue) <= LOOKAHEAD:
-            self.revive()
+    def _submit(self, job: TraceJob) -> None:
+        self._roles[job.role].submit(job)
+        self._schedule()
 
-    def revive(self) -> None:
-        """Ask again for declined resources, once for all changes of this instant."""
-        if self._queue and not self._reviving:
-            self._reviving = True
-            self._loop.after(0, self._revive_now, None)
+    def _on_offers(self, role: RoleQueue) -> None:
+        self._turns[role] = None
+        self._schedule()
 
-    def _revive_now(self, _: None) -> None:
-        self._reviving = False
-        self.framework.set_needs_offers(bool(self._queue))
+    def _schedule(self) -> None:
+        """Dispatch once for all changes of this instant."""
+        if not self._scheduled:
+            self._scheduled = True
+            self.loop.after(0, self._dispatch, None)
 
-    def _take_turn(self, _: None) -> None:
-        window = list(islice(self._queue, LOOKAHEAD))
-        for offer in list(self.framework.offers.values()):
-            free = Resources.from_proto("offer", offer.resources)
-            self.framework.answer(offer, self._fill(free, window))
-        if self.has_gangs:
-            self._start_gangs(window)
-        waiting = [queued for queued in window if queued.left]
-        more = len(self._queue) > len(window) > len(waiting)
-        for _queued in window:
-            self._queue.popleft()
-        self._queue.extendleft(reversed(waiting))
-        if more:
-            self.revive()
-        elif not self._queue:
-            self.framework.set_needs_offers(False)
+    def _dispatch(self, _: None) -> None:
+        # A role may have declined resources that one of its new jobs fits.
+        self._suppress_except([])
+        while self._step():
+            pass
+        self._scheduled = False
 
-    def _fill(self, free: Resources, window: Iterable[_Queued]) -> list[TaskInfo]:
-        tasks = []
-        for queued in window:
-            job = queued.job
-            if queued.left and not job.gang and free.contains(job.each):
-                count = min(queued.left, count_fitting(free, job.each))
-                tasks += [self.framework.new_task(job.each, job.duration_s) for _ in range(count)]
-                free -= _times(job.each, count)
-                self._started(queued, count)
-        return tasks
+    def _step(self) -> bool:
+        """Answer offers or start a job. Return False if nothing more can happen now."""
+        self._take_turns()
+        ready = [role for role in self._roles.values() if role.can_start()]
+        if len(ready) > 1 or (ready and not self._transactions):
+            self._suppress_except(ready)
+            for role in ready:
+                if role not in self._revived:
+                    self._revived[role] = None
+                    role.framework.set_needs_offers(True)
+            self._cluster.settle()
+            if self._turns or not self._transactions:
+                return bool(self._turns)
+        self._suppress_except([])
+        return bool(ready) and ready[0].start_next()
 
-    def _start_gangs(self, window: Iterable[_Queued]) -> None:
-        room: dict[Resources, dict[str, int]] = {}
-        for queued in window:
-            job = queued.job
-            if not job.gang:
-                continue
-            view = self.framework.view()
-            if job.each not in room:
-                room[job.each] = {a.id: n for a in view if (n := count_fitting(a.free, job.each))}
-            fitting, left = room[job.each], job.count
-            if sum(fitting.values()) < left:
-                continue
-            transaction = Transaction(view, gang=True)
-            for agent_id in sorted(fitting, key=fitting.__getitem__):
-                if count := min(left, fitting[agent_id]):
-                    task = self.framework.new_task(_times(job.each, count), job.duration_s)
-                    transaction.launch(task, view.agents[agent_id])
-                    left -= count
-            if self.framework.commit(transaction).launched:
-                self._started(queued, job.count)
-            room.clear()
+    def _take_turns(self) -> None:
+        turns, self._turns = self._turns, {}
+        for role in turns:
+            role.answer_offers()
+            if role.start_next(gangs_only=True):
+                # It needs a new offer for its next turn, so its filters must go.
+                self._suppress_except([each for each in self._revived if each is not role])
 
-    def _started(self, queued: _Queued, count: int) -> None:
-        queued.left -= count
-        self._on_start(Start(queued.job, count, self._loop.now_s - queued.job.submit_s))
+    def _suppress_except(self, kept: Sequence[RoleQueue]) -> None:
+        for role in [each for each in self._revived if each not in kept]:
+            del self._revived[role]
+            role.framework.set_needs_offers(False)
 
 
-def _times(each: Resources, count: int) -> Resources:
-    return Resources({name: count * milli for name, milli in each.scalars.items()})
-
-
-def play(
+def replay(
     jobs: Sequence[TraceJob], scenario: Scenario, progress: Callable[[int], None] = lambda _: None
-) -> list[Start]:
-    """Replay jobs until nothing more can run. `progress` receives the count of each start."""
-    loop = EventLoop()
-    cluster = VirtualCluster(loop, scenario.allocator, scenario.options)
-    for _ in range(scenario.agents):
-        cluster.add_agent(scenario.each)
+) -> Json:
+    """Replay jobs until nothing more can run, and return the scenario with its summary.
+
+    `progress` receives the number of tasks of each start.
+    """
     starts: list[Start] = []
 
     def started(start: Start) -> None:
         starts.append(start)
         progress(start.count)
 
-    def finished(_: str) -> None:
-        # A gang may fit now even if the freed resources are ones that its role has declined.
-        for each in gang_roles:
-            each.revive()
-
-    with_gangs = {job.role for job in jobs if job.gang}
-    names = sorted({job.role for job in jobs})
-    roles = {name: _Role(cluster, name, name in with_gangs, started) for name in names}
-    gang_roles = [role for role in roles.values() if role.has_gangs]
-    for role in roles.values():
-        role.framework.on_finished = finished
-    cluster.settle()
-    for job in jobs:
-        loop.at(job.submit_s, roles[job.role].submit, job)
-    loop.run()
-    return starts
-
-
-def summarize(jobs: Sequence[TraceJob], starts: Sequence[Start], total: Resources | None) -> Json:
-    """Return the waits and usage, overall and by role. Utilization needs the cluster's `total`."""
-    makespan_s = max((s.job.submit_s + s.wait_s + s.job.duration_s for s in starts), default=0.0)
-    roles: dict[str, tuple[list[TraceJob], list[Start]]] = {}
-    for job in jobs:
-        roles.setdefault(job.role, ([], []))[0].append(job)
-    for start in starts:
-        roles[start.job.role][1].append(start)
-    return {
-        "makespan_s": makespan_s,
-        **_summarize_part(jobs, starts, total, makespan_s),
-        "roles": {name: _summarize_part(*roles[name], total, makespan_s) for name in sorted(roles)},
-    }
-
-
-def _summarize_part(
-    jobs: Sequence[TraceJob], starts: Sequence[Start], total: Resources | None, makespan_s: float
-) -> Json:
-    waits = sorted(s.wait_s for s in starts for _ in range(1 if s.job.gang else s.count))
-    tasks = sum(job.count for job in jobs)
-
-    def utilization(name: str, milli: int) -> float:
-        used = sum(s.count * s.job.duration_s * s.job.each.scalars.get(name, 0) for s in starts)
-        return used / (milli * makespan_s) if makespan_s else 0.0
-
-    return {
-        "jobs": len(jobs),
-        "tasks": tasks,
-        "never_started": tasks - sum(start.count for start in starts),
-        "wait_mean_s": sum(waits) / len(waits) if waits else None,
-        "wait_p90_s": percentile(waits, 0.9) if waits else None,
-        "wait_max_s": waits[-1] if waits else None,
-        "utilization": {
-            name: utilization(name, milli)
-            for name, milli in (total.scalars if total else {}).items()
-        },
-    }
-
-
-def replay(
-    jobs: Sequence[TraceJob], scenario: Scenario, progress: Callable[[int], None] = lambda _: None
-) -> Json:
-    """Replay jobs and return the scenario with its summary."""
-    starts = play(jobs, scenario, progress)
+    _Player(jobs, scenario, started).loop.run()
     return {
         "name": scenario.name,
         "allocator": scenario.allocator,
         "agents": scenario.agents,
         "agent_resources": scenario.each.to_json(),
-        **summarize(jobs, starts, _times(scenario.each, scenario.agents)),
+        **summarize(jobs, starts, multiple(scenario.each, scenario.agents)),
     }
-
-
-def recorded(jobs: Sequence[TraceJob]) -> Json | None:
-    """Summarize the jobs whose waits the trace records, or return None if there are none."""
-    starts = [Start(job, job.count, job.wait_s) for job in jobs if job.wait_s is not None]
-    known = [start.job for start in starts]
-    return {"name": "recorded", **summarize(known, starts, None)} if starts else None

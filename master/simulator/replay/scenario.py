@@ -6,12 +6,14 @@ import math
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from functools import reduce
 from typing import Final
 
 from master.simulator.replay.trace import TraceJob
 from mesos_py.allocation import AllocatorOptions
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
+from mesos_py.resources.overlap import overlap
 from mesos_py.resources.vector import MILLI
 
 MAX_AGENTS: Final = 100_000
@@ -48,6 +50,17 @@ class Scenario:
 def count_fitting(available: Resources, each: Resources) -> int:
     """Return how many tasks of a size fit into the available resources."""
     return min(available.scalars.get(name, 0) // milli for name, milli in each.scalars.items())
+
+
+def multiple(each: Resources, count: int) -> Resources:
+    """Return the resources of `count` tasks of a size."""
+    return Resources({name: count * milli for name, milli in each.scalars.items() if count})
+
+
+def smallest_offer(jobs: Sequence[TraceJob]) -> tuple[Resources, ...]:
+    """Return a `min_offer` that skips only leftovers which no task could use."""
+    common = reduce(overlap, {job.each for job in jobs})
+    return (common,) if common else ()
 
 
 def default_agent(jobs: Sequence[TraceJob]) -> Resources:

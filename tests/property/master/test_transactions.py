@@ -152,8 +152,11 @@ class Run:
         self.rng.choice(self.shared).receive()
 
     def wait(self):
-        self.world.advance(self.rng.choice((0.01, 0.03, 0.5, 2, 6)))
+        self.world.advance(self.rng.choice((0.01, 0.06, 0.5, 2, 6)))
         self.world.stored()
+        for agent in self.agents:
+            if not self.connected(agent) and self.rng.random() < 0.3:
+                self.register(agent)
 
     def obey(self, agent, events):
         for event in events:

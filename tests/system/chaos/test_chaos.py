@@ -29,7 +29,7 @@ def test_without_faults_all_work_is_done_and_nothing_is_left(tmp_path, masters, 
         assert len(cluster.terms()) == 1
 
 
-# In this one whoever leads is killed twice, then is alone, then stands still.
+# With this seed the leader is killed, isolated and paused, and the shared scheduler is cut off.
 @pytest.mark.parametrize("seed", [1350])
 @pytest.mark.extended
 def test_a_round_of_random_faults_loses_nothing(tmp_path, seed):

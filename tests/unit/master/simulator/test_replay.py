@@ -2,10 +2,13 @@
 
 import gzip
 import json
+import random
 
 import pytest
 
+from master.allocator.engine import Engine
 from master.simulator.replay.formats import read_trace
+from master.simulator.replay.role_queue import RoleQueue
 from mesos_py.cli.main import run as main
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -79,6 +82,10 @@ def test_csv_dialects(write, content):
         (CSV.replace("mem", "memory"), "line 1: 'memory': .* did you mean mem"),
         ("submit,cpus\n", "lacks the column duration"),
         (HEADER, "has no jobs"),
+        ("\n", "is empty"),
+        ("submit;duration;cpus;mem\n0;1;0.125;4.096\n", "line 2: mem: '4.096': is ambiguous"),
+        (HEADER + "1/2/2025,1,1\n1/3/2025,1,1\n", "line 2: submit: .* day or the month first"),
+        (HEADER + "13/1/2025,1,1\n1/13/2025,1,1\n", "line 3: submit: '1/13/2025'"),
         ("; header\n" + swf(1, 0, 0, 5, 1, 1) + "2 3\n", "line 3: .* has 2 fields"),
         (swf(1, 0, 0, "x", 1, 1), "line 1: field 4: 'x'"),
         ('[\n{"a": }]', "line 2: .* invalid JSON"),
@@ -90,6 +97,26 @@ def test_csv_dialects(write, content):
 def test_bad_input_names_its_place(write, content, message):
     with pytest.raises(InvalidValue, match=message):
         read_trace(write(content))
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "days"),
+    [
+        ("01.03.2025 00:30", "02.03.2025 12:30:00", 1.5),
+        ("2025/03/01 0:30", "2025/03/02 12:30", 1.5),
+        ("3/1/25 12:30 AM", "3/14/25 12:30 PM", 13.5),
+        ("1/3/2025 0:30", "14/3/2025 12:30", 13.5),
+        ("1/3/2025 1:00", "1/3/2025 13:00", 0.5),
+    ],
+)
+def test_dates_in_a_spreadsheet_locale(write, first, second, days):
+    text = f"submit;duration;cpus\n{first};1;1\n{second};1;1\n"
+    assert [job.submit_s for job in read_trace(write(text)).jobs] == [0, days * 86400]
+
+
+def test_spreadsheet_day_numbers_are_pointed_out(write):
+    assert "spreadsheet dates" in str(read_trace(write(HEADER + "45717.6,1,1\n")).notes)
+    assert not read_trace(write(CSV)).notes
 
 
 def test_swf_is_read_as_gangs(write):
@@ -162,6 +189,42 @@ def test_gangs_of_several_roles_take_turns_and_small_jobs_backfill(replay):
 def test_long_queue_drains(replay):
     (scenario,) = replay(HEADER + "0,1,1,,a,1\n" * 250, "--agents", "30")["scenarios"]
     assert (scenario["never_started"], scenario["makespan_s"]) == (0, 2)
+
+
+def random_trace(seed, gangs=True):
+    rng = random.Random(seed)
+    rows = [
+        f"{rng.randrange(60)},{rng.randrange(20)},{rng.choice((0.5, 1, 2))},"
+        f"{rng.choice((10, 400))},{rng.choice('abc')},{rng.randint(1, 3)},"
+        f"{gangs and rng.random() < 0.4}\n"
+        for _ in range(40)
+    ]
+    return HEADER.replace("\n", ",gang\n") + "".join(rows)
+
+
+SMALL = ("--agents", "4", "--agent-resources", "cpus:3;mem:1000")
+
+
+@pytest.mark.parametrize("policy", ["--limit a=cpus:6", "--guarantee b=cpus:2", "--weight c=4"])
+def test_random_traces_run_to_the_end(replay, policy):
+    for seed in range(2):
+        args = *SMALL, *policy.split(), "--allocator", "lottery"
+        baseline, changed = replay(random_trace(seed), *args)["scenarios"]
+        work = [each["utilization"]["cpus"] * each["makespan_s"] for each in (baseline, changed)]
+        assert work[0] == pytest.approx(work[1])
+
+
+def test_allocator_without_transactions_gets_offers_only(replay, monkeypatch):
+    monkeypatch.setattr(Engine, "claim_gate", lambda *_: None)
+    (scenario,) = replay(random_trace(0, gangs=False), *SMALL)["scenarios"]
+    assert scenario["never_started"] == 0
+    assert "does not accept transactions" in replay(random_trace(0), *SMALL, code=2)
+
+
+def test_lone_role_causes_no_offers(replay, monkeypatch):
+    monkeypatch.delattr(RoleQueue, "answer_offers")
+    (scenario,) = replay(CSV, "--agents", "100")["scenarios"]
+    assert scenario["wait_max_s"] == 0
 
 
 def test_tasks_that_never_start_are_an_error(replay):
