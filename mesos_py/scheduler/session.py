@@ -271,7 +271,8 @@ class SchedulerSession:
         # An older master does not know the call's type, and reports its number.
         unknown = (refusal.field, refusal.value) == ("type", str(Call.WATCH_CELL))
         if self._cell.required and (unknown or refusal.call == Call.WATCH_CELL):
-            return UnsupportedProtocol(f"the master accepts no transactions: {refusal.message}")
+            why = "it predates them; upgrade it" if unknown else refusal.message
+            return UnsupportedProtocol(f"the master does not accept transactions: {why}")
         return None
 
     def _receive_standby(self, event: pb.Event) -> None:

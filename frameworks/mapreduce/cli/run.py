@@ -72,7 +72,7 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
     except HelpRequested as wanted:
         click.echo(str(wanted))
         return 0
-    from frameworks.mapreduce import api
+    from frameworks.mapreduce import api, conf
     from frameworks.mapreduce.cli.display import choose_display
     from frameworks.mapreduce.client import submission
     from frameworks.mapreduce.client.watch import interrupts, watch
@@ -88,6 +88,9 @@ def command(ctx: click.Context, /, quiet: bool, **where: Any) -> int:
         raise InvalidValue(
             "-background", "", "needs --tracker: the job would stop when this process exits"
         )
+    for name in options.conf if target.local is not None else ():
+        if name == conf.SLOTS.name or name.startswith("mesos.opportunistic."):
+            click.echo(f"mesos-py: warning: {name} has no effect with --local", err=True)
     programs = submission.commands(options)
     display = choose_display(quiet=quiet, now_s=time.time)
     with interrupts() as signals:

@@ -24,6 +24,7 @@ ASSUMPTIONS: Final = (
     "The cell sizes were chosen to saturate at the published loads, so batch-load is not an "
     "independent result.",
     "Jobs are exponential, or log-normal for a heavy tail. The paper samples unpublished traces.",
+    "A machine has a whole number of task slots, so offers contain no unusable leftovers.",
     "Placement constraints, failures and preemption are not simulated.",
 )
 

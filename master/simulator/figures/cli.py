@@ -53,7 +53,7 @@ def command(
 ) -> None:
     """Plot the experiments of the Omega and Mesos studies, and compare them with the papers.
 
-    Without FIGURE, this runs all of them, which takes several minutes.
+    Without FIGURE, this runs all of them, which takes about 15 minutes of CPU time.
     """
     if importlib.util.find_spec("matplotlib") is None:
         raise MesosPyError("matplotlib is not installed: pip install 'mesos-py[plot]'")
@@ -63,8 +63,8 @@ def command(
     if as_json:
         click.echo(json.dumps({"assumed": ASSUMPTIONS, "comparison": rows}, indent=2))
         return
-    keys = ("figure", "subject", "published", "measured")
-    columns = [Column(key.upper(), itemgetter(key)) for key in keys]
+    columns = [Column(key.upper(), itemgetter(key)) for key in ("figure", "subject", "measured")]
+    columns.insert(2, Column("PUBLISHED OR DERIVED", itemgetter("published")))
     show_rows(rows, [*columns, Column("REPRODUCED", lambda r: "yes" if r["reproduced"] else "NO")])
     count = sum(row["reproduced"] for row in rows)
     click.echo(f"\n{count} of {len(rows)} results are reproduced. The plots are in {out}.")

@@ -49,10 +49,10 @@ class Figure:
 
 
 def value_at(result: Json, path: str) -> float:
-    """Return the number at a dotted path of a result, or NaN if there is none."""
+    """Return the number at a dotted path, or NaN. "batch" also matches the first of several."""
     found: Any = result
     for key in path.split("."):
-        found = found.get(key) if found is not None else None
+        found = found.get(key, found.get(f"{key}-0")) if found is not None else None
     return float("nan") if found is None else float(found)
 
 

@@ -98,7 +98,8 @@ def large_task_wait(min_offer_cpus: int, seed: int) -> tuple[float, float]:
     ]
     large = TraceJob("", "large", 2, 1, Resources.of(cpus=4))
     options = AllocatorOptions(min_offer=(Resources.of(cpus=min_offer_cpus),), seed=seed)
-    starts = play([*small, large], Scenario(2, Resources.of(cpus=4), options=options))
+    scenario = Scenario(2, Resources.of(cpus=4), options=options, offers_only=True)
+    starts = play([*small, large], scenario)
     wait = next(start.wait_s for start in starts if start.job is large)
     return wait, max(job.duration_s for job in small)
 

@@ -162,7 +162,7 @@ def _load(curves: Curves) -> Iterator[Comparison]:
 
 def _many_schedulers(curves: Curves) -> Iterator[Comparison]:
     curve = curves["B, 6 times the load"]
-    busy = {k: value_at(curve[k], "schedulers.batch-0.busyness") for k in (2, 32)}
+    busy = _at(curve, _BATCH_BUSY)
     yield close("busyness with 2 schedulers / with 32", 16, busy[2] / busy[32], 0.15)
     conflicts = [curve[k]["conflict_fraction"] for k in curve]
     rising = conflicts[-1] > conflicts[0] and all(b >= 0.9 * a for a, b in pairwise(conflicts))
@@ -282,7 +282,7 @@ FIGURES: Final = (
     ),
     Figure(
         "first-attempt",
-        "Conflicts by version on cell C, against an estimate from the claims during a decision",
+        "Conflicts by version on cell C, at two cell sizes",
         _T_JOB,
         {
             f"{machines} machines": _sweep(
@@ -322,7 +322,7 @@ FIGURES: Final = (
                 (1, 2, 4, 8, 16, 32),
             )
         },
-        (Panel("mean busyness", "busyness"), Panel("conflict fraction", "conflict_fraction")),
+        (_BATCH_BUSY, Panel("conflict fraction", "conflict_fraction")),
         _many_schedulers,
     ),
     Figure(

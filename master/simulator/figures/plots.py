@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import cycle
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 from matplotlib.figure import Figure as Canvas
 
 from master.simulator.figures import mesos_model
 from master.simulator.figures.figure import Curves, Figure, is_saturated, value_at
 from master.simulator.figures.omega import peak_busyness
+
+_STYLES: Final = ("o-", "s-", "^--", "x--", "v:", "+:")
 
 
 def _canvas(title: str, panels: int) -> tuple[Canvas, Any]:
@@ -28,18 +31,23 @@ def draw(figure: Figure, curves: Curves, path: Path) -> None:
 def _lines(figure: Figure, curves: Curves) -> Canvas:
     canvas, panels = _canvas(figure.title, len(figure.panels))
     for axes, panel in zip(panels, figure.panels, strict=True):
-        for label, curve in curves.items():
+        # Distinct markers and dashes keep curves that coincide visible.
+        for (label, curve), style in zip(curves.items(), cycle(_STYLES)):
             values = [value_at(result, panel.path) for result in curve.values()]
-            axes.plot(list(curve), values, marker="o", markersize=4, label=label)
+            axes.plot(list(curve), values, style, fillstyle="none", label=label)
         axes.set(
             xlabel=figure.x_label, ylabel=panel.label, xscale="log" if figure.log_x else "linear"
         )
         if panel.log:
             axes.set_yscale("symlog", linthresh=0.01)
-        axes.set_ylim(bottom=0)
-        axes.grid(alpha=0.3)
+        _finish(axes)
     panels[0].legend(fontsize="small")
     return canvas
+
+
+def _finish(axes: Any) -> None:
+    axes.set_ylim(0, 1.1 * axes.get_ylim()[1])
+    axes.grid(alpha=0.3)
 
 
 def _heat_maps(figure: Figure, curves: Curves) -> Canvas:
@@ -84,7 +92,6 @@ def draw_model(found: Mapping[bool, Mapping[int, mesos_model.Outcome]], path: Pa
                 values = [outcome[position] for outcome in outcomes]
                 axes.plot(list(curve), values, style, color=color, label=f"{kind}, {source}")
         axes.set(xlabel="slots (k)", ylabel=name.replace("_", " "), xscale="log")
-        axes.set_ylim(bottom=0)
-        axes.grid(alpha=0.3)
+        _finish(axes)
     panels[0].legend(fontsize="small")
     canvas.savefig(path, dpi=110)

@@ -31,7 +31,8 @@ class _Player:
             cluster.add_agent(scenario.each)
         pool, names = FreePool(cluster), sorted({job.role for job in jobs})
         self._roles = {name: RoleQueue(cluster, pool, name, on_start) for name in names}
-        self._transactions = all(each.framework.gate() for each in self._roles.values())
+        gates = (each.framework.gate() for each in self._roles.values())
+        self._transactions = not scenario.offers_only and all(gates)
         if not self._transactions and any(job.gang for job in jobs):
             reason = "does not accept transactions, which the trace's gangs need"
             raise InvalidValue("--allocator", scenario.allocator, reason)
@@ -96,13 +97,10 @@ class _Player:
             role.framework.set_needs_offers(False)
 
 
-def replay(
+def play(
     jobs: Sequence[TraceJob], scenario: Scenario, progress: Callable[[int], None] = lambda _: None
-) -> Json:
-    """Replay jobs until nothing more can run, and return the scenario with its summary.
-
-    `progress` receives the number of tasks of each start.
-    """
+) -> list[Start]:
+    """Replay jobs until nothing more can run. `progress` receives the count of each start."""
     starts: list[Start] = []
 
     def started(start: Start) -> None:
@@ -110,6 +108,12 @@ def replay(
         progress(start.count)
 
     _Player(jobs, scenario, started).loop.run()
+    return starts
+
+
+def replay(jobs: Sequence[TraceJob], scenario: Scenario, progress: Callable[[int], None]) -> Json:
+    """Replay jobs and return the scenario with its summary."""
+    starts = play(jobs, scenario, progress)
     return {
         "name": scenario.name,
         "allocator": scenario.allocator,

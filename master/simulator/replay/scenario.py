@@ -22,12 +22,16 @@ _DEFAULT_CPUS: Final = 8 * MILLI
 
 @dataclass(frozen=True, slots=True)
 class Scenario:
-    """A cluster of equal agents with an allocator and its options."""
+    """A cluster of equal agents with an allocator and its options.
+
+    `offers_only` rules out transactions, for experiments on the sizes of offers.
+    """
 
     agents: int
     each: Resources
     allocator: str = "drf"
     options: AllocatorOptions = field(default_factory=AllocatorOptions)
+    offers_only: bool = False
 
     @property
     def name(self) -> str:

@@ -99,26 +99,8 @@ def test_busyness_is_the_daily_median_and_excludes_attempts_without_room():
 def test_command_is_deterministic(capsys, arch):
     outputs = []
     for seed in "112":
-        assert (
-            main(
-                [
-                    "simulate",
-                    "run",
-                    "--arch",
-                    arch,
-                    "--cell",
-                    "A",
-                    "--t-job",
-                    "1",
-                    "--days",
-                    "0.01",
-                    "--seed",
-                    seed,
-                    "--json",
-                ]
-            )
-            == 0
-        )
+        args = f"simulate run --arch {arch} --cell A --t-job 1 --days 0.01 --seed {seed} --json"
+        assert main(args.split()) == 0
         outputs.append(json.loads(capsys.readouterr().out))
     assert outputs[0] == outputs[1]
     assert outputs[0]["wait_mean_s"] != outputs[2]["wait_mean_s"]

@@ -121,3 +121,8 @@ def test_without_its_extra_it_says_what_brings_it():
     )
     assert ended.returncode == 1
     assert "msgspec is not installed: pip install 'mesos-py[mapreduce]'" in ended.stderr
+
+
+def test_cluster_properties_are_reported_for_a_local_run():
+    words = "run --local 1 -D mesos.slots=2 -input missing -output o -mapper cat"
+    assert "mesos.slots has no effect with --local" in run(*words.split()).stderr
