@@ -313,6 +313,9 @@ class Engine(Allocator):
             return None
         self._reload_policies()
         self._headroom.begin(view, self._dirty)
+        # These agents still need a cycle, but the next gate need not read them again.
+        self._deferred.update(self._dirty)
+        self._dirty.clear()
         return Gate(contender, self._agents, self._headroom, self._claimed)
 
     def _claimed(self, grant: Grant) -> None:

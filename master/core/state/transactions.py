@@ -98,7 +98,14 @@ class Earmark:
 
 @dataclass(slots=True, eq=False)
 class PendingCommit:
-    """A transaction with unsettled claims. `result` accumulates its outcome."""
+    """A transaction with unsettled claims.
+
+    Attributes:
+        result: The outcome so far.
+        incomplete: The agents whose earmarks have never been complete.
+        scanned_s: When its agents were last searched for offers and victims that hold its quota.
+        rescan_s: When to search again; infinity if there were none.
+    """
 
     framework_id: str
     role: str
@@ -109,6 +116,9 @@ class PendingCommit:
     deadline_s: float
     agent_ids: list[str]
     earmarks: dict[str, Earmark] = field(default_factory=dict)
+    incomplete: set[str] = field(default_factory=set)
+    scanned_s: float = -math.inf
+    rescan_s: float = math.inf
 
 
 @dataclass(slots=True)

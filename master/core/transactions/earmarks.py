@@ -97,15 +97,12 @@ def begin(c: Cluster, pending: PendingCommit, earmarks: Iterable[Earmark], now: 
         history.pending_tasks.update(dict.fromkeys(earmark.tasks, earmark))
         c.transactions.earmarks.setdefault(earmark.agent_id, []).append(earmark)
         c.recheck_earmarks(earmark.agent_id, now)
-    _update_result(pending)
+        pending.result.pending += len(earmark.tasks)
+    pending.incomplete.update(pending.earmarks)
+    pending.result.outcome = CommitResult.PENDING
     advance_touched(c, now)
     if pending.earmarks:
         results.send(c, c.frameworks[pending.framework_id], pending.result, pending.agent_ids)
-
-
-def _update_result(pending: PendingCommit) -> None:
-    pending.result.outcome = CommitResult.PENDING
-    pending.result.pending = sum(len(earmark.tasks) for earmark in pending.earmarks.values())
 
 
 def advance_touched(c: Cluster, now: Now) -> None:
@@ -138,32 +135,47 @@ def _advance(c: Cluster, earmark: Earmark, now: Now) -> float:
         return math.inf
     rescind_s = _reclaim(c, pending, _offers_in_the_way(c, earmark), now)
     why = _collect(c, earmark, now)
-    sources = [agent_id]
-    if why is not None:
-        # The plan counted on the quota that all of the commit's offers and victims hold.
-        sources = [each for each in pending.agent_ids if each in c.agents]
-        offers = [offer for each in sources for offer in _offers_on(c, each)]
-        rescind_s = _reclaim(c, pending, offers, now)
-        why = _collect(c, earmark, now) if offers else why
     missing = lacking(c, earmark)
+    expecting = rescind_s < math.inf or bool(missing and _victims(c, agent_id))
+    if why is not None and not expecting:
+        rescind_s = _reclaim_quota(c, pending, now)
+        expecting = rescind_s < math.inf
+        why, missing = _collect(c, earmark, now), lacking(c, earmark)
+    if not missing:
+        pending.incomplete.discard(agent_id)
     if not missing and (not pending.gang or _is_complete(c, pending)):
         _launch(c, pending, list(pending.earmarks.values()) if pending.gang else [earmark], now)
-    elif missing and rescind_s == math.inf and not any(_victims(c, a) for a in sources):
+    elif missing and not expecting:
         text = f"another framework took {missing} first"
         _fail(c, earmark, why or Why(Rejection.RESOURCES, text), now)
     elif now.monotonic_s >= pending.deadline_s:
         _fail(c, earmark, Why(Rejection.TIMEOUT, "the resources were not released in time"), now)
     else:
-        poll_s = math.inf if why is None else now.monotonic_s + _POLL_S
-        return min(rescind_s, poll_s, pending.deadline_s)
+        return min(rescind_s, pending.deadline_s)
     return math.inf
 
 
+def _reclaim_quota(c: Cluster, pending: PendingCommit, now: Now) -> float:
+    """Rescind offers on all of a commit's agents, since the plan counted on their quota.
+
+    Returns when to check again, or infinity if no offer or victim is left. The commit's earmarks
+    share the result, which would otherwise take quadratic time.
+    """
+    now_s = now.monotonic_s
+    if pending.scanned_s == now_s or now_s < pending.rescan_s < math.inf:
+        return pending.rescan_s
+    agent_ids = [each for each in pending.agent_ids if each in c.agents]
+    rescind_s = _reclaim(c, pending, [o for each in agent_ids for o in _offers_on(c, each)], now)
+    expecting = rescind_s < math.inf or any(_victims(c, each) for each in agent_ids)
+    pending.scanned_s = now_s
+    pending.rescan_s = min(rescind_s, now_s + _POLL_S) if expecting else math.inf
+    return pending.rescan_s
+
+
 def _is_complete(c: Cluster, pending: PendingCommit) -> bool:
-    # Earmarks tend to complete in order, so the last is the most likely to be lacking.
-    return not any(
+    return not pending.incomplete and not any(
         lacking(c, earmark) or results.why_unusable(c, earmark.agent_id)
-        for earmark in reversed(pending.earmarks.values())
+        for earmark in pending.earmarks.values()
     )
 
 
@@ -268,6 +280,7 @@ def _remove(c: Cluster, earmark: Earmark, now: Now, *, hand_over: bool = False) 
     for task_id in earmark.tasks:
         del history.pending_tasks[task_id]
     del earmark.commit.earmarks[agent_id]
+    earmark.commit.result.pending -= len(earmark.tasks)
     queue = state.earmarks[agent_id]
     queue.remove(earmark)
     if not queue:
@@ -286,7 +299,6 @@ def _remove(c: Cluster, earmark: Earmark, now: Now, *, hand_over: bool = False) 
 def _report(c: Cluster, pending: PendingCommit, now: Now) -> None:
     """Send the final result once no earmark is left."""
     if pending.earmarks:
-        _update_result(pending)
         return
     del c.transactions.histories[pending.framework_id].pending[pending.result.transaction_id]
     framework = c.frameworks[pending.framework_id]
@@ -306,13 +318,13 @@ def withdraw(c: Cluster, framework: Framework, task_id: str, now: Now) -> bool:
     master_updates.send(c, framework, status)
     results.reject(earmark.commit.result, task_id, earmark.agent_id, why)
     del earmark.tasks[task_id]
+    earmark.commit.result.pending -= 1
     del c.transactions.histories[framework.framework_id].pending_tasks[task_id]
     if earmark.commit.gang or not earmark.tasks:
         _fail(c, earmark, results.GANG, now)
     else:
         earmark.wanted = total(needed for _, needed in earmark.tasks.values())
         _release(c, earmark, now)
-        _update_result(earmark.commit)
     return True
 
 

@@ -1,5 +1,7 @@
 """Claims that wait for offers or preempt tasks."""
 
+from unittest.mock import Mock
+
 import pytest
 
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING, TASK_STAGING
@@ -219,3 +221,27 @@ def test_only_an_operators_guarantee_revokes_tasks_with_precedence(world, guaran
     need(world.framework(role="late"), 1, 2)
     world.advance(1.1 + GRACE_S)
     assert len(killed(a)) == guarantee
+
+
+def test_preemption_at_a_role_limit_does_linear_work(monkeypatch):
+    def reads(count):
+        world = World()
+        world.core.set_policy("r", RolePolicy(limit={"cpus": 1000 * count}), world.clock.now())
+        agents = [world.agent(resources="cpus:1;mem:64") for _ in range(count)]
+        low, high = SharedFramework(world, role="r"), SharedFramework(world, role="r")
+        low.commit(*(low.claim(f"v{n}", agent) for n, agent in enumerate(agents)))
+        calls = []
+        for name in ("free", "allocation"):
+            spy = Mock(wraps=getattr(world.cluster.ledger, name))
+            monkeypatch.setattr(world.cluster.ledger, name, spy)
+            calls.append(spy)
+        claims = (high.claim(f"t{n}", agent) for n, agent in enumerate(agents))
+        high.commit(*claims, gang=True, precedence=1, preempt=True)
+        world.advance(GRACE_S)
+        for number, agent in reversed(list(enumerate(agents))):
+            agent.report(f"v{number}", TASK_KILLED, low)
+            world.advance(0)
+        assert high.latest.launched == count
+        return sum(spy.call_count for spy in calls)
+
+    assert reads(40) < 4.5 * reads(10)
