@@ -437,9 +437,7 @@ class SchedulerSession:
         found = self._cell.answer(result)
         if found is None:
             return
-        if result.outcome != CommitResult.PENDING:
-            for rejection in result.rejections:
-                self._tasks.rejected(rejection.task_id)
+        self._tasks.answered(found.call.commit, result)
         if result.outcome == CommitResult.UNKNOWN and self.subscribed:
             task_ids = (claim.task.task_id.value for claim in found.call.commit.claims)
             doubtful = self._tasks.doubtful

@@ -10,21 +10,24 @@ from mesos_py.base.bounded_set import Recent
 from mesos_py.model.task_states import TASK_UNKNOWN, TERMINAL
 from mesos_py.scheduler import validation
 from mesos_py.v1 import scheduler_pb2 as pb
-from mesos_py.v1.cell_pb2 import Commit
+from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection
 from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
 
 MAX_KILLS: Final = 100_000
+REMEMBERED_REJECTIONS: Final = 100_000
 REMEMBERED_ACKS: Final = 50_000
 
 
 class News(Enum):
-    """Whether a status update is new or a duplicate."""
+    """Whether a status update is new, a duplicate or obsolete."""
 
     NEW = "new"
     # Already delivered, with the acknowledgement still to be sent.
     SHOWN = "shown"
     # Already acknowledged, so the acknowledgement must have been lost.
     ACKNOWLEDGED = "acknowledged"
+    # A reconciliation answer about a rejected claim, which would be mistaken for its retry's.
+    OBSOLETE = "obsolete"
 
 
 class TaskBook:
@@ -39,20 +42,33 @@ class TaskBook:
         self.kills: dict[str, pb.Call] = {}
         self._delivered: Recent[bytes, None] = Recent(REMEMBERED_ACKS)
         self._acked: Recent[bytes, None] = Recent(REMEMBERED_ACKS)
+        # IDs of rejected claims, until a task with the ID is launched.
+        self._rejected: Recent[str, None] = Recent(REMEMBERED_REJECTIONS)
 
     def wrote(self, accept: pb.Call.Accept) -> None:
         for operation in accept.operations:
             for task in validation.tasks_of(operation):
                 self._launched[task.task_id.value] = task.agent_id.value
+                self._rejected.discard(task.task_id.value)
 
     def wrote_commit(self, commit: Commit) -> None:
         for claim in commit.claims:
             self._launched[claim.task.task_id.value] = claim.task.agent_id.value
 
-    def rejected(self, task_id: str) -> None:
-        """Forget a task whose claim was rejected."""
-        self._launched.pop(task_id, None)
-        self.doubtful.pop(task_id, None)
+    def answered(self, commit: Commit, result: CommitResult) -> None:
+        """Record which of a commit's tasks exist, and forget the others once it is final."""
+        rejected = {each.task_id: each.reason for each in result.rejections}
+        for claim in commit.claims:
+            task_id = claim.task.task_id.value
+            if task_id not in rejected:
+                self._rejected.discard(task_id)
+                continue
+            # An invalid claim may have repeated the ID of a running task.
+            if rejected[task_id] != Rejection.INVALID:
+                self._rejected.add(task_id, None)
+            if result.outcome != CommitResult.PENDING:
+                self._launched.pop(task_id, None)
+                self.doubtful.pop(task_id, None)
 
     def lost(self) -> None:
         """Mark unconfirmed launches for reconciliation after the stream has ended."""
@@ -68,6 +84,11 @@ class TaskBook:
                 if uuid in self._delivered:
                     return News.SHOWN
                 self._delivered.add(uuid, None)
+        elif (
+            status.reason == TaskStatus.REASON_RECONCILIATION
+            and status.task_id.value in self._rejected
+        ):
+            return News.OBSOLETE
         return News.NEW
 
     def acknowledged(self, status: TaskStatus) -> None:

@@ -5,6 +5,7 @@ import pytest
 from mesos_py import CommitResult, InvalidValue, Rejection, Transaction, UnsupportedProtocol
 from mesos_py.v1.cell_pb2 import Snapshot, Update, Watch
 from mesos_py.v1.scheduler_pb2 import Call, Event
+from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.sdk.cell import agent, task, view
 from tests.kit.sdk.scheduler_session import subscribe, subscribed_session, taken
 
@@ -74,6 +75,26 @@ def test_stale_epoch_is_a_rejection_only_if_no_earlier_master_saw_the_commit(sen
     assert result.outcome == (CommitResult.UNKNOWN if sent else CommitResult.REJECTED)
     assert [each.task_id for each in result.rejections] == ([] if sent else ["1"])
     assert types(session) == ([Call.RECONCILE] if sent else [])
+
+
+def test_reconciliation_of_a_rejected_claim_is_not_mistaken_for_its_retry():
+    def delivered():
+        status = TaskStatus(state="TASK_GONE", reason="REASON_RECONCILIATION")
+        status.task_id.value = "1"
+        session.receive([Event(type=Event.UPDATE, update=Event.Update(status=status))])
+        return len(session.take_items())
+
+    session = subscribed_session()
+    commit(session)
+    answer(session, outcome=CommitResult.REJECTED, reason=Rejection.RECOVERING)
+    assert delivered() == 0
+    commit(session)
+    assert delivered() == 0
+    answer(session, outcome=CommitResult.COMMITTED)
+    assert delivered() == 1
+    commit(session)
+    answer(session, outcome=CommitResult.REJECTED, reason=Rejection.INVALID)
+    assert delivered() == 1
 
 
 def test_standby_fails_its_commits():
