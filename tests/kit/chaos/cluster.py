@@ -319,6 +319,7 @@ class ChaosCluster:
         return found + [
             f"{daemon.name} failed: {record}"
             for daemon in self.daemons
+            if daemon is not self.shared or self.shared.started
             for record in internal_errors(daemon.log)
         ]
 

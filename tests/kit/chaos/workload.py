@@ -53,6 +53,7 @@ _MEM_MB: Final = 8
 # What is left of an offer, or not used, comes again after so many seconds.
 _REFUSE_S: Final = 0.2
 _MAX_SHARED_TASKS: Final = 4
+_BACKOFF_S: Final = 0.5
 
 
 @dataclass(frozen=True)
@@ -243,8 +244,15 @@ class SharedWorkload(Workload):
     def __init__(self, plan: Plan) -> None:
         super().__init__(plan)
         self._commits = 0
+        self._not_before_s = 0.0
         self._client.set_needs_offers(False)
         self._client.watch_cell()
+
+    def _note(self, *entries: Entry) -> None:
+        super()._note(*entries)
+        if any(entry["kind"] == "commit REJECTED" for entry in entries):
+            # Every rejection starts more work, all of which must finish before the round ends.
+            self._not_before_s = boottime_s() + _BACKOFF_S
 
     def _settle(self) -> None:
         # Keeps the base class from reviving offers.
@@ -252,6 +260,9 @@ class SharedWorkload(Workload):
         super()._settle()
         view = self._client.cell()
         if view is None:
+            return
+        if (left_s := self._not_before_s - boottime_s()) > 0:
+            self._client.recheck_cell(left_s)
             return
         number = self._commits
         check = "version" if number % 3 == 0 else "resources"
