@@ -87,6 +87,15 @@ class TrackerFlags(SecurityFlags):
     max_workers: int | None = flag(
         None, kind=config.integer, check=at_least(1), help="Maximum number of agents to use at once"
     )
+    min_slots: int = flag(
+        0,
+        kind=config.integer,
+        check=at_least(0),
+        help=(
+            "Number of tasks for which the master may revoke resources from frameworks that exceed "
+            "their guarantee; cannot be used with --max-workers"
+        ),
+    )
     idle_s: float = flag(
         60.0,
         kind=config.duration_s,
@@ -138,6 +147,7 @@ def options_of(flags: TrackerFlags, identity: Identity | None = None) -> Tracker
             standby=flags.standby,
             worker_needs=Resources.parse(flags.worker_resources),
             max_workers=flags.max_workers,
+            min_slots=flags.min_slots,
             idle_s=flags.idle_s,
             rack_attribute=flags.rack_attribute,
             failover_s=flags.failover_s,

@@ -21,6 +21,7 @@ class Options:
         extension: Maps job properties to the part file extension, such as ".gz".
         worker_prefix: Prefix of worker ids.
         max_workers: Maximum number of agents used at once.
+        min_slots: Number of tasks that the master may revoke other frameworks' resources for.
         idle_s: Time before releasing a worker that has no tasks or needed outputs.
         refuse_s: Maximum offer filter duration.
         exclude_s: How long an agent is excluded after too many failures.
@@ -43,6 +44,7 @@ class Options:
     worker_prefix: str = "worker"
     order: Order = "fair"
     max_workers: int | None = None
+    min_slots: int = 0
     idle_s: float = 60.0
     refuse_s: float = 5.0
     exclude_s: float = 600.0

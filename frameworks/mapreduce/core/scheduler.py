@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from frameworks.mapreduce.core import (
     apply_records,
     job_completion,
+    needs,
     periodic,
     placement,
     results,
@@ -217,6 +218,10 @@ class SchedulerCore:
             for phase in job.phases()
             if phase.waiting.count and (phase.kind == "map" or job.reduces_may_start())
         ]
+
+    def minimum_demand(self) -> list[tuple[Resources, int]]:
+        """Return the task sizes and counts to declare with `request_resources`."""
+        return needs.minimum_demand(self._state)
 
     def attempts(self) -> list[tuple[str, str]]:
         """Return (attempt id, agent id) of all live attempts, for reconciliation."""

@@ -16,6 +16,7 @@ from mesos_py.security.identity import Identity
 
 # No CPUs: a worker is mostly idle, and even 0.1 would strand most of a core on each agent.
 DEFAULT_NEEDS: Final = Resources.of(mem=128)
+MAX_MIN_SLOTS: Final = 1_000_000
 
 
 def _environment() -> dict[str, str]:
@@ -42,7 +43,7 @@ class TrackerOptions:
         connect_s: Timeout for finding a master, or None to wait forever.
         identity: The credentials for the master. Workers never receive them.
 
-    See `core.options` for `worker_needs`, `max_workers` and `idle_s`.
+    See `core.options` for `worker_needs`, `max_workers`, `min_slots` and `idle_s`.
     """
 
     master: str
@@ -56,6 +57,7 @@ class TrackerOptions:
     worker_env: Mapping[str, str] = field(default_factory=_environment)
     worker_needs: Resources = DEFAULT_NEEDS
     max_workers: int | None = None
+    min_slots: int = 0
     idle_s: float = 60.0
     rack_attribute: str = "rack"
     failover_s: float = 24 * 3600.0
@@ -70,6 +72,11 @@ class TrackerOptions:
         for name in ("idle_s", "failover_s", "cleanup_s"):
             if not 0 <= getattr(self, name) < 2**33:
                 raise InvalidValue(name, getattr(self, name), "must be zero or more seconds")
+        if not 0 <= self.min_slots <= MAX_MIN_SLOTS:
+            raise InvalidValue("min_slots", self.min_slots, f"must be 0 to {MAX_MIN_SLOTS}")
+        if self.min_slots and self.max_workers is not None:
+            # The master would kill tasks on agents that the tracker may not use.
+            raise InvalidValue("min_slots", self.min_slots, "cannot be used with a worker limit")
         if os.sep in self.worker_python and not self.worker_python.startswith(os.sep):
             reason = "must be an absolute path or a command name in PATH"
             raise InvalidValue("worker_python", self.worker_python, reason)

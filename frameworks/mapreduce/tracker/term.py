@@ -170,6 +170,7 @@ class LeaderTerm:
                 worker_prefix=prefix(self.epoch),
                 order=options.order,
                 max_workers=options.max_workers,
+                min_slots=options.min_slots,
                 idle_s=options.idle_s,
             )
         )
@@ -422,6 +423,10 @@ class LeaderTerm:
             )
 
     def _report_demand(self, now_s: float) -> None:
+        if self._options.min_slots:
+            # In every round, because stale needs would get other frameworks' tasks killed.
+            needed = self._core.minimum_demand()[:MAX_DEMANDS]
+            self._driver.request_resources(("tasks", size, count) for size, count in needed)
         if now_s >= self._report_demand_s:
             self._report_demand_s = now_s + DEMAND_REPORT_S
             waiting = self._core.waiting()[:MAX_DEMANDS]

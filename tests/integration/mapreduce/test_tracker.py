@@ -92,6 +92,24 @@ def test_files_are_removed_although_the_tracker_was_killed_when_the_job_had_ende
     assert output(spec) == COUNTS
 
 
+def test_min_slots_revoke_resources_from_a_framework_that_fills_the_cluster(tmp_path):
+    with MapReduce(tmp_path) as cluster:
+        cluster.start_agent("a", "cpus:2;mem:2048")
+        blocking = cluster.wordcount(*TEXTS, gated="map", conf=ALONE)
+        greedy = cluster.active(cluster.tracker("greedy", role="greedy"))
+        greedy.client.submit(blocking)
+        cluster.wait_running(greedy, "map", 4)
+        spec = cluster.wordcount(*TEXTS, job_id=f"{JOB[:-1]}2")
+        late = cluster.tracker(
+            "late", role="late", state=str(tmp_path / "late-state"), min_slots="2"
+        )
+        cluster.active(late).client.submit(spec)
+        assert cluster.end_of(late, spec.job_id).state == "succeeded"
+        cluster.open()
+        assert cluster.end_of(greedy).state == "succeeded"
+        assert output(spec) == output(blocking) == COUNTS
+
+
 def test_a_standby_takes_over(cluster):
     spec = cluster.wordcount(*TEXTS, gated="reduce")
     first = cluster.active(cluster.tracker("first", standby=""))

@@ -98,6 +98,7 @@ def test_flags_become_what_a_tracker_is_given():
         {"worker_resources": "cpus:1"},
         {"worker_resources": "lots"},
         {"max_workers": "0"},
+        {"min_slots": "-1"},
         {"state": ""},
     ],
 )
@@ -105,6 +106,15 @@ def test_bad_flags_are_refused_by_their_names(given):
     with pytest.raises(InvalidValue) as caught:
         flags(**given)
     assert caught.value.field == next(iter(given)).replace("_", "-")
+
+
+@pytest.mark.parametrize(
+    "given", [{"min_slots": "1000001"}, {"min_slots": "4", "max_workers": "2"}]
+)
+def test_unusable_min_slots_are_rejected(given):
+    with pytest.raises(InvalidValue) as caught:
+        options_of(flags(**given))
+    assert (caught.value.field, caught.value.value) == ("--min-slots", int(given["min_slots"]))
 
 
 def test_a_python_by_a_relative_path_is_refused():
