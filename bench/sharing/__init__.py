@@ -49,15 +49,17 @@ def run(quick: bool) -> Result:
     for seed in range(1 if quick else SEEDS):
         print(f"simulating {full.nodes} nodes, seed {seed}", flush=True)
         seeds.append(simulated.compare(generate(full, seed), full.nodes))
-    print("simulating ALS with resources released after each task", flush=True)
+    print("simulating without needs, and with ALS releasing resources per task", flush=True)
+    no_needs = simulated.simulate(generate(full, 0), full.nodes, shared=True, needs=False)
     per_task = simulated.simulate(
-        generate(full, 0), full.nodes, shared=True, models=simulated.PER_TASK_MODELS
+        generate(full, 0), full.nodes, shared=True, models=simulated.PER_TASK_MODELS, needs=False
     )
     rows = [
         *comparison_rows("real", [measured]),
         *(_host_row(mode, percents) for mode, percents in host.items()),
         *comparison_rows("simulated", seeds),
         *_speedup_rows("simulated, real size", ideal),
+        *_speedup_rows("simulated, no needs", Comparison(seeds[0].static, no_needs)),
         *_speedup_rows("simulated, ALS per task", Comparison(seeds[0].static, per_task)),
     ]
     notes = ["Task bodies sleep. Times are multiplied back to the published speed."]

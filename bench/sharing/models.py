@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final
 
+from bench.processes import BenchFailed
 from bench.sharing.workload import IDLE_S, TASK_MEM_MB, Job
 from frameworks.torque.engine import HOLD_S, REFUSE_S
 from master.simulator.cluster import VirtualCluster, VirtualFramework
@@ -24,16 +25,18 @@ class Model(ABC):
     Attributes:
         held: The tasks that are running on the cluster, by ID.
         on_end: Called with each job that has completed.
+        min_slots: The tracker's `--min-slots`. Only MapReduce models use it.
     """
 
     def __init__(self, cluster: VirtualCluster, name: str) -> None:
         self.held: dict[str, pb.TaskInfo] = {}
         self.on_end: Callable[[Job], None] = lambda _: None
+        self.min_slots = 0
         self._loop = cluster.loop
         self._slot = Resources.of(cpus=1, mem=TASK_MEM_MB[name])
         self._framework = VirtualFramework(cluster, name)
         self._framework.on_offers = self._on_offers
-        self._framework.on_killed = self._forget
+        self._framework.on_killed = self._on_killed
         self._revived = False
 
     @abstractmethod
@@ -43,6 +46,10 @@ class Model(ABC):
     @abstractmethod
     def _on_offers(self) -> None:
         """Handle new offers."""
+
+    @abstractmethod
+    def _on_killed(self, task_id: str) -> None:
+        """Handle the end of a task that the framework killed or the master revoked."""
 
     def _want_offers(self, wanted: bool) -> None:
         if wanted != self._revived:
@@ -56,9 +63,6 @@ class Model(ABC):
         task = self._framework.new_task(self._slot, duration_s)
         self.held[task.task_id.value] = task
         return task
-
-    def _forget(self, task_id: str) -> None:
-        del self.held[task_id]
 
 
 @dataclass(eq=False)
@@ -85,6 +89,11 @@ class _Progress:
         self.running += 1
         return self.pending.popleft()
 
+    def retry(self, duration_s: float) -> None:
+        """Queue a killed task to run again from its start."""
+        self.running -= 1
+        self.pending.appendleft(duration_s)
+
 
 class TaskModel(Model):
     """MapReduce: resources are released after every task, and jobs share them fairly."""
@@ -93,15 +102,23 @@ class TaskModel(Model):
         super().__init__(cluster, name)
         self._framework.on_finished = self._on_finished
         self._jobs: list[_Progress] = []
-        self._job_of: dict[str, _Progress] = {}
+        self._running: dict[str, tuple[_Progress, float]] = {}
+        self._needed = 0
 
     def submit(self, job: Job) -> None:
         self._jobs.append(_Progress(job))
         self._jobs[-1].advance()
-        self._want_offers(True)
+        self._update_demand()
 
     def _waiting(self) -> list[_Progress]:
         return [each for each in self._jobs if each.pending]
+
+    def _update_demand(self) -> None:
+        waiting = sum(len(each.pending) for each in self._jobs)
+        if (needed := min(self.min_slots, len(self.held) + waiting)) != self._needed:
+            self._needed = needed
+            self._framework.declare_need(self._slot, needed)
+        self._want_offers(bool(self._waiting()))
 
     def _on_offers(self) -> None:
         for offer in list(self._framework.offers.values()):
@@ -109,23 +126,29 @@ class TaskModel(Model):
             slots = self._slots(offer)
             while len(tasks) < slots and (waiting := self._waiting()):
                 progress = min(waiting, key=lambda each: each.running)
-                tasks.append(self._new_task(progress.start_task()))
-                self._job_of[tasks[-1].task_id.value] = progress
+                tasks.append(self._new_task(duration_s := progress.start_task()))
+                self._running[tasks[-1].task_id.value] = progress, duration_s
             self._framework.answer(offer, tasks)
-        self._want_offers(bool(self._waiting()))
+        self._update_demand()
 
     def _on_finished(self, task_id: str) -> None:
-        self._forget(task_id)
-        progress = self._job_of.pop(task_id)
+        del self.held[task_id]
+        progress, _ = self._running.pop(task_id)
         progress.running -= 1
         if not progress.advance():
             self._jobs.remove(progress)
             self.on_end(progress.job)
-        self._want_offers(bool(self._waiting()))
+        self._update_demand()
+
+    def _on_killed(self, task_id: str) -> None:
+        del self.held[task_id]
+        progress, duration_s = self._running.pop(task_id)
+        progress.retry(duration_s)
+        self._update_demand()
 
 
 class ExecutorModel(Model):
-    """RDD: one executor per running or pending task, kept until the job ends.
+    """RDD: one executor per running or pending task, kept until the job ends or it is revoked.
 
     Jobs run one at a time. Their stages are too short for an executor's idle timeout to expire.
     """
@@ -133,6 +156,9 @@ class ExecutorModel(Model):
     def __init__(self, cluster: VirtualCluster, name: str) -> None:
         super().__init__(cluster, name)
         self._progress: _Progress | None = None
+        self._idle: dict[str, None] = {}
+        # The duration of each busy executor's task.
+        self._busy: dict[str, float] = {}
 
     def submit(self, job: Job) -> None:
         self._progress = _Progress(job)
@@ -147,22 +173,37 @@ class ExecutorModel(Model):
     def _on_offers(self) -> None:
         for offer in list(self._framework.offers.values()):
             count = min(self._slots(offer), self._missing())
-            self._framework.answer(offer, [self._new_task(_FOREVER_S) for _ in range(count)])
+            tasks = [self._new_task(_FOREVER_S) for _ in range(count)]
+            self._idle.update(dict.fromkeys(task.task_id.value for task in tasks))
+            self._framework.answer(offer, tasks)
         self._dispatch()
 
     def _dispatch(self) -> None:
         progress = self._progress
-        while progress and progress.pending and progress.running < len(self.held):
-            self._loop.after(progress.start_task(), self._on_finished, progress)
+        while progress and progress.pending and self._idle:
+            executor, _ = self._idle.popitem()
+            self._busy[executor] = progress.start_task()
+            self._loop.after(self._busy[executor], self._on_finished, executor)
         self._want_offers(self._missing() > 0)
 
-    def _on_finished(self, progress: _Progress) -> None:
+    def _on_finished(self, executor: str) -> None:
+        progress = self._progress
+        if progress is None or self._busy.pop(executor, None) is None:
+            return  # The executor was revoked.
+        self._idle[executor] = None
         progress.running -= 1
         if not progress.advance():
             self._progress = None
             for task in list(self.held.values()):
                 self._framework.kill(task)
             self.on_end(progress.job)
+        self._dispatch()
+
+    def _on_killed(self, task_id: str) -> None:
+        del self.held[task_id]
+        self._idle.pop(task_id, None)
+        if self._progress and task_id in self._busy:
+            self._progress.retry(self._busy.pop(task_id))
         self._dispatch()
 
 
@@ -174,6 +215,7 @@ class GangModel(Model):
         self._queue: deque[Job] = deque()
         self._idle_since_s: dict[str, float] = {}
         self._timed: set[str] = set()
+        self._released: set[str] = set()
         self._refused = False
 
     def submit(self, job: Job) -> None:
@@ -236,4 +278,11 @@ class GangModel(Model):
     def _release(self, since_s: float) -> None:
         for node in [each for each, at_s in self._idle_since_s.items() if at_s <= since_s]:
             del self._idle_since_s[node]
+            self._released.add(node)
             self._framework.kill(self.held[node])
+
+    def _on_killed(self, task_id: str) -> None:
+        if task_id not in self._released:
+            raise BenchFailed(f"Torque node {task_id} was revoked, which the model does not cover")
+        self._released.remove(task_id)
+        del self.held[task_id]

@@ -75,12 +75,15 @@ def measure(
     Returns the run and the host's CPU utilization in percent at each sample.
     """
     groups = [workloads] if shared else [[each] for each in workloads]
+    partition_cpus = NODE_CPUS * scale.nodes // len(workloads)
     with processes() as running, contextlib.ExitStack() as stack:
         masters, submit = [], {}
         for number, group in enumerate(groups):
             masters.append(_start_cluster(running, number, scale.nodes // len(groups)))
             for workload in group:
-                site = drivers.Site(running, masters[-1].address, workload.name, scale.speed)
+                site = drivers.Site(
+                    running, masters[-1].address, workload.name, scale.speed, partition_cpus
+                )
                 site.directory.mkdir()
                 submit[workload.name] = stack.enter_context(_DRIVERS[workload.name](site))
         schedules = [Schedule(each) for each in workloads]

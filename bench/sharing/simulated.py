@@ -52,8 +52,12 @@ def simulate(
     *,
     shared: bool,
     models: Mapping[str, type[Model]] = MODELS,
+    needs: bool = True,
 ) -> Run:
-    """Run the workloads on one cluster of `nodes`, or on an equal part of it each."""
+    """Run the workloads on one cluster of `nodes`, or on an equal part of it each.
+
+    With `needs`, MapReduce declares needs up to the size of such a part.
+    """
     loop, run = EventLoop(), Run.empty()
     frameworks: dict[str, Model] = {}
     schedules = [Schedule(workload) for workload in workloads]
@@ -65,6 +69,7 @@ def simulate(
         for schedule in group:
             name = schedule.workload.name
             frameworks[name] = models[name](cluster, name)
+            frameworks[name].min_slots = NODE_CPUS * nodes // len(workloads) if needs else 0
             _drive(loop, schedule, frameworks[name])
     now_s = 0.0
     while not all(each.done for each in schedules):

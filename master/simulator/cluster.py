@@ -246,6 +246,11 @@ class VirtualFramework:
         """Revive or suppress offers."""
         self._send(Call(type=Call.REVIVE if needs else Call.SUPPRESS))
 
+    def declare_need(self, resources: Resources, count: int) -> None:
+        """Replace the framework's needs with `count` bundles. Inverse offers are not answered."""
+        requests = [pb.Request(resources=resources.to_proto(), count=count)] if count else []
+        self._send(Call(type=Call.REQUEST, request=Call.Request(requests=requests)))
+
     def answer(self, offer: pb.Offer, tasks: list[pb.TaskInfo], refuse_s: float = NEVER_S) -> None:
         """Launch tasks on an offer, and refuse the rest, by default until it grows or a revive."""
         del self.offers[offer.id.value]

@@ -148,10 +148,25 @@ def test_mapreduce_jobs_share_their_framework_fairly():
 def test_rdd_executors_are_held_until_the_job_ends():
     stages = ((5, 10, 10, 10), (10, 1, 1, 1))
     workloads = [workload(ALS, (0, stages), serial=True), workload(FACEBOOK, (1, ((5,),)))]
-    run = simulated.simulate(workloads, 1, shared=True)
+    run = simulated.simulate(workloads, 1, shared=True, needs=False)
     assert run.jobs == {ALS: [(0, 20)], FACEBOOK: [(1, 25)]}
-    run = simulated.simulate(workloads, 1, shared=True, models=simulated.PER_TASK_MODELS)
+    run = simulated.simulate(
+        workloads, 1, shared=True, models=simulated.PER_TASK_MODELS, needs=False
+    )
     assert run.jobs == {ALS: [(0, 20)], FACEBOOK: [(1, 10)]}
+
+
+def test_mapreduce_needs_revoke_an_executor_and_its_task_runs_again():
+    workloads = [workload(ALS, (0, ((100,) * 4,)), serial=True), workload(FACEBOOK, (1, ((5,),)))]
+    run = simulated.simulate(workloads, 1, shared=True)
+    # The map starts after the patience of 1 s and the grace period of 5 s.
+    assert run.jobs == {ALS: [(0, 112)], FACEBOOK: [(1, 12)]}
+
+
+def test_a_revoked_map_runs_again():
+    workloads = [workload(LARGE, (0, ((100,) * 4,))), workload(FACEBOOK, (1, ((5,),)))]
+    run = simulated.simulate(workloads, 1, shared=True)
+    assert run.jobs == {LARGE: [(0, 112)], FACEBOOK: [(1, 12)]}
 
 
 def test_a_gang_waits_for_all_its_slots_and_releases_them_when_idle():
