@@ -59,6 +59,8 @@ class TaskRunner:
     ) -> None:
         async with asyncio.timeout(TIMEOUT_S):
             need = Resources.parse(resources)
+            # The master pauses offers after one expires during a long measurement.
+            self._client.revive_offers()
             while (offer := self._take_offer(need)) is None:
                 await self._event()
             tasks = [command_task(n, n, offer, c, resources=need) for n, c in commands]
