@@ -25,10 +25,10 @@ from agent.api.http.flags import executor_ip
 from agent.api.http.server import AgentHttp
 from agent.api.master_link import MasterLink
 from agent.api.metrics import PREFIX, StartupInfo, serve_operator_api, usage_reader
-from agent.api.shell import Shell
+from agent.api.shell import WRITE_RETRY_S, Shell
 from agent.api.v0.metrics import RecoveryStats
 from agent.checkpoint import cleanup
-from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, boot_id
+from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, DiskFull, boot_id
 from agent.checks.wiring import create_prober
 from agent.containers import containerizers
 from agent.containers.credentials import ExecutorCredentials
@@ -138,7 +138,9 @@ class AgentDaemon:
             stack.push_async_callback(detector.close)
             stack.callback(DirectoryLock(self.work_dir).release)
             self._resources = offered(flags.resources, self.work_dir, flags.default_role)
-            self._checkpoint = Checkpoint(self.work_dir)
+            if (checkpoint := await self._open_checkpoint()) is None:
+                return
+            self._checkpoint = checkpoint
             stack.callback(self._close_checkpoint)
             warn_of_ephemeral_ports(self._resources)
             self._guard.start()
@@ -167,6 +169,19 @@ class AgentDaemon:
             offers=self._resources,
             version=VERSION,
         )
+
+    async def _open_checkpoint(self) -> Checkpoint | None:
+        """Open the checkpoint, waiting while the disk is full. Return None if told to exit."""
+        while not self._keep_tasks:
+            try:
+                return Checkpoint(self.work_dir)
+            except DiskFull as error:
+                if self._stop_requests:
+                    # The tasks cannot be stopped without their records.
+                    raise
+                log.error("checkpoint cannot be written; the agent waits", error=error)
+            await asyncio.wait([self.ended], timeout=WRITE_RETRY_S)
+        return None
 
     def _set_up_logins(self) -> None:
         """Load the executor key and generate the master's token. Needs the work directory lock."""

@@ -8,6 +8,8 @@ docs/internals/decisions/0003-checkpoint.md.
 
 from __future__ import annotations
 
+import errno
+import os
 import sqlite3
 import threading
 import zlib
@@ -35,6 +37,8 @@ _FORMAT_VOLUMES: Final = 3
 _APPLICATION_ID: Final = 0x6D706361
 # Number of transactions between background WAL checkpoints.
 _WAL_CHECKPOINT_EVERY: Final = 2_000
+# With less free space, an I/O error is attributed to a full disk.
+_MIN_FREE_BYTES: Final = 1 << 20
 
 _SCHEMA: Final = """
 CREATE TABLE IF NOT EXISTS records (
@@ -51,13 +55,29 @@ class CheckpointUnwritable(Exception):
     """A checkpoint transaction failed and was rolled back, for example on a full disk."""
 
 
+class DiskFull(InvalidValue):
+    """The checkpoint cannot be opened until its disk has free space."""
+
+
+def _is_disk_full(error: sqlite3.Error | OSError, directory: Path) -> bool:
+    if isinstance(error, OSError):
+        return error.errno in (errno.ENOSPC, errno.EDQUOT)
+    name = getattr(error, "sqlite_errorname", "")
+    if name.startswith(("SQLITE_IOERR", "SQLITE_CANTOPEN")):
+        # SQLite reports a WAL index that it cannot create or extend as a generic error.
+        disk = os.statvfs(directory)
+        return disk.f_bavail * disk.f_frsize < _MIN_FREE_BYTES or disk.f_files > disk.f_favail == 0
+    return name == "SQLITE_FULL"
+
+
 class Checkpoint:
     """The checkpoint database. Single-threaded; WAL checkpoints use a separate connection."""
 
     def __init__(self, work_dir: Path) -> None:
         """Open or create the database.
 
-        Raises InvalidValue if the file is corrupt, too new or not an agent checkpoint.
+        Raises InvalidValue if the file is corrupt, too new or not an agent checkpoint, and
+        its subclass DiskFull if there is no space.
         """
         self.path = work_dir / NAME
         self._wal_transactions = 0
@@ -67,6 +87,8 @@ class Checkpoint:
         try:
             self._db = self._open()
         except (sqlite3.Error, OSError) as error:
+            if _is_disk_full(error, work_dir):
+                raise DiskFull("checkpoint", str(self.path), "the disk is full") from None
             raise InvalidValue(
                 "checkpoint", str(self.path), f"cannot be used: {error}; see --recover"
             ) from None
