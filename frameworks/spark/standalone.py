@@ -91,7 +91,11 @@ class SparkMaster:
         """Fetch the state. Raises Unavailable if that fails, or MesosPyError if it never will."""
         if self._process is not None and (code := self._process.poll()) is not None:
             raise self._error(describe_exit(code))
-        return replies.parse_state(self._get("/json/"))
+        text = self._get("/json/")
+        # While it starts, the UI briefly serves its main page for this path.
+        if text.startswith("<!DOCTYPE"):
+            raise Unavailable("GET /json/: got an HTML page")
+        return replies.parse_state(text)
 
     def request(self, application_id: str) -> replies.Request | None:
         """Fetch what an application wants, or None if it is gone. Raises like `state`."""
