@@ -60,7 +60,7 @@ class TaskRunner:
         async with asyncio.timeout(TIMEOUT_S):
             need = Resources.parse(resources)
             # The master pauses offers after one expires during a long measurement.
-            self._client.revive_offers()
+            self._client.set_needs_offers(True)
             while (offer := self._take_offer(need)) is None:
                 await self._event()
             tasks = [command_task(n, n, offer, c, resources=need) for n, c in commands]
