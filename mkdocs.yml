@@ -127,6 +127,7 @@ nav:
           - internals/decisions/0014-console.md
   - Benchmarks:
       - benchmarks/index.md
+      - benchmarks/published.md
       - benchmarks/tasks.md
       - benchmarks/isolation.md
       - benchmarks/allocation.md
