@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 import grpc.aio
 
-from mesos_py.errors import Unauthenticated
+from mesos_py.errors import Refused, Unauthenticated
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import rpc
@@ -33,9 +33,9 @@ def interrupted_if_revoked(guard: Guard, caller: Caller) -> Iterator[None]:
     """
     task = asyncio.current_task()
     assert task is not None
-    reasons: list[Unauthenticated] = []
+    reasons: list[Refused] = []
 
-    def interrupt(error: Unauthenticated) -> None:
+    def interrupt(error: Refused) -> None:
         reasons.append(error)
         task.cancel()
 

@@ -19,10 +19,11 @@ from mesos_py.errors import InvalidValue, Unauthenticated
 from mesos_py.security.audit import AuditLog
 from mesos_py.security.authenticator import Authenticator
 from mesos_py.security.authorization.acl_file import parse_acls
-from mesos_py.security.caller import ANONYMOUS, Caller, Login, Policy
+from mesos_py.security.caller import Caller, Policy
 from mesos_py.security.flags import DaemonSecurityFlags, SecurityFlags
 from mesos_py.security.identity import Identity
 from mesos_py.security.reloading import Reloadable, is_world_readable, json_setting
+from mesos_py.security.sessions import Authorize, Disconnect, Sessions
 from mesos_py.security.tls.contexts import read_pem
 from mesos_py.security.tls.server import ServerTls
 from mesos_py.security.tokens import digest_of, parse_tokens
@@ -114,7 +115,8 @@ class Guard:
         self.policy = Policy(audit=self._audit.write if self._audit is not None else None)
         self._authenticator = Authenticator()
         self._apply()
-        self._sessions: dict[Login, set[Callable[[Unauthenticated], object]]] = {}
+        self._sessions = Sessions()
+        self._listeners: list[Callable[[], object]] = []
         self._timer: asyncio.TimerHandle | None = None
         self._expiry_check_s = self._expiry_warning_s = self._quiet_until_s = 0.0
         self.failed_logins = 0
@@ -140,7 +142,7 @@ class Guard:
     def reload(self) -> None:
         """Load the files that have changed, and end the sessions that they invalidate."""
         changed = [each.name for each in self._sources if each.refresh()]
-        now_s = time.time()
+        now_s, authorizer = time.time(), self.policy.authorizer
         if changed:
             self._apply()
             Caller(self.policy).record("reload", settings=changed)
@@ -148,6 +150,10 @@ class Guard:
             self._expiry_check_s = now_s + _EXPIRY_CHECK_S
             self._end_invalid_sessions(now_s)
             self._warn_of_expiry(now_s)
+        if self.policy.authorizer is not authorizer:
+            self._sessions.end_forbidden()
+            for listener in self._listeners:
+                listener()
 
     def _poll(self) -> None:
         self._timer = asyncio.get_running_loop().call_later(RELOAD_S, self._poll)
@@ -263,30 +269,24 @@ class Guard:
             log.warning("connection rejected", peer=peer, why=reason)
 
     def track(
-        self, caller: Caller, disconnect: Callable[[Unauthenticated], object]
+        self, caller: Caller, disconnect: Disconnect, authorize: Authorize | None = None
     ) -> Callable[[], None]:
-        """Call `disconnect` if the login is revoked or expires. Return a function to stop that."""
-        login = caller.login
-        if login == ANONYMOUS:
-            return lambda: None
-        self._sessions.setdefault(login, set()).add(disconnect)
+        """Watch an open stream, and return a function that stops watching it.
 
-        def untrack() -> None:
-            callbacks = self._sessions.get(login)
-            if callbacks is not None:
-                callbacks.discard(disconnect)
-                if not callbacks:
-                    del self._sessions[login]
+        `disconnect` is called if the login is revoked or expires, or if `authorize` raises
+        Forbidden after a change of the ACLs.
+        """
+        return self._sessions.track(caller, disconnect, authorize)
 
-        return untrack
+    def on_acls_changed(self, listener: Callable[[], object]) -> None:
+        """Call `listener` after each change of the ACLs."""
+        self._listeners.append(listener)
 
     def _end_invalid_sessions(self, now_s: float) -> None:
-        for login in list(self._sessions):
-            if (reason := self._authenticator.why_invalid(login, now_s)) is not None:
-                log.warning("closing sessions", principal=login.principal, why=reason)
-                self.reject("", reason, login.principal)
-                for disconnect in self._sessions.pop(login, ()):
-                    disconnect(Unauthenticated(reason))
+        why_invalid = self._authenticator.why_invalid
+        for login, reason in self._sessions.end_invalid(lambda each: why_invalid(each, now_s)):
+            log.warning("closing sessions", principal=login.principal, why=reason)
+            self.reject("", reason, login.principal)
 
 
 def grpc_authorization(context: grpc.aio.ServicerContext[Any, Any]) -> str | None:

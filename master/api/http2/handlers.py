@@ -17,7 +17,7 @@ from master.api.http2.stream import Stream
 from master.api.runtime.links import Link
 from master.api.runtime.shell import Shell
 from master.api.stream_handler import MAX_BATCH_BYTES, MAX_BATCH_ITEMS, StreamHandler, Streams
-from mesos_py.errors import MesosPyError, NotLeader, Unauthenticated, Unavailable
+from mesos_py.errors import MesosPyError, NotLeader, Unavailable
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard
 from mesos_py.transport import rpc
@@ -205,7 +205,7 @@ class StreamAdapter:
         self._stream.reset()
         self._end()
 
-    def _revoked(self, error: Unauthenticated) -> None:
+    def _revoked(self, error: MesosPyError) -> None:
         self._finish(trailer_of(error))
 
     def _finish_with(self, error: MesosPyError | None) -> None:
