@@ -103,8 +103,7 @@ class GroupProbes:
         if found is None:
             raise Unavailable("its task has ended")
         task, _ = found
-        known = self._s.frameworks.get(executor.key[0]) is executor.framework
-        if not (task.info.command.user or known):
+        if not task.info.command.user and executor.framework.owner is None:
             # The framework record was corrupt. Never fall back to the agent's user.
             raise Unavailable("its user is not known")
         name = description.user_of(task.info, executor.framework.info)

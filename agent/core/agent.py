@@ -251,12 +251,10 @@ class AgentCore:
                 self._shut_down_executor(key, now)
 
     def _update_framework(self, info: pb.FrameworkInfo) -> None:
-        framework = self.state.frameworks.get(info.id.value)
-        if framework is None:
-            self.state.drop("update of an unknown framework", framework=info.id.value)
+        if info.id.value in self.state.frameworks:
+            self.state.framework(info)
         else:
-            framework.update(info)
-            self.state.journal.framework(info)
+            self.state.drop("update of an unknown framework", framework=info.id.value)
 
     # ---- Executors ----------------------------------------------------------------
 

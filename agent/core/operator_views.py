@@ -137,10 +137,7 @@ def task_view(s: AgentState, task: Task) -> pb.Task:
         # All updates are acknowledged.
         message.status_update_state = task.statuses[-1].state
         message.status_update_uuid = task.statuses[-1].uuid
-    if task.info.command.HasField("user"):
-        message.user = task.info.command.user
-    else:
-        message.user = task.executor.framework.info.user
+    message.user = message.user or task.executor.framework.info.user
     return message
 
 
@@ -179,7 +176,7 @@ def role(executor: Executor) -> str:
         if resource.allocation_info.role:
             return resource.allocation_info.role
     for task in tasks_of(executor):
-        return role_of(task.info, executor.framework)
+        return task.role or role_of(task.info, executor.framework)
     return role_of(pb.TaskInfo(), executor.framework)
 
 

@@ -17,7 +17,17 @@ from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import TaskKey, sum_of
 from agent.core.state.history import record_completion, record_status
 from agent.core.state.journal import Kind, RecordKey
-from agent.core.state.records import Cause, Executor, Exit, Framework, KillCause, Task
+from agent.core.state.records import (
+    Cause,
+    Executor,
+    Exit,
+    Framework,
+    KillCause,
+    Owner,
+    Task,
+    owned_by,
+    role_of,
+)
 from agent.core.tasks import check_schedule, completion_deadline
 from mesos_py.base.clock import Now
 from mesos_py.base.local_hosts import agent_name
@@ -190,7 +200,18 @@ class _Restorer:
         if known is not None:
             return known
         # The framework was removed, or its record is corrupt.
-        return Framework(pb.FrameworkInfo(id=pb.FrameworkID(value=framework_id)))
+        return Framework(pb.FrameworkInfo(id=pb.FrameworkID(value=framework_id)), owner_known=False)
+
+    def _launcher(self, saved: checkpoint_pb2.Container | checkpoint_pb2.Task) -> Framework:
+        """Return the framework with the user and principal that it had at launch."""
+        current = self._framework(saved.framework_id.value)
+        owner = Owner(saved.owner.user, saved.owner.principal)
+        if not saved.HasField("owner") or owner == current.owner:
+            return current
+        # Another principal's name and labels must not appear under the earlier owner.
+        same = current.owner is not None and owner.principal in ("", current.owner.principal)
+        info = current.info if same else pb.FrameworkInfo(id=saved.framework_id)
+        return Framework(owned_by(info, owner))
 
     def container(self, record: Record) -> None:
         saved = _parse(record, checkpoint_pb2.Container())
@@ -198,7 +219,7 @@ class _Restorer:
         executor = Executor(
             key=(framework_id, saved.executor_id.value),
             container_id=saved.container_id,
-            framework=self._framework(framework_id),
+            framework=self._launcher(saved),
             sandbox=tuple(saved.sandbox),
             info=saved.executor if saved.HasField("executor") else None,
             pid=saved.pid if saved.HasField("pid") else None,
@@ -223,6 +244,9 @@ class _Restorer:
         if saved.unhealthy:
             self._unhealthy[saved.container_id] = saved.unhealthy
         self._put(executor)
+        if not saved.HasField("owner"):
+            # Pin the owner before an update replaces the framework's record.
+            self.s.journal.container(executor)
         if saved.ending and not saved.forced:
             # The signal may not have been sent before the restart, so send it again.
             self.s.terminate(
@@ -261,6 +285,7 @@ class _Restorer:
                 key, saved
             )
         task = Task(key, saved.info, executor, self._launched(saved), saved.state)
+        task.role = saved.role or role_of(saved.info, executor.framework)
         task.delivered, task.group = saved.delivered, saved.group
         task.ends_with_group = saved.ends_with_group
         task.unhealthy = saved.unhealthy or self._unhealthy.get(saved.container_id, "")
@@ -271,6 +296,8 @@ class _Restorer:
         if saved.HasField("kill_reason"):
             task.kill_cause = KillCause(saved.kill_reason, saved.kill_message)
         self.s.tasks[key] = task
+        if not saved.HasField("owner"):
+            self.s.journal.task(task)
         if is_terminal(task.state):
             self.s.history.add(key, task.location)
             record_completion(task)
@@ -290,7 +317,7 @@ class _Restorer:
         executor = Executor(
             key=(key[0], saved.info.executor.executor_id.value if custom else key[1]),
             container_id=saved.container_id,
-            framework=self._framework(key[0]),
+            framework=self._launcher(saved),
             sandbox=_sandbox(self.s, key[0], saved),
             info=saved.info.executor if custom else None,
         )

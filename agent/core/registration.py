@@ -33,6 +33,7 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
             for framework_id in sorted(s.used_frameworks())
             if framework_id in s.frameworks
         ],
+        owners=_other_owners(s),
         version=version,
         protocol_version=protocol_version,
         epoch=s.epoch,
@@ -43,6 +44,19 @@ def register_call(s: AgentState, version: str, protocol_version: int) -> agent_p
         not_done=s.operations.dropped(),
     )
     return agent_pb2.Call(type=agent_pb2.Call.REGISTER, register=register)
+
+
+def _other_owners(s: AgentState) -> list[agent_pb2.Call.Owner]:
+    """List the containers whose owner the reported frameworks do not describe."""
+    executors = {task.executor.key: task.executor for task in s.tasks.values()} | s.executors
+    found = []
+    for (framework_id, executor_id), executor in executors.items():
+        owner, current = executor.framework.owner, s.frameworks.get(framework_id)
+        if owner is not None and (current is None or owner != current.owner):
+            item = agent_pb2.Call.Owner(user=owner.user, principal=owner.principal)
+            item.framework_id.value, item.executor_id.value = framework_id, executor_id
+            found.append(item)
+    return found
 
 
 def on_event(s: AgentState, event: agent_pb2.Event, now: Now) -> bool:

@@ -10,6 +10,7 @@ from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
 from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from mesos_py.v1 import security_pb2 as _security_pb2
 from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -85,6 +86,7 @@ class Call(_message.Message):
         UNREGISTER: Call._Type.ValueType  # 6
         UPDATE_OPERATION: Call._Type.ValueType  # 7
         UPDATE_NETWORK: Call._Type.ValueType  # 8
+        UPDATE_SECURITY_POLICY: Call._Type.ValueType  # 9
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -96,6 +98,7 @@ class Call(_message.Message):
     UNREGISTER: Call.Type.ValueType  # 6
     UPDATE_OPERATION: Call.Type.ValueType  # 7
     UPDATE_NETWORK: Call.Type.ValueType  # 8
+    UPDATE_SECURITY_POLICY: Call.Type.ValueType  # 9
 
     @_typing.final
     class Register(_message.Message):
@@ -120,6 +123,8 @@ class Call(_message.Message):
         OPERATIONS_FIELD_NUMBER: _builtins.int
         NOT_DONE_FIELD_NUMBER: _builtins.int
         ACCESS_TOKEN_FIELD_NUMBER: _builtins.int
+        OWNERS_FIELD_NUMBER: _builtins.int
+        SECURITY_POLICY_FIELD_NUMBER: _builtins.int
         version: _builtins.str
         protocol_version: _builtins.int
         instance: _builtins.str
@@ -160,6 +165,16 @@ class Call(_message.Message):
             The master closes the stream at the first failure, so it may have missed the others.
             """
 
+        @_builtins.property
+        def owners(self) -> _containers.RepeatedCompositeFieldContainer[Global___Call.Owner]:
+            """The containers whose framework is not in `frameworks`, or had another user or principal
+            when it launched them.
+            """
+
+        @_builtins.property
+        def security_policy(self) -> _security_pb2.Status:
+            """Unset if the agent does not handle SECURITY_POLICY."""
+
         def __init__(
             self,
             *,
@@ -178,10 +193,43 @@ class Call(_message.Message):
             operations: _abc.Iterable[_types_pb2.Operation] | None = ...,
             not_done: _abc.Iterable[_types_pb2.Operation] | None = ...,
             access_token: _builtins.str = ...,
+            owners: _abc.Iterable[Global___Call.Owner] | None = ...,
+            security_policy: _security_pb2.Status | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _typing.Literal["agent_info", b"agent_info"]  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["agent_info", b"agent_info", "security_policy", b"security_policy"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "draining", b"draining", "epoch", b"epoch", "executors", b"executors", "frameworks", b"frameworks", "instance", b"instance", "not_done", b"not_done", "operations", b"operations", "protocol_version", b"protocol_version", "reserved", b"reserved", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["access_token", b"access_token", "agent_info", b"agent_info", "attempt", b"attempt", "capabilities", b"capabilities", "draining", b"draining", "epoch", b"epoch", "executors", b"executors", "frameworks", b"frameworks", "instance", b"instance", "not_done", b"not_done", "operations", b"operations", "owners", b"owners", "protocol_version", b"protocol_version", "reserved", b"reserved", "security_policy", b"security_policy", "tasks", b"tasks", "version", b"version"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class Owner(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        FRAMEWORK_ID_FIELD_NUMBER: _builtins.int
+        EXECUTOR_ID_FIELD_NUMBER: _builtins.int
+        USER_FIELD_NUMBER: _builtins.int
+        PRINCIPAL_FIELD_NUMBER: _builtins.int
+        user: _builtins.str
+        """The fields of FrameworkInfo at launch."""
+        principal: _builtins.str
+        @_builtins.property
+        def framework_id(self) -> _types_pb2.FrameworkID: ...
+        @_builtins.property
+        def executor_id(self) -> _types_pb2.ExecutorID:
+            """For a command task, its task ID."""
+
+        def __init__(
+            self,
+            *,
+            framework_id: _types_pb2.FrameworkID | None = ...,
+            executor_id: _types_pb2.ExecutorID | None = ...,
+            user: _builtins.str = ...,
+            principal: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _typing.Literal["executor_id", b"executor_id", "framework_id", b"framework_id"]  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_id", b"executor_id", "framework_id", b"framework_id", "principal", b"principal", "user", b"user"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -379,6 +427,7 @@ class Call(_message.Message):
     UNREGISTER_FIELD_NUMBER: _builtins.int
     UPDATE_OPERATION_FIELD_NUMBER: _builtins.int
     UPDATE_NETWORK_FIELD_NUMBER: _builtins.int
+    UPDATE_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def register(self) -> Global___Call.Register: ...
@@ -396,6 +445,10 @@ class Call(_message.Message):
     def update_operation(self) -> Global___Call.UpdateOperation: ...
     @_builtins.property
     def update_network(self) -> Global___Call.UpdateNetwork: ...
+    @_builtins.property
+    def update_security_policy(self) -> _security_pb2.Status:
+        """Requires `Registered.accepts_security_status`. Sent when the status changes."""
+
     def __init__(
         self,
         *,
@@ -408,10 +461,11 @@ class Call(_message.Message):
         unregister: Global___Call.Unregister | None = ...,
         update_operation: Global___Call.UpdateOperation | None = ...,
         update_network: Global___Call.UpdateNetwork | None = ...,
+        update_security_policy: _security_pb2.Status | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_network", b"update_network", "update_operation", b"update_operation"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "unregister", b"unregister", "update", b"update", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_network", b"update_network", "update_operation", b"update_operation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["executor_exited", b"executor_exited", "executor_message", b"executor_message", "pong", b"pong", "register", b"register", "type", b"type", "unregister", b"unregister", "update", b"update", "update_network", b"update_network", "update_operation", b"update_operation", "update_security_policy", b"update_security_policy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -444,6 +498,7 @@ class Event(_message.Message):
         REPEAT_UPDATES: Event._Type.ValueType  # 14
         APPLY_OPERATION: Event._Type.ValueType  # 15
         ACKNOWLEDGE_OPERATION: Event._Type.ValueType  # 16
+        SECURITY_POLICY: Event._Type.ValueType  # 17
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Event.Type.ValueType  # 0
@@ -463,6 +518,7 @@ class Event(_message.Message):
     REPEAT_UPDATES: Event.Type.ValueType  # 14
     APPLY_OPERATION: Event.Type.ValueType  # 15
     ACKNOWLEDGE_OPERATION: Event.Type.ValueType  # 16
+    SECURITY_POLICY: Event.Type.ValueType  # 17
 
     @_typing.final
     class Registered(_message.Message):
@@ -473,11 +529,14 @@ class Event(_message.Message):
         MASTER_INFO_FIELD_NUMBER: _builtins.int
         PROTOCOL_VERSION_FIELD_NUMBER: _builtins.int
         ACCEPTS_NETWORK_USAGE_FIELD_NUMBER: _builtins.int
+        ACCEPTS_SECURITY_STATUS_FIELD_NUMBER: _builtins.int
         ping_timeout_seconds: _builtins.float
         """The agent reconnects if it receives no ping within this time."""
         protocol_version: _builtins.int
         accepts_network_usage: _builtins.bool
         """Whether the master handles UPDATE_NETWORK."""
+        accepts_security_status: _builtins.bool
+        """Whether the master handles UPDATE_SECURITY_POLICY."""
         @_builtins.property
         def agent_id(self) -> _types_pb2.AgentID: ...
         @_builtins.property
@@ -490,10 +549,11 @@ class Event(_message.Message):
             master_info: _types_pb2.MasterInfo | None = ...,
             protocol_version: _builtins.int = ...,
             accepts_network_usage: _builtins.bool = ...,
+            accepts_security_status: _builtins.bool = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _typing.Literal["agent_id", b"agent_id", "master_info", b"master_info"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_network_usage", b"accepts_network_usage", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["accepts_network_usage", b"accepts_network_usage", "accepts_security_status", b"accepts_security_status", "agent_id", b"agent_id", "master_info", b"master_info", "ping_timeout_seconds", b"ping_timeout_seconds", "protocol_version", b"protocol_version"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -905,6 +965,7 @@ class Event(_message.Message):
     REPEAT_UPDATES_FIELD_NUMBER: _builtins.int
     APPLY_OPERATION_FIELD_NUMBER: _builtins.int
     ACKNOWLEDGE_OPERATION_FIELD_NUMBER: _builtins.int
+    SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     type: Global___Event.Type.ValueType
     @_builtins.property
     def registered(self) -> Global___Event.Registered: ...
@@ -938,6 +999,10 @@ class Event(_message.Message):
     def apply_operation(self) -> Global___Event.ApplyOperation: ...
     @_builtins.property
     def acknowledge_operation(self) -> Global___Event.AcknowledgeOperation: ...
+    @_builtins.property
+    def security_policy(self) -> _security_pb2.Revision:
+        """The policy to enforce from now on. Sent again if the agent registers with another one."""
+
     def __init__(
         self,
         *,
@@ -958,10 +1023,11 @@ class Event(_message.Message):
         repeat_updates: Global___Event.RepeatUpdates | None = ...,
         apply_operation: Global___Event.ApplyOperation | None = ...,
         acknowledge_operation: Global___Event.AcknowledgeOperation | None = ...,
+        security_policy: _security_pb2.Revision | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "update_framework", b"update_framework"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "update_framework", b"update_framework"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledge", b"acknowledge", "acknowledge_operation", b"acknowledge_operation", "apply_operation", b"apply_operation", "drain", b"drain", "executor_message", b"executor_message", "kill_task", b"kill_task", "ping", b"ping", "reconcile", b"reconcile", "refused", b"refused", "registered", b"registered", "repeat_updates", b"repeat_updates", "run_tasks", b"run_tasks", "security_policy", b"security_policy", "shutdown", b"shutdown", "shutdown_executor", b"shutdown_executor", "shutdown_framework", b"shutdown_framework", "type", b"type", "update_framework", b"update_framework"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -59,6 +59,30 @@ class Agent(_message.Message):
 Global___Agent: _TypeAlias = Agent  # noqa: Y015
 
 @_typing.final
+class Owner(_message.Message):
+    """The user and principal of a framework at the time that it launched a container."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    PRINCIPAL_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    principal: _builtins.str
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        principal: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["principal", b"principal", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Owner: _TypeAlias = Owner  # noqa: Y015
+
+@_typing.final
 class Container(_message.Message):
     """A container that may still have processes."""
 
@@ -81,6 +105,7 @@ class Container(_message.Message):
     ABANDONED_FIELD_NUMBER: _builtins.int
     UNHEALTHY_FIELD_NUMBER: _builtins.int
     KNOWS_VOLUMES_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     pid: _builtins.int
     """Unset until the first process starts. The start time (field 22 of /proc/PID/stat) detects
@@ -119,6 +144,10 @@ class Container(_message.Message):
 
     @_builtins.property
     def cause(self) -> Global___Cause: ...
+    @_builtins.property
+    def owner(self) -> Global___Owner:
+        """Unset in records of 0.2.0 and earlier, for which the framework's record applies."""
+
     def __init__(
         self,
         *,
@@ -139,10 +168,11 @@ class Container(_message.Message):
         abandoned: _builtins.bool = ...,
         unhealthy: _builtins.str = ...,
         knows_volumes: _builtins.bool = ...,
+        owner: Global___Owner | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "cause", b"cause", "deadline_monotonic", b"deadline_monotonic", "executor", b"executor", "executor_id", b"executor_id", "framework_id", b"framework_id", "pid", b"pid", "start_ticks", b"start_ticks"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "cause", b"cause", "deadline_monotonic", b"deadline_monotonic", "executor", b"executor", "executor_id", b"executor_id", "framework_id", b"framework_id", "owner", b"owner", "pid", b"pid", "start_ticks", b"start_ticks"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline", b"deadline", "deadline_monotonic", b"deadline_monotonic", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "knows_volumes", b"knows_volumes", "pid", b"pid", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "unhealthy", b"unhealthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic", "_pid", b"_pid", "_start_ticks", b"_start_ticks", "abandoned", b"abandoned", "cause", b"cause", "container_id", b"container_id", "deadline", b"deadline", "deadline_monotonic", b"deadline_monotonic", "ending", b"ending", "executor", b"executor", "executor_id", b"executor_id", "forced", b"forced", "framework_id", b"framework_id", "killed", b"killed", "knows_volumes", b"knows_volumes", "owner", b"owner", "pid", b"pid", "sandbox", b"sandbox", "start_ticks", b"start_ticks", "subscribed", b"subscribed", "unhealthy", b"unhealthy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__deadline_monotonic: _TypeAlias = _typing.Literal["deadline_monotonic"]  # noqa: Y015
     _WhichOneofArgType__deadline_monotonic: _TypeAlias = _typing.Literal["_deadline_monotonic", b"_deadline_monotonic"]  # noqa: Y015
@@ -211,6 +241,8 @@ class Task(_message.Message):
     GROUP_FIELD_NUMBER: _builtins.int
     UNHEALTHY_FIELD_NUMBER: _builtins.int
     ENDS_WITH_GROUP_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
+    ROLE_FIELD_NUMBER: _builtins.int
     container_id: _builtins.str
     launched: _builtins.float
     """Launch time as Unix time, for display."""
@@ -227,6 +259,8 @@ class Task(_message.Message):
     """The failure message, if a health check is killing the task."""
     ends_with_group: _builtins.bool
     """The task is being killed because another task in its group failed or was killed."""
+    role: _builtins.str
+    """The role that it was launched in. Empty in records of 0.2.0 and earlier."""
     @_builtins.property
     def framework_id(self) -> _types_pb2.FrameworkID: ...
     @_builtins.property
@@ -235,6 +269,10 @@ class Task(_message.Message):
     def status(self) -> _types_pb2.TaskStatus: ...
     @_builtins.property
     def kill(self) -> _types_pb2.KillPolicy: ...
+    @_builtins.property
+    def owner(self) -> Global___Owner:
+        """As in Container, whose record may be deleted first."""
+
     def __init__(
         self,
         *,
@@ -252,10 +290,12 @@ class Task(_message.Message):
         group: _builtins.str = ...,
         unhealthy: _builtins.str = ...,
         ends_with_group: _builtins.bool = ...,
+        owner: Global___Owner | None = ...,
+        role: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "framework_id", b"framework_id", "info", b"info", "kill", b"kill", "kill_reason", b"kill_reason", "launched_monotonic", b"launched_monotonic", "status", b"status"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "framework_id", b"framework_id", "info", b"info", "kill", b"kill", "kill_reason", b"kill_reason", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "status", b"status"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "container_id", b"container_id", "delivered", b"delivered", "ends_with_group", b"ends_with_group", "framework_id", b"framework_id", "group", b"group", "info", b"info", "kill", b"kill", "kill_message", b"kill_message", "kill_reason", b"kill_reason", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "state", b"state", "status", b"status", "unhealthy", b"unhealthy"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason", "_launched_monotonic", b"_launched_monotonic", "container_id", b"container_id", "delivered", b"delivered", "ends_with_group", b"ends_with_group", "framework_id", b"framework_id", "group", b"group", "info", b"info", "kill", b"kill", "kill_message", b"kill_message", "kill_reason", b"kill_reason", "launched", b"launched", "launched_monotonic", b"launched_monotonic", "owner", b"owner", "role", b"role", "state", b"state", "status", b"status", "unhealthy", b"unhealthy"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__kill_reason: _TypeAlias = _typing.Literal["kill_reason"]  # noqa: Y015
     _WhichOneofArgType__kill_reason: _TypeAlias = _typing.Literal["_kill_reason", b"_kill_reason"]  # noqa: Y015

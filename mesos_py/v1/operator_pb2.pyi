@@ -16,6 +16,7 @@ from mesos_py.v1 import maintenance_pb2 as _maintenance_pb2
 from mesos_py.v1 import plan_pb2 as _plan_pb2
 from mesos_py.v1 import quota_pb2 as _quota_pb2
 from mesos_py.v1 import scheduler_pb2 as _scheduler_pb2
+from mesos_py.v1 import security_pb2 as _security_pb2
 from mesos_py.v1 import types_pb2 as _types_pb2
 import builtins as _builtins
 import sys
@@ -86,6 +87,8 @@ class Call(_message.Message):
         GET_PLAN_STATUS: Call._Type.ValueType  # 1005
         CHECK_PLAN: Call._Type.ValueType  # 1006
         APPLY_PLAN: Call._Type.ValueType  # 1007
+        GET_SECURITY_POLICY: Call._Type.ValueType  # 1008
+        APPLY_SECURITY_POLICY: Call._Type.ValueType  # 1009
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Call.Type.ValueType  # 0
@@ -136,6 +139,8 @@ class Call(_message.Message):
     GET_PLAN_STATUS: Call.Type.ValueType  # 1005
     CHECK_PLAN: Call.Type.ValueType  # 1006
     APPLY_PLAN: Call.Type.ValueType  # 1007
+    GET_SECURITY_POLICY: Call.Type.ValueType  # 1008
+    APPLY_SECURITY_POLICY: Call.Type.ValueType  # 1009
 
     @_typing.final
     class UpdateRoles(_message.Message):
@@ -735,6 +740,7 @@ class Call(_message.Message):
     GET_PLAN_FIELD_NUMBER: _builtins.int
     CHECK_PLAN_FIELD_NUMBER: _builtins.int
     APPLY_PLAN_FIELD_NUMBER: _builtins.int
+    APPLY_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     type: Global___Call.Type.ValueType
     @_builtins.property
     def set_logging_level(self) -> Global___Call.SetLoggingLevel: ...
@@ -790,6 +796,8 @@ class Call(_message.Message):
     def check_plan(self) -> _plan_pb2.Proposal: ...
     @_builtins.property
     def apply_plan(self) -> _plan_pb2.Proposal: ...
+    @_builtins.property
+    def apply_security_policy(self) -> _security_pb2.Policy: ...
     def __init__(
         self,
         *,
@@ -821,10 +829,11 @@ class Call(_message.Message):
         get_plan: _plan_pb2.GetPlan | None = ...,
         check_plan: _plan_pb2.Proposal | None = ...,
         apply_plan: _plan_pb2.Proposal | None = ...,
+        apply_security_policy: _security_pb2.Policy | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_type", b"_type", "apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "create_volumes", b"create_volumes", "deactivate_agent", b"deactivate_agent", "destroy_volumes", b"destroy_volumes", "drain_agent", b"drain_agent", "explain", b"explain", "get_plan", b"get_plan", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "grow_volume", b"grow_volume", "kill_task", b"kill_task", "mark_agent_gone", b"mark_agent_gone", "reactivate_agent", b"reactivate_agent", "remove_quota", b"remove_quota", "reserve_resources", b"reserve_resources", "set_logging_level", b"set_logging_level", "set_quota", b"set_quota", "shrink_volume", b"shrink_volume", "start_maintenance", b"start_maintenance", "stop_maintenance", b"stop_maintenance", "teardown", b"teardown", "type", b"type", "unreserve_resources", b"unreserve_resources", "update_maintenance_schedule", b"update_maintenance_schedule", "update_quota", b"update_quota", "update_roles", b"update_roles", "update_weights", b"update_weights"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__type: _TypeAlias = _typing.Literal["type"]  # noqa: Y015
     _WhichOneofArgType__type: _TypeAlias = _typing.Literal["_type", b"_type"]  # noqa: Y015
@@ -867,6 +876,8 @@ class Response(_message.Message):
         GET_PLAN_STATUS: Response._Type.ValueType  # 1005
         CHECK_PLAN: Response._Type.ValueType  # 1006
         APPLY_PLAN: Response._Type.ValueType  # 1007
+        GET_SECURITY_POLICY: Response._Type.ValueType  # 1008
+        APPLY_SECURITY_POLICY: Response._Type.ValueType  # 1009
 
     class Type(_Type, metaclass=_TypeEnumTypeWrapper): ...
     UNKNOWN: Response.Type.ValueType  # 0
@@ -894,6 +905,8 @@ class Response(_message.Message):
     GET_PLAN_STATUS: Response.Type.ValueType  # 1005
     CHECK_PLAN: Response.Type.ValueType  # 1006
     APPLY_PLAN: Response.Type.ValueType  # 1007
+    GET_SECURITY_POLICY: Response.Type.ValueType  # 1008
+    APPLY_SECURITY_POLICY: Response.Type.ValueType  # 1009
 
     @_typing.final
     class GetHealth(_message.Message):
@@ -1036,6 +1049,8 @@ class Response(_message.Message):
             STATE_FIELD_NUMBER: _builtins.int
             UNREACHABLE_TIME_FIELD_NUMBER: _builtins.int
             RUNNING_TASKS_FIELD_NUMBER: _builtins.int
+            SECURITY_POLICY_FIELD_NUMBER: _builtins.int
+            SECURITY_POLICY_CURRENT_FIELD_NUMBER: _builtins.int
             active: _builtins.bool
             version: _builtins.str
             pid: _builtins.str
@@ -1045,6 +1060,8 @@ class Response(_message.Message):
             registry, but not yet re-registered with this leader).
             """
             running_tasks: _builtins.int
+            security_policy_current: _builtins.bool
+            """Whether that is the leader's policy. Unset if the leader has no ACLs or cannot tell."""
             @_builtins.property
             def agent_info(self) -> _types_pb2.AgentInfo: ...
             @_builtins.property
@@ -1063,6 +1080,10 @@ class Response(_message.Message):
             def drain_info(self) -> _types_pb2.DrainInfo: ...
             @_builtins.property
             def unreachable_time(self) -> _types_pb2.TimeInfo: ...
+            @_builtins.property
+            def security_policy(self) -> _security_pb2.Status:
+                """The policy that the agent last reported. Unset if it is older than this feature."""
+
             def __init__(
                 self,
                 *,
@@ -1081,19 +1102,25 @@ class Response(_message.Message):
                 state: _builtins.str = ...,
                 unreachable_time: _types_pb2.TimeInfo | None = ...,
                 running_tasks: _builtins.int = ...,
+                security_policy: _security_pb2.Status | None = ...,
+                security_policy_current: _builtins.bool | None = ...,
             ) -> None: ...
-            _HasFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "agent_info", b"agent_info", "deactivated", b"deactivated", "drain_info", b"drain_info", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "unreachable_time", b"unreachable_time"]  # noqa: Y015
+            _HasFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "agent_info", b"agent_info", "deactivated", b"deactivated", "drain_info", b"drain_info", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "unreachable_time", b"unreachable_time"]  # noqa: Y015
             def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "capabilities", b"capabilities", "deactivated", b"deactivated", "drain_info", b"drain_info", "offered_resources", b"offered_resources", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated", "_pid", b"_pid", "_security_policy_current", b"_security_policy_current", "active", b"active", "agent_info", b"agent_info", "allocated_resources", b"allocated_resources", "capabilities", b"capabilities", "deactivated", b"deactivated", "drain_info", b"drain_info", "offered_resources", b"offered_resources", "pid", b"pid", "registered_time", b"registered_time", "reregistered_time", b"reregistered_time", "running_tasks", b"running_tasks", "security_policy", b"security_policy", "security_policy_current", b"security_policy_current", "state", b"state", "total_resources", b"total_resources", "unreachable_time", b"unreachable_time", "version", b"version"]  # noqa: Y015
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             _WhichOneofReturnType__deactivated: _TypeAlias = _typing.Literal["deactivated"]  # noqa: Y015
             _WhichOneofArgType__deactivated: _TypeAlias = _typing.Literal["_deactivated", b"_deactivated"]  # noqa: Y015
             _WhichOneofReturnType__pid: _TypeAlias = _typing.Literal["pid"]  # noqa: Y015
             _WhichOneofArgType__pid: _TypeAlias = _typing.Literal["_pid", b"_pid"]  # noqa: Y015
+            _WhichOneofReturnType__security_policy_current: _TypeAlias = _typing.Literal["security_policy_current"]  # noqa: Y015
+            _WhichOneofArgType__security_policy_current: _TypeAlias = _typing.Literal["_security_policy_current", b"_security_policy_current"]  # noqa: Y015
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__deactivated) -> _WhichOneofReturnType__deactivated | None: ...
             @_typing.overload
             def WhichOneof(self, oneof_group: _WhichOneofArgType__pid) -> _WhichOneofReturnType__pid | None: ...
+            @_typing.overload
+            def WhichOneof(self, oneof_group: _WhichOneofArgType__security_policy_current) -> _WhichOneofReturnType__security_policy_current | None: ...
 
         AGENTS_FIELD_NUMBER: _builtins.int
         RECOVERED_AGENTS_FIELD_NUMBER: _builtins.int
@@ -1720,6 +1747,8 @@ class Response(_message.Message):
     GET_PLAN_STATUS_FIELD_NUMBER: _builtins.int
     CHECK_PLAN_FIELD_NUMBER: _builtins.int
     APPLY_PLAN_FIELD_NUMBER: _builtins.int
+    GET_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
+    APPLY_SECURITY_POLICY_FIELD_NUMBER: _builtins.int
     type: Global___Response.Type.ValueType
     @_builtins.property
     def get_health(self) -> Global___Response.GetHealth: ...
@@ -1767,6 +1796,10 @@ class Response(_message.Message):
     def check_plan(self) -> _plan_pb2.Review: ...
     @_builtins.property
     def apply_plan(self) -> _plan_pb2.Review: ...
+    @_builtins.property
+    def get_security_policy(self) -> _security_pb2.Summary: ...
+    @_builtins.property
+    def apply_security_policy(self) -> _security_pb2.Summary: ...
     def __init__(
         self,
         *,
@@ -1794,10 +1827,12 @@ class Response(_message.Message):
         get_plan_status: _plan_pb2.Status | None = ...,
         check_plan: _plan_pb2.Review | None = ...,
         apply_plan: _plan_pb2.Review | None = ...,
+        get_security_policy: _security_pb2.Summary | None = ...,
+        apply_security_policy: _security_pb2.Summary | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_state", b"get_state", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_version", b"get_version", "get_weights", b"get_weights"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_state", b"get_state", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["apply_plan", b"apply_plan", "apply_security_policy", b"apply_security_policy", "check_plan", b"check_plan", "explain", b"explain", "get_agents", b"get_agents", "get_executors", b"get_executors", "get_flags", b"get_flags", "get_frameworks", b"get_frameworks", "get_health", b"get_health", "get_logging_level", b"get_logging_level", "get_maintenance_schedule", b"get_maintenance_schedule", "get_maintenance_status", b"get_maintenance_status", "get_master", b"get_master", "get_metrics", b"get_metrics", "get_operations", b"get_operations", "get_plan", b"get_plan", "get_plan_status", b"get_plan_status", "get_quota", b"get_quota", "get_roles", b"get_roles", "get_security_policy", b"get_security_policy", "get_state", b"get_state", "get_tasks", b"get_tasks", "get_usage", b"get_usage", "get_version", b"get_version", "get_weights", b"get_weights", "type", b"type"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -82,22 +82,34 @@ class Owner(_message.Message):
 
     PRINCIPAL_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    ENDED_FIELD_NUMBER: _builtins.int
     principal: _builtins.str
+    user: _builtins.str
+    """FrameworkInfo.user of the first subscription. Unset in records of 0.2.0."""
     @_builtins.property
     def since(self) -> _types_pb2.TimeInfo:
         """When the ID was first used, to expire the records of frameworks that never return."""
+
+    @_builtins.property
+    def ended(self) -> _types_pb2.TimeInfo:
+        """When the framework was removed. The record stays, so that no other principal reuses the ID."""
 
     def __init__(
         self,
         *,
         principal: _builtins.str = ...,
         since: _types_pb2.TimeInfo | None = ...,
+        user: _builtins.str | None = ...,
+        ended: _types_pb2.TimeInfo | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["since", b"since"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_user", b"_user", "ended", b"ended", "since", b"since", "user", b"user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["principal", b"principal", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_user", b"_user", "ended", b"ended", "principal", b"principal", "since", b"since", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__user: _TypeAlias = _typing.Literal["user"]  # noqa: Y015
+    _WhichOneofArgType__user: _TypeAlias = _typing.Literal["_user", b"_user"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__user) -> _WhichOneofReturnType__user | None: ...
 
 Global___Owner: _TypeAlias = Owner  # noqa: Y015
 

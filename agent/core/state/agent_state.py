@@ -380,16 +380,20 @@ class AgentState:
     def framework(self, info: pb.FrameworkInfo) -> Framework:
         """Add or update the framework that `info` describes, and return its record."""
         known = self.frameworks.get(info.id.value)
-        if known is not None:
-            if known.info != info:
-                known.update(info)
-                self.journal.framework(info)
+        if known is None:
+            for framework_id in self.frameworks.keys() - self.used_frameworks():
+                del self.frameworks[framework_id]
+                self.journal.remove(Kind.FRAMEWORK, (framework_id,))
+        elif known.info == info:
             return known
-        used = self.used_frameworks()
-        for framework_id in self.frameworks.keys() - used:
-            del self.frameworks[framework_id]
-            self.journal.remove(Kind.FRAMEWORK, (framework_id,))
+        else:
+            for executor in self.executors.values():
+                if executor.key[0] == known.framework_id and not executor.abandoned:
+                    executor.framework.update(info)
         self.journal.framework(info)
+        if known is not None and known.owner == (info.user, info.principal):
+            known.update(info)
+            return known
         framework = self.frameworks[info.id.value] = Framework(info)
         return framework
 

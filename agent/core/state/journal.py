@@ -159,12 +159,19 @@ def _container(executor: Executor) -> bytes:
         abandoned=executor.abandoned,
         knows_volumes=executor.knows_volumes,
     )
+    _set_owner(record.owner, executor)
     record.framework_id.value, record.executor_id.value = executor.key
     if executor.info is not None:
         record.executor.CopyFrom(executor.info)
     if executor.cause is not None:
         record.cause.CopyFrom(_cause(executor.cause))
     return record.SerializeToString()
+
+
+def _set_owner(record: checkpoint_pb2.Owner, executor: Executor) -> None:
+    if (owner := executor.framework.owner) is not None:
+        # Assigning even empty strings marks the message as present.
+        record.user, record.principal = owner
 
 
 def _cause(cause: Cause) -> checkpoint_pb2.Cause:
@@ -184,10 +191,12 @@ def _task(task: Task) -> bytes:
         launched_monotonic=task.launched.monotonic_s,
         state=task.state,
         delivered=task.delivered,
+        role=task.role,
         group=task.group,
         unhealthy=task.unhealthy,
         ends_with_group=task.ends_with_group,
     )
+    _set_owner(record.owner, task.executor)
     record.framework_id.value = task.key[0]
     record.info.CopyFrom(task.info)
     if task.status is not None:

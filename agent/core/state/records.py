@@ -74,17 +74,31 @@ def _signal_name(number: int) -> str:
         return str(number)  # a real-time signal
 
 
+class Owner(NamedTuple):
+    """The user and principal under which a framework's launches were authorized."""
+
+    user: str
+    principal: str
+
+
 class Framework:
-    """A framework that has tasks or unacknowledged updates here."""
+    """A framework that has tasks or unacknowledged updates here.
 
-    __slots__ = ("framework_id", "info", "partition_aware", "reports_killing")
+    Its `owner` never changes, because containers take their user from it. If the ID returns with
+    another owner, it gets a new record, and existing containers keep this one.
+    """
 
-    def __init__(self, info: pb.FrameworkInfo) -> None:
+    __slots__ = ("framework_id", "info", "owner", "partition_aware", "reports_killing")
+
+    def __init__(self, info: pb.FrameworkInfo, *, owner_known: bool = True) -> None:
         self.framework_id = info.id.value
+        # None if it was lost with a corrupt checkpoint record.
+        self.owner: Final = Owner(info.user, info.principal) if owner_known else None
         self.update(info)
 
     def update(self, info: pb.FrameworkInfo) -> None:
-        self.info = info
+        """Replace `info`, except for its user and principal."""
+        self.info = info if self.owner is None else owned_by(info, self.owner)
         types = {capability.type for capability in info.capabilities}
         self.partition_aware = pb.FrameworkInfo.Capability.PARTITION_AWARE in types
         self.reports_killing = pb.FrameworkInfo.Capability.TASK_KILLING_STATE in types
@@ -92,6 +106,18 @@ class Framework:
     def lost_or(self, state: State) -> State:
         """Return `state` for a partition-aware framework, otherwise TASK_LOST."""
         return state if self.partition_aware else pb.TASK_LOST
+
+
+def owned_by(info: pb.FrameworkInfo, owner: Owner) -> pb.FrameworkInfo:
+    """Return `info`, or a copy of it, with the user and principal of `owner`."""
+    if (info.user, info.principal) == owner:
+        return info
+    copy = pb.FrameworkInfo()
+    copy.CopyFrom(info)
+    copy.user, copy.principal = owner
+    if not owner.principal:
+        copy.ClearField("principal")
+    return copy
 
 
 class Cause(NamedTuple):
@@ -125,6 +151,8 @@ class Task:
     executor: Executor
     launched: Now
     state: State = pb.TASK_STAGING
+    # Fixed at launch, because the framework can change its roles.
+    role: str = ""
     status: pb.TaskStatus | None = None
     # Cached template for agent-generated statuses.
     status_template: pb.TaskStatus | None = None
@@ -332,7 +360,7 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
         state=task.state,
         resources=info.resources,
         launched_time=task.launched.wall_s,
-        allocation_role=role_of(info, task.executor.framework),
+        allocation_role=task.role or role_of(info, task.executor.framework),
     )
     if task.executor.custom:
         message.executor_id.value = task.executor.key[1]
@@ -342,8 +370,9 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
     for name, limit in info.limits.items():
         message.limits[name].CopyFrom(limit)
     redact(message)
-    if info.command.user:
-        message.user = info.command.user
+    # The executor may have exited, so the master cannot look its user up.
+    if user := info.command.user or info.executor.command.user:
+        message.user = user
     if info.short:
         message.short = True
     if info.HasField("revocation_cost"):

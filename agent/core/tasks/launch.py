@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from agent.core.resources import volumes
 from agent.core.state.agent_state import AgentState
-from agent.core.state.effects import ContainerSpec, ExecutorKey, TaskKey
-from agent.core.state.records import Executor, Exit, Framework, Reason, State, Task
+from agent.core.state.effects import ContainerSpec, TaskKey
+from agent.core.state.records import Executor, Exit, Framework, Reason, State, Task, role_of
 from agent.core.state.volume_mounts import mounts_in
 from agent.core.tasks import check_schedule, environment, executors
 from agent.core.tasks.validation import unsupported_feature
@@ -140,7 +140,7 @@ def _run_in_executor(
     if not info.executor.HasField("framework_id"):
         # As in Mesos, executors can rely on this field.
         info.executor.framework_id.value = key[0]
-    executor = _running(s, (key[0], executor_id), info.executor)
+    executor = _running(s, framework, info.executor)
     resources = Resources.from_proto("resources", info.resources)
     if executor is None:
         _refuse_unsupported(s, info)
@@ -152,8 +152,9 @@ def _run_in_executor(
         executors.deliver(s, executor, [task], now)
 
 
-def _running(s: AgentState, key: ExecutorKey, info: pb.ExecutorInfo) -> Executor | None:
+def _running(s: AgentState, framework: Framework, info: pb.ExecutorInfo) -> Executor | None:
     """Return the running executor that can take the tasks, or None if one must be started."""
+    key = (framework.framework_id, info.executor_id.value)
     executor = s.executors.get(key)
     if executor is None:
         return None
@@ -168,6 +169,10 @@ def _running(s: AgentState, key: ExecutorKey, info: pb.ExecutorInfo) -> Executor
         )
     if not same_executor(executor.info, info):
         raise InvalidValue("executor", key[1], "differs from the executor that runs under this id")
+    # The master authorized the framework's present user, but the tasks would get the executor's.
+    if not info.command.user and executor.framework.info.user != framework.info.user:
+        reason = f"was started for a user other than {framework.info.user!r}; use a new executor"
+        raise InvalidValue("executor", key[1], reason)
     return executor
 
 
@@ -253,7 +258,7 @@ def _start_group(
         if executor_info.type == pb.ExecutorInfo.DEFAULT:
             check_schedule.require_checks(info)
         found.append(Resources.from_proto("resources", info.resources))
-    executor = _running(s, (framework.framework_id, executor_id), executor_info)
+    executor = _running(s, framework, executor_info)
     if executor is None:
         if executor_id not in {each.value for each in event.new_executors}:
             # The executor exited while the launch was in flight, and its resources were freed.
@@ -303,7 +308,7 @@ def _executor(
 
 
 def _task(s: AgentState, key: TaskKey, info: pb.TaskInfo, executor: Executor, now: Now) -> Task:
-    task = Task(key, info, executor, now)
+    task = Task(key, info, executor, now, role=role_of(info, executor.framework))
     executor.tasks[key[1]] = task
     s.tasks[key] = task
     s.journal.task(task)

@@ -195,8 +195,7 @@ def parent_context(s: AgentState, executor: Executor) -> ParentContext:
     else:
         found, command = environment.for_command(s, executor, first), first.command
     has_info = executor.info is not None or first.HasField("command")
-    by_framework = s.frameworks.get(executor.key[0]) is executor.framework
-    if not has_info or not (command.user or by_framework):
+    if not has_info or (not command.user and executor.framework.owner is None):
         text = "its user is not known: its checkpoint record was damaged"
         raise InvalidValue("container_id.parent", executor.container_id, text)
     return ParentContext(

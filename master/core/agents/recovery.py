@@ -14,7 +14,6 @@ from google.protobuf.message import DecodeError
 
 from master.core.agents import liveness, registry_record
 from master.core.roles.policies import read_role
-from master.core.state import owners
 from master.core.state.cluster import Cluster
 from master.core.state.machines import Machines
 from master.core.state.records import ExpectedAgent, Recovery
@@ -25,6 +24,7 @@ from master.core.state.registry import (
     PLAN,
     PLAN_CLOCK,
     ROLE,
+    SECURITY_POLICY,
     WEIGHT,
 )
 from mesos_py.allocation import PolicyChanged
@@ -34,6 +34,7 @@ from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, check_weight
 from mesos_py.resources import Resources
 from mesos_py.v1 import registry_pb2 as reg
+from mesos_py.v1 import security_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.plan_pb2 import Revision
 
@@ -57,7 +58,7 @@ def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
     c.machines = c.latest_machines = Machines(c.registry.read(MAINTENANCE, reg.Maintenance()))
     _restore_policies(c)
     _restore_agents(c, found, now)
-    owners.prune(c.registry, now)
+    c.owners.restore(now)
     _pause_offers(c, now)
 
 
@@ -81,6 +82,8 @@ def _read(key: str, value: bytes) -> reg.Agent | None:
     elif key.startswith(PLAN):
         if key != f"{PLAN}{Revision.FromString(value).version}":
             raise InvalidValue("key", key, "does not match the version of the plan")
+    elif key == SECURITY_POLICY:
+        security_pb2.Revision.FromString(value)
     elif key == PLAN_CLOCK:
         pb.TimeInfo.FromString(value)
     elif key == MAINTENANCE:

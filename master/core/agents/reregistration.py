@@ -7,9 +7,9 @@ until the agent has reconciled them.
 from __future__ import annotations
 
 import math
-from dataclasses import dataclass, field
-from typing import TypeAlias
 
+from master.core.agents import ownership
+from master.core.agents.report import Key, Report, container_of
 from master.core.frameworks.framework_lifecycle import failover_s, send_shutdown
 from master.core.offers import operation_status
 from master.core.state.cluster import Cluster
@@ -19,10 +19,8 @@ from master.core.tasks import kills, master_updates
 from master.core.tasks.reconcile import resend_terminal_state
 from master.core.validation.framework_checks import checked_roles
 from mesos_py.base.clock import Now
-from mesos_py.base.ids import check_id
-from mesos_py.errors import InvalidValue, MesosPyError, shortened
+from mesos_py.errors import MesosPyError
 from mesos_py.model.task_states import (
-    REPORTED,
     TASK_DROPPED,
     TASK_GONE,
     TASK_LOST,
@@ -37,51 +35,6 @@ from mesos_py.security.redaction import redacted
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-
-# (framework_id, task_id) or (framework_id, executor_id)
-Key: TypeAlias = tuple[str, str]
-
-
-@dataclass(slots=True)
-class Report:
-    """The validated state reported by an agent, keyed by ID. For duplicates the first wins."""
-
-    tasks: dict[Key, tuple[pb.Task, Resources]] = field(default_factory=dict)
-    executors: dict[Key, tuple[pb.ExecutorInfo, Resources]] = field(default_factory=dict)
-    frameworks: dict[str, pb.FrameworkInfo] = field(default_factory=dict)
-    operations: list[pb.Operation] = field(default_factory=list)
-    # Operation UUID -> reason that the agent did not apply it.
-    not_done: dict[bytes, str] = field(default_factory=dict)
-
-
-def parse_report(call: agent_pb2.Call.Register, amount: Resources) -> Report:
-    """Parse an agent's report, normalizing volumes to match its total resources `amount`.
-
-    Raises InvalidValue for invalid IDs, states or resources.
-    """
-    # Slicing a repeated field is faster than iterating over it.
-    report = Report()
-    for info in call.frameworks[:]:
-        framework_id = check_id("frameworks.id", info.id.value)
-        report.frameworks.setdefault(framework_id, info)
-    for item in call.tasks[:]:
-        framework_id = check_id("tasks.framework_id", item.framework_id.value)
-        task_id = check_id("tasks.task_id", item.task_id.value)
-        if item.state not in REPORTED or item.status_update_state not in REPORTED:
-            raise InvalidValue("tasks.state", item.state, "is not a state that an agent may report")
-        resources = Resources.from_proto("tasks.resources", item.resources[:])
-        resources = with_volumes_as(amount, resources)
-        report.tasks.setdefault((framework_id, task_id), (item, resources))
-    for executor in call.executors[:]:
-        framework_id = check_id("executors.framework_id", executor.framework_id.value)
-        executor_id = check_id("executors.executor_id", executor.executor_id.value)
-        resources = Resources.from_proto("executors.resources", executor.resources)
-        resources = with_volumes_as(amount, resources)
-        report.executors.setdefault((framework_id, executor_id), (executor, resources))
-    report.operations = call.operations[:]
-    for operation in call.not_done[:]:
-        report.not_done[operation.uuid.value] = shortened(operation.latest_status.message)
-    return report
 
 
 def charges(
@@ -155,6 +108,7 @@ def merge_report(c: Cluster, agent: Agent, report: Report, announce: bool, now: 
     held = {(h.framework_id, h.kind, h.name): h for h in c.ledger.allocations(agent.agent_id)}
     # put_agent has already released lingering holders that are absent from the report.
     c.forget_lingering(agent.agent_id)
+    ownership.remove_foreign(c, agent, report, held)
     _merge_frameworks(c, agent, report, now)
     operation_status.merge_report(c, agent, report.operations, report.not_done, now)
     named = {key[0] for key in (*report.tasks, *report.executors)}.union(report.frameworks)
@@ -170,7 +124,7 @@ def merge_report(c: Cluster, agent: Agent, report: Report, announce: bool, now: 
     for framework_id in sorted(ended):
         send_shutdown(c, agent, framework_id)
     _merge_executors(c, agent, report, held)
-    for (framework_id, task_id), (item, resources) in report.tasks.items():
+    for (framework_id, task_id), (item, _) in report.tasks.items():
         framework = c.frameworks.get(framework_id)
         if framework is None:
             continue
@@ -181,7 +135,7 @@ def merge_report(c: Cluster, agent: Agent, report: Report, announce: bool, now: 
         else:
             if charged is not None:
                 item.allocation_role, item.short = charged.role, charged.short
-            _merge_task(c, agent, framework, item, resources, announce, now)
+            _merge_task(c, agent, framework, report, task_id, announce, now)
     if announce:
         _mark_unreported_gone(c, agent, now)
     _reconcile_missing(c, agent, report, now)
@@ -202,6 +156,10 @@ def _merge_frameworks(c: Cluster, agent: Agent, report: Report, now: Now) -> Non
             continue
         copy = pb.FrameworkInfo()
         copy.CopyFrom(info)
+        if (user := c.owners.user_of(framework_id)) is not None:
+            copy.user = user
+        if c.options.authenticate_frameworks and (owner := c.owners.get(framework_id)) is not None:
+            copy.principal = owner.principal
         try:
             roles = checked_roles(copy)
         except MesosPyError as error:
@@ -236,7 +194,13 @@ def _merge_executors(
             holder = held.get((framework_id, "executor", executor_id))
             role = holder.role if holder is not None else "*"
             framework.executors[agent.agent_id, executor_id] = Executor(
-                framework_id, agent.agent_id, executor_id, role, redacted(info), resources
+                framework_id,
+                agent.agent_id,
+                executor_id,
+                role,
+                redacted(info),
+                resources,
+                report.earlier_user((framework_id, executor_id), framework.info.user),
             )
         executor = framework.executors[agent.agent_id, executor_id]
         charged = c.ledger.allocation(agent.agent_id, executor.holder)
@@ -268,12 +232,12 @@ def _merge_task(
     c: Cluster,
     agent: Agent,
     framework: Framework,
-    item: pb.Task,
-    resources: Resources,
+    report: Report,
+    task_id: str,
     announce: bool,
     now: Now,
 ) -> None:
-    task_id = item.task_id.value
+    item, resources = report.tasks[framework.framework_id, task_id]
     task = framework.find(task_id)
     uuid = item.status_update_uuid
     if (
@@ -290,7 +254,7 @@ def _merge_task(
             task.role, task.resources = item.allocation_role or "*", resources
             task.short = item.short
     if task is None:
-        task = _new_task(agent, framework, item, resources, now)
+        task = _new_task(agent, framework, report, task_id, now)
     c.clear_unreachable(framework, task_id)
     if c.observer is not None and framework.tasks.get(task_id) is not task:
         c.observer.task_added(task)
@@ -356,11 +320,14 @@ def _adopt_state(task: Task, state: pb.TaskState.ValueType) -> bool:
     return True
 
 
-def _new_task(
-    agent: Agent, framework: Framework, item: pb.Task, resources: Resources, now: Now
-) -> Task:
+def _new_task(agent: Agent, framework: Framework, report: Report, task_id: str, now: Now) -> Task:
+    item, resources = report.tasks[framework.framework_id, task_id]
     executor = framework.executors.get((agent.agent_id, item.executor_id.value))
-    user = item.user or (executor.info.command.user if executor is not None else "")
+    user = (
+        item.user
+        or (executor.info.command.user if executor is not None else "")
+        or report.earlier_user(container_of(item), framework.info.user)
+    )
     task = Task(
         framework_id=item.framework_id.value,
         task_id=item.task_id.value,

@@ -5,7 +5,8 @@ from __future__ import annotations
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework
 from mesos_py.base.clock import Now
-from mesos_py.errors import NotFound
+from mesos_py.errors import Forbidden, NotFound
+from mesos_py.security.authorization.actions import Action
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
@@ -19,6 +20,17 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
         error = NotFound("agent", call.agent_id.value, f"{why}; the message is lost")
         c.refuse_call(framework, sched.Call.MESSAGE, error, now)
         return
+    executor = framework.executors.get((agent.agent_id, call.executor_id.value))
+    try:
+        if executor is not None:
+            # A message can make an executor run anything as its user.
+            framework.caller.require(Action.RUN_TASKS, framework.user_of(executor))
+        elif c.lingers(agent.agent_id, framework.framework_id, "executor", call.executor_id.value):
+            # It belongs to a removed framework that had this ID.
+            raise NotFound("executor", call.executor_id.value, f"not on agent {agent.agent_id!r}")
+    except (Forbidden, NotFound) as refusal:
+        c.refuse_call(framework, sched.Call.MESSAGE, refusal, now)
+        return
     command = agent_pb2.Event.ExecutorMessage(
         framework_id=pb.FrameworkID(value=framework.framework_id),
         executor_id=call.executor_id,
@@ -30,6 +42,11 @@ def to_executor(c: Cluster, framework: Framework, call: sched.Call.Message, now:
 
 def from_executor(c: Cluster, agent: Agent, call: agent_pb2.Call.ExecutorMessage) -> None:
     framework = c.frameworks.get(call.framework_id.value)
+    if framework is not None and c.lingers(
+        agent.agent_id, framework.framework_id, "executor", call.executor_id.value
+    ):
+        c.drop("message-of-earlier-owner", framework=framework.framework_id)
+        return
     message = sched.Event.Message(
         agent_id=pb.AgentID(value=agent.agent_id),
         executor_id=call.executor_id,

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from master.core.frameworks import standbys
 from master.core.offers import inverse_offers, offer_lifecycle, operation_status, revocation
 from master.core.roles import guarantees, needs, plans
-from master.core.state import owners
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Framework, StreamAttempt
 from master.core.tasks import master_updates
@@ -45,7 +45,7 @@ Capability = pb.FrameworkInfo.Capability
 
 def subscribe(c: Cluster, link: int, call: sched.Call, now: Now) -> None:
     """Handle SUBSCRIBE: reply with SUBSCRIBED or STANDBY, or with ERROR and close the stream."""
-    attempt = _attempt_of(call)
+    attempt = _attempt_of(call, c.caller(link))
     late = any(
         attempt.is_superseded_by(framework.stream_attempt) for framework in c.frameworks.values()
     )
@@ -85,8 +85,12 @@ def promote(c: Cluster, framework_id: str, now: Now) -> bool:
     return promoted
 
 
-def _attempt_of(call: sched.Call) -> StreamAttempt:
-    return StreamAttempt(call.subscribe.instance, call.subscribe.attempt)
+def _attempt_of(call: sched.Call, caller: Caller) -> StreamAttempt:
+    instance = call.subscribe.instance
+    if instance and caller.principal is not None:
+        # Clients choose the name, so one principal could otherwise supersede another's streams.
+        instance = f"{caller.principal}\0{instance}"
+    return StreamAttempt(instance, call.subscribe.attempt)
 
 
 def _reject(c: Cluster, link: int, error: MesosPyError) -> None:
@@ -158,13 +162,19 @@ def _validate(c: Cluster, call: sched.Call, caller: Caller) -> _Subscription:
     min_free = checked_min_free(info, roles)
     if framework_id:
         check_id("framework_info.id", framework_id)
+        adopts = permissions.authorize_takeover(c, caller, info)
         if framework_id in c.completed_frameworks:
             raise Refused(f"framework {framework_id}: Framework has been removed")
-        adopts = permissions.authorize_takeover(c, caller, info)
         if framework_id in c.frameworks:
             _keep_immutable_fields(info, c.frameworks[framework_id].info, adopts)
+        elif (user := c.owners.user_of(framework_id)) is not None:
+            info.user = user
+        else:
+            permissions.authorize_user(caller, info)
     elif subscribe.standby:
         raise InvalidValue("framework_info.id", "", "is required for a standby")
+    else:
+        permissions.authorize_user(caller, info)
     return _Subscription(info, roles, suppressed, allowed, min_free)
 
 
@@ -193,8 +203,10 @@ def _admit(
         framework.reregistered = now
         framework.recovered = False
     framework.link = link
+    if (asked := call.subscribe.framework_info.user) != info.user:
+        c.drop("framework-user-kept", framework=framework_id, user=info.user, ignored=asked)
     _record_caller(c, framework, c.caller(link), subscription, now)
-    attempt = _attempt_of(call)
+    attempt = _attempt_of(call, framework.caller)
     if not attempt.instance or attempt.instance != framework.stream_attempt.instance:
         needs.forget(framework)
     if attempt.instance != framework.stream_attempt.instance:
@@ -220,12 +232,17 @@ def _record_caller(
     c: Cluster, framework: Framework, caller: Caller, subscription: _Subscription, now: Now
 ) -> None:
     framework.caller = caller
-    if c.options.authenticate_frameworks and caller.principal is not None:
-        owners.record(c.registry, framework.framework_id, caller.principal, now)
     info, roles = subscription.info, subscription.roles
+    if c.options.authenticate_frameworks and caller.principal is not None:
+        c.owners.record(info, partial(_on_owner_durable, c, framework), now)
     caller.record(
         "subscribe", framework=framework.framework_id, name=info.name, user=info.user, roles=roles
     )
+
+
+def _on_owner_durable(c: Cluster, framework: Framework, now: Now) -> None:
+    if c.options.durable and c.frameworks.get(framework.framework_id) is framework:
+        c.publish_framework(framework, now)
 
 
 def _keep_immutable_fields(info: pb.FrameworkInfo, first: pb.FrameworkInfo, adopts: bool) -> None:
@@ -277,9 +294,9 @@ def apply_info(
     framework.set_info(info)
     framework.partition_aware = any(c.type == Capability.PARTITION_AWARE for c in info.capabilities)
     framework.suppressed = suppressed
-    other = set(framework.roles) != set(roles)
+    other = set(framework.allowed_roles) != set(roles)
     gone = set(framework.roles) - set(roles)
-    framework.roles = roles
+    framework.roles, framework.withdrawn_roles = roles, frozenset()
     if gone:
         stale = [o for o in framework.offers if c.offers[o].role in gone]
         offer_lifecycle.drop_all(c, stale, "the framework left the role", now, notify=True)
@@ -484,7 +501,7 @@ def remove(c: Cluster, framework: Framework, why: str, now: Now) -> None:
         c.framework_of_link.pop(framework.link, None)
         c.outbox.close(framework.link, f"the framework {why}")
         framework.link = None
-    owners.forget(c.registry, framework_id, now)
+    c.owners.end(framework_id, now)
     c.retire(framework)
     c.counters["frameworks_removed"] += 1
     c.allocator.tell(alloc.FrameworkRemoved(framework_id))

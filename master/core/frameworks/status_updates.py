@@ -69,6 +69,8 @@ def on_update(c: Cluster, agent: Agent, call: agent_pb2.Call.Update, now: Now) -
         if task.update_state in TERMINAL and state not in TERMINAL:
             # The framework has already seen a terminal state.
             drop_reason = "update-after-the-end"
+    elif framework_id in agent.reused_ids:
+        drop_reason = "update-of-earlier-owner"
     if drop_reason:
         c.drop(drop_reason, task=task_id, agent=agent.agent_id)
         _send_ack(c, agent, framework_id, task_id, uuid)

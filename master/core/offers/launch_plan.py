@@ -24,6 +24,7 @@ from mesos_py.errors import (
 from mesos_py.model.precedence import set_precedence
 from mesos_py.resources import Resources
 from mesos_py.resources.conversions import Conversion
+from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import authorize_task
 from mesos_py.security.redaction import redacted
 from mesos_py.v1 import types_pb2 as pb
@@ -59,6 +60,7 @@ class ValidTask:
 class LaunchPlan:
     """The claims, agent commands, errors and unused resources of one call on one agent."""
 
+    _role_authorized = False
     # Size of all task groups in the call, including rejected ones.
     _group_bytes = 0
     # Resources named by all operations, including rejected ones.
@@ -128,6 +130,7 @@ class LaunchPlan:
             text = f"the call's operations name {self._resource_count} resources"
             text = f"resources: {text}; the limit is {resource_operations.MAX_RESOURCES_PER_CALL}"
             raise TooLarge(text, field="resources")
+        self._authorize_role()
         operation_status.set_allocation_role(operation, self.role)
         waiting = self._waiting
         if operation.HasField("id"):
@@ -153,6 +156,11 @@ class LaunchPlan:
         self.conversions.append(conversion)
         self.commands.append(AgentCommand(operation=operation))
 
+    def _authorize_role(self) -> None:
+        if not self._role_authorized:
+            self.framework.caller.require(Action.REGISTER_FRAMEWORKS, self.role)
+            self._role_authorized = True
+
     def _roll_back(self, left: Resources, claims: int, tasks: int, executors: int) -> None:
         """Roll the plan back to the given numbers of claims, tasks and executors."""
         self.remaining = left
@@ -167,6 +175,7 @@ class LaunchPlan:
     ) -> ValidTask:
         """Authorize and validate a task without changing the plan. Raises MesosPyError."""
         framework, agent_id = self.framework, self.agent.agent_id
+        self._authorize_role()
         authorize_task(framework.caller, info, framework.info.user)
         checked = check_task(
             framework, info, agent_id, self.role, c.options.max_task_bytes, in_group=in_group
@@ -306,7 +315,7 @@ def _record_tasks(c: Cluster, plan: LaunchPlan) -> None:
             framework.task_users.add(framework.user_of(task))
     if framework.caller.policy.audit is not None:
         tasks = {task_id: framework.user_of(task) for task_id, task in plan.tasks.items()}
-        _audit(plan, "launch", tasks=tasks)
+        _audit(plan, "launch", role=plan.role, tasks=tasks)
     if c.observer is not None:
         for task in plan.tasks.values():
             c.observer.task_added(task)

@@ -91,7 +91,7 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
     for item in state.declared:
         what = f"need {item.name!r}" if item.name else "a need"
         role = item.role or next(iter(framework.roles), "")
-        if role not in framework.roles:
+        if role not in framework.roles or role in framework.withdrawn_roles:
             state.reductions.append(f"{what}: the framework no longer has the role {role!r}")
             continue
         resources = Resources.from_proto("requests.resources", item.resources)

@@ -12,6 +12,7 @@ from master.core.state.ledger import Holder
 from master.core.state.machines import Machines
 from master.core.state.observer import Observer
 from master.core.state.outbox import Decoder, EncodedOutbox, Outbox
+from master.core.state.owners import Owners
 from master.core.state.plans import Plans
 from master.core.state.records import (
     Admission,
@@ -23,6 +24,7 @@ from master.core.state.records import (
     NeedsState,
     Offer,
     OfferStats,
+    PolicyDistribution,
     Recovery,
     Standby,
     Tally,
@@ -142,6 +144,7 @@ class Cluster:
         # Increases with every leader term.
         self.epoch = epoch
         self.registry = Registry(outbox, durable=options.durable)
+        self.owners = Owners(self.registry)
         self.timers: Timers[tuple[str, str]] = Timers()
         # Connected agent -> time of its next ping, earliest first. One timer serves them all.
         self.pings: OrderedDict[str, float] = OrderedDict()
@@ -186,6 +189,7 @@ class Cluster:
         self.needs, self.guarantees = NeedsState(), GuaranteeThrottle()
         self.revocations = Revocations()
         self.plans = Plans()
+        self.security = PolicyDistribution()
         self.transactions = Transactions(f"{info.id}-{epoch}")
         # Pending registry writes for operator requests, by agent ID.
         self.pending_agent_changes: Counter[str] = Counter()
@@ -220,7 +224,8 @@ class Cluster:
     def new_framework_id(self) -> str:
         """Generate an unused ID; frameworks may choose their own IDs in the same format."""
         new_id = self.ids.framework_id()
-        while new_id in self.frameworks or new_id in self.completed_frameworks:
+        used = (self.frameworks, self.completed_frameworks, self.owners)
+        while any(new_id in each for each in used):
             new_id = self.ids.framework_id()
         return new_id
 
@@ -345,12 +350,14 @@ class Cluster:
     def publish_framework(self, framework: Framework, now: Now) -> None:
         """Publish the framework's current state to the allocator and the observer."""
         gpu = pb.FrameworkInfo.Capability.GPU_RESOURCES
+        # Tasks that start before their owner is durable could change hands in a failover.
+        is_owned = not self.owners.is_pending(framework.framework_id)
         row = FrameworkRow(
             framework_id=framework.framework_id,
             name=framework.info.name,
-            roles=framework.roles,
-            suppressed=framework.suppressed,
-            active=framework.connected and not framework.silent,
+            roles=framework.allowed_roles,
+            suppressed=framework.suppressed - framework.withdrawn_roles,
+            active=framework.connected and not framework.silent and is_owned,
             silent=framework.silent,
             gpu_capable=any(c.type == gpu for c in framework.info.capabilities),
             min_free=framework.min_free,

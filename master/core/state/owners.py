@@ -1,51 +1,93 @@
-"""Remember which principal owns each framework ID.
+"""Remember the principal and user of each framework ID.
 
-The owners are in the registry, because a new leader knows no frameworks until their agents return.
-In that interval anyone could otherwise subscribe with another principal's ID and tear it down.
+They are in the registry, because a new leader knows no frameworks until their agents return. In
+that interval anyone could otherwise subscribe with another principal's ID or change its user. The
+record outlives its framework, whose containers and sandboxes may still exist.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
+
+from google.protobuf.message import Message
 
 from master.core.state.registry import FRAMEWORK_OWNER, OWNERS, Registry
 from mesos_py.base.clock import Now
 from mesos_py.v1 import registry_pb2 as reg
+from mesos_py.v1 import types_pb2 as pb
 
 # Frameworks that vanish during a failover leave their records behind.
 MAX_OWNERS: Final = 100_000
+MAX_ENDED: Final = 10_000
 
 
-def owner_of(registry: Registry, framework_id: str) -> str | None:
-    """Return the principal that first subscribed with this ID, if one was recorded."""
-    record = registry.read(FRAMEWORK_OWNER + framework_id, reg.Owner())
-    return None if record is None else record.principal
+class Owners:
+    """The owner records of a registry."""
+
+    def __init__(self, registry: Registry) -> None:
+        self._registry = registry
+        # The keys of the records of removed frameworks, oldest first.
+        self._ended: dict[str, None] = {}
+
+    def __contains__(self, framework_id: str) -> bool:
+        return FRAMEWORK_OWNER + framework_id in self._registry
+
+    def get(self, framework_id: str) -> reg.Owner | None:
+        """Return the record of a framework, which may have been removed."""
+        return self._registry.read(FRAMEWORK_OWNER + framework_id, reg.Owner())
+
+    def user_of(self, framework_id: str) -> str | None:
+        """Return the recorded user of a framework that has not been removed."""
+        owner = self.get(framework_id)
+        if owner is None or owner.HasField("ended") or not owner.HasField("user"):
+            return None
+        return owner.user
+
+    def is_pending(self, framework_id: str) -> bool:
+        """Return whether a failover could still lose the framework's record."""
+        return not self._registry.is_durable(FRAMEWORK_OWNER + framework_id)
+
+    def record(self, info: pb.FrameworkInfo, on_durable: Callable[[Now], None], now: Now) -> None:
+        """Record the principal and user of an authorized subscription, unless they are known."""
+        if self.user_of(info.id.value) is not None:
+            return
+        key = FRAMEWORK_OWNER + info.id.value
+        self._ended.pop(key, None)
+        owner = reg.Owner(principal=info.principal, user=info.user, since=_time(now))
+        self._registry.write({OWNERS: reg.Owner(), key: owner}, on_durable, now)
+
+    def end(self, framework_id: str, now: Now) -> None:
+        """Mark the record of a removed framework, and drop the oldest beyond MAX_ENDED."""
+        if (owner := self.get(framework_id)) is None:
+            return
+        key = FRAMEWORK_OWNER + framework_id
+        owner.ended.CopyFrom(_time(now))
+        self._ended[key] = None
+        changes: dict[str, Message | None] = {key: owner}
+        if len(self._ended) > MAX_ENDED:
+            oldest = next(iter(self._ended))
+            del self._ended[oldest]
+            changes[oldest] = None
+        self._registry.write(changes, _noop, now)
+
+    def restore(self, now: Now) -> None:
+        """Index the stored records, and drop the oldest beyond MAX_OWNERS."""
+        ended: list[tuple[int, str]] = []
+        active: list[tuple[int, str]] = []
+        for key in self._registry.keys(FRAMEWORK_OWNER):
+            owner = self._registry.read(key, reg.Owner()) or reg.Owner()
+            if owner.HasField("ended"):
+                ended.append((owner.ended.nanoseconds, key))
+            else:
+                active.append((owner.since.nanoseconds, key))
+        self._ended = {key: None for _, key in sorted(ended)}
+        for _, key in sorted(active)[:-MAX_OWNERS]:
+            self._registry.write({key: None}, _noop, now)
 
 
-def record(registry: Registry, framework_id: str, principal: str, now: Now) -> None:
-    """Record the owner of an ID that has none."""
-    key = FRAMEWORK_OWNER + framework_id
-    if key not in registry:
-        owner = reg.Owner(principal=principal)
-        owner.since.nanoseconds = int(now.wall_s * 1e9)
-        registry.write({OWNERS: reg.Owner(), key: owner}, _noop, now)
-
-
-def forget(registry: Registry, framework_id: str, now: Now) -> None:
-    """Release the ID of a removed framework."""
-    if (key := FRAMEWORK_OWNER + framework_id) in registry:
-        registry.write({key: None}, _noop, now)
-
-
-def prune(registry: Registry, now: Now) -> None:
-    """Drop the oldest records beyond MAX_OWNERS."""
-    keys = list(registry.keys(FRAMEWORK_OWNER))
-    if len(keys) > MAX_OWNERS:
-        keys.sort(
-            key=lambda key: (registry.read(key, reg.Owner()) or reg.Owner()).since.nanoseconds
-        )
-        for key in keys[:-MAX_OWNERS]:
-            registry.write({key: None}, _noop, now)
+def _time(now: Now) -> pb.TimeInfo:
+    return pb.TimeInfo(nanoseconds=int(now.wall_s * 1e9))
 
 
 def _noop(now: Now) -> None:

@@ -7,7 +7,7 @@ these and never reuses one.
 from __future__ import annotations
 
 import math
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Sequence
 from dataclasses import InitVar, dataclass, field
 from typing import Final, NamedTuple, TypeAlias
@@ -25,7 +25,7 @@ from mesos_py.resources import Resources
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.security.redaction import redact
-from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import agent_pb2, security_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.maintenance_pb2 import InverseOfferStatus
@@ -127,6 +127,8 @@ class Executor:
     role: str
     info: pb.ExecutorInfo
     resources: Resources
+    # Set if the framework had another user when it launched the executor.
+    user: str = ""
 
     @property
     def holder(self) -> Holder:
@@ -289,6 +291,8 @@ class Framework:
     link: int | None = None
     # The scheduler that subscribed last.
     caller: Caller = UNRESTRICTED
+    # The roles that the ACLs no longer allow it. It keeps its tasks in them, and gets nothing new.
+    withdrawn_roles: frozenset[str] = frozenset()
     # Some of the users, other than `info.user`, that its tasks were launched as.
     task_users: set[str] = field(default_factory=set)
     # None before its first offer.
@@ -346,6 +350,10 @@ class Framework:
         return self.link is not None
 
     @property
+    def allowed_roles(self) -> tuple[str, ...]:
+        return tuple(role for role in self.roles if role not in self.withdrawn_roles)
+
+    @property
     def silent(self) -> bool:
         """Whether offers are paused because the framework left some unanswered."""
         return self.offer_timeout is not None and self.offer_timeout.silent
@@ -353,7 +361,7 @@ class Framework:
     def user_of(self, record: Task | Executor) -> str:
         """Return the user that a task or executor of this framework runs as."""
         if isinstance(record, Executor):
-            return effective_user(record.info.command.user, self.info.user)
+            return effective_user(record.info.command.user, record.user, self.info.user)
         return effective_user("" if record.extras is None else record.extras.user, self.info.user)
 
     def find(self, task_id: str) -> Task | None:
@@ -377,6 +385,27 @@ class Standby:
         subscribe = self.call.subscribe
         given = (subscribe.framework_info.hostname, subscribe.client, subscribe.instance)
         return " ".join(part for part in given if part) or f"link {self.link}"
+
+
+class PolicyStatus(NamedTuple):
+    """The security policy that an agent enforces; see `security.Status`."""
+
+    version: int
+    digest: str
+    problem: str
+
+
+@dataclass(slots=True)
+class PolicyDistribution:
+    """The security policy that agents should enforce, and the agents that wait for it."""
+
+    # The durable revision. Until there is one, agents are compared with this master's files.
+    revision: security_pb2.Revision = field(default_factory=security_pb2.Revision)
+    files_digest: str = ""
+    # Set while the term's first revision is being stored.
+    paused: bool = False
+    queue: OrderedDict[str, None] = field(default_factory=OrderedDict)
+    not_before_s: float = 0.0
 
 
 @dataclass(slots=True)
@@ -404,6 +433,8 @@ class Agent:
     terminal_acks: dict[bytes, tuple[str, str, int]] = field(default_factory=dict)
     executors: set[tuple[str, str]] = field(default_factory=set)
     offers: set[str] = field(default_factory=set)
+    # Framework IDs under which it reported containers of an earlier owner.
+    reused_ids: frozenset[str] = frozenset()
     # By uuid.
     operations: dict[bytes, Operation] = field(default_factory=dict)
     # The bearer token for the master's calls to the agent.
@@ -421,6 +452,8 @@ class Agent:
     drain_sent: bool = False
     # The latest report since the agent last registered.
     network: pb.NetworkUsage | None = None
+    # None if the agent does not report it.
+    policy: PolicyStatus | None = None
     # The cores and MB that its containers used at its last ping reply.
     usage: tuple[float, float] | None = None
     # Both are set by `set_info`. A message object would take ten times the memory.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable
+from functools import partial
 from typing import Final
 
 from master.core.offers import offer_lifecycle, revocation
@@ -29,6 +30,10 @@ _TIMEOUT_MARGIN_S: Final = 15.0
 
 def commit(c: Cluster, framework: Framework, call: Commit, now: Now) -> None:
     """Answer a commit with COMMIT_RESULT. If it is pending, a final result follows later."""
+    if c.owners.is_pending(framework.framework_id):
+        # Tasks that start before their owner is durable could change hands in a failover.
+        c.registry.write({}, partial(_resume, c, framework, framework.link, call), now)
+        return
     history = c.transactions.histories.get(framework.framework_id)
     if history is None:
         history = c.transactions.histories[framework.framework_id] = History()
@@ -51,6 +56,11 @@ def commit(c: Cluster, framework: Framework, call: Commit, now: Now) -> None:
         _refuse_invalid(c, framework, call, error, now)
         return
     _apply(c, framework, call, planner, digest, now)
+
+
+def _resume(c: Cluster, framework: Framework, link: int | None, call: Commit, now: Now) -> None:
+    if framework.link == link:
+        commit(c, framework, call, now)
 
 
 def _answer_duplicate(
@@ -105,15 +115,20 @@ def _validate(c: Cluster, framework: Framework, call: Commit) -> str:
     if role not in framework.roles:
         reason = f"must be one of the framework's roles: {', '.join(framework.roles)}"
         raise InvalidValue("role", call.role, reason)
+    _require(framework, Action.REGISTER_FRAMEWORKS, role, "role", role)
     if call.precedence > (highest := limits.precedence_for(role)):
         reason = f"must be at most {highest} in role {role!r} (--max-precedence)"
         raise InvalidValue("precedence", call.precedence, reason)
     if call.precedence:
-        try:
-            framework.caller.require(Action.USE_PRECEDENCE, role)
-        except Forbidden as error:
-            raise InvalidValue("precedence", call.precedence, error.message) from None
+        _require(framework, Action.USE_PRECEDENCE, role, "precedence", call.precedence)
     return role
+
+
+def _require(framework: Framework, action: Action, role: str, field: str, value: object) -> None:
+    try:
+        framework.caller.require(action, role)
+    except Forbidden as error:
+        raise InvalidValue(field, value, error.message) from None
 
 
 def _check_jobs(c: Cluster, framework: Framework, history: History, call: Commit) -> Why | None:
@@ -211,8 +226,8 @@ def _earmark(c: Cluster, pending: PendingCommit, claims: AgentClaims, now: Now) 
     earmark = Earmark(pending, agent.agent_id, tasks, total(each.needed for each in claims.tasks))
     if not claims.victims:
         return earmark
-    name = claims.plan.framework.info.name
-    reason = f"framework {name!r} claimed the resources with precedence {pending.precedence}"
+    name = f"{claims.plan.framework.info.name!r} ({claims.plan.framework.framework_id})"
+    reason = f"framework {name} claimed the resources with precedence {pending.precedence}"
     # An offer that ended later would count as a victim's release.
     offer_lifecycle.drop_all(c, agent.offers, reason, now, notify=True)
     for (framework_id, role), victims in _by_owner(claims.victims).items():

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from master.core.state import owners
 from master.core.state.cluster import Cluster
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources, reservation_keys
@@ -41,7 +40,8 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
     on or off.
     """
     framework_id = info.id.value
-    owner = owners.owner_of(c.registry, framework_id)
+    record = c.owners.get(framework_id)
+    owner = None if record is None else record.principal
     if caller.principal is None and not c.options.authenticate_frameworks:
         return owner is not None and not info.principal
     if owner is not None and owner != caller.principal:
@@ -49,12 +49,26 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
             Action.REGISTER_FRAMEWORKS, framework_id, "another principal owns this ID"
         )
     known = c.frameworks.get(framework_id)
-    if known is None or known.info.principal or not c.options.authenticate_frameworks:
+    if known is None:
+        return False
+    if caller.principal is not None and known.info.principal not in ("", caller.principal):
+        raise caller.denied(
+            Action.REGISTER_FRAMEWORKS, framework_id, "another principal owns this ID"
+        )
+    if known.info.principal or not c.options.authenticate_frameworks:
         return False
     if owner is None and caller.principal is not None:
         # A principal that may run tasks as this user can already control its processes.
         caller.require(Action.RUN_TASKS, effective_user(known.info.user))
     return True
+
+
+def authorize_user(caller: Caller, info: pb.FrameworkInfo) -> None:
+    """Reject a new framework that would appear in the listings of a user foreign to the caller."""
+    user = effective_user(info.user)
+    # A framework that only sets users per task need not be able to run as its own.
+    if not caller.may(Action.VIEW_FRAMEWORKS, user):
+        caller.require(Action.RUN_TASKS, user)
 
 
 def set_creator(operation: pb.Offer.Operation, caller: Caller) -> None:

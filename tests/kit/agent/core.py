@@ -38,7 +38,7 @@ from agent.core.state.volume_mounts import NO_STORAGE, VolumeStorage
 from mesos_py.base.clock import ManualClock
 from mesos_py.model.task_states import short_name
 from mesos_py.resources import Resources
-from mesos_py.v1 import agent_pb2, executor_pb2
+from mesos_py.v1 import agent_pb2, checkpoint_pb2, executor_pb2
 from mesos_py.v1 import types_pb2 as pb
 
 Event = agent_pb2.Event
@@ -97,6 +97,15 @@ class AgentWorld:
         restored = self.core.restore(found, self.clock.now())
         self.collect()
         return restored
+
+    def forget_owners(self) -> None:
+        """Rewrite the checkpoint as 0.2.0 wrote it, without the owner of each container."""
+        messages = {Kind.CONTAINER: checkpoint_pb2.Container, Kind.TASK: checkpoint_pb2.Task}
+        for (kind, key), data in self.records.items():
+            if kind in messages:
+                record = messages[kind].FromString(data)
+                record.ClearField("owner")
+                self.records[kind, key] = record.SerializeToString()
 
     # ---- What happens --------------------------------------------------------------
 

@@ -9,7 +9,8 @@ from mesos_py.security.authorization import grants
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, Login, Policy
-from tests.kit.master.core import World
+from mesos_py.v1 import types_pb2 as pb
+from tests.kit.master.core import FakeFramework, World
 
 OPTIONS = Options(durable=True, authenticate_frameworks=True, authenticate_agents=True)
 
@@ -51,6 +52,19 @@ class SecuredWorld(World):
         link = super().link()
         self.core.link_opened(link, self.caller(self.principal))
         return link
+
+    def advance(self, seconds: float) -> None:
+        # A framework gets nothing until its owner is durable.
+        self.stored()
+        super().advance(seconds)
+
+    def framework(self, name: str = "f", **info) -> FakeFramework:
+        """Subscribe a framework, by default as a user that the principal may use."""
+        info.setdefault("user", "daemon" if self.principal == "bob" else "nobody")
+        framework = FakeFramework(self, pb.FrameworkInfo(name=name, **info))
+        framework.subscribe()
+        self.stored()
+        return framework
 
     def next_leader(self, options: Options = OPTIONS) -> SecuredWorld:
         """Return a master that has recovered from this one's registry."""

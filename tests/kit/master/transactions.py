@@ -36,6 +36,8 @@ class SharedFramework(FakeFramework):
 
     def connect(self):
         self.subscribe(suppressed_roles=list(self.info.roles) or [self.info.role or "*"])
+        if self.world.cluster.owners.is_pending(self.id):
+            self.world.stored()
         self.replica = Replica()
         self.unacknowledged = 0
         self.call(type=Call.WATCH_CELL, watch_cell=Watch(tasks=True))

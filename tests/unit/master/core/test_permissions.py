@@ -84,16 +84,17 @@ def test_another_principal_cannot_queue_as_a_standby(world):
     assert "another principal owns this ID" in event.error.message
 
 
-def test_owner_records_are_removed_and_bounded(world, monkeypatch):
-    ids = []
-    for _ in range(4):
-        framework = world.login("ann").framework()
-        ids.append(framework.id)
-        world.advance(1)
-    framework.call(type=Call.TEARDOWN)
+def test_owner_records_of_active_and_removed_frameworks_are_bounded(world, monkeypatch):
     monkeypatch.setattr(owners, "MAX_OWNERS", 2)
-    registry = world.next_leader().cluster.registry
-    assert [owners.owner_of(registry, each) for each in ids] == [None, "ann", "ann", None]
+    monkeypatch.setattr(owners, "MAX_ENDED", 1)
+    frameworks = []
+    for _ in range(5):
+        frameworks.append(world.login("ann").framework())
+        world.advance(1)
+    for framework in frameworks[3:]:
+        framework.call(type=Call.TEARDOWN)
+    kept = world.next_leader().cluster.owners
+    assert [each.id in kept for each in frameworks] == [False, True, True, False, True]
 
 
 def test_an_open_master_records_no_owners():

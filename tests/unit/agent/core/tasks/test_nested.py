@@ -163,6 +163,7 @@ def test_whose_user_was_written_down_and_is_damaged_takes_in_nobody(kind):
         world.started(name)
     damaged = [key for key in world.records if key[0] is kind]
     assert damaged
+    world.forget_owners()
     world.restart(damaged=damaged)
     executors = world.core.state.executors.values()
     unknown = [each for each in executors if kind is Kind.FRAMEWORK or not each.custom]

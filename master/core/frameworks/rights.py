@@ -1,0 +1,41 @@
+"""Apply a change of the ACLs to the frameworks that are already subscribed."""
+
+from __future__ import annotations
+
+from master.core.offers import offer_lifecycle
+from master.core.roles import needs
+from master.core.state.cluster import Cluster
+from master.core.state.records import Framework
+from mesos_py.base.clock import Now
+from mesos_py.errors import Forbidden
+from mesos_py.security.authorization.actions import Action
+from mesos_py.v1 import scheduler_pb2 as sched
+
+
+def recheck_roles(c: Cluster, framework: Framework, now: Now) -> None:
+    """Stop allocating to a framework in the roles that it has lost, and resume in the others.
+
+    It stays connected, because a disconnect would kill its tasks after the failover timeout.
+    """
+    caller, action = framework.caller, Action.REGISTER_FRAMEWORKS
+    withdrawn = frozenset(role for role in framework.roles if not caller.may(action, role))
+    if withdrawn == framework.withdrawn_roles:
+        return
+    for role in sorted(withdrawn - framework.withdrawn_roles):
+        try:
+            caller.require(action, role)
+        except Forbidden as error:
+            c.refuse_call(framework, sched.Call.SUBSCRIBE, error, now)
+    framework.withdrawn_roles = withdrawn
+    stale = [offer for offer in framework.offers if c.offers[offer].role in withdrawn]
+    offer_lifecycle.drop_all(c, stale, "the framework may no longer use the role", now, notify=True)
+    needs.roles_changed(c, framework)
+    c.publish_framework(framework, now)
+
+
+def findings(framework: Framework) -> list[str]:
+    """Describe the withdrawn roles, for EXPLAIN."""
+    return [
+        f"its principal may no longer use role {role!r}, so it is offered nothing in that role"
+        for role in sorted(framework.withdrawn_roles)
+    ]

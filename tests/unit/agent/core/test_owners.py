@@ -1,0 +1,125 @@
+"""A container keeps the user and principal that it was launched under."""
+
+import pytest
+
+from agent.core.state.journal import Kind
+from agent.core.tasks import nested
+from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import types_pb2 as pb
+from tests.kit.agent.core import (
+    FRAMEWORK,
+    AgentWorld,
+    command,
+    executor_info,
+    for_executor,
+    framework_info,
+)
+
+Event = agent_pb2.Event
+
+
+@pytest.fixture
+def world():
+    world = AgentWorld()
+    world.framework = owned("daemon", "ann")
+    world.run(command("t1"), for_executor("t2"))
+    world.started("t1")
+    world.started("ex")
+    return world
+
+
+def owned(user, principal):
+    info = framework_info(user=user)
+    info.principal = principal
+    return info
+
+
+def update_framework(world, info):
+    update = Event.UpdateFramework(framework_info=info)
+    world.master(Event(type=Event.UPDATE_FRAMEWORK, update_framework=update))
+
+
+def launch_as(world, info):
+    world.framework = info
+    world.run(command("t3"))
+
+
+def users_of(world, executor_id):
+    s = world.core.state
+    executor = s.executors[FRAMEWORK, executor_id]
+    return {
+        world.core.user_of(executor.container_id),
+        nested.parent_context(s, executor).user,
+        *(world.core.find_task(task.key).user for task in executor.tasks.values()),
+    }
+
+
+@pytest.mark.parametrize("replace", [update_framework, launch_as])
+@pytest.mark.parametrize("restart", ["never", "before", "after", "from 0.2.0"])
+def test_a_later_framework_info_does_not_change_the_user(world, replace, restart):
+    if restart == "from 0.2.0":
+        world.forget_owners()
+    if restart in ("before", "from 0.2.0"):
+        world.restart()
+        world.register()
+    replace(world, owned("root", "bob"))
+    if restart in ("after", "from 0.2.0"):
+        world.restart()
+    assert users_of(world, "t1") == users_of(world, "ex") == {"daemon"}
+    world.subscribe("ex")
+    told = world.told("ex")[0].subscribed.framework_info
+    assert (told.user, told.principal) == ("daemon", "ann")
+
+
+def test_a_new_container_gets_the_user_of_its_own_launch(world):
+    launch_as(world, owned("bin", "ann"))
+    assert world.specs()[-1].user == "bin"
+    owners = world.core.register_call("0", 1).register.owners
+    assert {each.executor_id.value: each.user for each in owners} == {
+        "t1": "daemon",
+        "ex": "daemon",
+    }
+
+
+@pytest.mark.parametrize("restart", [False, True])
+def test_a_task_stays_in_the_role_that_it_was_launched_in(world, restart):
+    moved = owned("daemon", "ann")
+    moved.role = "ads"
+    launch_as(world, moved)
+    if restart:
+        world.restart()
+    tasks = world.core.register_call("0", 1).register.tasks
+    assert {each.name: each.allocation_role for each in tasks} == {
+        "t1": "*",
+        "t2": "*",
+        "t3": "ads",
+    }
+
+
+def test_an_executor_refuses_tasks_that_were_authorized_for_another_user(world):
+    world.framework = owned("bin", "ann")
+    world.run(for_executor("t3"))
+    assert world.last("t3").state == pb.TASK_ERROR
+    assert "was started for a user other than 'bin'" in world.last("t3").message
+
+
+def test_a_finished_sandbox_keeps_its_user_when_the_id_is_reused(world):
+    container_id = world.container("t1")
+    world.ended("t1")
+    launch_as(world, owned("bin", "bob"))
+    assert world.core.user_of(container_id) == "daemon"
+    world.restart()
+    assert world.core.user_of(container_id) == "daemon"
+
+
+def test_the_user_survives_the_loss_of_the_framework_record(world):
+    world.restart(damaged=[key for key in world.records if key[0] is Kind.FRAMEWORK])
+    assert users_of(world, "t1") == {"daemon"}
+
+
+def test_a_task_reports_the_user_of_its_executor_after_that_has_exited():
+    world = AgentWorld()
+    world.run(for_executor("t", executor_info(command=pb.CommandInfo(value="x", user="bin"))))
+    world.started("ex")
+    world.ended("ex")
+    assert [each.user for each in world.core.register_call("0", 1).register.tasks] == ["bin"]

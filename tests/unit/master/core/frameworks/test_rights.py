@@ -1,0 +1,159 @@
+"""A framework's identity across failovers, and withdrawn rights on open streams."""
+
+import pytest
+
+from master.core import explain
+from master.core.state import owners
+from mesos_py.model.task_states import TASK_ERROR, TASK_RUNNING
+from mesos_py.resources import Resources
+from mesos_py.security.authorization import grants
+from mesos_py.security.authorization.actions import Action
+from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.scheduler_pb2 import Call, Event
+from tests.kit.master.core import FakeFramework
+from tests.kit.master.secured import SecuredWorld
+from tests.kit.master.transactions import SharedFramework
+
+
+@pytest.fixture
+def world():
+    made = SecuredWorld()
+    yield made
+    made.check()
+
+
+def subscribe(world, principal, user, framework_id=None, **fields):
+    info = pb.FrameworkInfo(name="f", user=user, failover_timeout=60, id=framework_id)
+    framework = FakeFramework(world.login(principal), info)
+    framework.error = framework.subscribe(**fields)[0].error.message
+    return framework
+
+
+def withdraw(world, action):
+    world.deny_all(action)
+    world.core.acls_changed(world.clock.now())
+
+
+def test_a_tenant_cannot_subscribe_as_another_tenants_user(world):
+    assert "run_tasks on 'nobody'" in subscribe(world, "bob", "nobody").error
+    assert "run_tasks on 'root'" in subscribe(world, "bob", "").error
+    world.grant("bob", {Action.VIEW_FRAMEWORKS: ["root"]})
+    assert subscribe(world, "bob", "root").error == ""
+
+
+def test_the_first_user_survives_a_failover(world):
+    first = subscribe(world, "ann", "nobody")
+    leader = world.next_leader()
+    assert subscribe(leader, "ann", "root", first.info.id).error == ""
+    assert leader.cluster.frameworks[first.id].info.user == "nobody"
+    assert "framework-user-kept" in dict(leader.outbox.drops)
+
+
+def test_only_its_owner_can_reuse_the_id_of_a_removed_framework(world):
+    first = subscribe(world, "ann", "nobody")
+    first.call(type=Call.TEARDOWN)
+    leader = world.next_leader()
+    assert (
+        "another principal owns this ID" in subscribe(leader, "bob", "daemon", first.info.id).error
+    )
+    assert "run_tasks on 'root'" in subscribe(leader, "ann", "root", first.info.id).error
+    assert subscribe(leader, "ann", "nobody", first.info.id).error == ""
+
+
+def test_a_reused_id_does_not_inherit_the_tasks_of_a_returning_agent(world, monkeypatch):
+    monkeypatch.setattr(owners, "MAX_ENDED", 0)
+    agent = world.login("node").agent()
+    first = subscribe(world, "ann", "nobody")
+    info = world.cluster.frameworks[first.id].info
+    first.call(type=Call.TEARDOWN)
+    leader = world.next_leader()
+    second = subscribe(leader, "bob", "daemon", first.info.id)
+    agent.world = leader.login("node")
+    events = agent.register(frameworks=[info], tasks=[agent.task("t", first, TASK_RUNNING)])
+    agent.report("t", TASK_RUNNING, first)
+    assert agent_pb2.Event.SHUTDOWN_FRAMEWORK in [each.type for each in events]
+    assert (second.updates(), second.reconcile()) == ([], [])
+    assert leader.cluster.ledger.free(agent.id).scalar("cpus") == 3
+    leader.check()
+
+
+def test_nothing_launches_until_the_owner_is_durable(world):
+    agent = world.agent()
+    framework = subscribe(world, "ann", "nobody")
+    world.clock.advance(1)
+    world.core.tick(world.clock.now())
+    commit = {"transaction_id": "x", "epoch": world.cluster.transactions.epoch}
+    commit["claims"] = [{"task": world.task("t", agent.id)}]
+    framework.call(type=Call.COMMIT, commit=commit)
+    assert framework.kinds() == []
+    world.settle()
+    assert framework.kinds() == ["COMMIT_RESULT", "OFFERS"]
+
+
+def test_a_principal_cannot_supersede_the_stream_of_another(world):
+    subscribe(world, "bob", "daemon", instance="same", attempt=9)
+    framework = FakeFramework(world.login("ann"), pb.FrameworkInfo(name="f", user="nobody"))
+    assert framework.subscribe(instance="same", attempt=1)[0].type == Event.SUBSCRIBED
+
+
+def test_a_withdrawn_role_gets_nothing_new_until_it_is_granted_again(world):
+    world.agent()
+    framework = world.login("ann").framework(role="ads")
+    framework.start("running")
+    need = pb.Request(resources=Resources.of(cpus=1).to_proto())
+    framework.call(type=Call.REQUEST, request={"requests": [need]})
+    assert framework.offers()
+    withdraw(world, Action.REGISTER_FRAMEWORKS)
+    assert framework.kinds() == ["REFUSED", "RESCIND"]
+    framework.call(type=Call.REVIVE)
+    record = world.cluster.frameworks[framework.id]
+    assert (framework.offers(), record.needs.rows, list(record.tasks)) == ([], (), ["running"])
+    findings = explain.findings(world.cluster, record, world.clock.now())
+    assert any("may no longer use role 'ads'" in each for each in findings)
+    world.grant("ann", {Action.REGISTER_FRAMEWORKS: ["ads"]})
+    world.core.acls_changed(world.clock.now())
+    assert (len(framework.offers()), len(record.needs.rows)) == (1, 1)
+
+
+def test_an_offer_cannot_be_used_once_its_role_is_withdrawn(world):
+    world.agent()
+    framework = world.login("ann").framework(role="ads")
+    offer = framework.offers()[0]
+    world.deny_all(Action.REGISTER_FRAMEWORKS)
+    framework.launch(offer, world.task("t"))
+    (status,) = framework.updates()
+    assert (status.state, status.reason) == (TASK_ERROR, pb.TaskStatus.REASON_TASK_UNAUTHORIZED)
+
+
+def test_a_commit_in_a_withdrawn_role_is_rejected(world):
+    agent = world.agent()
+    framework = SharedFramework(world.login("ann"), role="ads")
+    claim = framework.claim("t", agent)
+    withdraw(world, Action.REGISTER_FRAMEWORKS)
+    assert "register_frameworks on 'ads'" in framework.commit(claim).message
+
+
+def test_a_withdrawn_user_ends_messages_to_its_executors(world):
+    agent = world.agent()
+    framework = world.login("ann").framework()
+    framework.launch(framework.offers()[0], world.custom_task("t"))
+    withdraw(world, Action.RUN_TASKS)
+    message = {"agent_id": agent.info.id, "executor_id": {"value": "e1"}, "data": b"x"}
+    framework.call(type=Call.MESSAGE, message=message)
+    assert [each.code for each in framework.refusals()] == ["forbidden"]
+    assert agent.orders() == ["RUN_TASKS"]
+
+
+def test_an_agent_that_may_no_longer_register_is_disconnected(world):
+    denied, allowed = world.login("node").agent(), world.login("admin").agent()
+    world.deny_all(Action.REGISTER_AGENTS)
+    world.grant("admin", grants.AGENT)
+    world.core.acls_changed(world.clock.now())
+    assert [each.link in world.outbox.closed for each in (denied, allowed)] == [True, False]
+
+
+def test_the_audit_record_of_a_launch_names_its_role(world):
+    world.agent()
+    world.login("ann").framework(role="ads").start("t")
+    assert (world.audit[-1]["action"], world.audit[-1]["role"]) == ("launch", "ads")
