@@ -36,6 +36,13 @@ class MasterSecurityFlags(DaemonSecurityFlags):
         "Require a login from gRPC and v0 schedulers"
     )
     authenticate_agents: bool | None = authentication_flag("Require a login from agents")
+    reset_policy: bool = flag(
+        False,
+        kind=config.boolean,
+        group=GROUP,
+        help="On first becoming the leader, replace the cluster's security policy by this master's "
+        "files, without any checks. For recovery only",
+    )
     rate_limits: str | None = flag(
         None,
         kind=json_or_path,
@@ -73,6 +80,8 @@ def warnings_of(flags: MasterSecurityFlags, ip: str) -> list[str]:
             f"without {', '.join(unprotected)}, those callers need no login, and ACLs treat them "
             "as anonymous"
         )
+    if flags.reset_policy:
+        found.append("--reset-policy can undo revocations at every start; remove it afterwards")
     risks = {
         "run commands as any user on every agent": {Realm.FRAMEWORKS, Realm.HTTP_FRAMEWORKS},
         "join as an agent": {Realm.AGENTS},

@@ -125,6 +125,11 @@ class Term:
             pass
         self.shell.rearm()
 
+    def acls_changed(self) -> None:
+        """Apply new ACLs to the subscribed frameworks and registered agents."""
+        self.shell.guarded("acls", self.shell.core.acls_changed, self.shell.now())
+        self.shell.rearm()
+
     def raise_epoch(self, epoch: int) -> None:
         """Continue the term under a higher epoch."""
         self.epoch = epoch

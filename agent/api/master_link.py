@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 from collections import deque
 from collections.abc import Sequence
 from typing import Final, Protocol
@@ -20,13 +21,15 @@ from mesos_py.errors import (
     Unauthenticated,
     Unavailable,
 )
+from mesos_py.security.guard import Guard
 from mesos_py.security.identity import Identity
+from mesos_py.security.policy.keeper import PolicyKeeper
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
 from mesos_py.transport.exchange import Conversation
 from mesos_py.transport.grpc_stream import RpcConversation
 from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
-from mesos_py.v1 import agent_pb2
+from mesos_py.v1 import agent_pb2, security_pb2
 from mesos_py.v1.agent_pb2_grpc import AgentServiceStub
 from mesos_py.v1.types_pb2 import NetworkUsage
 
@@ -64,7 +67,7 @@ class LinkEvents(Protocol):
         ...
 
     def on_master_events(self, events: Sequence[Event], epoch: int) -> None:
-        """Handle a batch of events from the leader of `epoch`. REFUSED and PING are left out."""
+        """Handle a batch of events from the leader of `epoch`. The link handles some itself."""
         ...
 
     def link_lost(self) -> None:
@@ -88,7 +91,13 @@ class MasterLink:
         timeouts: LinkTimeouts = LINK_TIMEOUTS,
         identity: Identity | None = None,
         access_token: str = "",
+        *,
+        policy: PolicyKeeper | None = None,
     ) -> None:
+        self._policy = policy or PolicyKeeper(Guard())
+        self._policy.on_change = self._report_policy
+        # The status last sent on the current stream, or None if the master does not handle it.
+        self._policy_reported: security_pb2.Status | None = None
         self._access_token = access_token
         self._identity = identity or Identity()
         self._detector = detector
@@ -152,6 +161,13 @@ class MasterLink:
             if self.send(Call(type=Call.UPDATE_NETWORK, update_network=update)):
                 self._network_reported = usage
 
+    def _report_policy(self) -> None:
+        status = self._policy.status
+        if self._policy_reported not in (None, status) and not self._closing:
+            call = Call(type=Call.UPDATE_SECURITY_POLICY, update_security_policy=status)
+            if self.send(call):
+                self._policy_reported = status
+
     async def finish(self, last: Call, timeout_s: float) -> None:
         """Send `last` after the queued calls, close the link and wait for `run` to return."""
         self._closing = True
@@ -182,6 +198,8 @@ class MasterLink:
         opening = self._events.register_call()
         opening.register.instance, opening.register.attempt = self._instance, self._attempts
         opening.register.access_token = self._access_token
+        self._policy_reported = self._policy.status
+        opening.register.security_policy.CopyFrom(self._policy_reported)
         self._epoch = opening.register.epoch = max(self._epoch, opening.register.epoch)
         conversation = self._conversation = RpcConversation(
             AgentServiceStub(channel).Connect,
@@ -238,6 +256,9 @@ class MasterLink:
             if event.type == Event.PING:
                 pong = Call.Pong(sequence=event.ping.sequence, usage=self._usage)
                 self.send(Call(type=Call.PONG, pong=pong))
+            elif event.type == Event.SECURITY_POLICY:
+                # Copied, because a submessage keeps its whole batch in memory.
+                self._policy.install(copy.deepcopy(event.security_policy))
             else:
                 events.append(event)
         if events:
@@ -270,6 +291,9 @@ class MasterLink:
         self._master_accepts_network = first.registered.accepts_network_usage
         self._network_reported = None
         self.report_network(self._network)
+        if not first.registered.accepts_security_status:
+            self._policy_reported = None
+        self._report_policy()
         return None
 
     async def _watch_leader(

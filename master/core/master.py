@@ -20,9 +20,15 @@ from dataclasses import replace
 from typing import Final
 
 from master.allocator.engine import Engine
-from master.core import scheduler_calls
+from master.core import scheduler_calls, security_policy
 from master.core.agents import decommission, liveness, network_usage, recovery, registration
-from master.core.frameworks import executor_messages, framework_lifecycle, standbys, status_updates
+from master.core.frameworks import (
+    executor_messages,
+    framework_lifecycle,
+    rights,
+    standbys,
+    status_updates,
+)
 from master.core.offers import (
     inverse_offers,
     offer_lifecycle,
@@ -146,6 +152,8 @@ class Master:
                     )
             case agent_pb2.Call.UPDATE_NETWORK:
                 network_usage.on_update(c, agent, call.update_network)
+            case agent_pb2.Call.UPDATE_SECURITY_POLICY:
+                security_policy.on_status(agent, call.update_security_policy)
             case agent_pb2.Call.UNREGISTER:
                 liveness.unregister(c, agent, call.unregister.message or "it unregistered", now)
             case _:
@@ -157,6 +165,14 @@ class Master:
             registration.cancel_admission(self.cluster, link, now)
         else:
             liveness.disconnected(self.cluster, link, now)
+
+    def acls_changed(self, now: Now) -> None:
+        """Withdraw the roles and agent registrations that the ACLs no longer allow."""
+        c = self.cluster
+        for framework in c.frameworks.values():
+            rights.recheck_roles(c, framework, now)
+        watch.reauthorize(c, now)
+        registration.disconnect_unauthorized(c, now)
 
     def stored(self, number: int, now: Now) -> None:
         """Run the callbacks of all registry writes up to `number`, which are now durable."""
@@ -387,5 +403,6 @@ _TIMERS: Final[dict[str, Callable[[Cluster, str, Now], object]]] = {
     "expected": recovery.on_timeout,
     "removal": lambda c, _, now: liveness.process_removals(c, now),
     "holdoff": lambda c, _, now: recovery.resume_offers(c, now),
+    "security-policy": security_policy.send_queued,
     "pulse": lambda c, _, now: c.renew_pulse(now),
 }

@@ -168,14 +168,8 @@ class Buckets:
 def decode(nodes: Iterable[tuple[str, bytes]]) -> Buckets:
     """Decode and validate the stored nodes. Raises InvalidValue if one is corrupt."""
     found: dict[str, Bucket] = {}
-    expander = zstandard.ZstdDecompressor()
     for name, data in nodes:
-        message = registry_pb2.Bucket()
-        try:
-            int(name)
-            message.ParseFromString(expander.decompress(data))
-        except (ValueError, zstandard.ZstdError, DecodeError) as error:
-            raise _damaged(name, str(error)) from None
+        message = _parse(name, data)
         records = {each.key: each.value for each in message.records}
         found[name] = Bucket(message.begin, records, len(data))
     buckets = Buckets(found)
@@ -189,6 +183,19 @@ def decode(nodes: Iterable[tuple[str, bytes]]) -> Buckets:
             if key < begin or (end is not None and key >= end):
                 raise _damaged(name, f"{shown(key)} is outside its key range")
     return buckets
+
+
+def find(name: str, data: bytes, key: str) -> bytes | None:
+    """Return the value of `key` in one stored node. Raises InvalidValue if that is corrupt."""
+    return next((each.value for each in _parse(name, data).records if each.key == key), None)
+
+
+def _parse(name: str, data: bytes) -> registry_pb2.Bucket:
+    try:
+        int(name)
+        return registry_pb2.Bucket.FromString(zstandard.ZstdDecompressor().decompress(data))
+    except (ValueError, zstandard.ZstdError, DecodeError) as error:
+        raise _damaged(name, str(error)) from None
 
 
 def _damaged(name: str, why: str) -> InvalidValue:

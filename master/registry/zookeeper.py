@@ -19,7 +19,7 @@ import asyncio
 import os
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final, TypeVar
 
 from google.protobuf.message import DecodeError
@@ -47,7 +47,7 @@ from mesos_py.v1.registry_pb2 import Head
 log = logs.get("master.registry")
 
 # Layout version. Adding fields to records does not require a new one.
-FORMAT: Final = 3
+FORMAT: Final = 4
 # The registry is a sibling of the election path, whose children must all be candidates.
 SUFFIX: Final = "-registry"
 _CLAIM_BYTES: Final = 16
@@ -78,6 +78,8 @@ class ZooKeeperStorage(Storage):
         self._head: Head | None = None
         self._version = 0
         self._buckets = Buckets()
+        # For `peek`: the head at the last call, and the bucket that held the key.
+        self._peeked: tuple[Head | None, str] = (None, "")
 
     async def claim(self, at_least: int = 0) -> Claimed:
         self._head = None
@@ -119,6 +121,30 @@ class ZooKeeperStorage(Storage):
         epoch = next_epoch(self._require_head().epoch, at_least)
         await self._commit([], epoch=epoch)
         return epoch
+
+    async def peek(self, key: str) -> bytes | None:
+        """Read a record without claiming the registry, as a standby does.
+
+        Returns None if the record is absent or nothing was written since the last call. Raises
+        Unavailable, or InvalidValue like `claim`.
+        """
+        async with self._with_timeout():
+            try:
+                head, _ = await self._read_head()
+            except NotFound:
+                return None
+            last, name = self._peeked
+            if head == last or head.format < format_for([key]):
+                return None
+            value = None
+            if name:
+                with suppress(NotFound):
+                    value = buckets.find(name, await self._read_bucket(name), key)
+            if value is None:
+                name, value = await asyncio.to_thread(_find, await self._read_all(), key)
+        # A concurrent write may have moved the record, so a miss is tried again.
+        self._peeked = (None if value is None else head, name)
+        return value
 
     async def close(self) -> None:
         await self._tree.close()
@@ -303,6 +329,14 @@ def open_storage(zk: ZooKeeperUrl, session_timeout_s: float) -> ZooKeeperStorage
     tree = SessionTree(zk, session_timeout_s, zk.path + SUFFIX)
     # After a session timeout without a response, another master may be the leader.
     return ZooKeeperStorage(tree, zk.path + SUFFIX, limit_s=session_timeout_s)
+
+
+def _find(nodes: Sequence[tuple[str, bytes]], key: str) -> tuple[str, bytes | None]:
+    """Return the name of the bucket that holds `key`, and the value."""
+    for name, data in nodes:
+        if (value := buckets.find(name, data, key)) is not None:
+            return name, value
+    return "", None
 
 
 def _backoff() -> Backoff:

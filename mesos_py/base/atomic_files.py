@@ -23,6 +23,25 @@ def write_atomically(path: Path, text: str) -> None:
         temporary.unlink(missing_ok=True)
 
 
+def write_durably(path: Path, data: bytes, *, private: bool = False) -> None:
+    """Replace a file atomically, with fsync. A private file is never readable by others.
+
+    Follows symbolic links. Raises OSError.
+    """
+    path = path.resolve()
+    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    try:
+        temporary.unlink(missing_ok=True)
+        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+        with os.fdopen(os.open(temporary, flags, 0o600 if private else 0o644), "wb") as file:
+            file.write(data)
+            file.flush()
+            os.fsync(file.fileno())
+        temporary.replace(path)
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
 class DirectoryLock:
     """An exclusive flock on a directory, released automatically when the process exits.
 

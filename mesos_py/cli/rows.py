@@ -47,6 +47,7 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "deactivated": agent.deactivated,
         "drain": _drain(agent),
         "version": agent.version,
+        "policy": _policy(agent),
         "attributes": {each.name: _attribute(each) for each in info.attributes},
         "total": resources(agent.total_resources),
         "allocated": resources(agent.allocated_resources),
@@ -56,6 +57,18 @@ def agent_row(agent: pb.Response.GetAgents.Agent) -> Json:
         "registered": _timestamp(agent, "registered_time"),
         "reregistered": _timestamp(agent, "reregistered_time"),
         "unreachable": _timestamp(agent, "unreachable_time"),
+    }
+
+
+def _policy(agent: pb.Response.GetAgents.Agent) -> Json | None:
+    if not agent.HasField("security_policy") and not agent.HasField("security_policy_current"):
+        return None
+    status = agent.security_policy
+    return {
+        "version": status.version if status.digest else None,
+        "digest": status.digest or None,
+        "current": agent.security_policy_current,
+        "problem": status.problem or None,
     }
 
 

@@ -14,8 +14,10 @@ from typing import Final
 
 from google.protobuf.message import Message
 
+from master.core import security_policy
 from master.core.agents import draining, liveness, recovery, registry_record, reregistration
 from master.core.agents.registry_record import AgentGone, is_gone
+from master.core.agents.report import Report, parse_report
 from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder, require_fit
@@ -54,7 +56,7 @@ class _Validated:
     """The validated contents of a REGISTER call."""
 
     amount: Resources
-    report: reregistration.Report
+    report: Report
     charged: dict[Holder, Resources]
 
 
@@ -128,6 +130,15 @@ def _authorize(c: Cluster, caller: Caller, agent_id: str) -> str:
     return caller.principal or ""
 
 
+def disconnect_unauthorized(c: Cluster, now: Now) -> None:
+    """Close the streams of agents that may no longer register. They keep their tasks and retry."""
+    for link, agent_id in list(c.agent_of_link.items()):
+        if not c.caller(link).may(Action.REGISTER_AGENTS):
+            c.drop("agent-no-longer-authorized", agent=agent_id)
+            why = "the agent is no longer authorized for register_agents"
+            liveness.force_reregistration(c, c.agents[agent_id], why, now)
+
+
 def _is_superseded(c: Cluster, agent_id: str, attempt: StreamAttempt) -> bool:
     known, waiting = c.agents.get(agent_id), c.admissions.get(agent_id)
     if known is not None and attempt.is_superseded_by(known.stream_attempt):
@@ -179,7 +190,7 @@ def _validate(c: Cluster, info: pb.AgentInfo, call: agent_pb2.Call.Register) -> 
     amount = configured
     if call.reserved:
         amount = with_reserved(configured, Resources.from_proto("reserved", call.reserved))
-    report = reregistration.parse_report(call, amount)
+    report = parse_report(call, amount)
     charged = reregistration.charges(c, agent_id, report, amount)
     require_fit(agent_id, amount, charged)
     return _Validated(amount, report, charged)
@@ -259,6 +270,7 @@ def _on_stored(c: Cluster, admission: Admission, replaced: list[str], now: Now) 
         return
     _end_admission(c, admission)
     try:
+        c.caller(admission.link).require(Action.REGISTER_AGENTS)
         checked = _validate(c, admission.info, admission.register)
     except MesosPyError as error:
         # Cluster state changed during the write.
@@ -347,6 +359,7 @@ def _complete(c: Cluster, admission: Admission, checked: _Validated, now: Now) -
     draining.restore(c, agent)
     c.publish_agent(agent, now, attributes_changed=changed)
     _send_registered(c, agent)
+    security_policy.on_registered(c, agent, call, now)
     draining.on_registered(c, agent, call.draining, now)
     reregistration.merge_report(c, agent, checked.report, was_unreachable or first, now)
     recovery.on_registered(c, agent_id, now)
@@ -364,7 +377,7 @@ def _send_registered(c: Cluster, agent: Agent) -> None:
     registered.ping_timeout_seconds = c.options.agent_ping_s * c.options.agent_max_missed_pings
     registered.master_info.CopyFrom(c.info)
     registered.protocol_version = c.options.protocol_version
-    registered.accepts_network_usage = True
+    registered.accepts_network_usage = registered.accepts_security_status = True
     c.to_agent(agent, event)
 
 

@@ -28,6 +28,9 @@ OWNERS: Final = "owners"
 # Storage uses format 3 once it holds a plan.
 PLAN: Final = "plan/"
 PLAN_CLOCK: Final = "plan-clock"
+# Storage uses format 4 once it holds a policy, which older masters would not enforce.
+SECURITY_POLICY: Final = "security-policy"
+_FORMATS: Final = {OWNERS: 2, SECURITY_POLICY: 4}
 
 # ZooKeeper transactions are limited to 1 MB. Without this bound, one oversized record would end the
 # term of every master that tried to store it.
@@ -40,7 +43,7 @@ M = TypeVar("M", bound=Message)
 
 def format_for(keys: Iterable[str]) -> int:
     """Return the lowest storage format that can hold records with these keys."""
-    return max((3 if k.startswith(PLAN) else 2 if k == OWNERS else 1 for k in keys), default=1)
+    return max((3 if k.startswith(PLAN) else _FORMATS.get(k, 1) for k in keys), default=1)
 
 
 def too_large(what: str, size: int, limit: int) -> TooLarge:

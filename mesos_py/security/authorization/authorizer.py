@@ -81,6 +81,29 @@ class Authorizer:
             found = self._unrestricted[key] = self._evaluate_all(principal, action)
         return found
 
+    def is_administrator(self, principal: str) -> bool:
+        """Return whether `principal` is allowed everything, or granted everything by name.
+
+        A grant by name counts although an earlier rule denies something, such as root, to everyone.
+        """
+        return all(self.allows_all(principal, action) for action in Action) or all(
+            self._grants_by_name(principal, action) for action in Action
+        )
+
+    def has_administrator(self) -> bool:
+        """Return whether any principal is an administrator."""
+        rules = (rule for each in self._rules.values() for rule in each)
+        named = {name for rule in rules for name in rule.principals.values or ()}
+        # The empty name stands for the principals that no rule names.
+        return any(map(self.is_administrator, {"", *named}))
+
+    def _grants_by_name(self, principal: str, action: Action) -> bool:
+        for rule in self._rules.get(action, ()):
+            names = rule.principals.values or ()
+            if principal in names and (not rule.allows or rule.objects.values is None):
+                return rule.allows
+        return False
+
     def _evaluate(self, principal: str | None, action: Action, target: str | None) -> Decision:
         for index, rule in enumerate(self._rules.get(action, ())):
             if rule.principals.matches(principal) and rule.objects.matches(target):

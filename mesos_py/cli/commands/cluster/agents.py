@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
     """List agents and their resources.
 
-    CPUS and MEM (in MB) show allocated/total. --json adds offered and free resources.
+    CPUS and MEM (in MB) show allocated/total. --json adds offered and free resources. On a secure
+    cluster, POLICY is the version of the security policy that the agent enforces.
     """
     from mesos_py.cli import rows
 
@@ -38,6 +39,7 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
 def columns(listed: Sequence[Row], now: float) -> list[Column]:
     """Return the columns of the agent table, with ages relative to `now`."""
     ids = short_ids([row["id"] for row in listed])
+    has_policies = any(row.get("policy") for row in listed)
     return [
         Column("ID", lambda row: row["id"], lambda row: ids[row["id"]]),
         Column("HOST", lambda row: agent_name(row["hostname"])),
@@ -45,6 +47,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("TASKS", lambda row: str(row["tasks"]), right=True),
         Column("CPUS", lambda row: _format_usage(row, "cpus"), right=True),
         Column("MEM", lambda row: _format_usage(row, "mem"), right=True),
+        *([Column("POLICY", policy)] if has_policies else []),
         Column("ATTRIBUTES", lambda row: output.amounts(row["attributes"]), loose=True),
         Column("AGE", lambda row: output.age(row["registered"], now), right=True),
     ]
@@ -56,6 +59,19 @@ def state(row: Row) -> str:
     if not service or row["state"] == "gone":
         return str(row["state"])
     return service if row["state"] == "connected" else f"{row['state']}, {service}"
+
+
+def policy(row: Row) -> str:
+    """Format the version of an agent's security policy, and whether it needs attention."""
+    found = row["policy"]
+    if found is None:
+        return output.NOTHING
+    if found["version"] is None:
+        return "none"
+    name = str(found["version"] or "files")
+    if not found["current"]:
+        return f"{name} (outdated)" if found["version"] else "files (differ)"
+    return f"{name} (problem)" if found["problem"] else name
 
 
 def _format_usage(row: Row, name: str) -> str:

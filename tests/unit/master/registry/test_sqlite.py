@@ -8,11 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from master.core.state.registry import OWNERS, PLAN
+from master.core.state.registry import OWNERS, PLAN, SECURITY_POLICY
 from master.plans import parser
 from master.registry import sqlite
 from master.registry.sqlite import NAME, SqliteStorage
 from mesos_py.errors import InvalidValue, Unavailable
+from mesos_py.security.policy import contents
+from mesos_py.v1 import security_pb2
 from mesos_py.v1.plan_pb2 import Revision
 from tests.kit.master.storage_contract import StorageContract
 
@@ -20,6 +22,10 @@ pytestmark = pytest.mark.long
 
 FIXTURES = Path(__file__).parents[3] / "fixtures"
 # The plan in the format 3 fixture.
+POLICY = bytes.fromhex(
+    "0801121e789ce312a9562a482dcacd2c2ece2c4b55b25228292a4dad0500528d07bc1a2062623236"
+    "33303939303639623733633234633637633439616132636566313536"
+)
 REVISION = Revision(
     version=1,
     text="""\
@@ -107,7 +113,7 @@ def test_another_programs_file_is_not_taken_for_ours(tmp_path):
 async def test_a_later_format_is_refused_by_its_number(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
-    refused(tmp_path, "has format 99, and this version supports up to 3")
+    refused(tmp_path, "has format 99, and this version supports up to 4")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
@@ -210,6 +216,7 @@ async def test_a_registry_of_each_format_is_readable(tmp_path, format):
         "maintenance": b"",
         **({OWNERS: b"", "owner/F1": b"\n\x03ann"} if format > 1 else {}),
         **({"plan/1": REVISION.SerializeToString()} if format > 2 else {}),
+        **({SECURITY_POLICY: POLICY} if format > 3 else {}),
     }
 
 
@@ -218,6 +225,13 @@ async def test_the_plan_in_a_format_3_registry_still_parses(tmp_path):
     assert format_of(tmp_path) == 3
     plan = parser.load(Revision.FromString((await read(tmp_path))[f"{PLAN}1"]).text)
     assert (plan.name, "eng" in plan.consumers) == ("first", True)
+
+
+async def test_the_policy_in_a_format_4_registry_still_parses(tmp_path):
+    shutil.copy(FIXTURES / "registry-format-4.sqlite", tmp_path / NAME)
+    assert format_of(tmp_path) == 4
+    revision = security_pb2.Revision.FromString((await read(tmp_path))[SECURITY_POLICY])
+    assert (revision.version, contents.unpack(revision).acls) == (1, '{"permissive": true}')
 
 
 async def test_the_first_owner_raises_the_format(tmp_path):

@@ -1,0 +1,170 @@
+"""Apply security policies, from operator calls and from edits of the leader's own files."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+
+from master.api.operator.durable_changes import DurableChanges
+from master.api.runtime.shell import Shell
+from master.core import security_policy
+from mesos_py.errors import Conflict, MesosPyError
+from mesos_py.security.caller import Caller
+from mesos_py.security.guard import Guard
+from mesos_py.security.policy import checks, contents
+from mesos_py.security.policy.contents import PolicyText
+from mesos_py.security.policy.keeper import PolicyKeeper
+from mesos_py.telemetry import logs
+from mesos_py.v1 import operator_pb2 as op
+from mesos_py.v1 import security_pb2 as sec
+
+log = logs.get("master.security")
+
+
+class SecurityPolicyCalls:
+    """The security policy of one leader term. Until `start`, the master has none."""
+
+    def __init__(self, shell: Shell, changes: DurableChanges) -> None:
+        self._shell = shell
+        self._changes = changes
+        self._cluster = shell.core.cluster
+        self._keeper = PolicyKeeper(Guard())
+        # Cleared while a revision is being stored, so that the next is checked against it.
+        self._idle = asyncio.Event()
+        self._idle.set()
+        self._ended = False
+
+    def start(self, keeper: PolicyKeeper, *, reset: bool = False) -> None:
+        """Enforce the stored revision, or with `reset`, replace it by the master's files."""
+        if not keeper.enabled:
+            return
+        self._keeper = keeper
+        stored, cached = security_policy.stored(self._cluster), keeper.revision
+        if reset:
+            log.warning("--reset-policy: this master's files replace the cluster's security policy")
+            revision = self._revise(keeper.guard.policy_files, "")
+        elif cached.version > stored.version:
+            # The registry was lost or restored from a backup, which must not undo revocations.
+            log.warning("restoring the security policy from the cache", version=cached.version)
+            revision = cached
+        else:
+            revision = stored
+        keeper.install(revision)
+        if revision is stored:
+            security_policy.distribute(self._cluster, stored, self._shell.now())
+        else:
+            # Agents keep the revision that they have until this one is durable.
+            self._cluster.security.paused = True
+            self._store(revision, lambda: None)
+        keeper.on_change = self._on_change
+        self._on_change()
+
+    def end(self) -> None:
+        """Stop applying file edits, because the term has ended. Idempotent."""
+        if not self._ended:
+            self._ended = True
+            self._keeper.on_change = lambda: None
+            self._idle.set()
+
+    def get(self, caller: Caller) -> op.Response:
+        """Handle GET_SECURITY_POLICY."""
+        if self._keeper.enabled:
+            _require_administrator(caller)
+        kind = op.Response.GET_SECURITY_POLICY
+        return op.Response(type=kind, get_security_policy=self._summary())
+
+    async def apply(self, call: op.Call, caller: Caller) -> op.Response:
+        """Handle APPLY_SECURITY_POLICY, responding once the policy is durable and enforced here."""
+        while not self._idle.is_set():
+            await self._idle.wait()
+        await self._changes.confirm_lease()
+        if not self._keeper.enabled:
+            raise Conflict("this master has no security policy; start it with --security-dir")
+        _require_administrator(caller)
+        if not self._cluster.options.durable:
+            raise Conflict("this master could not keep a policy; start it with --work-dir or --zk")
+        given, keeper = call.apply_security_policy, self._keeper
+        text = PolicyText.of(given.acls, given.tokens, given.crl)
+        before = keeper.text if keeper.revision.version else keeper.guard.policy_files
+        if text != keeper.text or not keeper.revision.version:
+            revision = self._revise(text, caller.principal or "")
+            self._check(text, caller)
+            await self._changes.done(partial(self._store, revision))
+        summary = self._summary()
+        summary.changed.extend(
+            name for name, old, new in zip(text._fields, before, text, strict=True) if old != new
+        )
+        return op.Response(type=op.Response.APPLY_SECURITY_POLICY, apply_security_policy=summary)
+
+    def _summary(self) -> sec.Summary:
+        summary = sec.Summary(leader=self._keeper.status)
+        if self._keeper.revision.version:
+            summary.revision.CopyFrom(self._keeper.revision)
+            summary.revision.ClearField("packed")
+        return summary
+
+    def _revise(self, text: PolicyText, author: str) -> sec.Revision:
+        """Build the next revision. Raises TooLarge."""
+        revision = contents.pack(text)
+        latest = max(security_policy.stored(self._cluster).version, self._keeper.revision.version)
+        revision.version, revision.author = latest + 1, author
+        revision.applied.nanoseconds = int(self._shell.now().wall_s * 1e9)
+        return revision
+
+    def _check(self, text: PolicyText, caller: Caller | None) -> None:
+        """Raise MesosPyError unless `text` may replace the policy in force."""
+        guard = self._keeper.guard
+        rules = contents.parse(text, guard.parse_revocations)
+        checks.require_current(rules.revocations, guard.revocations, guard.authority_names)
+        checks.require_administrator(rules.authorizer, caller.principal if caller else None)
+        if caller is not None and (why := guard.why_invalid_under(rules, caller)) is not None:
+            raise checks.lockout(caller.principal, why)
+
+    def _store(self, revision: sec.Revision, done: Callable[[], None]) -> None:
+        def enforce() -> None:
+            # The files may already have this content, which must not look like a later edit.
+            self._keeper.guard.reload()
+            self._keeper.install(revision)
+            self._idle.set()
+            done()
+            self._on_change()
+
+        def on_durable() -> None:
+            # Enforcing closes streams, which must not happen in the middle of a core step.
+            asyncio.get_running_loop().call_soon(enforce)
+
+        self._idle.clear()
+        security_policy.store(self._cluster, revision, on_durable, self._shell.now())
+        self._shell.rearm()
+
+    def _on_change(self) -> None:
+        """Apply the master's edited files as a new revision."""
+        keeper = self._keeper
+        files = keeper.guard.policy_files
+        self._cluster.security.files_digest = files.digest
+        edited = keeper.edited()
+        if not edited or self._ended or not self._idle.is_set():
+            return
+        try:
+            for part in edited:
+                # Revocation lists are numbered, so an outdated one is recognized by its content.
+                if part != "crl" and not keeper.is_based_on_revision(part):
+                    raise Conflict(
+                        f"{part} was already out of date, and would undo other changes; "
+                        "run `mesos-py security apply`"
+                    )
+            text = keeper.text._replace(**{part: getattr(files, part) for part in edited})
+            revision = self._revise(text, "")
+            self._check(text, None)
+        except MesosPyError as error:
+            keeper.reject_edits(error.message)
+        else:
+            self._store(revision, lambda: None)
+
+
+def _require_administrator(caller: Caller) -> None:
+    # A principal that may change the policy can give itself every permission.
+    authorizer = caller.policy.authorizer
+    if caller.principal is None or not authorizer.is_administrator(caller.principal):
+        raise caller.denied("the security policy", None, "administrators only")

@@ -1,0 +1,48 @@
+"""The checks that a valid policy must pass before it replaces the one in force. No I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from mesos_py.errors import Conflict, InvalidValue
+from mesos_py.security.authorization.authorizer import Authorizer
+from mesos_py.security.tls.revocation import Revocations
+
+
+def require_administrator(authorizer: Authorizer, author: str | None) -> None:
+    """Raise InvalidValue if no administrator remains, or if `author` is no longer one.
+
+    The leader does not know who holds a certificate, so only the author is known to have a login.
+    """
+    if not authorizer.has_administrator():
+        reason = "would lock out every administrator: no principal is allowed every action"
+        raise InvalidValue("acls", "the policy", reason)
+    if author is not None and not authorizer.is_administrator(author):
+        raise lockout(author, "is no longer an administrator")
+
+
+def lockout(author: str | None, why: str) -> InvalidValue:
+    """Build the error for a policy that its own author could not replace."""
+    reason = f"would be locked out ({why}); apply the policy as an administrator who remains"
+    return InvalidValue("principal", author or "", reason)
+
+
+def require_current(new: Revocations, in_force: Revocations, trusted: Collection[str]) -> None:
+    """Raise Conflict if `new` is an outdated copy, which would restore revoked credentials."""
+    for issuer, old in in_force.latest.items():
+        found = new.latest.get(issuer)
+        if found is None:
+            problem = "is missing" if issuer in trusted and old.entries else ""
+        elif found.order < old.order:
+            problem = "is older than the one in force"
+        else:
+            # Two copies of the security directory have each revoked something.
+            diverged = 0 < found.number == old.number and not old.entries <= found.entries
+            problem = "lacks entries of the one in force" if diverged else ""
+        if problem:
+            raise Conflict(
+                f"crl: the revocation list of {issuer} {problem}, so this copy of the policy is "
+                "out of date",
+                field="crl",
+                value=issuer,
+            )

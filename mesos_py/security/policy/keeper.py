@@ -1,0 +1,154 @@
+"""A daemon's copy of the cluster's security policy.
+
+Until a policy is applied, a daemon enforces its own files. Afterwards it enforces the leader's
+revision, which it caches so that a restart never falls back to older files.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final
+
+from google.protobuf.message import DecodeError
+
+from mesos_py.base.atomic_files import write_durably
+from mesos_py.errors import InvalidValue
+from mesos_py.formats import FORMAT_KEY, check_format
+from mesos_py.security.guard import Guard
+from mesos_py.security.policy import contents
+from mesos_py.security.policy.contents import PolicyText
+from mesos_py.telemetry import logs
+from mesos_py.v1 import security_pb2 as sec
+
+log = logs.get("security")
+
+CACHE_NAME: Final = "security-policy.json"
+FORMAT: Final = 1
+
+
+class PolicyKeeper:
+    """The link between a guard and the leader's revisions. Use it on the event loop.
+
+    A guard without ACLs ignores revisions, because its callers may have no login.
+    """
+
+    def __init__(self, guard: Guard, work_dir: Path | None = None) -> None:
+        """Enforce the cached revision, if any. Raises InvalidValue for a newer cache format."""
+        self.guard = guard
+        self.enabled = bool(guard.policy_files.acls)
+        self._cache = None if work_dir is None else work_dir / CACHE_NAME
+        self.revision = sec.Revision()
+        self.text = PolicyText()
+        # By part: the digest of the local file when it last matched the revision or was superseded.
+        self._seen: dict[str, str] = {}
+        self._failure = self._rejection = ""
+        self._status = sec.Status()
+        # Called when the files, the revision or the status may have changed.
+        self.on_change: Callable[[], object] = lambda: None
+        if self.enabled:
+            self._load()
+            guard.on_reload(self._files_changed)
+            self._update_status()
+
+    @property
+    def status(self) -> sec.Status:
+        return self._status
+
+    def install(self, revision: sec.Revision) -> None:
+        """Enforce a revision, or the files if its version is 0. A failure shows in `status`."""
+        if not self.enabled or revision == self.revision:
+            return
+        try:
+            self._enforce(revision)
+        except InvalidValue as error:
+            self._failure = f"version {revision.version} is not in effect: {error.message}"
+        else:
+            log.info("security policy installed", version=revision.version)
+            self._rejection = ""
+            self._save()
+        self._changed()
+
+    def edited(self) -> list[str]:
+        """Return the parts whose file has changed since, and differs from, the revision."""
+        if not self.revision.version:
+            return []
+        files = self.guard.policy_files.digests
+        return [name for name, digest in files.items() if digest != self._seen.get(name)]
+
+    def is_based_on_revision(self, part: str) -> bool:
+        """Return whether a file matched the revision before it was edited."""
+        return self._seen.get(part) == self.text.digests[part]
+
+    def reject_edits(self, why: str) -> None:
+        """Record why the leader does not apply its edited files."""
+        self._rejection = why
+        self._update_status()
+
+    def _enforce(self, revision: sec.Revision) -> None:
+        text, rules = PolicyText(), None
+        if revision.version:
+            text = contents.unpack(revision)
+            rules = contents.parse(text, self.guard.parse_revocations)
+        files, before = self.guard.policy_files.digests, self.text.digests
+        for name, digest in text.digests.items():
+            if not self.revision.version or digest != before[name]:
+                self._seen[name] = files[name]
+        self.revision, self.text, self._failure = revision, text, ""
+        self.guard.enforce(rules, revision.version)
+
+    def _files_changed(self) -> None:
+        self._rejection = ""
+        self._changed()
+
+    def _changed(self) -> None:
+        self._update_status()
+        self.on_change()
+
+    def _update_status(self) -> None:
+        files = self.guard.policy_files
+        if self.revision.version:
+            matching = dict(files.digests.items() & self.text.digests.items())
+            if not matching.items() <= self._seen.items():
+                self._seen.update(matching)
+                self._save()
+        problem = self._failure
+        # The daemon's own revocation lists always apply as well.
+        ignored = [name for name in self.edited() if name != "crl" or self._rejection]
+        if ignored and not problem:
+            why = self._rejection or "run `mesos-py security apply`"
+            problem = f"the edit of its {' and '.join(ignored)} file is not in effect: {why}"
+        self.guard.report_policy_problem(problem)
+        digest = self.revision.digest or files.digest
+        problem = problem or self.guard.reload_error
+        self._status = sec.Status(version=self.revision.version, digest=digest, problem=problem)
+
+    def _load(self) -> None:
+        if self._cache is None or not self._cache.exists():
+            return
+        try:
+            content = json.loads(self._cache.read_bytes())
+            version = content[FORMAT_KEY]
+        except (OSError, ValueError, TypeError, KeyError) as error:
+            self._failure = f"{self._cache} cannot be read: {error!r}"
+            return
+        check_format(self._cache, version, FORMAT)
+        try:
+            seen = dict(content["files"])
+            self._enforce(sec.Revision.FromString(base64.b64decode(content["revision"])))
+        except (ValueError, TypeError, KeyError, DecodeError, InvalidValue) as error:
+            self._failure = f"{self._cache} cannot be used: {error}"
+        else:
+            self._seen = seen
+
+    def _save(self) -> None:
+        if self._cache is None:
+            return
+        revision = base64.b64encode(self.revision.SerializeToString()).decode()
+        content = {FORMAT_KEY: FORMAT, "revision": revision, "files": self._seen}
+        try:
+            write_durably(self._cache, json.dumps(content).encode(), private=True)
+        except OSError as error:
+            self._failure = f"{self._cache} cannot be written: {error.strerror}"
