@@ -62,7 +62,8 @@ types: setup ## run mypy --strict on the source
 test: setup-for-tests ## run the checks and the unit, property, compatibility and real-process tests
 	@tools/test.sh default $(PYTEST_ARGS)
 
-test-all: setup-for-tests ## also run the soak tests and the repeats over HTTP
+test-all: setup-for-tests ## also run the soak tests, the repeats over HTTP and conda-forge's Python
+	@tools/conda_python.sh
 	@tools/test.sh all $(PYTEST_ARGS)
 
 test-current: setup-for-vm ## test on Debian 13, in a virtual machine and a chroot; needs root

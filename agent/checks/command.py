@@ -17,6 +17,7 @@ from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from agent.core.tasks.environment import command_variables
 from agent.core.tasks.launch import argv_of
+from mesos_py.base import syscalls
 from mesos_py.v1 import types_pb2 as pb
 
 # The core enforces the timeout. The warden does so this much later, in case the agent died.
@@ -155,11 +156,11 @@ def kill_orphaned_probes(container_ids: Collection[str]) -> None:
         if not _is_probe(pid, container_ids):
             continue
         with contextlib.suppress(OSError):
-            pidfd = os.pidfd_open(pid)
+            pidfd = syscalls.pidfd_open(pid)
             try:
                 # Check again with the pidfd open, to rule out pid reuse.
                 if _is_probe(pid, container_ids):
-                    signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+                    syscalls.pidfd_send_signal(pidfd, signal.SIGKILL)
             finally:
                 os.close(pidfd)
 

@@ -25,6 +25,7 @@ from typing import Final, Protocol
 
 from agent.containers.os_level import sandbox
 from agent.sandboxes.logfile import START, Extent, RotationState, load_rotation_state, part_name
+from mesos_py.base import syscalls
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 
@@ -44,9 +45,6 @@ _NAMES: Final = (sandbox.STDOUT, sandbox.STDERR)
 _COPYING: Final = ".rotating-"
 # A log that is rotated in one piece keeps at most this many times the size limit.
 _MAX_PART_FACTOR: Final = 2
-_NO_COPY_RANGE: Final = frozenset(
-    {errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP, errno.EBADF}
-)
 
 
 @dataclass(frozen=True)
@@ -291,13 +289,7 @@ def _create_like(directory: int, name: str, like: os.stat_result) -> int:
 def _copy(fd: int, out: int, at: int, end: int) -> int:
     """Copy from offset `at` up to `end` or EOF, and return the offset reached."""
     while at < end:
-        try:
-            count = os.copy_file_range(fd, out, min(CHUNK_BYTES, end - at), at)
-        except OSError as error:
-            if error.errno not in _NO_COPY_RANGE:
-                raise
-            data = os.pread(fd, min(CHUNK_BYTES, end - at), at)
-            count = os.write(out, data) if data else 0
+        count = syscalls.copy_file_range(fd, out, min(CHUNK_BYTES, end - at), at)
         if not count:
             break
         at += count

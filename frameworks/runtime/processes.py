@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import ClassVar, Final, NoReturn
 
+from mesos_py.base import syscalls
+
 _PR_SET_PDEATHSIG: Final = 1
 _PR_SET_CHILD_SUBREAPER: Final = 36
 _OWN_CHILDREN: Final = Path("/proc/thread-self/children")
@@ -25,7 +27,7 @@ class Child:
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self.unreaped.add(pid)
-        self.pidfd = os.pidfd_open(pid)
+        self.pidfd = syscalls.pidfd_open(pid)
         self._code: int | None = None
 
     def ended(self, *, wait: bool = False) -> int | None:

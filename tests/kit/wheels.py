@@ -26,7 +26,7 @@ def wheelhouse(directory: Path, *extras: str) -> None:
     for each in found.values():
         if each.metadata["Name"] != "mesos-py":
             _pack(each, directory)
-    _build(directory)
+    build_wheel(directory)
 
 
 def _collect(
@@ -70,8 +70,8 @@ def _pack(each: Distribution, directory: Path) -> None:
         wheel.writestr(f"{info}/RECORD", record)
 
 
-def _build(directory: Path) -> None:
-    """This project's own, from a copy: building writes beside the sources."""
+def build_wheel(directory: Path) -> Path:
+    """Build this project's wheel from a copy, because building writes beside the sources."""
     copy = directory / "sources"
     for name in SOURCES:
         ignored = shutil.ignore_patterns("__pycache__")
@@ -82,3 +82,4 @@ def _build(directory: Path) -> None:
     options = ["--no-deps", "--no-index", "--no-build-isolation", "--wheel-dir", str(directory)]
     subprocess.run([*pip, *options, str(copy)], check=True, stdin=subprocess.DEVNULL)
     shutil.rmtree(copy)
+    return next(directory.glob("mesos_py-*.whl"))

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from agent.containers.docker.engine import Engine, EngineError, EngineUnreachable
+from mesos_py.base import syscalls
 
 # Only the tail of the output is kept.
 _MAX_OUTPUT: Final = 4096
@@ -72,9 +73,9 @@ class ExecRunner:
 def _kill(pid: int, docker_id: str) -> None:
     """Kill a host pid if it belongs to the container. Docker has no API to kill an exec."""
     with contextlib.suppress(OSError):
-        pidfd = os.pidfd_open(pid)
+        pidfd = syscalls.pidfd_open(pid)
         try:
             if docker_id in Path(f"/proc/{pid}/cgroup").read_text():
-                signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+                syscalls.pidfd_send_signal(pidfd, signal.SIGKILL)
         finally:
             os.close(pidfd)

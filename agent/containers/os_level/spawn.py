@@ -1,13 +1,15 @@
 """Spawning of a container's main process, with a precise error message on failure.
 
 posix_spawn is preferred because it costs half as much as fork. Fork is used when the child needs
-setup before exec: another user, cgroups, namespaces, rlimits or a terminal.
+setup before exec: another user, cgroups, namespaces, rlimits or a terminal. It is also used on
+portable builds of Python, whose posix_spawn cannot start a session.
 
-The warden imports this module, so it may only depend on the standard library.
+The warden imports this module, so its imports must stay small.
 """
 
 from __future__ import annotations
 
+import contextlib
 import ctypes
 import errno
 import fcntl
@@ -117,9 +119,10 @@ class Spawner:
         failure: OSError | None = None
         for path in candidates:
             try:
-                if forked:
-                    return _fork(request, path, stdio, exec_timeout_s, session=self._sessions)
-                return _posix_spawn(request, path, stdio, session=self._sessions)
+                if not forked:
+                    with contextlib.suppress(NotImplementedError):
+                        return _posix_spawn(request, path, stdio, session=self._sessions)
+                return _fork(request, path, stdio, exec_timeout_s, session=self._sessions)
             except OSError as error:
                 # Like execvp, try the next PATH entry unless the error is fatal.
                 if failure is None or error.errno not in (errno.ENOENT, errno.ENOTDIR):

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from agent.containers.os_level.processes import marked_container, start_ticks
+from mesos_py.base import syscalls
 
 
 @dataclass(slots=True)
@@ -90,7 +91,7 @@ class PidfdWatcher:
         self._find(group)
         for pidfd in group.pidfds.values():
             with contextlib.suppress(ProcessLookupError, PermissionError):
-                signal.pidfd_send_signal(pidfd, number)
+                syscalls.pidfd_send_signal(pidfd, number)
 
     def close(self) -> None:
         """Stop watching and leave the containers running."""
@@ -107,7 +108,7 @@ class PidfdWatcher:
             if pid in group.pidfds:
                 continue
             with contextlib.suppress(ProcessLookupError):
-                pidfd = os.pidfd_open(pid)
+                pidfd = syscalls.pidfd_open(pid)
                 if not _belongs(pid, group.container_id, group.session):
                     os.close(pidfd)  # the pid was reused
                     continue

@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol
 from agent.containers.os_level import sandbox
 from agent.containers.warden import protocol
 from agent.containers.warden.server import OnAgentLoss
+from mesos_py.base import syscalls
 from mesos_py.formats import check_format
 from mesos_py.telemetry import logs
 
@@ -74,7 +75,7 @@ def attach(work_dir: str) -> Attached | None:
         return None
     attached = Attached(link, pid, [], protocol.Unpacker())
     try:
-        pidfd = os.pidfd_open(pid)  # the pid is valid while the peer holds the socket
+        pidfd = syscalls.pidfd_open(pid)  # the pid is valid while the peer holds the socket
     except ProcessLookupError:
         link.close()
         return None
@@ -128,7 +129,7 @@ def remove_results(work_dir: str) -> None:
 def _kill_and_wait(pidfd: int) -> None:
     """Kill a process, wait for it to exit and close its pidfd."""
     try:
-        signal.pidfd_send_signal(pidfd, signal.SIGKILL)
+        syscalls.pidfd_send_signal(pidfd, signal.SIGKILL)
         select.select([pidfd], [], [], _RESPONSE_TIMEOUT_S)
     except ProcessLookupError:
         pass
@@ -167,7 +168,7 @@ class WardenClient(asyncio.Protocol):
 
     async def take_over(self, attached: Attached) -> None:
         """Continue with the warden connection returned by `attach`."""
-        self._pidfd = os.pidfd_open(attached.pid)
+        self._pidfd = syscalls.pidfd_open(attached.pid)
         self.pid, self._unpacker = attached.pid, attached.unpacker
         await asyncio.get_running_loop().create_connection(lambda: self, sock=attached.link)
 

@@ -1,7 +1,7 @@
 """Run a task on a pseudo-terminal or on pipes, and copy its output to the sandbox's logs.
 
 The container's first process becomes a relay, so the streams survive restarts of the
-agent and the warden.  The warden imports this module: no mesos_py, no grpc.
+agent and the warden.  The warden imports this module, so its imports must stay small.
 """
 
 from __future__ import annotations
@@ -14,6 +14,8 @@ import selectors
 import signal
 import termios
 from typing import Final, NoReturn
+
+from mesos_py.base import syscalls
 
 _READ_BYTES: Final = 65536
 # Enough to empty the kernel's buffer, but finite if a background process keeps writing.
@@ -58,7 +60,7 @@ def _fork(routes: dict[int, int], child_ends: list[int]) -> None:
     for fd in inherited - {0, 1, 2, *routes, *child_ends}:
         with contextlib.suppress(OSError):
             os.close(fd)
-    selector, exited = selectors.PollSelector(), os.pidfd_open(child)
+    selector, exited = selectors.PollSelector(), syscalls.pidfd_open(child)
     for fd in (exited, *routes):
         os.set_blocking(fd, False)
         selector.register(fd, selectors.EVENT_READ)

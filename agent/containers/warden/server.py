@@ -4,7 +4,8 @@ Each agent runs one, as `python -m agent.containers.warden`. As the parent and s
 tasks, it gets their wait status and their orphans. It outlives the agent while any task runs, and
 reports exits to the next agent. See docs/internals/decisions/0002-warden.md.
 
-It is single-threaded and must stay small, so it may only depend on the standard library.
+It is single-threaded and must stay small, so it may only depend on the standard library and
+`mesos_py.base.syscalls`.
 """
 
 from __future__ import annotations

@@ -12,6 +12,8 @@ import socket
 from collections.abc import Sequence
 from typing import Any, Final
 
+from mesos_py.base import syscalls
+
 _PLAIN: Final = b"P"
 _IN_FILE: Final = b"F"
 # Well below the default socket buffer of about 200 kB.
@@ -27,7 +29,7 @@ def pair() -> tuple[socket.socket, socket.socket]:
 
 def memory_file(name: str) -> int:
     """Create an anonymous in-memory file (memfd) and return its descriptor."""
-    return os.memfd_create(name, os.MFD_CLOEXEC)
+    return syscalls.memfd_create(name)
 
 
 def write_all(fd: int, data: bytes | bytearray | memoryview, offset: int) -> None:

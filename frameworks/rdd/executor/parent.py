@@ -43,6 +43,7 @@ from frameworks.rdd.protocol.messages import (
 )
 from frameworks.runtime import exit_status
 from frameworks.runtime.job_certificate import JobCertificate
+from mesos_py.base import syscalls
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
@@ -213,7 +214,7 @@ class Executor:
         if not pid:
             return -1
         try:
-            fd = os.pidfd_open(pid)
+            fd = syscalls.pidfd_open(pid)
         except ProcessLookupError:
             self.shutdown("the parent process exited", 1)
             return -1

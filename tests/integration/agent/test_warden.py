@@ -359,7 +359,7 @@ def test_signals_for_the_whole_machine_do_not_end_it(warden):
 def test_it_imports_nothing_large():
     code = (
         "import sys, agent.containers.warden.server; "
-        "big = {'grpc', 'google', 'mesos_py', 'asyncio', 'subprocess', 'pathlib', 'click'}; "
+        "big = {'grpc', 'google', 'logging', 'asyncio', 'subprocess', 'pathlib', 'click'}; "
         "sys.exit(' '.join(big & set(sys.modules)) or 0)"
     )
     done = subprocess.run(

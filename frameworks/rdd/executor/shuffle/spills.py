@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -10,6 +9,7 @@ from typing import Any
 
 from frameworks.rdd.executor import packets
 from frameworks.rdd.executor.shuffle import chunks
+from mesos_py.base import syscalls
 
 
 class SpillFile:
@@ -37,10 +37,10 @@ class SpillFile:
         self._file.close()
 
     def copy_to(self, target: int, start: int, length: int, position: int) -> None:
-        """Copy a byte range to `position` in `target`, inside the kernel."""
+        """Copy a byte range to `position` in `target`."""
         source = self._file.fileno()
         while length:
-            done = os.copy_file_range(source, target, length, start, position)
+            done = syscalls.copy_file_range(source, target, length, start, position)
             if not done:
                 raise EOFError(f"{length} bytes of a spill are missing")
             start, position, length = start + done, position + done, length - done

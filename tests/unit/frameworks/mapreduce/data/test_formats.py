@@ -13,6 +13,7 @@ from frameworks.mapreduce.data.input import nline_splits
 from frameworks.mapreduce.data.input.line_reader import LineReader
 from frameworks.mapreduce.data.input.listing import InputFile
 from frameworks.mapreduce.model.job import Piece
+from mesos_py.base import syscalls
 
 pytestmark = pytest.mark.long
 
@@ -20,7 +21,7 @@ LINES = {"mesos.streaming.records": "lines"}
 
 
 def read(pieces, conf=LINES, name="text", chunk=None):
-    with os.fdopen(os.memfd_create("mapper"), "w+b") as file:
+    with os.fdopen(syscalls.memfd_create("mapper"), "w+b") as file:
         reader = LineReader(pieces, conf, chunk=chunk, form=InputFormat.of(name, conf))
         reader.copy_to(file.fileno(), lambda _: None)
         file.seek(0)

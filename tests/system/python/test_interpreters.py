@@ -1,0 +1,91 @@
+"""Real daemons on portable builds of Python, which lack some functions of `os` and `signal`."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING
+from tests.kit import missing_names, stripped_python
+from tests.kit.cluster import Cluster
+from tests.kit.framework import Framework
+from tests.kit.local import LIMIT_S, environment
+from tests.kit.wheels import ROOT, SOURCES, build_wheel
+
+CONDA = ("3.12", "3.13", "3.14")
+EXTENDED = [pytest.param(version, marks=pytest.mark.extended) for version in CONDA]
+CLI = ("-P", "-m", "mesos_py.cli")
+RDD_JOB = """
+from pyspark import SparkContext
+with SparkContext() as sc:
+    pairs = sc.parallelize(range(100), 2).map(lambda n: (n % 2, n))
+    print(sorted(pairs.foldByKey(0, max).collect()))
+"""
+
+
+def run(*argv, cwd=None):
+    done = subprocess.run(
+        argv, cwd=cwd, env=environment(), capture_output=True, text=True, timeout=LIMIT_S
+    )
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def wheel(tmp_path_factory):
+    return build_wheel(tmp_path_factory.mktemp("wheel"))
+
+
+@pytest.fixture
+def python(request, tmp_path, lacking):
+    """Return an interpreter that has mesos-py: conda-forge's, or this one stripped."""
+    if request.param == "stripped":
+        program = tmp_path / "python"
+        program.write_text(f"#!{sys.executable} -P\n{Path(stripped_python.__file__).read_text()}")
+        program.chmod(0o755)
+        return str(program)
+    prefix, venv = ROOT / ".cache/conda" / request.param, tmp_path / "venv"
+    if not (prefix / "requirements.txt").exists():
+        lacking(f"conda-forge's Python {request.param}: run tools/conda_python.sh with micromamba")
+    run(prefix / "bin/python", "-m", "venv", "--system-site-packages", "--without-pip", venv)
+    wheel = request.getfixturevalue("wheel")
+    run(venv / "bin/python", "-m", "pip", "install", "--no-index", wheel, cwd=tmp_path)
+    return str(venv / "bin/python")
+
+
+@pytest.mark.parametrize("python", EXTENDED, indirect=True)
+def test_the_first_command_of_the_readme_runs_from_a_wheel(python, tmp_path):
+    program = Path(python).with_name("mesos-py")
+    task = "echo hello from task $MESOS_PY_INSTANCE"
+    out = run(
+        program, "local", "--agents", "3", "--", program, "run", "-n", "3", task, cwd=tmp_path
+    )
+    assert out.count("hello from task") == 3
+    assert list(tmp_path.glob("venv/lib/*/site-packages/mesos_py/proto/mesos_py/v1/types.proto"))
+
+
+@pytest.mark.parametrize("python", EXTENDED, indirect=True)
+def test_only_the_syscalls_module_uses_names_that_the_build_lacks(python):
+    found = run(python, "-P", missing_names.__file__, *SOURCES, cwd=ROOT).split()
+    assert [each for each in found if not each.startswith("mesos_py/base/syscalls.py:")] == []
+
+
+@pytest.mark.parametrize("python", ["stripped", *EXTENDED], indirect=True)
+def test_a_task_survives_an_agent_restart_and_an_rdd_job_runs(python, tmp_path):
+    with Cluster(tmp_path) as cluster:
+        agent = cluster.agent("a", tasks_on_exit="keep")
+        arguments = agent.argv()[agent.argv().index("agent") :]
+        agent.argv = lambda: [python, *CLI, *arguments]
+        agent.start()
+        with Framework(cluster.address) as framework:
+            task_id = framework.launch(f"until [ -e {tmp_path}/gate ]; do sleep 0.05; done")
+            framework.status(task_id, TASK_RUNNING)
+            agent.kill()
+            agent.start()
+            (tmp_path / "gate").touch()
+            assert framework.status(task_id, TASK_FINISHED).task_id.value == task_id
+
+        (tmp_path / "job.py").write_text(RDD_JOB)
+        submit = ("rdd", "submit", "--master", cluster.address, "-c", "spark.ui.enabled=false")
+        assert run(python, *CLI, *submit, "job.py", cwd=tmp_path) == "[(0, 98), (1, 99)]\n"
