@@ -24,7 +24,18 @@ NO_SLACK: Final = 2**31 - 1
 # Columns of a half-edge. Each arc has one at its tail and a reversed one at its head.
 TO, COST, RESIDUAL, CAPACITY = range(4)
 
-compiled = njit(cache=True, nogil=True)
+
+def _can_cache() -> bool:
+    """Return whether Numba finds a writable cache directory for this module."""
+    try:
+        njit(cache=True)(_can_cache)
+    except RuntimeError:
+        return False
+    return True
+
+
+CACHED: Final = _can_cache()
+compiled = njit(cache=CACHED, nogil=True)
 
 
 @compiled

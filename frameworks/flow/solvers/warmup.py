@@ -36,7 +36,15 @@ def _exit_with_parent(descriptor: int) -> None:
     os._exit(1)
 
 
+def _fill_cache() -> None:
+    from frameworks.flow.solvers import kernel
+
+    # Without a cache, the parent has to compile the kernel itself.
+    if kernel.CACHED:
+        load_kernel()
+
+
 if __name__ == "__main__":
     os.nice(10)
     threading.Thread(target=_exit_with_parent, args=[int(sys.argv[1])], daemon=True).start()
-    load_kernel()
+    _fill_cache()
