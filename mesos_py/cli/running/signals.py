@@ -8,17 +8,25 @@ import signal
 from collections.abc import Callable, Iterator
 from typing import Final
 
-ENDING: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+# Windows has no SIGHUP.
+ENDING: Final = tuple(
+    each for each in signal.Signals if each.name in ("SIGINT", "SIGTERM", "SIGHUP")
+)
 
 
 @contextlib.contextmanager
 def on_ending_signals(handle: Callable[[signal.Signals], None]) -> Iterator[None]:
     """Route SIGINT, SIGTERM and SIGHUP to `handle` on the running event loop within the block."""
     loop = asyncio.get_running_loop()
-    for number in ENDING:
-        loop.add_signal_handler(number, handle, number)
-    try:
-        yield
-    finally:
+    with contextlib.ExitStack() as stack:
         for number in ENDING:
-            loop.remove_signal_handler(number)
+            try:
+                loop.add_signal_handler(number, handle, number)
+                stack.callback(loop.remove_signal_handler, number)
+            except NotImplementedError:
+                # The event loops of Windows do not handle signals.
+                previous = signal.signal(
+                    number, lambda got, _: loop.call_soon_threadsafe(handle, signal.Signals(got))
+                )
+                stack.callback(signal.signal, number, previous)
+        yield

@@ -39,7 +39,8 @@ _EOF_KEY: Final = b"\x04"
 _MEDIA_TYPE: Final = Media.PROTOBUF
 # Detects a dead agent host after 90 s.
 _KEEPALIVE: Final = {
-    socket.TCP_KEEPIDLE: 30,
+    # macOS calls it TCP_KEEPALIVE.
+    getattr(socket, "TCP_KEEPIDLE", None) or vars(socket)["TCP_KEEPALIVE"]: 30,
     socket.TCP_KEEPINTVL: 10,
     socket.TCP_KEEPCNT: 6,
 }
@@ -276,6 +277,11 @@ class Agent:
             detail = f"cannot be reached: {reason}"
         elif isinstance(error, aiohttp.ClientConnectorError):
             detail = f"cannot be reached: {error.os_error.strerror or error}"
+        elif isinstance(error, aiohttp.ClientPayloadError):
+            detail = (
+                "dropped the connection before the command exited; either the agent stopped, or "
+                "your credential or permission was revoked"
+            )
         else:
             detail = f"dropped the connection: {error}"
         return Unavailable(f"agent {self._address} {detail}", address=str(self._address))

@@ -1,0 +1,35 @@
+"""Client commands on a Python that lacks Linux's names, as on macOS and Windows."""
+
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.long
+
+PROGRAM = """
+import asyncio, signal, socket, sys
+socket.TCP_KEEPALIVE = vars(socket).pop("TCP_KEEPIDLE")
+import mesos_py.cli.commands.tasks.exec_session
+
+def unsupported(*_):
+    raise NotImplementedError
+
+del signal.SIGHUP
+from mesos_py.cli.running import runner, signals
+
+async def main():
+    loop = asyncio.get_running_loop()
+    loop.add_signal_handler, received = unsupported, loop.create_future()
+    with signals.on_ending_signals(received.set_result):
+        signal.raise_signal(signal.SIGTERM)
+        assert await received is signal.SIGTERM
+    assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
+
+asyncio.run(main())
+"""
+
+
+def test_exec_imports_and_run_handles_signals():
+    done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
