@@ -31,7 +31,8 @@ class TaskLogs:
             return
         where = self._directory / "userlogs" / application / attempt.attempt
         try:
-            where.mkdir(parents=True, exist_ok=True)
+            where.parent.mkdir(0o700, parents=True, exist_ok=True)
+            where.mkdir(exist_ok=True)
             text = commands_first(failure.details.rstrip() or failure.message)
             (where / "stderr").write_text(f"{text}\n", encoding="utf-8", errors="surrogateescape")
             (where / "syslog").write_text(

@@ -69,7 +69,7 @@ class Tracker:
     def __init__(self, options: TrackerOptions) -> None:
         """Create a stopped tracker. Raises InvalidValue for an invalid state URL."""
         self.options = options
-        self.store = Store(options.state)
+        self.store = Store(options.state, options.user)
         self._metrics = TrackerMetrics()
         self._engine = CoreThread(self._settle, self._failed, "tracker")
         self._scheduler = TrackerScheduler(self)
@@ -93,6 +93,7 @@ class Tracker:
     def start(self) -> None:
         """Start the tracker's threads without waiting. State directory errors propagate."""
         self._framework_id = self.store.framework_id()
+        self.store.protect()
         self._driver = self._new_driver()
         self._engine.start()
         self._thread.start()

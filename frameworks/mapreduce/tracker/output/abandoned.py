@@ -34,7 +34,10 @@ def is_abandoned(owner: Owner, own_state: str, is_ours: Callable[[str], bool], w
         return not is_ours(owner.job_id) and not _has_ended(Store(own_state), owner.job_id)
     if not is_temporary_state(owner.state):
         return False
-    return _fence_if_unstarted(Store(owner.state), owner.job_id, writer)
+    try:
+        return _fence_if_unstarted(Store(owner.state), owner.job_id, writer)
+    except PermissionError:
+        return False  # It is another user's job.
 
 
 def _fence_if_unstarted(store: Store, job_id: str, writer: str) -> bool:

@@ -38,6 +38,11 @@ class StateDirectory:
         self._root = root.rstrip("/")
         self._local = files.is_local(self._fs)
 
+    @property
+    def local_path(self) -> Path | None:
+        """The directory's path, or None if it is not on a mounted file system."""
+        return Path(self._root or "/") if self._local else None
+
     def url_of(self, name: str) -> str:
         return f"{self.url}/{name}"
 

@@ -26,6 +26,7 @@ from frameworks.mapreduce.core.views import JobView, TaskView
 from frameworks.mapreduce.model.codec import decode, encode, encode_versioned
 from frameworks.mapreduce.model.ids import checked_job_id
 from frameworks.mapreduce.model.job import JobSpec
+from frameworks.mapreduce.tracker.state import privacy
 from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from frameworks.mapreduce.tracker.state.journal import Entry
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
@@ -91,9 +92,18 @@ class _ShuffleToken(msgspec.Struct, frozen=True):
 class Store:
     """Blocking access to a state directory, usable from any thread. I/O errors propagate."""
 
-    def __init__(self, url: str) -> None:
-        """Open the state directory. Raises InvalidValue for an invalid URL."""
+    def __init__(self, url: str, worker_user: str = "") -> None:
+        """Open the state directory. Raises InvalidValue for an invalid URL.
+
+        `worker_user` is the user who must be able to read jobs, if not the current one.
+        """
         self.directory = StateDirectory(url)
+        self._worker_user = worker_user
+
+    def protect(self) -> None:
+        """Hide the state from unrelated users, if it is on a mounted file system."""
+        if (root := self.directory.local_path) is not None:
+            privacy.protect_state(root, self._worker_user)
 
     # --- The framework and its trackers ----------------------------------------------------------
 
@@ -153,6 +163,8 @@ class Store:
         Raises AlreadyExists if a different job has the same id.
         """
         name = f"jobs/{checked_job_id('job_id', spec.job_id)}/job.json"
+        if (root := self.directory.local_path) is not None:
+            privacy.protect_job(root, spec.job_id, self._worker_user)
         try:
             self.directory.create(name, encode_versioned(spec))
         except AlreadyExists:
