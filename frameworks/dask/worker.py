@@ -47,9 +47,10 @@ async def _serve(settings: dict[str, Any]) -> None:
     preload = [MODULE, *([preload] if isinstance(preload, str) else preload)]
     security = Security(**settings["security"])
     await _check_reachable(options["scheduler_ip"], security)
+    # The worker can hold data before the nanny has finished starting.
+    terminated = asyncio.Event()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
     async with TidyNanny(security=security, preload=preload, **options) as nanny:
-        terminated = asyncio.Event()
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, terminated.set)
         ends = [
             asyncio.create_task(each) for each in (nanny.finished(), _retire(nanny, terminated))
         ]
