@@ -300,6 +300,7 @@ class MesosCluster(SpecCluster):
     def _command(self, name: str, host: str, size: ExecutorSize) -> WorkerCommand:
         address = self.scheduler.contact_address or self.scheduler.address
         nanny = {**self._settings["nanny"], "name": name, "scheduler_ip": address}
+        nanny = settings.listening_options(address, nanny) | nanny
         variable = {worker.SETTINGS_VARIABLE: json.dumps({**self._settings, "nanny": nanny})}
         if self.security.require_encryption:
             return WorkerCommand(self._argv, self._env, variable, self._uris)

@@ -11,9 +11,11 @@ from typing import Any, Final
 import dask.config
 from dask.utils import parse_bytes
 from distributed import Nanny, Security, Worker
+from distributed.comm.addressing import get_address_host, unparse_host_port
 
 from frameworks.common.executor_pool import ExecutorSize
 from frameworks.common.worker_pool import MAX_WORKERS
+from frameworks.runtime.addresses import is_loopback
 from mesos_py.errors import InvalidValue
 
 MB: Final = 2**20
@@ -31,6 +33,7 @@ _MANAGED_OPTIONS: Final = {
     "scheduler_ip": "host",
     "security": "security",
 }
+_ADDRESS_OPTIONS: Final = ("host", "interface", "listen_address", "contact_address")
 _WORKER_TLS_FIELDS: Final = ("tls_ca_file", "tls_worker_cert", "tls_worker_key", "tls_ciphers")
 
 
@@ -97,6 +100,18 @@ def worker_settings(
             f"exceed {MAX_SETTINGS_BYTES} bytes",
         )
     return settings
+
+
+def listening_options(scheduler: str, options: Mapping[str, Any]) -> dict[str, str]:
+    """Return defaults that keep a worker on loopback if its scheduler is there.
+
+    Dask's workers would listen on all addresses.
+    """
+    host = get_address_host(scheduler)
+    if not is_loopback(host) or any(options.get(name) for name in _ADDRESS_OPTIONS):
+        return {}
+    where = unparse_host_port(host)
+    return {"host": where, "dashboard_address": f"{where}:0"}
 
 
 def _changes(config: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str, Any]:

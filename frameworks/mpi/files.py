@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Final
 
 from frameworks.mpi import download
+from frameworks.runtime.addresses import is_loopback
 from frameworks.runtime.job_certificate import JobCertificate
 from mesos_py import CommandInfo, InvalidValue, uri
 from mesos_py.security.tokens import new_token
@@ -72,7 +73,7 @@ class FileServer:
         if not self._paths:
             return Delivery()
         tls = JobCertificate.create(address) if self._secure else None
-        self._server = server = _Server(self._paths, tls)
+        self._server = server = _Server(address if is_loopback(address) else "", self._paths, tls)
         self._thread = threading.Thread(
             target=server.serve_forever, args=(_POLL_INTERVAL_S,), daemon=True
         )
@@ -114,12 +115,12 @@ class _Server(ThreadingHTTPServer):
     request_queue_size = 1024
     daemon_threads = True
 
-    def __init__(self, paths: Mapping[str, Path], tls: JobCertificate | None) -> None:
+    def __init__(self, ip: str, paths: Mapping[str, Path], tls: JobCertificate | None) -> None:
         self.paths = paths
         # The header value that clients must send, or "".
         self.authorization = "" if tls is None else f"Bearer {new_token()}"
         context = None if tls is None else _server_context(tls)
-        super().__init__(("", 0), _Handler)
+        super().__init__((ip, 0), _Handler)
         if context is not None:
             # Handshakes run on the handlers' threads, so a stalled client blocks no other.
             self.socket = context.wrap_socket(

@@ -154,7 +154,8 @@ BIND_ADDRESS: Final = Property(
     "spark.driver.bindAddress",
     types.text,
     "",
-    "The address on which the driver listens for executors; empty: spark.driver.host, or all",
+    "The address on which the driver listens for executors; empty: spark.driver.host, or else "
+    "loopback under `mesos-py local` and all addresses elsewhere",
 )
 DRIVER_PORT: Final = Property(
     "spark.driver.port", types.port_number, 0, "Port that executors connect to; 0: any"

@@ -1,10 +1,11 @@
-"""Write state files that may contain a password."""
+"""State and log files that other users must not read."""
 
 from __future__ import annotations
 
 import os
 import tempfile
 from pathlib import Path
+from typing import BinaryIO
 
 from mesos_py.base.atomic_files import write_atomically
 
@@ -27,3 +28,9 @@ def write_private(path: Path, text: str) -> None:
         Path(temporary).replace(path)
     finally:
         Path(temporary).unlink(missing_ok=True)
+
+
+def create_log(path: Path) -> BinaryIO:
+    """Replace a log with an empty one that only its owner may read, and open it for writing."""
+    path.unlink(missing_ok=True)
+    return open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600))

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from frameworks.common.executor_pool import ExecutorSize
-from frameworks.runtime.addresses import own_address
+from frameworks.runtime.addresses import is_loopback, own_address
 from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand
 from frameworks.runtime.task_secrets import is_secure
 from frameworks.spark import worker
@@ -183,4 +183,7 @@ def client_environment(spark: Installation, conf: Mapping[str, str]) -> dict[str
         # Spark's default, python3, would leave the virtual environment on the agents.
         variables["PYSPARK_PYTHON"] = settings.PYTHON.of(conf) or sys.executable
         variables["PYSPARK_DRIVER_PYTHON"] = os.environ.get("PYSPARK_DRIVER_PYTHON", sys.executable)
+    if is_loopback(host := conf.get("spark.driver.host", "")):
+        # Without this variable, the driver's UI listens on all addresses.
+        variables["SPARK_LOCAL_IP"] = os.environ.get("SPARK_LOCAL_IP", host)
     return variables

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 
 from frameworks.runtime.exit_status import describe_exit
 from frameworks.runtime.java_properties import format_properties
-from frameworks.runtime.private_files import write_private
+from frameworks.runtime.private_files import create_log, write_private
 from frameworks.runtime.tether import tethered
 from frameworks.spark.core import replies, settings
 from frameworks.spark.installation import Installation
@@ -68,7 +68,7 @@ class SparkMaster:
         env |= {**self._spark.environment, "SPARK_LOCAL_IP": self._ui_host}
         if settings.SECRET in conf:
             env[settings.SECRET_VARIABLE] = conf[settings.SECRET]
-        with (self._directory / LOG_FILE).open("wb") as log:
+        with create_log(self._directory / LOG_FILE) as log:
             # A new session keeps Ctrl-C away, so that applications stop first.
             self._process = subprocess.Popen(
                 tethered(argv),

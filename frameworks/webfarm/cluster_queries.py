@@ -7,6 +7,8 @@ import ipaddress
 import socket
 from typing import Final
 
+from mesos_py import AgentInfo
+from mesos_py.base.local_hosts import is_local_agent
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.operator import OperatorClient
 
@@ -32,13 +34,19 @@ class ClusterQueries:
             self._known[agent_id] = await self._resolved(hostname)
         return self._known[agent_id]
 
+    async def is_local_cluster(self) -> bool:
+        """Return whether `mesos-py local` started the cluster, or False if the query fails."""
+        return any(is_local_agent(info.hostname) for info in await asyncio.to_thread(self._agents))
+
     def _registered(self) -> dict[str, str]:
+        return {info.id.value: info.ip for info in self._agents() if _is_address(info.ip)}
+
+    def _agents(self) -> list[AgentInfo]:
         try:
             with OperatorClient(self._master, timeout_s=REQUEST_TIMEOUT_S) as client:
-                infos = [each.agent_info for each in client.agents()]
+                return [each.agent_info for each in client.agents()]
         except MesosPyError:
-            return {}
-        return {info.id.value: info.ip for info in infos if _is_address(info.ip)}
+            return []
 
     async def _resolved(self, hostname: str) -> str:
         loop = asyncio.get_running_loop()

@@ -32,7 +32,14 @@ class FarmFlags:
         help="Sessions per second per server above which the farm scales up",
     )
     port: int = flag(8080, kind=flags.port_number, help="Port on which HAProxy accepts clients")
-    bind: str = flag("", kind=flags.text, help="IP address on which HAProxy listens; empty for all")
+    bind: str = flag(
+        "",
+        kind=flags.text,
+        help=(
+            "IP address on which HAProxy listens, or * for all; empty: loopback under "
+            "`mesos-py local`, and all addresses elsewhere"
+        ),
+    )
     site: str = flag(
         "",
         kind=flags.text,

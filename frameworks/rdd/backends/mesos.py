@@ -33,6 +33,7 @@ from frameworks.rdd.executor.settings import (
     Settings,
     certificate_variables,
 )
+from frameworks.rdd.protocol import transport
 from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Shutdown
 from frameworks.rdd.protocol.transport import TLS_NAME
 from frameworks.runtime import sandbox_access
@@ -56,6 +57,7 @@ from mesos_py import (
     command_task,
     docker_container,
 )
+from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
 from mesos_py.security.identity import Identity
@@ -163,6 +165,7 @@ class MesosBackend:
         self._bind = properties.BIND_ADDRESS.of(conf)
         bound = "" if self._bind in ("0.0.0.0", "::") else self._bind
         self._host = properties.DRIVER_HOST.of(conf) or bound
+        self._port = properties.DRIVER_PORT.of(conf)
         self._image = properties.IMAGE.of(conf)
         own = "python3" if self._image else sys.executable
         self._python = properties.PYTHON.of(conf) or own
@@ -221,10 +224,11 @@ class MesosBackend:
 
     def start(self, listener: Listener) -> None:
         self.listener = listener
-        host = self._host
-        port = properties.DRIVER_PORT.of(self._conf)
-        # By default, listen on all interfaces and choose the advertised address per agent.
-        self._link.start(self._bind or host or "0.0.0.0", host or "127.0.0.1", port)
+        if self._bind or self._host:
+            self._link.start(self._bind or self._host, self._host or LOOPBACK, self._port)
+        elif self._port:
+            # `_listen_for` binds the port later, but a mistake should be reported now.
+            transport.check_port(LOOPBACK, self._port)
         self._started = True
         self._core_thread.start()
         self._driver.start()
@@ -455,8 +459,16 @@ class MesosBackend:
         add_secrets(task.command, self._secret_env)
         return task
 
+    def _listen_for(self, hostname: str) -> None:
+        """Listen on loopback if the first agent is one of `mesos-py local`, or else everywhere."""
+        if is_local_agent(hostname):
+            self._host = LOOPBACK
+        self._link.start(self._host or "0.0.0.0", LOOPBACK, self._port)
+
     def _address_for(self, hostname: str) -> str:
         """Return the driver address that an executor on `hostname` should connect to."""
+        if not (self._host or self._link.address):
+            self._listen_for(hostname)
         if self._host:
             return self._link.address
         port = self._link.address.rpartition(":")[2]

@@ -5,6 +5,7 @@ All processes of an application share one certificate, so it names the applicati
 
 from __future__ import annotations
 
+import socket
 from typing import Final
 
 import grpc
@@ -27,6 +28,14 @@ def bind(server: grpc.aio.Server, ip: str, port: int, tls: JobCertificate | None
     try:
         return server.add_secure_port(wire.address(ip, port), credentials)
     except RuntimeError as error:
+        raise rpc.bind_error(ip, port) from error
+
+
+def check_port(ip: str, port: int) -> None:
+    """Raise like `bind` if the port cannot be bound."""
+    try:
+        socket.create_server((ip, port)).close()
+    except OSError as error:
         raise rpc.bind_error(ip, port) from error
 
 

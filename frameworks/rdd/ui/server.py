@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import hmac
-import ipaddress
 import secrets
 import selectors
 import socket
@@ -20,6 +19,7 @@ from typing import TYPE_CHECKING, Final
 from frameworks.rdd import properties
 from frameworks.rdd.core.views import View
 from frameworks.rdd.ui.pages import html
+from frameworks.runtime.addresses import is_loopback
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.telemetry import logs
 
@@ -47,7 +47,7 @@ class StatusServer:
     """
 
     def __init__(self, title: str, host: str, port: int, *, private: bool = False) -> None:
-        if private and not _is_loopback(host):
+        if private and not is_loopback(host):
             reason = "must be a loopback address on a secure cluster; use an SSH tunnel"
             raise InvalidValue(properties.UI_HOST.name, host, reason)
         self._prefix = f"/{secrets.token_hex(16)}" if private else ""
@@ -177,10 +177,3 @@ class StatusServer:
                 last = error
         log.warning("cannot serve status page", host=self._host, port=self._port, error=str(last))
         return None
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

@@ -87,12 +87,16 @@ class Settings:
     max_nodes: int
 
 
-def server_text(settings: Settings, future_nodes: int) -> str:
+def server_text(settings: Settings, future_nodes: int, *, confined: bool = False) -> str:
     """Render slurm.conf for slurmctld and client commands.
 
-    `future_nodes` is the number of additional placeholder nodes, which sinfo does not show.
+    `future_nodes` is the number of additional placeholder nodes, which sinfo does not show. If
+    `confined`, slurmctld listens only on its address, and must be started `with_hostname`.
     """
     lines = _common(settings, settings.directory)
+    if confined:
+        lines["SlurmctldHost"] = f"{address_to_int(settings.address)}({settings.address})"
+        lines["CommunicationParameters"] = "NoCtldInAddrAny"
     if future_nodes:
         size = size_parameters(Size(_FUTURE_CPUS, PLACEHOLDER_MEM_MB))
         lines["MaxNodeCount"] = str(settings.max_nodes + future_nodes)
@@ -136,6 +140,15 @@ def node_script(name: str, address: str, parameters: str) -> tuple[str, ...]:
     if parameters:
         return (*unshare, "/bin/sh", "-c", script + _SERVE, *slurmd, "-Z", "--conf", parameters)
     return (*unshare, "/bin/sh", "-c", script + _JOB_CONFIG + _SERVE, *slurmd)
+
+
+def with_hostname(address: str) -> tuple[str, ...]:
+    """Return a prefix that runs a command under a host name that resolves to `address`.
+
+    Slurm's daemons can bind only to all addresses or to that of their host name.
+    """
+    script = f'hostname {address_to_int(address)} && exec "$@"'
+    return ("unshare", "--uts", "/bin/sh", "-c", script, "sh")
 
 
 def address_to_int(address: str) -> int:

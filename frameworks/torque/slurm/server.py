@@ -18,12 +18,14 @@ from typing import Final
 import psutil
 
 from frameworks.runtime.liveness import is_alive, wait_for_exit
+from frameworks.runtime.private_files import create_log
 from frameworks.torque.backend import BatchError, Daemon, run
 from frameworks.torque.core.records import Job, Node, Size
 from frameworks.torque.slurm import config, parser
 from frameworks.torque.slurm.version import Version, parse_version
 from mesos_py import InvalidValue
 from mesos_py.base.atomic_files import write_atomically
+from mesos_py.base.local_hosts import LOOPBACK
 from mesos_py.telemetry import logs
 
 log = logs.get("torque.slurm")
@@ -97,14 +99,17 @@ class Slurm:
         (self.directory / "state").mkdir(parents=True, exist_ok=True)
         # User commands read the configuration here. Only the munge key is secret.
         self.directory.chmod(0o755)
-        write_atomically(self._conf, config.server_text(self.settings, widest))
+        confined = self._declares_nodes and _can_set_hostname(self._environment)
+        write_atomically(self._conf, config.server_text(self.settings, widest, confined=confined))
         # The plug-in sets PBS_JOBID, PBS_O_WORKDIR and related variables.
         write_atomically(self.directory / "plugstack.conf", config.PLUGINS)
+        for daemon in self._daemons():
+            daemon.hide_log()
         if self._own_munge:
             self._start_munged()
         if self._slurmctld.find() is None:
             log.info("starting slurmctld", port=self.settings.port, config=str(self._conf))
-            self._slurmctld.start()
+            self._slurmctld.start(config.with_hostname(self.settings.address) if confined else ())
         self._wait(self._probe, *self._daemons())
         self._ensure_placeholder_node()
 
@@ -298,6 +303,15 @@ def _matches(error: BatchError, messages: Sequence[str]) -> bool:
     return any(each in error.message for each in messages)
 
 
+def _can_set_hostname(environment: dict[str, str]) -> bool:
+    try:
+        run([*config.with_hostname(LOOPBACK), "true"], environment)
+    except BatchError as error:
+        log.warning("slurmctld will listen on all addresses", why=error.message)
+        return False
+    return True
+
+
 class _DetachedDaemon:
     """A daemon that outlives the wrapper and is found again by its command line."""
 
@@ -311,6 +325,11 @@ class _DetachedDaemon:
 
     def __str__(self) -> str:
         return self._argv[0]
+
+    def hide_log(self) -> None:
+        """Restrict a log of an earlier release, which all users could read."""
+        with contextlib.suppress(OSError):
+            self._log_path.chmod(0o600)
 
     def log_tail(self) -> str:
         try:
@@ -327,11 +346,14 @@ class _DetachedDaemon:
         self._process = next(filter(self._matches_argv, psutil.process_iter()), None)
         return self._process
 
-    def start(self) -> None:
-        """Start the daemon in a new session, out of reach of the wrapper's terminal signals."""
-        with self._log_path.open("wb") as out:
+    def start(self, prefix: Sequence[str] = ()) -> None:
+        """Start the daemon in a new session, out of reach of the wrapper's terminal signals.
+
+        `prefix` is a command that execs the daemon.
+        """
+        with create_log(self._log_path) as out:
             self._child = subprocess.Popen(
-                self._argv,
+                [*prefix, *self._argv],
                 env=self._environment,
                 cwd="/",
                 stdin=subprocess.DEVNULL,

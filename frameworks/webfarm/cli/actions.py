@@ -6,12 +6,14 @@ import asyncio
 import os
 import time
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
 import click
 
 from frameworks.runtime import failover
+from frameworks.webfarm.cluster_queries import ClusterQueries
 from frameworks.webfarm.core.haproxy import Front
 from frameworks.webfarm.haproxy.process import Haproxy
 from frameworks.webfarm.options import FarmFlags
@@ -19,6 +21,7 @@ from frameworks.webfarm.run import Settings, Wrapper
 from frameworks.webfarm.state import StateDirectory
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.ids import check_role
+from mesos_py.base.local_hosts import LOOPBACK
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Unavailable
 from mesos_py.operator import DEFAULT_MASTER, OperatorClient
@@ -50,7 +53,7 @@ def run_farm(master: str | None, flags: FarmFlags) -> None:
 
 
 async def _run(settings: Settings, flags: FarmFlags) -> None:
-    balancer = Haproxy(flags.state_dir, flags.front())
+    balancer = Haproxy(flags.state_dir, await _choose_front(settings.master, flags))
     try:
         state = StateDirectory(flags.state_dir)
         await Wrapper(settings, state, balancer, flags.apache()).run()
@@ -59,6 +62,19 @@ async def _run(settings: Settings, flags: FarmFlags) -> None:
         raise _first_error(group) from group
     finally:
         balancer.leave()
+
+
+async def _choose_front(master: str, flags: FarmFlags) -> Front:
+    """Return HAProxy's settings, with the default of --bind resolved."""
+    public = flags.front()
+    if public.bind:
+        return public
+    private = replace(public, bind=LOOPBACK)
+    # A running HAProxy is adopted even if the master is down, or an earlier release started it.
+    for front in (public, private):
+        if await Haproxy(flags.state_dir, front).is_running():
+            return front
+    return private if await ClusterQueries(master).is_local_cluster() else public
 
 
 def _first_error(error: BaseException) -> BaseException:

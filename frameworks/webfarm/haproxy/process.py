@@ -11,9 +11,11 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
+from frameworks.runtime.private_files import create_log
 from frameworks.webfarm.core import haproxy as text
 from frameworks.webfarm.core.balancer import Reading
 from frameworks.webfarm.core.haproxy import Front
+from mesos_py.base import syscalls
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import Conflict, InternalError, MesosPyError, PortInUse, Unavailable
 from mesos_py.telemetry import logs
@@ -59,6 +61,9 @@ class Haproxy:
                     f"first (webfarm down) or use options that match {config}"
                 )
             self._watch(pid)
+            # Earlier releases let all users read the log.
+            with contextlib.suppress(OSError):
+                (self._directory / LOG_FILE).chmod(0o600)
             return True
         program = await _supported_program()
         write_atomically(config, wanted)
@@ -66,6 +71,12 @@ class Haproxy:
         self._launch(program)
         await self._until_ready()
         return False
+
+    async def is_running(self) -> bool:
+        """Return whether HAProxy runs in this directory with this configuration."""
+        config = self._directory / CONFIG_FILE
+        running = await self._pid() is not None
+        return running and config.read_text() == text.configuration(self._config)
 
     async def died(self) -> None:
         if self._pidfd is None:
@@ -87,12 +98,12 @@ class Haproxy:
             return
         self._watch(pid)
         assert self._pidfd is not None
-        signal.pidfd_send_signal(self._pidfd, signal.SIGUSR1)
+        syscalls.pidfd_send_signal(self._pidfd, signal.SIGUSR1)
         try:
             async with asyncio.timeout(self._config.close_s + REQUEST_TIMEOUT_S):
                 await self.died()
         except TimeoutError:
-            signal.pidfd_send_signal(self._pidfd, signal.SIGKILL)
+            syscalls.pidfd_send_signal(self._pidfd, signal.SIGKILL)
             await self.died()
 
     def leave(self) -> None:
@@ -106,7 +117,7 @@ class Haproxy:
             self._process = None
 
     def _launch(self, program: str) -> None:
-        with (self._directory / LOG_FILE).open("wb") as log_file:
+        with create_log(self._directory / LOG_FILE) as log_file:
             self._process = subprocess.Popen(
                 [program, "-db", "-f", CONFIG_FILE],
                 cwd=self._directory,
@@ -144,7 +155,7 @@ class Haproxy:
         if self._pidfd is not None:
             return
         try:
-            self._pidfd = os.pidfd_open(pid)
+            self._pidfd = syscalls.pidfd_open(pid)
         except ProcessLookupError as error:
             raise Unavailable(f"haproxy (pid {pid}) has exited") from error
 

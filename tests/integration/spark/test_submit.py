@@ -7,6 +7,7 @@ import pytest
 from mesos_py import Resources
 from mesos_py.base.local_hosts import local_hostname
 from tests.kit.cluster import Cluster
+from tests.kit.listeners import assert_only_loopback
 from tests.kit.spark.commands import JOB, QUICK, finish, spark, started
 from tests.kit.waiting import until
 from tests.kit.workers import kill_agent, resources, workers
@@ -22,6 +23,7 @@ def test_a_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
             victim, host = min(workers(mesos, "spark").items())
             # The program itself asks for a heap of 600 MB.
             assert resources(mesos, victim) == Resources.of(cpus=1, mem=600 + 384 + 320)
+            assert_only_loopback(submit.process.pid, *(each.process.pid for each in mesos.agents))
 
             kill_agent(mesos, host)
             submit.until(lambda: "spark-worker-3" in started(tmp_path))

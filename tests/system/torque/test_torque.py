@@ -9,7 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from frameworks.torque.slurm.version import parse_version
 from tests.kit.cluster import Cluster
+from tests.kit.listeners import assert_only_loopback
 from tests.kit.local import LIMIT_S
 from tests.kit.torque.cluster import Batch
 from tests.kit.waiting import until
@@ -40,6 +42,9 @@ def batch() -> Iterator[Batch]:
 def test_nodes_come_with_jobs_and_go_again(batch):
     """With no node jobs stay queued; then they run, nodes go, and the next job repeats it."""
     server = batch.pid_of("slurmctld")
+    assert (batch.home / "slurmctld.out").stat().st_mode & 0o077 == 0
+    if not parse_version(batch.user("sinfo", "-V").out.decode()).uses_node_ports:
+        assert_only_loopback(server)
     _one_after_the_other(batch)
     _of_all_sizes(batch)
     _of_somebody(batch)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import socket
+
+import psutil
 import pytest
 
 from frameworks.common.executor_pool import LaunchExecutor
 from frameworks.rdd.backends.mesos import MesosBackend, pool_options
 from frameworks.rdd.protocol.messages import Hello
-from mesos_py import AgentID, Offer
+from mesos_py import AgentID, Offer, PortInUse
 
 
 def test_who_joins_and_is_not_wanted_is_not_waited_for_at_the_end():
@@ -54,3 +57,25 @@ def test_the_python_that_runs_executors(image):
 def test_executor_instances(more, bounds):
     rules = pool_options({"spark.executor.instances": "3", **more})
     assert (rules.min_size, rules.max_size) == bounds
+
+
+@pytest.mark.parametrize(
+    ("hostname", "ip"), [("127.50.0.1", "127.0.0.1"), ("127.0.0.1", "0.0.0.0")]
+)
+def test_the_driver_listens_on_loopback_only_for_agents_of_mesos_py_local(hostname, ip):
+    backend = MesosBackend("127.0.0.1:1", {})
+    try:
+        port = int(backend._address_for(hostname).removeprefix("127.0.0.1:"))
+        (bound,) = (
+            each.laddr.ip for each in psutil.Process().net_connections() if each.laddr.port == port
+        )
+        assert {"::": "0.0.0.0"}.get(bound, bound.removeprefix("::ffff:")) == ip
+    finally:
+        backend.stop()
+
+
+def test_a_driver_port_in_use_is_reported_at_start():
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        backend = MesosBackend("127.0.0.1:1", {"spark.driver.port": str(taken.getsockname()[1])})
+        with pytest.raises(PortInUse):
+            backend.start(None)
