@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -14,11 +13,12 @@ from mesos_py.http.presence import DEFAULTS, REQUIRED
 # Field numbers from here on are mesos-py extensions.
 OURS: Final = 1000
 
+# By C++ type, which also covers the sint, fixed and sfixed encodings.
 _INTEGERS: Final[dict[int, tuple[int, int]]] = {
-    FieldDescriptor.TYPE_INT32: (-(2**31), 2**31 - 1),
-    FieldDescriptor.TYPE_INT64: (-(2**63), 2**63 - 1),
-    FieldDescriptor.TYPE_UINT32: (0, 2**32 - 1),
-    FieldDescriptor.TYPE_UINT64: (0, 2**64 - 1),
+    FieldDescriptor.CPPTYPE_INT32: (-(2**31), 2**31 - 1),
+    FieldDescriptor.CPPTYPE_INT64: (-(2**63), 2**63 - 1),
+    FieldDescriptor.CPPTYPE_UINT32: (0, 2**32 - 1),
+    FieldDescriptor.CPPTYPE_UINT64: (0, 2**64 - 1),
 }
 
 
@@ -32,8 +32,8 @@ class Field:
     type: int
     repeated: bool
     required: bool
-    # For maps: converts a JSON object key to the key type.
-    key: Callable[[str], Any] | None
+    # For maps: the key.
+    key: Field | None
     # For integers: the minimum and maximum.
     bounds: tuple[int, int] | None
     enum_names: dict[int, str]
@@ -85,7 +85,7 @@ def _field(descriptor: FieldDescriptor, required: bool) -> Field:
     key, value = None, descriptor
     message = descriptor.message_type
     if message is not None and message.GetOptions().map_entry:
-        key = _key_parser(message.fields_by_name["key"])
+        key = _field(message.fields_by_name["key"], False)
         value = message.fields_by_name["value"]
     enum = value.enum_type
     return Field(
@@ -95,15 +95,16 @@ def _field(descriptor: FieldDescriptor, required: bool) -> Field:
         repeated=is_repeated(descriptor) and key is None,
         required=required,
         key=key,
-        bounds=_INTEGERS.get(value.type),
+        bounds=_INTEGERS.get(value.cpp_type),
         enum_names={v.number: v.name for v in enum.values} if enum is not None else {},
         enum_numbers={v.name: v.number for v in enum.values} if enum is not None else {},
         message=value.message_type,
     )
 
 
-def _key_parser(descriptor: FieldDescriptor) -> Callable[[str], Any]:
-    return str if descriptor.type == FieldDescriptor.TYPE_STRING else int
+def key_text(key: str | int) -> str:
+    """Convert a map's key to that of a JSON object."""
+    return str(key).lower() if isinstance(key, bool) else str(key)
 
 
 def _parse_default(info: Field, text: str) -> Any:
@@ -115,4 +116,4 @@ def _parse_default(info: Field, text: str) -> Any:
     return int(text) if info.bounds is not None else float(text)
 
 
-__all__ = ["OURS", "Field", "Fields", "fields_of"]
+__all__ = ["OURS", "Field", "Fields", "fields_of", "key_text"]

@@ -21,7 +21,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
 from mesos_py.errors import InvalidValue
-from mesos_py.http.fields import OURS, Field, fields_of
+from mesos_py.http.fields import OURS, Field, fields_of, key_text
 from mesos_py.http.jsontext import text_of
 
 M = TypeVar("M", bound=Message)
@@ -29,7 +29,8 @@ M = TypeVar("M", bound=Message)
 MAX_DEPTH: Final = 64
 _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?([eE][+-]?[0-9]+)?", re.ASCII)
 _INFINITE: Final = {"Infinity": math.inf, "-Infinity": -math.inf, "NaN": math.nan}
-_FLOATS: Final = frozenset({FieldDescriptor.TYPE_DOUBLE, FieldDescriptor.TYPE_FLOAT})
+# The limit on finite values of each floating-point type.
+_FLOATS: Final = {FieldDescriptor.TYPE_DOUBLE: math.inf, FieldDescriptor.TYPE_FLOAT: 3.4028235e38}
 
 
 # --- Encoding ------------------------------------------------------------------------------------
@@ -95,8 +96,8 @@ def _writer(field: Field, ours: bool) -> Callable[[Any], Any] | None:
         return list if write is None else lambda items: [write(item) for item in items]
     if field.key is not None:
         if write is None:
-            return lambda items: {str(key): items[key] for key in items}
-        return lambda items: {str(key): write(items[key]) for key in items}
+            return lambda items: {key_text(key): items[key] for key in items}
+        return lambda items: {key_text(key): write(items[key]) for key in items}
     return write
 
 
@@ -166,6 +167,8 @@ def _fill(message: Message, content: dict[str, Any], prefix: str, depth: int, wh
     given: set[str] = set()
     for name, value in content.items():
         field = fields.by_name.get(name)
+        if field is None:
+            _check_depth(value, prefix + name, depth + 1, where)
         if field is None or value is None:
             continue
         if _decode_field(message, field, value, prefix + name, depth, where):
@@ -173,6 +176,15 @@ def _fill(message: Message, content: dict[str, Any], prefix: str, depth: int, wh
     for name in fields.required:
         if name not in given:
             raise InvalidValue(prefix + name, "", "is missing")
+
+
+def _check_depth(value: Any, path: str, depth: int, where: str) -> None:
+    """Apply the nesting limit to the value of an unknown field."""
+    if isinstance(value, (dict, list)):
+        if depth > MAX_DEPTH:
+            raise InvalidValue(where, path, f"is nested deeper than {MAX_DEPTH}")
+        for item in value.values() if isinstance(value, dict) else value:
+            _check_depth(item, path, depth + 1, where)
 
 
 def _decode_field(
@@ -222,8 +234,8 @@ def _decode_map(
         if item is None:
             continue
         item_path = f"{path}[{name}]"
+        key = _decode_scalar(field.key, name, item_path)
         try:
-            key = field.key(name)
             if field.message is not None:
                 child = target[key]
                 child.SetInParent()
@@ -253,7 +265,7 @@ def _decode_scalar(field: Field, value: Any, path: str) -> Any:
     if field.bounds is not None:
         return _integer(value, path, field.bounds)
     if field.type in _FLOATS:
-        return _number(value, path)
+        return _real(value, path, _FLOATS[field.type])
     if field.type == FieldDescriptor.TYPE_BOOL:
         return _boolean(value, path)
     if not isinstance(value, str):
@@ -288,6 +300,13 @@ def _number(value: Any, path: str) -> float:
         return float(value)
     except OverflowError:
         raise InvalidValue(path, value, "is too large") from None
+
+
+def _real(value: Any, path: str, limit: float) -> float:
+    number = _number(value, path)
+    if limit < abs(number) < math.inf:
+        raise InvalidValue(path, value, "is too large")
+    return number
 
 
 def _integer(value: Any, path: str, bounds: tuple[int, int]) -> int:

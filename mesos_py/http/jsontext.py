@@ -17,7 +17,7 @@ from typing import Any, Final, TypeAlias
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-from mesos_py.http.fields import OURS, Field, fields_of
+from mesos_py.http.fields import OURS, Field, fields_of, key_text
 from mesos_py.v1 import types_pb2 as pb
 
 Write: TypeAlias = Callable[[Any], str]
@@ -121,7 +121,7 @@ def _writer(field: Field, ours: bool, pending: _Plans) -> Write:
     if field.key is not None:
 
         def members(items: Any) -> str:
-            parts = [f"{_quoted(str(key))}:{write(items[key])}" for key in items]
+            parts = [f"{_quoted(key_text(key))}:{write(items[key])}" for key in items]
             return "{" + ",".join(parts) + "}"
 
         return members
