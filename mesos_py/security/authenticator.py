@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from mesos_py.errors import Unauthenticated
-from mesos_py.security.caller import Login
+from mesos_py.security.caller import Login, PathEntry
 from mesos_py.security.tokens import TokenEntry, digest_of
 
 _INVALID: Final = "Authorization: has invalid credentials"
@@ -18,9 +18,11 @@ _INVALID: Final = "Authorization: has invalid credentials"
 class PeerCertificate(NamedTuple):
     """The fields of a client certificate that the TLS handshake has verified."""
 
+    # The principal. A certificate without a common name supplies its URI or DNS name.
     common_name: str
     serial: int
     expires_s: float
+    path: tuple[PathEntry, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +31,14 @@ class Authenticator:
 
     secrets: Mapping[str, bytes] = field(default_factory=dict)
     tokens: Mapping[bytes, TokenEntry] = field(default_factory=dict)
+    # Serial numbers that are revoked whatever their issuer.
     revoked: frozenset[int] = frozenset()
     # The secrets themselves, because CRAM-MD5 cannot be verified against a digest.
     keys: Mapping[str, str] = field(default_factory=dict, repr=False)
+    # The issuer and serial number of each revoked certificate.
+    revocations: frozenset[tuple[str, int]] = frozenset()
+    # The `PathEntry.key` of each trusted authority.
+    authorities: frozenset[bytes] = frozenset()
 
     def login(
         self,
@@ -55,10 +62,15 @@ class Authenticator:
         elif certificate.common_name:
             login = Login(certificate.common_name, "certificate")
         else:
-            raise Unauthenticated("the client certificate must have exactly one common name")
+            raise Unauthenticated(
+                "the client certificate must have exactly one common name, or else exactly one "
+                "URI or DNS name"
+            )
         if certificate is not None:
             expires_s = min(login.expires_s, certificate.expires_s)
-            login = login._replace(serial=certificate.serial, expires_s=expires_s)
+            login = login._replace(
+                serial=certificate.serial, expires_s=expires_s, path=certificate.path
+            )
         if (reason := self.why_invalid(login, now_s)) is not None:
             raise Unauthenticated(reason, principal=login.principal)
         return login
@@ -78,6 +90,8 @@ class Authenticator:
         """Return why an earlier login no longer holds, or None if it still does."""
         if login.serial in self.revoked:
             return f"the client certificate with serial number {login.serial:x} was revoked"
+        if login.path and (reason := self._why_untrusted(login.path)) is not None:
+            return reason
         if now_s >= login.expires_s:
             return "the token or client certificate has expired"
         if login.method == "token":
@@ -87,6 +101,18 @@ class Authenticator:
         uses_secret = login.method in ("basic", "cram-md5")
         if uses_secret and self.secrets.get(login.principal or "") != login.digest:
             return "the secret was changed or removed"
+        return None
+
+    def _why_untrusted(self, path: tuple[PathEntry, ...]) -> str | None:
+        is_trusted = False
+        for depth, (issuer, serial, key) in enumerate(path):
+            if (issuer, serial) in self.revocations:
+                if depth:
+                    return f"the certificate authority {path[depth - 1].issuer} was revoked"
+                return f"the client certificate with serial number {serial:x} was revoked"
+            is_trusted = is_trusted or key in self.authorities
+        if not is_trusted:
+            return f"the certificate authority {path[0].issuer} is no longer trusted"
         return None
 
     def _from_header(self, header: str) -> Login:

@@ -32,6 +32,7 @@ from mesos_py.security.flags import ACLS_FILE, CRL_FILE, POLICY_DIR, TOKENS_FILE
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE, TOKEN_FILE
 from mesos_py.security.tls import certificates
 from mesos_py.security.tls.contexts import read_pem
+from mesos_py.security.tls.revocation import parse_revocations
 
 ADMIN: Final = "admin"
 MASTER: Final = "master"
@@ -223,8 +224,11 @@ class Authority:
                 )
                 raise NotFound("principal", name, f"has no {what}")
             serials = {int(each.id, 16) for each in found if each.kind == "certificate"}
+            path = self.policy / CRL_FILE
+            lists = parse_revocations("crl", str(path), read_pem("crl", path)).lists
+            number = max(each.number for each in lists) + 1
             crl = certificates.revocation_list(
-                self._key_pair(), self._read_revoked() | serials, _now()
+                self._key_pair(), self._read_revoked() | serials, _now(), number
             )
             _write(self.policy / CRL_FILE, certificates.pem_of(crl))
             ids = {each.id for each in found}

@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import contextlib
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from types import EllipsisType
 from typing import Final, NamedTuple
 
-from mesos_py.errors import Forbidden, shown
+from mesos_py.errors import Forbidden, MesosPyError, shown
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.authorizer import Authorizer
+
+
+class PathEntry(NamedTuple):
+    """A client's certificate, or that of an authority above it."""
+
+    issuer: str
+    serial: int
+    # Digest of the subject and public key.
+    key: bytes
 
 
 class Login(NamedTuple):
@@ -22,6 +33,8 @@ class Login(NamedTuple):
     # The client certificate, even if a header named the principal.
     serial: int | None = None
     expires_s: float = float("inf")
+    # The certification path, starting with the client certificate.
+    path: tuple[PathEntry, ...] = ()
 
 
 ANONYMOUS: Final = Login()
@@ -39,13 +52,15 @@ class Policy:
 class Caller:
     """A peer's login, bound to the policy of the daemon that it called."""
 
-    __slots__ = ("login", "peer", "policy", "principal")
+    __slots__ = ("_held", "login", "peer", "policy", "principal")
 
     def __init__(self, policy: Policy, login: Login = ANONYMOUS, peer: str = "") -> None:
         self.policy = policy
         self.login = login
         self.principal = login.principal
         self.peer = peer
+        # The permissions that the request in progress relies on. `...` stands for every object.
+        self._held: set[tuple[Action, str | EllipsisType | None]] = set()
 
     def __str__(self) -> str:
         if self.principal is None:
@@ -61,16 +76,36 @@ class Caller:
         allows_all = self.policy.authorizer.allows_all
         return all(allows_all(self.principal, action) for action in actions)
 
-    def require(self, action: Action, target: str | None = None) -> None:
+    def require(
+        self, action: Action, target: str | None = None, *, name_target: bool = True
+    ) -> None:
         """Raise Forbidden, and audit the denial, unless the action is allowed."""
         allowed, rule = self.policy.authorizer.decide(self.principal, action, target)
         if not allowed:
-            raise self.denied(action, target, rule)
+            raise self.denied(action, target, rule, name_target=name_target)
 
-    def denied(self, action: str, target: str | None, rule: str) -> Forbidden:
-        """Audit a denial and return the error to raise."""
+    def hold(self, action: Action, target: str | EllipsisType | None = None) -> None:
+        """Note an allowed action for `recheck`. The target `...` stands for every object.
+
+        Use it only on the caller of a single request. It may be called from any thread.
+        """
+        if self is not UNRESTRICTED:
+            self._held.add((action, target))
+
+    def recheck(self) -> None:
+        """Raise Forbidden if the ACLs no longer allow an action that was passed to `hold`."""
+        for action, target in list(self._held):
+            if target is not ...:
+                self.require(action, target)
+            elif not self.may_all(action):
+                raise self.denied(action, None, "no longer allowed for every object")
+
+    def denied(
+        self, action: str, target: str | None, rule: str, *, name_target: bool = True
+    ) -> Forbidden:
+        """Audit a denial and return the error to raise. The audit log always has the target."""
         self._audit("denied", action, {"object": target, "rule": rule})
-        on = "" if target is None else f" on {shown(target)}"
+        on = f" on {shown(target)}" if target is not None and name_target else ""
         return Forbidden(
             f"{self} is not authorized for {action}{on} (rule: {rule})",
             principal=self.principal,
@@ -90,3 +125,17 @@ class Caller:
 
 # The caller of a daemon without security, and of internal calls.
 UNRESTRICTED: Final = Caller(Policy())
+
+
+@contextlib.contextmanager
+def concealed(is_visible: bool, unknown: MesosPyError) -> Iterator[None]:
+    """Replace any error about an object that the caller may not view with `unknown`.
+
+    `unknown` must be the error for an object that does not exist. Denials are still audited.
+    """
+    try:
+        yield
+    except MesosPyError:
+        if is_visible:
+            raise
+        raise unknown from None

@@ -18,10 +18,13 @@ def security_families(prefix: str, guard: Guard) -> list[Metric]:
             f"{prefix}lost_audit_records", "Audit records not written", value=guard.lost_records
         ),
         GaugeMetricFamily(
-            f"{prefix}stale_settings", "Settings whose reload failed", value=guard.stale_settings
+            f"{prefix}stale_settings", "Settings that are out of date", value=guard.stale_settings
+        ),
+        GaugeMetricFamily(
+            f"{prefix}policy_version", "Version of the applied policy", value=guard.policy_version
         ),
     ]
     if guard.tls is not None:
-        name, text = f"{prefix}certificate_expiry_seconds", "Unix time of the certificate's expiry"
+        name, text = f"{prefix}certificate_expiry_seconds", "Unix time of the chain's expiry"
         found.append(GaugeMetricFamily(name, text, value=guard.tls.current.expires_s))
     return found

@@ -5,23 +5,27 @@ Importing `cryptography` is slow, so import this module only when TLS is in use.
 
 from __future__ import annotations
 
+import contextlib
 import datetime
 import functools
 import ipaddress
-from collections.abc import Iterable, Sequence
+import warnings
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authenticator import PeerCertificate
+from mesos_py.security.tls.revocation import parse_revocations
 
 # Certificates are backdated to tolerate clock skew.
 _SKEW: Final = datetime.timedelta(hours=1)
+_BEGIN: Final = b"-----BEGIN CERTIFICATE-----"
 
 
 class KeyPair(NamedTuple):
@@ -78,9 +82,12 @@ def issue(
 
 
 def revocation_list(
-    authority: KeyPair, serials: Iterable[int], now: datetime.datetime
+    authority: KeyPair, serials: Iterable[int], now: datetime.datetime, number: int = 1
 ) -> x509.CertificateRevocationList:
-    """Sign a list of revoked serial numbers that is valid for as long as the authority."""
+    """Sign a list of revoked serial numbers that is valid for as long as the authority.
+
+    `number` must be greater than that of the authority's previous list.
+    """
     entries = [
         x509.RevokedCertificateBuilder().serial_number(serial).revocation_date(now).build()
         for serial in sorted(serials)
@@ -91,6 +98,7 @@ def revocation_list(
         .last_update(now - _SKEW)
         .next_update(max(now, authority.certificate.not_valid_after_utc))
         .add_extension(_key_identifier(authority), critical=False)
+        .add_extension(x509.CRLNumber(number), critical=False)
         .sign(authority.key, hashes.SHA256())
     )
 
@@ -146,12 +154,30 @@ def _general_name(host: str) -> x509.GeneralName:
 # --- Reading -------------------------------------------------------------------------------------
 
 
+@contextlib.contextmanager
+def lenient_parsing() -> Iterator[None]:
+    """Hide the warnings about serial numbers that several public authorities cause."""
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", ".*serial number")
+        yield
+
+
 def parse_certificates(field: str, source: str, pem: bytes) -> list[x509.Certificate]:
     """Parse one or more PEM certificates. Raises InvalidValue."""
     try:
-        return x509.load_pem_x509_certificates(pem)
-    except ValueError:
+        with lenient_parsing():
+            return x509.load_pem_x509_certificates(pem)
+    except (ValueError, x509.InvalidVersion):
         raise InvalidValue(field, source, "is not a PEM certificate") from None
+
+
+def parse_bundle(field: str, source: str, pem: bytes) -> list[x509.Certificate]:
+    """Like `parse_certificates`, but skip those that only OpenSSL's laxer parser accepts."""
+    found = []
+    for block in pem.split(_BEGIN)[1:]:
+        with contextlib.suppress(InvalidValue):
+            found += parse_certificates(field, source, _BEGIN + block)
+    return found or parse_certificates(field, source, pem)
 
 
 def parse_pair(source: str, certificate_pem: bytes, key_pem: bytes) -> KeyPair:
@@ -179,7 +205,7 @@ def is_issued_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
     """Return whether `issuer` signed `certificate`."""
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (ValueError, TypeError, InvalidSignature):
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
         return False
     return True
 
@@ -190,33 +216,56 @@ def common_name(certificate: x509.Certificate) -> str:
     return str(names[0].value) if len(names) == 1 else ""
 
 
+def principal_of(certificate: x509.Certificate) -> str:
+    """Return the common name, or else the URI, or else the DNS name. Return "" if ambiguous."""
+    if certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME):
+        return common_name(certificate)
+    if (alternatives := _alternative_names(certificate)) is None:
+        return ""
+    names = alternatives.get_values_for_type(x509.UniformResourceIdentifier)
+    names = names or alternatives.get_values_for_type(x509.DNSName)
+    return names[0] if len(names) == 1 else ""
+
+
 def hosts_of(certificate: x509.Certificate) -> tuple[str, ...]:
     """Return the DNS names and IP addresses that the certificate is valid for."""
-    try:
-        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except x509.ExtensionNotFound:
+    if (names := _alternative_names(certificate)) is None:
         return ()
     addresses = names.get_values_for_type(x509.IPAddress)
     return (*names.get_values_for_type(x509.DNSName), *map(str, addresses))
 
 
+def _alternative_names(certificate: x509.Certificate) -> x509.SubjectAlternativeName | None:
+    try:
+        return certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        return None
+
+
+def key_type(certificate: x509.Certificate) -> str:
+    """Return the type of the certificate's key, such as "RSA", "P-256" or "Ed25519"."""
+    try:
+        key = certificate.public_key()
+    except (ValueError, UnsupportedAlgorithm):
+        return "unknown"
+    if isinstance(key, ec.EllipticCurvePublicKey):
+        name = key.curve.name
+        return f"P-{key.key_size}" if name == f"secp{key.key_size}r1" else name
+    if isinstance(key, rsa.RSAPublicKey):
+        return "RSA"
+    return type(key).__name__.removesuffix("PublicKey")
+
+
 @functools.lru_cache(maxsize=1024)
 def parse_peer(encoded: bytes) -> PeerCertificate:
-    """Read a verified peer certificate: PEM from gRPC, or DER from `ssl`."""
+    """Read a verified PEM or DER certificate, without its path. Servers use `TrustStore.peer`."""
     is_pem = encoded.startswith(b"-----")
     load = x509.load_pem_x509_certificate if is_pem else x509.load_der_x509_certificate
     certificate = load(encoded)
     expires_s = certificate.not_valid_after_utc.timestamp()
-    return PeerCertificate(common_name(certificate), certificate.serial_number, expires_s)
+    return PeerCertificate(principal_of(certificate), certificate.serial_number, expires_s)
 
 
 def parse_revoked(field: str, source: str, pem: bytes) -> frozenset[int]:
-    """Return the serial numbers in one or more PEM revocation lists. Raises InvalidValue."""
-    marker = b"-----BEGIN X509 CRL-----"
-    try:
-        lists = [x509.load_pem_x509_crl(marker + block) for block in pem.split(marker)[1:]]
-    except ValueError:
-        lists = []
-    if not lists:
-        raise InvalidValue(field, source, "is not a PEM certificate revocation list")
-    return frozenset(entry.serial_number for each in lists for entry in each)
+    """Return the serial numbers in PEM revocation lists, of any issuer. Raises InvalidValue."""
+    return frozenset(serial for _, serial in parse_revocations(field, source, pem).entries)

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import datetime
+import functools
 import ipaddress
+import os
+import re
 import ssl
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,10 +18,18 @@ from mesos_py.errors import InvalidValue
 
 if TYPE_CHECKING:
     import grpc
+    from cryptography import x509
 
 CA_FIELD: Final = "tls-ca-file"
 CERT_FIELD: Final = "tls-cert-file"
 KEY_FIELD: Final = "tls-key-file"
+# OpenSSL matches a wildcard only above two or more labels, and never with an underscore.
+WILDCARD: Final = re.compile(r"\*(\.[A-Za-z0-9-]+){2,}")
+_WEAK: Final = {
+    "EE_KEY_TOO_SMALL": "has a key that is too small; RSA needs at least 2048 bits",
+    "CA_KEY_TOO_SMALL": "has an authority whose key is too small; RSA needs at least 2048 bits",
+    "CA_MD_TOO_WEAK": "is signed with a weak hash such as SHA-1; use SHA-256",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,11 +46,23 @@ def read_pem(field: str, path: Path) -> bytes:
     return textfiles.read_text(field, path).encode()
 
 
+def new_context(protocol: ssl._SSLMethod) -> ssl.SSLContext:
+    """Create a context without certificates, with the settings of all connections."""
+    context = ssl.SSLContext(protocol)
+    context.minimum_version = ssl.TLSVersion.TLSv1_2
+    context.options |= ssl.OP_NO_RENEGOTIATION
+    # Lets an intermediate authority be trusted without its root, as in grpcio.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    # Otherwise a client certificate whose principal looks like a host name could match.
+    context.hostname_checks_common_name = False
+    return context
+
+
 class Tls:
     """A validated snapshot of `TlsFiles`. Creating it raises InvalidValue."""
 
     def __init__(self, files: TlsFiles) -> None:
-        from mesos_py.security.tls import certificates
+        from mesos_py.security.tls import certificates, chains
 
         if (files.cert is None) != (files.key is None):
             missing, given = (CERT_FIELD, KEY_FIELD) if files.key else (KEY_FIELD, CERT_FIELD)
@@ -47,25 +71,20 @@ class Tls:
         self.ca = read_pem(CA_FIELD, files.ca) if files.ca else None
         self.cert = read_pem(CERT_FIELD, files.cert) if files.cert else None
         self.key = read_pem(KEY_FIELD, files.key) if files.key else None
-        self.hosts: tuple[str, ...] = ()
-        # When the certificate or the last of the authorities expires.
-        self.expires_s = float("inf")
-        now = datetime.datetime.now(datetime.UTC)
-        for field, path, pem in (
-            (CA_FIELD, files.ca, self.ca),
-            (CERT_FIELD, files.cert, self.cert),
-        ):
-            if pem is None:
-                continue
-            found = certificates.parse_certificates(field, str(path), pem)
-            if field == CERT_FIELD:
-                certificate = found[0]
-                self.hosts = certificates.hosts_of(certificate)
-            else:
-                certificate = max(found, key=lambda each: each.not_valid_after_utc)
-            if (reason := certificates.why_not_current(certificate, now)) is not None:
-                raise InvalidValue(field, str(path), reason)
-            self.expires_s = min(self.expires_s, certificate.not_valid_after_utc.timestamp())
+        authorities: list[x509.Certificate] = []
+        self.chain: list[x509.Certificate] = []
+        if self.ca is not None:
+            authorities = certificates.parse_bundle(CA_FIELD, str(files.ca), self.ca)
+        if self.cert is not None:
+            self.chain = certificates.parse_certificates(CERT_FIELD, str(files.cert), self.cert)
+        self.trust = chains.TrustStore(authorities)
+        self.hosts = certificates.hosts_of(self.chain[0]) if self.chain else ()
+        latest = sorted(authorities, key=lambda each: each.not_valid_after_utc)[-1:]
+        path = self.trust.path(self.chain) if self.chain else None
+        self._require_current([*latest, *(path or self.chain[:1])])
+        needed = path or [*latest, *self.chain]
+        # When the certificate or an authority above it expires.
+        self.expires_s = chains.expiry_s(needed) if needed else float("inf")
         # Verifies the server's certificate and host name.
         self.client_context = self._context(ssl.PROTOCOL_TLS_CLIENT)
         if self.ca is None:
@@ -78,13 +97,15 @@ class Tls:
         context.set_alpn_protocols([protocol])
         # Connections are long-lived, so session tickets would only cost handshake time.
         context.num_tickets = 0
+        # A TLS 1.2 ticket would also lose the client's intermediate certificates.
+        context.options |= ssl.OP_NO_TICKET
         return context
 
     def channel_credentials(self) -> grpc.ChannelCredentials:
         """Create gRPC client credentials."""
         import grpc
 
-        return grpc.ssl_channel_credentials(self.ca, self.key, self.cert)
+        return grpc.ssl_channel_credentials(self._grpc_authorities, self.key, self.cert)
 
     def covers(self, host: str) -> bool:
         """Return whether clients that connect to `host` will accept the certificate."""
@@ -92,15 +113,32 @@ class Tls:
             return str(ipaddress.ip_address(host)) in self.hosts
         except ValueError:
             name = host.lower().removesuffix(".")
-            wildcard = f"*.{name.partition('.')[2]}"
-            return any(each.lower() in (name, wildcard) for each in self.hosts)
+            label, _, parent = name.partition(".")
+            names = [name]
+            if "_" not in label and WILDCARD.fullmatch(f"*.{parent}"):
+                names.append(f"*.{parent}")
+            return any(each.lower() in names for each in self.hosts)
+
+    @functools.cached_property
+    def _grpc_authorities(self) -> bytes | None:
+        # By default, grpcio trusts the authorities in its wheel instead of the system's.
+        return self.ca or _system_authorities() or None
+
+    def _require_current(self, needed: list[x509.Certificate]) -> None:
+        from mesos_py.security.tls import certificates
+
+        now = datetime.datetime.now(datetime.UTC)
+        for each in needed:
+            if (reason := certificates.why_not_current(each, now)) is None:
+                continue
+            if each not in self.chain[:1]:
+                reason = f"{each.subject.rfc4514_string()}: {reason}"
+            if each in self.chain:
+                raise InvalidValue(CERT_FIELD, str(self.files.cert), reason)
+            raise InvalidValue(CA_FIELD, str(self.files.ca), reason)
 
     def _context(self, protocol: ssl._SSLMethod) -> ssl.SSLContext:
-        context = ssl.SSLContext(protocol)
-        context.minimum_version = ssl.TLSVersion.TLSv1_2
-        context.options |= ssl.OP_NO_RENEGOTIATION
-        # Otherwise a client certificate whose principal looks like a host name could match.
-        context.hostname_checks_common_name = False
+        context = new_context(protocol)
         files = self.files
         try:
             if files.ca is not None:
@@ -111,6 +149,8 @@ class Tls:
             if files.cert is not None:
                 context.load_cert_chain(files.cert, files.key, self._reject_encrypted_key)
         except OSError as error:
+            if (weakness := _WEAK.get(getattr(error, "reason", ""))) is not None:
+                raise InvalidValue(CERT_FIELD, str(files.cert), weakness) from None
             mismatch = "MISMATCH" in str(error) or "NO_CERTIFICATE_ASSIGNED" in str(error)
             reason = f"does not match {files.cert}" if mismatch else "is not a PEM private key"
             raise InvalidValue(KEY_FIELD, str(files.key), reason) from None
@@ -118,3 +158,19 @@ class Tls:
 
     def _reject_encrypted_key(self) -> NoReturn:
         raise InvalidValue(KEY_FIELD, str(self.files.key), "is encrypted; remove its passphrase")
+
+
+def _system_authorities() -> bytes:
+    """Read the authorities that `ssl` trusts by default, and those configured for grpcio."""
+    defaults = ssl.get_default_verify_paths()
+    files = [Path(defaults.cafile)] if defaults.cafile else []
+    if defaults.capath:
+        # OpenSSL reads only the files that are named after the hash of a subject.
+        files += sorted(Path(defaults.capath).glob("[0-9a-f]" * 8 + ".[0-9]*"))
+    if configured := os.environ.get("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"):
+        files.append(Path(configured))
+    found = []
+    for each in files:
+        with contextlib.suppress(OSError):
+            found.append(each.read_bytes())
+    return b"\n".join(found)

@@ -7,7 +7,7 @@ import ssl
 from typing import TYPE_CHECKING
 
 from mesos_py.errors import InvalidValue
-from mesos_py.security.flags import SecurityFlags
+from mesos_py.security.flags import DaemonSecurityFlags, SecurityFlags
 from mesos_py.security.identity import Identity
 from mesos_py.security.reloading import Reloadable, is_world_readable
 from mesos_py.security.tls.contexts import CERT_FIELD, KEY_FIELD, Tls, TlsFiles
@@ -20,10 +20,16 @@ class ServerTls:
     """The current certificates of a server, and the rules for its clients."""
 
     def __init__(
-        self, files: TlsFiles, require_client_cert: str = "grpc", allow_plaintext: str = "never"
+        self,
+        files: TlsFiles,
+        require_client_cert: str = "grpc",
+        allow_plaintext: str = "never",
+        *,
+        serves_grpc: bool = False,
     ) -> None:
         """Load the files. Raises InvalidValue."""
         self._files = files
+        self._serves_grpc = serves_grpc
         self._require = require_client_cert if files.ca is not None else "never"
         self._allow_plaintext = allow_plaintext
         self._contexts: dict[str, ssl.SSLContext] = {}
@@ -46,17 +52,23 @@ class ServerTls:
             return None
         if files.ca is None and (require == "always" or flags.tls_crl_file is not None):
             raise InvalidValue("tls-ca-file", "", "is required to verify client certificates")
-        return cls(files, require, plaintext)
+        return cls(files, require, plaintext, serves_grpc=isinstance(flags, DaemonSecurityFlags))
 
     @property
     def current(self) -> Tls:
         return self.source.value
 
     def _load(self) -> Tls:
+        from mesos_py.security.tls import self_check
+
         key = self._files.key
         tls = Tls(self._files)
         if key is not None and is_world_readable(key):
             raise InvalidValue(KEY_FIELD, str(key), "is readable by all users; run chmod o-r on it")
+        if self._serves_grpc:
+            self_check.check_grpc_key(tls)
+        if tls.chain:
+            self_check.check_handshake(tls)
         http = ssl.CERT_REQUIRED if self._require == "always" else ssl.CERT_OPTIONAL
         # grpcio cannot ask for an optional certificate, and both gRPC servers must behave alike.
         h2 = ssl.CERT_NONE if self._require == "never" else ssl.CERT_REQUIRED

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import datetime
 import json
-import ssl
 import tempfile
 from dataclasses import replace
 from pathlib import Path
@@ -247,6 +246,7 @@ async def test_an_expired_server_certificate_is_explained(authority, monkeypatch
     authority.issue_certificate("master", ["m1"], EXPIRED)
     # The certificate expires while the server runs.
     monkeypatch.setattr("mesos_py.security.tls.certificates.why_not_current", lambda *_: None)
+    monkeypatch.setattr("mesos_py.security.tls.self_check.check_handshake", lambda *_: None)
     async with serving(Guard(flags_of(authority), set(Realm))) as (get, call):
         with pytest.raises(Unavailable, match="its certificate has expired"):
             await call(identity_of(authority))
@@ -255,12 +255,11 @@ async def test_an_expired_server_certificate_is_explained(authority, monkeypatch
     assert tls_errors.explain(str(caught.value)).endswith("its certificate has expired")
 
 
-async def test_a_client_certificate_cannot_serve(authority):
+def test_a_client_certificate_cannot_serve(authority):
     user = authority.issue_certificate("localhost")
     flags = flags_of(authority, tls_cert_file=user / "cert.pem", tls_key_file=user / "key.pem")
-    async with serving(Guard(flags, set(Realm))) as (get, _):
-        with pytest.raises(ssl.SSLError):
-            await get(identity_of(authority))
+    with pytest.raises(InvalidValue, match="does not allow server authentication"):
+        Guard(flags)
 
 
 # --- Reloading -----------------------------------------------------------------------------------

@@ -1,0 +1,106 @@
+"""Certification paths: the authorities on which a certificate depends.
+
+A handshake verifies a path once, but grpcio and resumed sessions do not report which one, and a
+connection can outlast it. So the path is rebuilt from the certificates that the peer sent.
+"""
+
+from __future__ import annotations
+
+import collections
+import functools
+import hashlib
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+
+from mesos_py.errors import Unauthenticated
+from mesos_py.security.authenticator import PeerCertificate
+from mesos_py.security.caller import PathEntry
+from mesos_py.security.tls import certificates
+
+# Bounds the signature checks that one client can cause.
+MAX_CHAIN: Final = 10
+_CACHED_PEERS: Final = 4096
+
+
+class TrustStore:
+    """The trusted authorities. Each is a trust anchor, whether or not it is self-signed."""
+
+    def __init__(self, authorities: Iterable[x509.Certificate]) -> None:
+        self.authorities = tuple(authorities)
+        self.peer = functools.lru_cache(_CACHED_PEERS)(self._read_peer)
+
+    @functools.cached_property
+    def keys(self) -> frozenset[bytes]:
+        """The `PathEntry.key` of each authority."""
+        return frozenset(map(_key_of, self.authorities))
+
+    def path(self, chain: Sequence[x509.Certificate]) -> list[x509.Certificate] | None:
+        """Return the path from `chain[0]` to its topmost trusted authority, or None."""
+        # Of a renewed authority's certificates, prefer a trusted one, and then the latest.
+        unused = [*_latest_first(self.authorities), *_latest_first(filter(_is_ca, chain[1:]))]
+        paths = collections.deque([[chain[0]]])
+        found = None
+        while paths:
+            path = paths.popleft()
+            if path[-1] in self.authorities:
+                # Continue upwards, because a trusted intermediate can be revoked as well.
+                found = path
+                paths.clear()
+                if certificates.is_issued_by(path[-1], path[-1]):
+                    break
+                unused = [each for each in unused if each in self.authorities]
+            issuers = [each for each in unused if certificates.is_issued_by(path[-1], each)]
+            unused = [each for each in unused if each not in issuers]
+            paths.extend([*path, each] for each in issuers)
+        return found
+
+    def _read_peer(self, encoded: bytes) -> PeerCertificate:
+        """Read the PEM chain or DER certificate that a client sent. Raises Unauthenticated."""
+        try:
+            with certificates.lenient_parsing():
+                if encoded.startswith(b"-----"):
+                    chain = x509.load_pem_x509_certificates(encoded)
+                else:
+                    chain = [x509.load_der_x509_certificate(encoded)]
+                if len(chain) > MAX_CHAIN:
+                    raise Unauthenticated(f"the client sent more than {MAX_CHAIN} certificates")
+                path = self.path(chain) or chain[:1]
+                entries = tuple(
+                    PathEntry(each.issuer.rfc4514_string(), each.serial_number, _key_of(each))
+                    for each in path
+                )
+                principal = certificates.principal_of(chain[0])
+        except (ValueError, x509.InvalidVersion, x509.DuplicateExtension) as error:
+            raise Unauthenticated(f"the client certificate cannot be parsed: {error}") from None
+        return PeerCertificate(principal, entries[0].serial, expiry_s(path), entries)
+
+
+def expiry_s(path: Iterable[x509.Certificate]) -> float:
+    """Return the Unix time at which the first certificate of a path expires."""
+    return min(each.not_valid_after_utc for each in path).timestamp()
+
+
+def _latest_first(found: Iterable[x509.Certificate]) -> list[x509.Certificate]:
+    return sorted(found, key=lambda each: each.not_valid_after_utc, reverse=True)
+
+
+def _is_ca(certificate: x509.Certificate) -> bool:
+    try:
+        return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
+    except (x509.ExtensionNotFound, ValueError):
+        return False
+
+
+def _key_of(certificate: x509.Certificate) -> bytes:
+    """Hash the subject and public key, which stay the same when an authority is renewed."""
+    try:
+        content = certificate.subject.public_bytes() + certificate.public_key().public_bytes(
+            serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
+        )
+    except (ValueError, UnsupportedAlgorithm):
+        content = certificate.tbs_certificate_bytes
+    return hashlib.sha256(content).digest()
