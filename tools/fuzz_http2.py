@@ -53,7 +53,7 @@ LIMITS: Final = (
     (limits, "MAX_CONTINUATIONS", 3),
     (limits, "MAX_SETTINGS_ENTRIES", 3),
     (limits, "MAX_HEADER_BYTES", 300),
-    (headers, "MAX_HEADER_BYTES", 300),
+    (limits, "MAX_HEADER_BLOCK_BYTES", 600),
     (connection, "_UPDATE_BYTES", 200),
     (stream, "_UPDATE_BYTES", 50),
     (stream, "STREAM_WINDOW", 100),

@@ -108,7 +108,7 @@ class UnaryCall:
         try:
             request = handler.request_deserializer(raw)
         except Exception:
-            self._stream.finish(frames.trailer(status.INVALID_ARGUMENT, "malformed request"))
+            self._stream.finish(frames.trailer(status.INTERNAL, "malformed request"))
             return
         if handler.response_streaming:
             async for response in handler.unary_stream(request, context):

@@ -6,7 +6,6 @@ import zlib
 from typing import Final
 
 from master.api.http2.status import INTERNAL, RESOURCE_EXHAUSTED, UNIMPLEMENTED
-from mesos_py.transport import rpc
 
 # grpc-encoding -> zlib's `wbits` for that container format.
 _FORMATS: Final = {"deflate": zlib.MAX_WBITS, "gzip": 16 + zlib.MAX_WBITS}
@@ -21,8 +20,8 @@ class MessageRejected(Exception):
         self.code = code
 
 
-def decompress(encoding: str, flag: int, body: bytes) -> bytes:
-    """Decompress a message without producing more than the size limit. Raises MessageRejected."""
+def decompress(encoding: str, flag: int, body: bytes, limit: int) -> bytes:
+    """Decompress a message without producing more than `limit` bytes. Raises MessageRejected."""
     if flag != 1:
         raise MessageRejected(INTERNAL, f"invalid compression flag {flag}")
     if encoding == "identity":
@@ -32,11 +31,11 @@ def decompress(encoding: str, flag: int, body: bytes) -> bytes:
         raise MessageRejected(UNIMPLEMENTED, text)
     decompressor = zlib.decompressobj(_FORMATS[encoding])
     try:
-        message = decompressor.decompress(body, rpc.MAX_MESSAGE_BYTES + 1)
+        message = decompressor.decompress(body, limit + 1)
     except zlib.error as error:
         raise MessageRejected(INTERNAL, f"invalid {encoding} data: {error}") from None
-    if len(message) > rpc.MAX_MESSAGE_BYTES:
-        text = f"decompressed message exceeds the limit of {rpc.MAX_MESSAGE_BYTES} bytes"
+    if len(message) > limit:
+        text = f"decompressed message exceeds the limit of {limit} bytes"
         raise MessageRejected(RESOURCE_EXHAUSTED, text)
     if not decompressor.eof or decompressor.unused_data:
         raise MessageRejected(INTERNAL, f"invalid {encoding} data: truncated or trailing bytes")

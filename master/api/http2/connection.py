@@ -12,14 +12,14 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Final, Protocol, cast
 
-from master.api.http2 import frames, headers, limits
+from master.api.http2 import frames, headers, limits, status
 from master.api.http2.flusher import Flusher
 from master.api.http2.frames import FRAME_BYTES, HEAD, HEAD_BYTES, Code, ProtocolError, frame
 from master.api.http2.limits import Budget
 from master.api.http2.stream import STREAM_WINDOW, Receiver, Stream
 from master.api.runtime.fair_queue import FairQueue
 from mesos_py.base.address import Address
-from mesos_py.security.guard import peer_certificate
+from mesos_py.security.guard import peer_chain
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
 
@@ -37,6 +37,7 @@ TIMEOUT_CHECKS: Final = 5
 CHECK_INTERVAL_S: Final = rpc.KEEPALIVE_S / TIMEOUT_CHECKS
 
 _NEEDS_REPLY: Final = frozenset({frames.HEADERS, frames.PING, frames.SETTINGS})
+_CONTENT_TYPES: Final = frozenset({"application/grpc", "application/grpc+proto"})
 
 
 class ConnectionListener(Protocol):
@@ -210,7 +211,7 @@ class Connection(asyncio.Protocol):
         self._transport = transport = cast(asyncio.Transport, transport)
         transport.set_write_buffer_limits(WRITE_BUFFER)
         self.peer = peer_of(transport)
-        self.certificate = peer_certificate(transport)
+        self.certificate = peer_chain(transport)
         self.put(_SERVER_PREFACE)
         self._listener.made(self)
 
@@ -445,7 +446,7 @@ class Connection(asyncio.Protocol):
         if len(fragments) > limits.MAX_CONTINUATIONS:
             raise ProtocolError(Code.ENHANCE_YOUR_CALM, "too many CONTINUATION frames")
         fragments.append(payload)
-        if sum(map(len, fragments)) > limits.MAX_HEADER_BYTES:
+        if sum(map(len, fragments)) > limits.MAX_HEADER_BLOCK_BYTES:
             raise headers.headers_too_large()
         if flags & frames.END_HEADERS:
             self._block = self._expected = None
@@ -461,13 +462,15 @@ class Connection(asyncio.Protocol):
             return
         # Trailers, which gRPC clients do not send. They still update the HPACK table.
         self._charge(1 + len(block) // limits.HEADER_BYTES_PER_CONTROL)
-        self._table, _ = headers.decode(self._table, block)
+        self._table, found = headers.decode(self._table, block)
+        if found is not None and ":method" in found:
+            raise ProtocolError(Code.PROTOCOL_ERROR, f"request on used or skipped stream {number}")
         if (stream := self.streams.get(number)) is not None:
             if not flags & frames.END_STREAM:
                 raise ProtocolError(Code.PROTOCOL_ERROR, "trailers without END_STREAM")
             stream.half_close()
 
-    def _open_stream(self, number: int, flags: int, found: Mapping[str, str]) -> None:
+    def _open_stream(self, number: int, flags: int, found: Mapping[str, str] | None) -> None:
         self._last_stream_id = number
         self.control_budget.tokens += limits.CONTROL_PER_MESSAGE
         stream = self.streams[number] = Stream(self, number, self._initial_window)
@@ -475,7 +478,11 @@ class Connection(asyncio.Protocol):
         if self._goaway_id is not None or len(self.streams) > limits.MAX_STREAMS:
             # REFUSED_STREAM tells the peer that a retry is safe.
             stream.reset(Code.REFUSED_STREAM)
-        elif not found.get("content-type", "").startswith("application/grpc"):
+        elif found is None:
+            # Only this call fails, because a proxy may share the connection among its clients.
+            text = f"metadata exceeds the limit of {limits.MAX_HEADER_BYTES} bytes"
+            stream.finish(frames.trailer(status.RESOURCE_EXHAUSTED, text))
+        elif found.get("content-type", "").partition(";")[0].rstrip().lower() not in _CONTENT_TYPES:
             stream.reject(frames.UNSUPPORTED)
         elif found.get(":method") != "POST":
             stream.reject(frames.METHOD_NOT_ALLOWED)

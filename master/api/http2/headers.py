@@ -13,11 +13,13 @@ from typing import Final, NamedTuple
 
 from hpack import Decoder, HPACKError, OversizedHeaderListError
 
+from master.api.http2 import limits
 from master.api.http2.frames import DEFAULT_TABLE_BYTES, Code, ProtocolError
-from master.api.http2.limits import MAX_HEADER_BYTES
 
-# Each entry holds at most a block, its headers and two tables: about 40 KB of strings.
+# Each entry holds at most a block, its headers and two tables: about 90 KB of strings.
 _CACHE_ENTRIES: Final = 128
+# Added to the size of each header (RFC 9113, section 6.5.2).
+_HEADER_OVERHEAD_BYTES: Final = 32
 
 
 class Table(NamedTuple):
@@ -31,9 +33,12 @@ INITIAL_TABLE: Final = Table()
 
 
 @functools.lru_cache(maxsize=_CACHE_ENTRIES)
-def decode(table: Table, block: bytes) -> tuple[Table, Mapping[str, str]]:
-    """Return the table after `block`, and the first value of each header. Raises ProtocolError."""
-    decoder = Decoder(MAX_HEADER_BYTES)
+def decode(table: Table, block: bytes) -> tuple[Table, Mapping[str, str] | None]:
+    """Return the table after `block`, and the first value of each header. Raises ProtocolError.
+
+    The headers are None if they exceed MAX_HEADER_BYTES.
+    """
+    decoder = Decoder(limits.MAX_HEADER_BLOCK_BYTES)
     state = decoder.header_table
     state.maxsize = table.max_bytes
     for name, value in reversed(table.entries):
@@ -46,12 +51,14 @@ def decode(table: Table, block: bytes) -> tuple[Table, Mapping[str, str]]:
         # The message can quote the block, which may contain a token.
         reason = f"invalid HPACK data: {type(error).__name__}"
         raise ProtocolError(Code.COMPRESSION_ERROR, reason) from None
+    after = Table(state.maxsize, tuple((bytes(k), bytes(v)) for k, v in state.dynamic_entries))
+    if sum(len(k) + len(v) + _HEADER_OVERHEAD_BYTES for k, v in found) > limits.MAX_HEADER_BYTES:
+        return after, None
     # Latin-1 never fails, and metadata may contain arbitrary bytes.
     headers = {bytes(k).decode("latin-1"): bytes(v).decode("latin-1") for k, v in reversed(found)}
-    entries = tuple((bytes(k), bytes(v)) for k, v in state.dynamic_entries)
-    return Table(state.maxsize, entries), headers
+    return after, headers
 
 
 def headers_too_large() -> ProtocolError:
-    reason = f"headers exceed the limit of {MAX_HEADER_BYTES} bytes"
+    reason = f"headers exceed the limit of {limits.MAX_HEADER_BLOCK_BYTES} bytes"
     return ProtocolError(Code.ENHANCE_YOUR_CALM, reason)

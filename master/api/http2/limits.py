@@ -8,15 +8,21 @@ from __future__ import annotations
 
 from typing import Final
 
-from master.api.http2.frames import Code, ProtocolError
+from master.api.http2.frames import FRAME_BYTES, Code, ProtocolError
 
 MAX_STREAMS: Final = 100_000
-# Applies to a header block both before and after HPACK decoding.
+# A call with more decoded headers fails.
 MAX_HEADER_BYTES: Final = 16 * 1024
+# A larger block, before or after HPACK decoding, ends the connection: the HPACK table depends on
+# every block, so one cannot be skipped.
+MAX_HEADER_BLOCK_BYTES: Final = 64 * 1024
 MAX_CONTINUATIONS: Final = 16
 MAX_SETTINGS_ENTRIES: Final = 32
 # Maximum frames requiring a reply that a peer may send while it is not reading.
 MAX_UNREAD: Final = 100_000
+# Calls that need no login: the number per connection, and the size of a request.
+MAX_PUBLIC_CALLS: Final = 100
+MAX_PUBLIC_MESSAGE_BYTES: Final = FRAME_BYTES
 
 # Streams that are reset or rejected without a response. Each response allows one more.
 RESET_BURST: Final = 10_000

@@ -8,13 +8,13 @@ import itertools
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
-from master.api.http2 import frames, status
+from master.api.http2 import frames, limits, status
 from master.api.http2.acceptor import Acceptor, listen
 from master.api.http2.calls import Context, UnaryCall
 from master.api.http2.connection import CHECK_INTERVAL_S, Connection
 from master.api.http2.flusher import Flusher
 from master.api.http2.handlers import StreamAdapter, trailer_of
-from master.api.http2.stream import Receiver, Stream
+from master.api.http2.stream import Receiver, Stream, StreamTransport
 from master.api.http2.tls import Handshakes, TlsLayer
 from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
@@ -36,6 +36,9 @@ class Http2Server:
     def __init__(self, fair_queue: FairQueue, guard: Guard) -> None:
         self._guard = guard
         self._methods: dict[str, Any] = {}
+        self._public_methods: dict[str, Any] = {}
+        # Includes calls that have ended since their connection's last public call.
+        self._public_calls: dict[StreamTransport, list[Stream]] = {}
         self._stream_realms: dict[str, Realm] = {}
         self._wait_for_streams: Callable[[], Awaitable[Streams]] | None = None
         self._current_streams: Callable[[], Streams | None] = lambda: None
@@ -64,6 +67,11 @@ class Http2Server:
     def add_registered_method_handlers(self, service: str, handlers: Mapping[str, Any]) -> None:
         for name, handler in handlers.items():
             self._methods[f"/{service}/{name}"] = handler
+
+    def add_public_handlers(self, service: str, handlers: Mapping[str, Any]) -> None:
+        """Register methods that need no login and take one small request."""
+        for name, handler in handlers.items():
+            self._public_methods[f"/{service}/{name}"] = handler
 
     def add_streams(
         self, now: Callable[[], Streams | None], wait_for_streams: Callable[[], Awaitable[Streams]]
@@ -142,10 +150,15 @@ class Http2Server:
 
     def lost(self, connection: Connection) -> None:
         self._changed.set()
+        self._public_calls.pop(connection, None)
         for group in self._groups:
             group.pop(connection, None)
 
     def opened(self, stream: Stream, path: str, headers: Mapping[str, str]) -> Receiver | None:
+        if (timeout_s := frames.timeout_s(headers.get("grpc-timeout"))) is not None:
+            stream.set_deadline(timeout_s)
+        if path in self._public_methods:
+            return self._public_call(stream, self._public_methods[path])
         realm, handler = self._stream_realms.get(path), self._methods.get(path)
         if realm is None and (handler is None or handler.request_streaming):
             stream.finish(frames.trailer(status.UNIMPLEMENTED, f"no such method: {path[:200]}"))
@@ -158,8 +171,6 @@ class Http2Server:
         except Unauthenticated as error:
             stream.finish(trailer_of(error))
             return None
-        if (timeout_s := frames.timeout_s(headers.get("grpc-timeout"))) is not None:
-            stream.set_deadline(timeout_s)
         if realm is None:
             context = Context(peer, authorization, certificate)
             return UnaryCall(stream, handler, context, self._spawn)
@@ -171,6 +182,17 @@ class Http2Server:
             assert self._wait_for_streams is not None
             self._spawn(adapter.begin_when_leading(self._wait_for_streams, agent))
         return adapter
+
+    def _public_call(self, stream: Stream, handler: Any) -> Receiver | None:
+        connection = stream.connection
+        others = [each for each in self._public_calls.get(connection, ()) if not each.done]
+        if len(others) >= limits.MAX_PUBLIC_CALLS:
+            text = f"the connection already has {len(others)} calls that need no login"
+            stream.finish(frames.trailer(status.RESOURCE_EXHAUSTED, text))
+            return None
+        self._public_calls[connection] = [*others, stream]
+        stream.max_message_bytes = limits.MAX_PUBLIC_MESSAGE_BYTES
+        return UnaryCall(stream, handler, Context(connection.peer, None, None), self._spawn)
 
     def _spawn(self, work: Any) -> asyncio.Task[None]:
         task: asyncio.Task[None] = asyncio.create_task(work)

@@ -3,7 +3,6 @@
 from typing import Final
 
 UNKNOWN: Final = 2
-INVALID_ARGUMENT: Final = 3
 DEADLINE_EXCEEDED: Final = 4
 RESOURCE_EXHAUSTED: Final = 8
 UNIMPLEMENTED: Final = 12

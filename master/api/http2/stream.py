@@ -86,6 +86,7 @@ class Stream:
         "connection",
         "done",
         "encoding",
+        "max_message_bytes",
         "number",
         "receiver",
         "remote_done",
@@ -100,6 +101,7 @@ class Stream:
         self.receiver: Receiver | None = None
         # The request's grpc-encoding.
         self.encoding = "identity"
+        self.max_message_bytes = rpc.MAX_MESSAGE_BYTES
         # Whether the peer and the server, respectively, have closed the stream.
         self.remote_done = self.done = False
         self._partial: bytearray | None = None
@@ -278,8 +280,8 @@ class Stream:
         part += payload
         while len(part) >= PREFIX_BYTES and self.receiver is not None:
             flag, size = part[0], int.from_bytes(part[1:PREFIX_BYTES], "big")
-            if size > rpc.MAX_MESSAGE_BYTES:
-                text = f"message of {size} bytes exceeds the limit of {rpc.MAX_MESSAGE_BYTES}"
+            if size > self.max_message_bytes:
+                text = f"message of {size} bytes exceeds the limit of {self.max_message_bytes}"
                 self._refuse(status.RESOURCE_EXHAUSTED, text)
                 return
             end = PREFIX_BYTES + size
@@ -305,7 +307,7 @@ class Stream:
             self._refuse(status.RESOURCE_EXHAUSTED, "too much decompressed data is waiting")
             return
         try:
-            message = decompress(self.encoding, flag, body)
+            message = decompress(self.encoding, flag, body, self.max_message_bytes)
         except MessageRejected as error:
             self._refuse(error.code, str(error))
             return

@@ -366,6 +366,32 @@ async def test_a_request_that_is_not_grpc_gets_an_http_error(peer, block, status
     assert (peer.paths, peer.connection.streams) == ([], {})
 
 
+@pytest.mark.parametrize(
+    ("content_type", "accepted"),
+    [
+        ("application/grpc+proto", True),
+        ("Application/gRPC; charset=utf-8", True),
+        ("application/grpc+json", False),
+        ("application/grpc-web", False),
+        ("application/grpc-web+proto", False),
+    ],
+)
+async def test_only_grpc_with_protobuf_is_accepted(peer, content_type, accepted):
+    block = hpack.Encoder().encode(
+        {":method": "POST", ":path": METHOD, "content-type": content_type}
+    )
+    peer.say(headers(1, frames.END_HEADERS | frames.END_STREAM, block))
+    assert peer.paths == [METHOD] * accepted
+    assert accepted or response_headers(peer)[":status"] == "415"
+
+
+async def test_trailers_for_a_closed_stream_are_ignored(peer):
+    trailers = headers(1, frames.END_HEADERS | frames.END_STREAM, frames.header(b"a", b"b"))
+    peer.open().stream.reset()
+    peer.say(trailers)
+    assert not peer.transport.closed
+
+
 async def test_a_stream_that_ends_within_a_message_fails(peer):
     receiver = peer.open()
     peer.say(data(1, message(b"abc")[:-1], frames.END_STREAM))
@@ -430,7 +456,9 @@ BROKEN = {
     "ping on a stream": (frame(frames.PING, 0, 1, bytes(8)), Code.PROTOCOL_ERROR),
     "headers on stream 0": (headers(0), Code.PROTOCOL_ERROR),
     "short priority": (headers(1, frames.PRIORITIZED, b"x"), Code.FRAME_SIZE_ERROR),
-    "unfinished trailers": (headers(1) * 2, Code.PROTOCOL_ERROR),
+    "unfinished trailers": (headers(1) + headers(1, block=b""), Code.PROTOCOL_ERROR),
+    "request on a skipped stream": (headers(5) + headers(3), Code.PROTOCOL_ERROR),
+    "request on a closed stream": (headers(1) + reset(1) + headers(1), Code.PROTOCOL_ERROR),
     "ack with entries": (frame(frames.SETTINGS, frames.ACK, 0, bytes(6)), Code.FRAME_SIZE_ERROR),
     "small frame size": (setting(frames.MAX_FRAME_SIZE, 100), Code.PROTOCOL_ERROR),
     "setting overflows a window": (
@@ -438,7 +466,7 @@ BROKEN = {
         Code.FLOW_CONTROL_ERROR,
     ),
     "endless headers": (
-        headers(1, 0) + frame(frames.CONTINUATION, 0, 1, bytes(16_000)) * 2,
+        headers(1, 0) + frame(frames.CONTINUATION, 0, 1, bytes(16_000)) * 5,
         Code.ENHANCE_YOUR_CALM,
     ),
 }

@@ -2,6 +2,7 @@
 
 import itertools
 
+import hpack
 import pytest
 
 from bench.kit.http2 import request_headers
@@ -177,10 +178,26 @@ async def test_empty_continuations_are_limited(peer, count, reason):
     assert (complaint(peer), peer.paths) == (reason, [] if reason else [METHOD])
 
 
-async def test_headers_are_limited_after_decoding(peer):
+def repeated_header(count):
+    """Return a request with `count` 4 KB headers, which all refer to one new table entry."""
     indexed = b"\x40" + frames.header(b"a", bytes(4000))[1:]
-    peer.say(headers(1, block=request_headers("host:1", METHOD) + indexed + b"\xbe" * 4))
-    assert complaint(peer) == "headers exceed the limit of 16384 bytes"
+    return request_headers("host:1", METHOD) + indexed + b"\xbe" * (count - 1)
+
+
+async def test_oversized_headers_fail_only_their_call_and_still_update_the_table(peer):
+    bystander = peer.open(1)
+    peer.heard()
+    peer.say(headers(3, block=repeated_header(5)), data(3, message(b"late")))
+    response = dict(hpack.Decoder().decode(peer.heard()[0][3]))
+    assert response["grpc-status"] == "8"
+    assert response["grpc-message"] == "metadata exceeds the limit of 16384 bytes"
+    peer.say(headers(5, block=request_headers("host:1", METHOD) + b"\xbe"))
+    assert (complaint(peer), bystander.told, list(peer.receivers)) == (None, [], [1, 5])
+
+
+async def test_headers_beyond_the_hard_limit_after_decoding_end_the_connection(peer):
+    peer.say(headers(1, block=repeated_header(17)))
+    assert complaint(peer) == "headers exceed the limit of 65536 bytes"
 
 
 @pytest.mark.parametrize(("count", "reason"), [(32, None), (33, "too many SETTINGS entries")])
