@@ -29,7 +29,7 @@ def test_the_context_has_what_is_installed_and_nothing_else():
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     packages = project["tool"]["setuptools"]["packages"]["find"]["include"]
     expected = {name.rstrip("*") for name in packages}
-    expected |= {"LICENSE", "README.md", "constraints.txt", "pyproject.toml"}
+    expected |= {"LICENSE", "README.md", "constraints.txt", "proto", "pyproject.toml"}
     # Docker adds the last two by itself.
     assert {name.split("/")[0] for name in sent} == expected | {"deploy", ".dockerignore"}
     assert {"deploy/entrypoint.sh", "master/py.typed", "mesos_py/v1/types_pb2.py"} <= sent
