@@ -111,19 +111,24 @@ def create_request(
     request.host.update(limits_of(resources, settings).arguments())
     request.ulimits.extend(_ulimits(info.rlimit_info))
     _network(request, info, resources)
+    if not settings.privileged:
+        _require_unprivileged(docker, request.host["network_mode"])
     if docker.privileged:
-        if not settings.privileged:
-            raise InvalidValue(
-                "container.docker.privileged",
-                True,
-                "this agent does not allow privileged containers",
-            )
         request.host["privileged"] = True
     parameters.apply(request, docker.parameters, privileged=settings.privileged)
     _bound_pids(request, settings)
     if confined:
         _confine(request, info, host)
     return request
+
+
+def _require_unprivileged(docker: Docker, network_mode: str) -> None:
+    reason = "this agent does not allow privileged containers"
+    if docker.privileged:
+        raise InvalidValue("container.docker.privileged", True, reason)
+    # A mode such as container:NAME joins the network of another container.
+    if ":" in network_mode:
+        raise InvalidValue("container.network_infos.name", network_mode, reason)
 
 
 def _confine(request: CreateRequest, info: pb.ContainerInfo, host: HostContext) -> None:

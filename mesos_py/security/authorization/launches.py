@@ -3,17 +3,33 @@
 from __future__ import annotations
 
 import posixpath
+from collections.abc import Iterator
 from typing import Final
 
+from mesos_py.errors import Forbidden, shown
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
 from mesos_py.v1 import types_pb2 as pb
 
-# `docker run` options that weaken isolation: always, or when they share a namespace.
-_PRIVILEGED_OPTIONS: Final = frozenset(
-    {"cap-add", "device", "group-add", "mount", "privileged", "runtime", "security-opt"}
+_RLIMIT: Final = pb.RLimitInfo.RLimit
+# `docker run` options that affect only their own container, whatever the value. Volumes are checked
+# by path. Any option that is neither here nor in `_is_harmless` counts as privileged.
+_HARMLESS_OPTIONS: Final = frozenset(
+    {
+        *("add-host", "cap-drop", "cpuset-cpus", "cpuset-mems", "dns", "dns-option", "dns-search"),
+        *("domainname", "e", "entrypoint", "env", "h", "hostname", "init", "l", "label"),
+        *("memory-reservation", "memory-swappiness", "pids-limit", "read-only", "shm-size"),
+        *("storage-opt", "sysctl", "tmpfs", "v", "volume", "w", "workdir"),
+    }
 )
-_NAMESPACE_OPTIONS: Final = frozenset({"ipc", "pid", "userns", "uts"})
+# All but nice and rtprio, with which a process can take the CPU from other tasks.
+_HARMLESS_ULIMITS: Final = frozenset(
+    {
+        *("as", "core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nofile", "nproc"),
+        *("rss", "rttime", "sigpending", "stack"),
+    }
+)
+_DEFAULT_BLKIO_WEIGHT: Final = 500
 
 
 def effective_user(*candidates: str) -> str:
@@ -42,8 +58,12 @@ def _authorize_process(caller: Caller, info: pb.TaskInfo | pb.ExecutorInfo, user
     caller.require(Action.RUN_TASKS, user)
     if not info.HasField("container"):
         return
-    if is_privileged(info.container):
-        caller.require(Action.RUN_PRIVILEGED_CONTAINERS, user)
+    if (setting := next(_privileged_settings(info.container, user), None)) is not None:
+        try:
+            caller.require(Action.RUN_PRIVILEGED_CONTAINERS, user)
+        except Forbidden as error:
+            text = f"{error.message}, which container.{setting} requires"
+            raise Forbidden(text, **error.fields) from None
     paths = [volume.host_path for volume in info.container.volumes]
     for parameter in info.container.docker.parameters:
         if _option(parameter) in ("v", "volume") and ":" in parameter.value:
@@ -59,21 +79,50 @@ def _option(parameter: pb.Parameter) -> str:
 
 
 def is_privileged(container: pb.ContainerInfo) -> bool:
-    """Return whether a container asks for capabilities, devices or namespaces of the host."""
+    """Return whether a container asks for access to the host or to other containers."""
+    return any(_privileged_settings(container, None))
+
+
+def _privileged_settings(container: pb.ContainerInfo, user: str | None) -> Iterator[str]:
+    """Yield the fields that need run_privileged_containers in a container of `user`."""
     linux = container.linux_info
+    if container.docker.privileged:
+        yield "docker.privileged"
     if (
-        container.docker.privileged
-        or linux.capability_info.capabilities
+        linux.capability_info.capabilities
         or linux.effective_capabilities.capabilities
+        or linux.bounding_capabilities.capabilities
         or linux.seccomp.unconfined
     ):
-        return True
+        yield "linux_info"
     # Driver options can bind any host directory or device.
     if any(each.source.docker_volume.driver_options.parameter for each in container.volumes):
-        return True
+        yield "volumes.source.docker_volume.driver_options"
+    for network in container.network_infos:
+        # Docker takes this for a mode, such as container:NAME.
+        if ":" in network.name:
+            yield f"network_infos.name {shown(network.name)}"
+    for limit in container.rlimit_info.rlimits:
+        is_raised = limit.soft or limit.hard or not limit.HasField("hard")
+        if is_raised and limit.type in (_RLIMIT.RLMT_NICE, _RLIMIT.RLMT_RTPRIO):
+            yield f"rlimit_info {_RLIMIT.Type.Name(limit.type)}"
     for parameter in container.docker.parameters:
-        option = _option(parameter)
-        shares = parameter.value.strip().lower().startswith(("host", "container"))
-        if option in _PRIVILEGED_OPTIONS or (option in _NAMESPACE_OPTIONS and shares):
-            return True
-    return False
+        if not _is_harmless(_option(parameter), parameter.value, user):
+            yield f"docker.parameters {shown(parameter.key)}"
+
+
+def _is_harmless(option: str, value: str, user: str | None) -> bool:
+    match option:
+        case "ipc" | "pid" | "userns" | "uts":
+            return value in ("private", "none", "shareable")
+        case "u" | "user":
+            # The master cannot resolve numeric IDs, which would get around run_tasks.
+            return value == user
+        case "oom-score-adj":
+            return value.isdecimal()
+        case "blkio-weight":
+            return value.isdecimal() and len(value) < 5 and int(value) <= _DEFAULT_BLKIO_WEIGHT
+        case "ulimit":
+            name, _, amounts = value.partition("=")
+            return name in _HARMLESS_ULIMITS or amounts in ("0", "0:0")
+    return option in _HARMLESS_OPTIONS

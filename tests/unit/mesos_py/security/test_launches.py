@@ -1,8 +1,13 @@
 """The permissions that a task needs, and the removal of its secrets."""
 
+import json
+
 import pytest
 from google.protobuf import text_format
 
+from agent.containers.docker import parameters
+from mesos_py.errors import Forbidden
+from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.authorizer import Authorizer, Decision
 from mesos_py.security.authorization.launches import authorize_task
 from mesos_py.security.caller import Caller, Policy
@@ -30,6 +35,10 @@ def required(text, framework_user="fw"):
 
 def option(key, value):
     return f"container {{ docker {{ parameters {{ key: '{key}' value: '{value}' }} }} }}"
+
+
+def rlimit(text):
+    return f"container {{ rlimit_info {{ rlimits {{ {text} }} }} }}"
 
 
 @pytest.mark.parametrize(
@@ -71,10 +80,48 @@ def test_a_task_without_a_user_counts_as_root():
         ("container { volumes { host_path: 'in-sandbox' } }", None),
         (option("-v", "/etc:/x:ro"), "mount_host_paths /etc"),
         (option("volume", "named:/x"), None),
+        ("container { network_infos { name: 'container:other' } }", PRIVILEGED),
+        ("container { network_infos { name: 'backend' } }", None),
+        (rlimit("type: RLMT_NICE soft: 0 hard: 40"), PRIVILEGED),
+        (rlimit("type: RLMT_RTPRIO"), PRIVILEGED),
+        (rlimit("type: RLMT_RTPRIO soft: 0 hard: 0"), None),
+        (rlimit("type: RLMT_MEMLOCK"), None),
+        (option("ulimit", "nice=40"), PRIVILEGED),
+        (option("ulimit", "RTPRIO=0:-1"), PRIVILEGED),
+        (option("ulimit", "rtprio=0"), None),
+        (option("ulimit", "nofile=4096"), None),
+        (option("oom-score-adj", " -1000"), PRIVILEGED),
+        (option("oom-score-adj", "500"), None),
+        (option("blkio-weight", "1000"), PRIVILEGED),
+        (option("blkio-weight", "100"), None),
+        (option("-u", "0"), PRIVILEGED),
+        (option("user", "fw:root"), PRIVILEGED),
+        (option("user", "fw"), None),
+        (option("mac-address", "02:42:ac:11:00:02"), PRIVILEGED),
+        (option("ipc", "container:other"), PRIVILEGED),
+        (option("option-of-the-future", ""), PRIVILEGED),
     ],
 )
 def test_access_to_the_host_needs_its_own_permission(task, extra):
     assert required(task) - {"run_tasks fw"} == ({extra} if extra else set())
+
+
+def test_options_that_the_agent_restricts_or_rejects_are_privileged():
+    keys = dict.fromkeys(parameters._REJECTED, "x")
+    for key, supported in parameters._SUPPORTED.items():
+        if supported.privileged_values != ():
+            keys[key] = (supported.privileged_values or ["x"])[-1]
+    assert {"volumes-from", "link", "cgroup-parent", "name", "net", "pid"} <= keys.keys()
+    for key, value in keys.items():
+        assert PRIVILEGED in required(option(key, value)), key
+
+
+def test_a_denial_names_the_privileged_setting():
+    rule = {"principals": {"type": "NONE"}, "users": {"type": "ANY"}}
+    acls = json.dumps({"run_privileged_containers": [rule]})
+    task = text_format.Parse(option("pid", "host"), pb.TaskInfo())
+    with pytest.raises(Forbidden, match=r"which container\.docker\.parameters 'pid' requires"):
+        authorize_task(Caller(Policy(parse_acls(acls, "acls"))), task, "fw")
 
 
 def test_redaction_keeps_names_and_removes_every_secret():

@@ -335,6 +335,13 @@ def test_privileged_is_for_agents_that_allow_it():
     assert of_container(container, privileged=True).host["privileged"] is True
 
 
+def test_joining_the_network_of_a_container_needs_a_privileged_agent():
+    container = container_info(network=Docker.USER)
+    container.network_infos.add(name="container:other")
+    assert refusal(container).startswith("container.network_infos.name: this agent does not allow")
+    assert of_container(container, privileged=True).host["network_mode"] == "container:other"
+
+
 def with_named_volume(name: str, driver: str = "", **options: str) -> pb.ContainerInfo:
     container = container_info()
     source = container.volumes.add(container_path="/data/", mode=pb.Volume.RO).source
