@@ -63,7 +63,8 @@ class AgentSecurityFlags(DaemonSecurityFlags):
         "Unix user, for libraries such as pymesos",
     )
     isolate_users: bool | None = authentication_flag(
-        "Run Docker containers as their tasks' users, and close named volumes to other users"
+        "Run Docker containers as their tasks' users, close named volumes to other users, and "
+        "keep tasks from listing the work directory"
     )
 
     def with_security_defaults(self, work_dir: Path | None = None) -> Self:

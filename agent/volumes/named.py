@@ -23,7 +23,7 @@ def link_named_volumes(
     for volume in volumes:
         with sandbox.open_root(work_dir) as root:
             with contextlib.suppress(FileExistsError):
-                os.close(sandbox.new_directory(root, DIRECTORY, 0o755))
+                os.close(sandbox.new_directory(root, DIRECTORY, sandbox.parent_mode(root)))
             with sandbox.closing(sandbox.open_directory(root, [DIRECTORY])) as parent:
                 field = f"{volume.where}.source.docker_volume.name"
                 make_source(parent, volume.name, *owner, field=field)

@@ -28,6 +28,7 @@ from agent.containers.os_level.sandbox import (
     new_directory,
     open_directory,
     open_root,
+    parent_mode,
 )
 from agent.core.state.volume_mounts import VolumeKey
 from agent.sandboxes.tree_removal import Trash, make_removable, mounted_beneath
@@ -42,7 +43,6 @@ ROLES: Final = "roles"
 DESTROYED: Final = ".destroyed"
 TRASH: Final = ".trash"
 
-_PARENT_MODE: Final = 0o755
 # Mode of a volume directory, which is chowned to its user like a sandbox.
 MODE: Final = 0o750
 _MAX_NAMED: Final = 5
@@ -380,7 +380,7 @@ class _ParentDirectories:
                 # Even an existing directory may not have been fsynced before a crash.
                 self._changed[tuple(parts[:depth])] = None
                 with contextlib.suppress(FileExistsError):
-                    os.close(new_directory(fd, part, _PARENT_MODE))
+                    os.close(new_directory(fd, part, parent_mode(fd)))
                 below = open_directory(fd, (part,))
             finally:
                 os.close(fd)
@@ -402,7 +402,7 @@ def _failed_volume(volumes: Sequence[VolumeKey], done: Sequence[object]) -> Volu
 
 def _make(parent: int, name: str) -> None:
     with contextlib.suppress(FileExistsError):
-        os.close(new_directory(parent, name, _PARENT_MODE))
+        os.close(new_directory(parent, name, parent_mode(parent)))
     # Even an existing directory may not have been fsynced before a crash.
     os.fsync(parent)
 

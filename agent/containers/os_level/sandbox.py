@@ -16,6 +16,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 MODE: Final = 0o750
+# The permission bits that let other users list a directory.
+LISTABLE: Final = stat.S_IRGRP | stat.S_IROTH
 STDOUT: Final = "stdout"
 STDERR: Final = "stderr"
 LATEST: Final = "latest"
@@ -75,7 +77,7 @@ def _create_once(root: int, names: list[str], uid: int, gid: int) -> int:
     parent = os.dup(root)
     try:
         for part in above:
-            parent = _swap(parent, _ensure_directory(parent, part, 0o755))
+            parent = _swap(parent, _ensure_directory(parent, part, parent_mode(parent)))
         fd = _ensure_directory(parent, name, MODE)
         try:
             _chown(fd, uid, gid)
@@ -87,6 +89,15 @@ def _create_once(root: int, names: list[str], uid: int, gid: int) -> int:
         return fd
     finally:
         os.close(parent)
+
+
+def parent_mode(above: int) -> int:
+    """Return the mode for a new parent of sandboxes or volumes in the directory `above`.
+
+    If other users can search `above` but not list it, the same holds for the new directory.
+    """
+    mode = os.fstat(above).st_mode
+    return 0o711 if mode & (stat.S_IXGRP | stat.S_IXOTH) and not mode & LISTABLE else 0o755
 
 
 def open_output(sandbox: int, name: str, uid: int, gid: int) -> int:
