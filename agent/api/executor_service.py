@@ -51,6 +51,11 @@ class ExecutorService(ExecutorServiceServicer):
     async def Subscribe(  # type: ignore[override]  # the aio form of a handler
         self, _requests: AsyncIterator[executor_pb2.Calls], context: Context
     ) -> None:
+        try:
+            self._auth.precheck(*_credentials(context))
+        except MesosPyError as error:
+            await _refuse(context, error.message)
+            return
         first = await context.read()
         if _is_end(first) or not first.calls:
             return
@@ -60,8 +65,7 @@ class ExecutorService(ExecutorServiceServicer):
         refusal = self._subscribe(key, subscribe, stream, context)
         if refusal is not None:
             log.warning("executor refused", framework=key[0], executor=key[1], reason=refusal)
-            error = Event(type=Event.ERROR, error=Event.Error(message=refusal))
-            await context.write(executor_pb2.Events(events=[error]))
+            await _refuse(context, refusal)
             return
         log.info("executor subscribed", framework=key[0], executor=key[1])
         self._handle_calls(key, more, stream)
@@ -83,9 +87,7 @@ class ExecutorService(ExecutorServiceServicer):
         if call.type != Call.SUBSCRIBE:
             return "the first call of a stream must be SUBSCRIBE"
         try:
-            self._auth.require(
-                key, bearer_token(grpc_authorization(context)), readable_peer(context.peer())
-            )
+            self._auth.require(key, *_credentials(context))
             rpc.negotiate(call.subscribe.protocol_version)
         except MesosPyError as error:
             return error.message
@@ -119,6 +121,16 @@ class ExecutorService(ExecutorServiceServicer):
         elif call.type != Call.HEARTBEAT:
             return f"unknown call type {call.type}"
         return None
+
+
+def _credentials(context: Context) -> tuple[str, str]:
+    """Return the token and the address of a peer."""
+    return bearer_token(grpc_authorization(context)), readable_peer(context.peer())
+
+
+async def _refuse(context: Context, reason: str) -> None:
+    error = Event(type=Event.ERROR, error=Event.Error(message=reason))
+    await context.write(executor_pb2.Events(events=[error]))
 
 
 def _is_end(message: object) -> bool:

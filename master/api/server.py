@@ -9,6 +9,7 @@ import asyncio
 import contextlib
 import resource
 from collections.abc import AsyncIterator, Callable, Mapping
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 import grpc.aio
@@ -25,10 +26,10 @@ from master.api.runtime.fair_queue import FairQueue
 from master.api.stream_handler import Streams
 from mesos_py.base.address import Address, MasterAddress
 from mesos_py.errors import MesosPyError, NotLeader
-from mesos_py.security.grpc_calls import require_caller, until_revoked
+from mesos_py.security.grpc_calls import LoginFirst, require_caller, until_revoked
 from mesos_py.security.guard import Guard, Realm
-from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, operator_pb2_grpc
+from mesos_py.transport import health, rpc
+from mesos_py.v1 import agent_pb2, operator_pb2_grpc, scheduler_pb2
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
@@ -153,7 +154,8 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
         operator = self._leader_state.operator
         if operator is None:
             await rpc.abort(context, self._leader_state.not_leader())
-        return await operator.ReadOutput(request, context, caller)
+        async with until_revoked(self._guard, caller, context):
+            return await operator.ReadOutput(request, context, caller)
 
     # --- Calls that a standby answers ------------------------------------------------------------
 
@@ -206,6 +208,11 @@ class GrpcServer:
         self._guard = guard
         self.server: Any
         self.fair_queue = FairQueue()
+        self.health = health.Health(
+            agent_pb2.DESCRIPTOR.services_by_name["AgentService"],
+            op.DESCRIPTOR.services_by_name["OperatorService"],
+            scheduler_pb2.DESCRIPTOR.services_by_name["SchedulerService"],
+        )
         self._builtin: Any = None
         if kind == "lean":
             # Imported lazily, because `--front grpc` does not need it.
@@ -213,7 +220,7 @@ class GrpcServer:
 
             self.server = self._builtin = Http2Server(self.fair_queue, guard)
         else:
-            self.server = rpc.new_server()
+            self.server = rpc.new_server(LoginFirst(partial(guard.grpc_caller, Realm.OPERATOR)))
 
     def bind(self, ip: str, port: int) -> int:
         """Bind the server and return its port. Raises like `rpc.bind`."""
@@ -225,6 +232,8 @@ class GrpcServer:
         """Register all services. Call before starting the server."""
         if self._builtin is not None:
             self._builtin.add_streams(lambda: leader_state.streams, leader_state.wait_for_streams)
+            self._builtin.add_public_handlers(health.SERVICE, self.health.handlers())
         else:
+            self.health.add_to(self.server, self._guard)
             add_streams(self.server, leader_state.wait_for_streams, self._guard)
         operator_pb2_grpc.add_OperatorServiceServicer_to_server(operator, self.server)

@@ -9,10 +9,11 @@ from aiohttp import web
 
 from mesos_py.errors import Unauthenticated
 from mesos_py.http.error_responses import HttpRefusal
+from mesos_py.http.rebinding import is_rebinding
 from mesos_py.security.authorization import actions
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import UNRESTRICTED, Caller
-from mesos_py.security.guard import Guard, Realm, peer_certificate
+from mesos_py.security.guard import Guard, Realm, peer_chain
 
 # aiohttp 3.14 warns about string keys, and earlier versions lack RequestKey.
 _CALLER: Final[Any] = getattr(web, "RequestKey", str)("caller")
@@ -56,7 +57,7 @@ def admit(guard: Guard, request: web.Request, access: Access) -> Caller:
     Raises HttpRefusal with status 401, or Forbidden.
     """
     header = request.headers.get("Authorization")
-    certificate = peer_certificate(request.transport) if guard.tls is not None else None
+    certificate = peer_chain(request.transport) if guard.tls is not None else None
     try:
         caller = guard.caller(access.realm, header, certificate, request.remote or "")
     except Unauthenticated as error:
@@ -71,10 +72,21 @@ def admit(guard: Guard, request: web.Request, access: Access) -> Caller:
     is_sensitive = caller.principal is not None or request.method not in ("GET", "HEAD")
     if is_sensitive and _is_cross_site(request):
         raise caller.denied("a cross-site request", None, "same origin")
+    if access.realm is not None and access.realm not in guard.realms:
+        check_host(guard, request)
     if access.action is not None:
         caller.require(access.action, access.target)
+        caller.hold(access.action, access.target)
     request[_CALLER] = caller
     return caller
+
+
+def check_host(guard: Guard, request: web.Request) -> None:
+    """Raise Forbidden if a request that needs no login may come from DNS rebinding."""
+    # With TLS, the browser has checked the name against the certificate.
+    if is_rebinding(request.headers, guard.browser_hosts) and not request.secure:
+        caller = Caller(guard.policy, peer=request.remote or "")
+        raise caller.denied("a browser request", request.host, "not in --http-allowed-hosts")
 
 
 def caller_of(request: web.Request) -> Caller:

@@ -19,12 +19,14 @@ from aiohttp import HttpVersion11, web
 from aiohttp.http_exceptions import HttpProcessingError
 
 from mesos_py.base.local_hosts import listen_addresses
-from mesos_py.errors import MesosPyError, PortInUse, TooLarge
+from mesos_py.errors import InvalidValue, MesosPyError, PortInUse
 from mesos_py.http import access as http_access
 from mesos_py.http import keepalive
 from mesos_py.http.access import Access
+from mesos_py.http.bodies import SERVER_OPTIONS, read_body
 from mesos_py.http.error_responses import HttpRefusal, status_of
-from mesos_py.http.libprocess.receiver import Handler, Receiver
+from mesos_py.http.libprocess.receiver import Handler, IsTrusted, Receiver
+from mesos_py.http.media import RECORDIO
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.security.tls.listener import TlsListener
 from mesos_py.telemetry import logs
@@ -133,8 +135,11 @@ class HttpServer:
         server = self._runner.server if self._runner is not None else None
         return len(server.connections) if server is not None else 0
 
-    def receive_messages(self, handler: Handler) -> None:
-        """Pass v0 (libprocess) messages to `handler`, which must do its own authentication."""
+    def receive_messages(self, handler: Handler, is_trusted: IsTrusted | None = None) -> None:
+        """Pass v0 (libprocess) messages to `handler`, which must do its own authentication.
+
+        Senders that `is_trusted` rejects may send only small messages.
+        """
         limits = self._limits
         self._messages = Receiver(
             self._routes.process,
@@ -143,6 +148,7 @@ class HttpServer:
             header_bytes=limits.header_bytes,
             body_bytes=limits.body_bytes,
             body_s=limits.body_s,
+            is_trusted=is_trusted,
         )
 
     async def start(self, ip: str, port: int, flag: str = "http-port") -> int:
@@ -164,6 +170,7 @@ class HttpServer:
             keepalive_timeout=_NEVER_S,
             max_line_size=limits.header_bytes,
             max_field_size=limits.header_bytes,
+            **SERVER_OPTIONS,
         )
         await runner.setup()
         try:
@@ -260,8 +267,8 @@ class HttpServer:
             if route is None:
                 raise HttpRefusal(404, f"path: {request.rel_url.path[:200]!r}: not found")
             caller = http_access.admit(self.guard, request, route.access)
-            # Event streams and `exec` sessions can outlast their credentials.
-            untrack = self.guard.track(caller, lambda _: _abort(request))
+            # Streams and downloads can outlast their credentials and permissions.
+            untrack = self.guard.track(caller, lambda _: _abort(request), caller.recheck)
             try:
                 return await route.answer(request)
             finally:
@@ -278,21 +285,24 @@ class HttpServer:
             log.exception("request failed", method=request.method, path=request.path)
             return text(503, "internal error; see the log\n")
 
-    async def body(self, request: web.Request) -> bytes:
-        """Read the request body. Raises TooLarge, or HttpRefusal if it is late or malformed."""
+    async def body(self, request: web.Request, limit: int | None = None) -> bytes:
+        """Read the request body, up to `limit` bytes if that is below the server's limit.
+
+        Raises TooLarge, InvalidValue if it is malformed, or HttpRefusal if it is late.
+        """
+        limit = min(limit or self._limits.body_bytes, self._limits.body_bytes)
         try:
             if request.content.is_eof():
                 # Already buffered, so no timeout is needed.
-                return await request.read()
+                return await read_body(request, limit)
             async with asyncio.timeout(self._limits.body_s):
-                return await request.read()
+                return await read_body(request, limit)
         except TimeoutError:
             raise HttpRefusal(408, f"body: not received within {self._limits.body_s:g} s") from None
-        except web.HTTPRequestEntityTooLarge:
-            limit = self._limits.body_bytes
-            raise TooLarge(f"body: exceeds the limit of {limit} bytes", limit=limit) from None
-        except (web.RequestPayloadError, HttpProcessingError) as error:
-            raise HttpRefusal(400, f"body: is malformed: {error}") from None
+        except InvalidValue as error:
+            # aiohttp reports the errors in the framing, but does not decompress.
+            self.unreadable += error.field == "Content-Encoding"
+            raise
 
 
 def _abort(request: web.Request) -> None:
@@ -339,6 +349,9 @@ async def _handle_expect(request: web.Request) -> web.StreamResponse | None:
         return None
     if expected.lower() != "100-continue":
         return text(417, f"Expect: {expected[:100]!r}: must be 100-continue\n")
+    is_stream = request.headers.get("Content-Type") == RECORDIO
+    if (request.content_length or 0) > request.client_max_size and not is_stream:
+        return None  # The handler rejects it, so do not ask for the body.
     await request.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
     # The interim response does not count as output of the final one.
     request.writer.output_size = 0

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import socket
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, Self
@@ -24,6 +26,12 @@ _IMPLIED: Final = "(default: true if security-dir is given)"
 def authentication_flag(help: str) -> bool | None:
     """Declare an --authenticate-* flag, which --security-dir turns on by default."""
     return flag(None, kind=config.boolean, group=GROUP, help=f"{help} {_IMPLIED}")
+
+
+def _check_host_names(names: tuple[str, ...]) -> None:
+    for name in names:
+        if not re.fullmatch(r"\*|[\w.-]+", name, re.ASCII):
+            raise ValueError(f"{name!r} must be * or a DNS name, without a scheme or port")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -98,6 +106,20 @@ class SecurityFlags:
         help="File to append changes and denials to, as JSON lines. A relative path is inside "
         "the work directory, if there is one",
     )
+    http_allowed_hosts: tuple[str, ...] = flag(
+        (),
+        kind=config.text_list,
+        check=_check_host_names,
+        group=GROUP,
+        help="More DNS names by which browsers may reach routes that have neither TLS nor a "
+        "login, or * for any. Addresses, names without a dot and this host's name always work",
+    )
+
+    def browser_hosts(self) -> frozenset[str]:
+        """Return the DNS names by which browsers may reach this server without a login."""
+        own = socket.gethostname(), getattr(self, "hostname", None) or ""
+        names = (*own, *self.http_allowed_hosts)
+        return frozenset(name.lower().removesuffix(".") for name in names)
 
     def with_security_defaults(self, work_dir: Path | None = None) -> Self:
         """Fill in the settings that --security-dir implies. Raises InvalidValue."""

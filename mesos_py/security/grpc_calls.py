@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Any, TypeAlias
 
 import grpc.aio
 
-from mesos_py.errors import Refused, Unauthenticated
+from mesos_py.errors import Forbidden, InvalidValue, Refused, Unauthenticated
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.transport import rpc
@@ -25,9 +25,50 @@ async def require_caller(guard: Guard, realm: Realm, context: Context) -> Caller
         await rpc.abort(context, error)
 
 
+class LoginFirst(grpc.aio.ServerInterceptor):
+    """An interceptor that checks the login of a unary call before its request is read.
+
+    grpcio buffers and decompresses a unary request before it runs the handler, but leaves a
+    streamed one to flow control. The two look the same on the wire.
+    """
+
+    def __init__(self, identify: Callable[[Context], object]) -> None:
+        """Create the interceptor. `identify` raises Unauthenticated to reject a call."""
+        self._identify = identify
+
+    async def intercept_service(
+        self, continuation: Callable[[Any], Awaitable[Any]], handler_call_details: Any
+    ) -> Any:
+        handler = await continuation(handler_call_details)
+        if handler is None or handler.request_streaming:
+            return handler
+
+        async def unary(_: object, context: Context) -> Any:
+            return await handler.unary_unary(await self._request(context), context)
+
+        async def stream(_: object, context: Context) -> AsyncIterator[Any]:
+            async for response in handler.unary_stream(await self._request(context), context):
+                yield response
+
+        codecs = handler.request_deserializer, handler.response_serializer
+        if handler.response_streaming:
+            return grpc.stream_stream_rpc_method_handler(stream, *codecs)
+        return grpc.stream_unary_rpc_method_handler(unary, *codecs)
+
+    async def _request(self, context: Context) -> Any:
+        try:
+            self._identify(context)
+        except Unauthenticated as error:
+            await rpc.abort(context, error)
+        request = await context.read()
+        if request is grpc.aio.EOF:
+            await rpc.abort(context, InvalidValue("request", "", "is missing"))
+        return request
+
+
 @contextlib.contextmanager
 def interrupted_if_revoked(guard: Guard, caller: Caller) -> Iterator[None]:
-    """Raise Unauthenticated in the block if the caller's login is revoked or expires.
+    """Raise Refused in the block if the caller loses its login or a permission that it holds.
 
     Cancelling a handler is not enough: grpcio then sends no status, and the peer keeps waiting.
     """
@@ -39,7 +80,7 @@ def interrupted_if_revoked(guard: Guard, caller: Caller) -> Iterator[None]:
         reasons.append(error)
         task.cancel()
 
-    untrack = guard.track(caller, interrupt)
+    untrack = guard.track(caller, interrupt, caller.recheck)
     try:
         yield
     except asyncio.CancelledError:
@@ -53,9 +94,9 @@ def interrupted_if_revoked(guard: Guard, caller: Caller) -> Iterator[None]:
 
 @contextlib.asynccontextmanager
 async def until_revoked(guard: Guard, caller: Caller, context: Context) -> AsyncIterator[None]:
-    """Fail the call with UNAUTHENTICATED if the caller's login ends during the block."""
+    """Fail the call if the caller loses its login, or a permission that it holds, in the block."""
     try:
         with interrupted_if_revoked(guard, caller):
             yield
-    except Unauthenticated as error:
+    except (Unauthenticated, Forbidden) as error:
         await rpc.abort(context, error)

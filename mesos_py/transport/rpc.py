@@ -163,9 +163,9 @@ def is_up(channel: grpc.aio.Channel) -> bool:
     return channel.get_state() is grpc.ChannelConnectivity.READY
 
 
-def new_server() -> grpc.aio.Server:
+def new_server(*interceptors: grpc.aio.ServerInterceptor) -> grpc.aio.Server:
     """Create an unbound gRPC server with `server_options`."""
-    return grpc.aio.server(options=server_options())
+    return grpc.aio.server(interceptors=interceptors, options=server_options())
 
 
 def bind(server: grpc.aio.Server, ip: str, port: int, tls: ServerTls | None = None) -> int:
@@ -430,6 +430,12 @@ def _error_from_code(code: grpc.StatusCode, details: str, peer: str) -> errors.M
 def _connect_failure(message: str) -> str:
     if (reason := tls_errors.explain(message)) is not None:
         return reason
+    if "TSI_DATA_CORRUPTED" in message:
+        # With TLS 1.3, the server's alert arrives after the handshake, and grpcio drops its text.
+        return (
+            "it rejected the TLS connection; gRPC needs a client certificate from an authority "
+            "that the server trusts, and a token is not enough (see MESOS_PY_IDENTITY)"
+        )
     if message.startswith("failed to connect") and _CLOSED_EARLY.search(message):
         # gRPC servers give no reason when they reject a handshake.
         return (

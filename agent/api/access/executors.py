@@ -74,12 +74,22 @@ class ExecutorAuth:
         expected = self._signer.token(*executor.key, executor.container_id)
         return executor if hmac.compare_digest(token, expected) else None
 
-    def precheck(self, token: str, peer: str) -> None:
-        """Raise Unauthenticated if no call can succeed with `token`, before its body is read."""
-        if self._required and not self._allow_tokenless and self.bearer(token) is None:
-            self._exempt = {each for each in self._exempt if each in self._containers}
-            if not self._exempt:
-                self._reject(token, peer)
+    @property
+    def required(self) -> bool:
+        """Whether executors must present their tokens."""
+        return self._required
+
+    def precheck(self, token: str, peer: str, uid: int | None = None) -> bool:
+        """Raise Unauthenticated if no call can succeed, before its body is read.
+
+        Returns False if the peer has shown nothing, but may be an executor that needs no token.
+        """
+        if not self._required or uid is not None or self.bearer(token) is not None:
+            return True
+        self._exempt = {each for each in self._exempt if each in self._containers}
+        if not self._exempt:
+            self._reject(token, peer)
+        return False
 
     async def local_uid(self, request: web.Request, token: str) -> int | None:
         """Return the Unix user that sent a request, if that may stand in for a token."""

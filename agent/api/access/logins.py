@@ -61,10 +61,10 @@ class Logins:
     def http(self, request: web.Request, needed: Access) -> Iterator[Caller]:
         """Check a request to a route that also accepts credentials unknown to the guard.
 
-        The connection is closed if the login is revoked. Raises as `access.admit` does.
+        The connection is closed if the caller loses its rights. Raises as `access.admit` does.
         """
         caller = access.admit(self.guard, request, needed)
-        untrack = self.guard.track(caller, lambda _: cutter(request)())
+        untrack = self.guard.track(caller, lambda _: cutter(request)(), caller.recheck)
         try:
             yield caller
         finally:
@@ -82,9 +82,18 @@ class Logins:
 
     @contextlib.contextmanager
     def grpc(self, context: Context) -> Iterator[Caller]:
-        """Identify the peer of a gRPC call, and interrupt the call if its login is revoked.
+        """Identify the peer of a gRPC call, and interrupt the call if it loses its rights.
 
-        Raises Unauthenticated.
+        Raises Unauthenticated, or Forbidden when a permission is withdrawn.
+        """
+        caller, peer = self.identify(context)
+        with interrupted_if_revoked(self.guard, peer):
+            yield caller
+
+    def identify(self, context: Context) -> tuple[Caller, Caller]:
+        """Return the caller of a gRPC call, and its peer as the guard knows it.
+
+        They differ for the master and for executors. Raises Unauthenticated.
         """
         token, policy = bearer_token(grpc_authorization(context)), self.guard.policy
         caller: Caller | None = None
@@ -94,8 +103,7 @@ class Logins:
             caller = ExecutorCaller(policy, executor, readable_peer(context.peer()))
         # A token does not make up for a revoked certificate.
         peer = self.guard.grpc_caller(Realm.OPERATOR if caller is None else None, context)
-        with interrupted_if_revoked(self.guard, peer):
-            yield caller or peer
+        return caller or peer, peer
 
 
 def bearer_token(header: str | None) -> str:

@@ -17,6 +17,7 @@ from agent.api.http import calls
 from agent.core.state.effects import ExecutorKey
 from agent.core.tasks.executors import SubscriptionStatus
 from mesos_py.errors import Unauthenticated, Unavailable
+from mesos_py.http.access import check_host
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import Media, accepted_media, content_media
 from mesos_py.http.recordio import framed
@@ -29,6 +30,8 @@ from mesos_py.v1 import executor_pb2
 log = logs.get("agent.executors")
 
 PATH: Final = "/api/v1/executor"
+# For executors that predate the key. Their SUBSCRIBE repeats all unacknowledged tasks.
+_UNPROVEN_BODY_BYTES: Final = 1024 * 1024
 
 Call = executor_pb2.Call
 Event = executor_pb2.Event
@@ -81,13 +84,15 @@ class ExecutorApi:
 
     async def _authenticated_call(self, request: web.Request) -> Call:
         token, peer = bearer_token(request.headers.get("Authorization")), request.remote or ""
-        self._auth.precheck(token, peer)
+        if not self._auth.required:
+            check_host(self._server.guard, request)
+        uid = await self._auth.local_uid(request, token)
+        limit = None if self._auth.precheck(token, peer, uid) else _UNPROVEN_BODY_BYTES
         if request.method != "POST":
             raise not_allowed(request.method, "POST")
         media = content_media(request.headers)
-        call = media.loads(Call, await self._server.body(request))
+        call = media.loads(Call, await self._server.body(request, limit))
         calls.check(call)
-        uid = await self._auth.local_uid(request, token)
         self._auth.require((call.framework_id.value, call.executor_id.value), token, peer, uid)
         return call
 

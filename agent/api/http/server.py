@@ -48,7 +48,7 @@ class AgentHttp:
         self.sandboxes = files
         routes = Routes(PROCESS)
         self._server = HttpServer(routes, flags.http_limits(), logins.guard)
-        self._server.receive_messages(libprocess.reject)
+        self._server.receive_messages(libprocess.reject, lambda *_: False)
         self.executors = ExecutorApi(
             self._server,
             logins.executors,

@@ -32,6 +32,7 @@ from frameworks.mapreduce.tracker.wire import (
 from mesos_py.base.local_hosts import listen_addresses
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, PortInUse, Unauthenticated
 from mesos_py.http.access import caller_of
+from mesos_py.http.bodies import SERVER_OPTIONS, read_body
 from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.security.tls.listener import TlsListener
 from mesos_py.telemetry import logs
@@ -89,7 +90,7 @@ class Service:
         return _json(info)
 
     async def _submit(self, request: web.Request) -> web.Response:
-        spec = decode(JobSpec, await request.read(), "job")
+        spec = decode(JobSpec, await read_body(request, MAX_BODY_BYTES), "job")
         caller = caller_of(request)
         if caller.principal is not None:
             spec = msgspec.structs.replace(spec, user=caller.principal)
@@ -128,7 +129,7 @@ class Service:
 
     async def _kill(self, request: web.Request) -> web.Response:
         job_id = request.match_info["job"]
-        body = await request.read()
+        body = await read_body(request, MAX_BODY_BYTES)
         kill = decode(Kill, body, "kill") if body else Kill()
         await _in_thread(lambda: self._tracker.kill(job_id, kill.why))
         caller_of(request).record("kill_job", job=job_id)
@@ -165,7 +166,11 @@ class Server:
 
     async def _begin(self, ip: str, port: int) -> int:
         runner = web.AppRunner(
-            self._service.app(), access_log=None, handle_signals=False, shutdown_timeout=0.5
+            self._service.app(),
+            access_log=None,
+            handle_signals=False,
+            shutdown_timeout=0.5,
+            **SERVER_OPTIONS,
         )
         await runner.setup()
         try:

@@ -118,6 +118,10 @@ class Logins:
             )
         return caller
 
+    def is_complete(self, pid: Pid, source_ip: str, now_s: float) -> bool:
+        """Return whether a scheduler has logged in recently, or needs no login."""
+        return not self.required or self._callers.get((source_ip, pid), now_s) is not None
+
     def _check_failures(self, peer: Peer, now_s: float) -> None:
         if (self._failures.get(peer.source_ip, now_s) or 0) >= MAX_FAILURES:
             reason = f"{MAX_FAILURES} logins from this address failed; wait {TIMEOUT_S:g} s"

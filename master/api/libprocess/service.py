@@ -93,6 +93,13 @@ class DriverApi:
             raise Refused(f"--tls-allow-plaintext does not allow connecting to {peer.address}")
         await handler(streams, peer, message.body)
 
+    def is_trusted(self, pid: Pid, source_ip: str) -> bool:
+        """Return whether a sender has logged in or needs no login."""
+        session = self._sessions.get(pid)
+        if session is not None and session.peer.source_ip == source_ip:
+            return True
+        return self._logins.is_complete(pid, source_ip, time.monotonic())
+
     async def close(self) -> None:
         """End all sessions. Call after the term has ended."""
         if self._tasks:

@@ -11,7 +11,8 @@ import re
 from typing import Final, NamedTuple
 
 from mesos_py.base.address import Address
-from mesos_py.errors import InvalidValue, TooLarge
+from mesos_py.errors import InvalidValue
+from mesos_py.http.bodies import check_size
 
 # The name becomes a path segment of our replies, so it must not contain separators.
 _PID: Final = re.compile(r"(\w[\w().-]{0,199})@([0-9.]{7,15}):([0-9]{1,5})", re.ASCII)
@@ -74,7 +75,7 @@ def parse_head(data: bytes) -> Head:
 async def read_body(reader: asyncio.StreamReader, length: int | None, limit: int) -> bytes:
     """Read a body of at most `limit` bytes. Raises TooLarge, InvalidValue or a stream error."""
     if length is not None:
-        _check_size(length, limit)
+        check_size(length, limit)
         return await reader.readexactly(length)
     body = bytearray()
     while True:
@@ -82,17 +83,12 @@ async def read_body(reader: asyncio.StreamReader, length: int | None, limit: int
         if not _CHUNK_SIZE.fullmatch(line):
             raise InvalidValue("body", line, "is not a chunk size")
         size = int(line, 16)
-        _check_size(len(body) + size, limit)
+        check_size(len(body) + size, limit)
         body += await reader.readexactly(size)
         if (end := await reader.readexactly(2)) != b"\r\n":
             raise InvalidValue("body", end, "is not the end of a chunk")
         if not size:
             return bytes(body)
-
-
-def _check_size(size: int, limit: int) -> None:
-    if size > limit:
-        raise TooLarge(f"body: exceeds the limit of {limit} bytes", limit=limit)
 
 
 def encode(sender: str, receiver: Pid, message_type: str, body: bytes) -> bytes:

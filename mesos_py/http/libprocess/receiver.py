@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from mesos_py.base.address import Address
 from mesos_py.errors import InvalidValue, MesosPyError, TooLarge, Unavailable, shortened
+from mesos_py.http.bodies import ANONYMOUS_BODY_BYTES
 from mesos_py.http.error_responses import HttpRefusal, status_of
 from mesos_py.http.libprocess import framing
 from mesos_py.telemetry import logs
@@ -41,6 +42,8 @@ class Message(NamedTuple):
 
 # Raises MesosPyError to reject the message.
 Handler: TypeAlias = Callable[[Message], Awaitable[None]]
+# Whether a sender, at a source address, has logged in or needs no login.
+IsTrusted: TypeAlias = Callable[[framing.Pid, str], bool]
 
 
 class Receiver:
@@ -55,10 +58,12 @@ class Receiver:
         header_bytes: int,
         body_bytes: int,
         body_s: float,
+        is_trusted: IsTrusted | None = None,
     ) -> None:
         """Create a receiver that counts its responses by status in `answered`."""
         self._process = process
         self._handler = handler
+        self._is_trusted = is_trusted
         self._header_bytes, self._body_bytes, self._body_s = header_bytes, body_bytes, body_s
         self.prefix = f"POST /{process}/mesos.".encode()
         self._answered = answered
@@ -93,10 +98,8 @@ class Receiver:
         is_tls = transport.get_extra_info("ssl_object") is not None
         responses = _Responses(transport)
         try:
-            while (received := await self._read(reader)) is not None:
+            while (received := await self._read(reader, ip, is_tls)) is not None:
                 head, body = received
-                if is_tls:
-                    raise HttpRefusal(403, "the v0 (libprocess) protocol is not served over TLS")
                 error = await self._handle(Message(head.type, head.sender, body, ip, local))
                 responses.add(self._response(ip, head.type, error))
         except MesosPyError as error:
@@ -105,14 +108,21 @@ class Receiver:
             responses.flush()
             transport.close()
 
-    async def _read(self, reader: asyncio.StreamReader) -> tuple[framing.Head, bytes] | None:
+    async def _read(
+        self, reader: asyncio.StreamReader, ip: str, is_tls: bool
+    ) -> tuple[framing.Head, bytes] | None:
         """Read one message, or return None at the end of the stream. Raises MesosPyError."""
         try:
             head = framing.parse_head(await reader.readuntil(b"\r\n\r\n"))
             if head.receiver != self._process:
                 raise InvalidValue("receiver", head.receiver, f"must be {self._process}")
+            if is_tls:
+                raise HttpRefusal(403, "the v0 (libprocess) protocol is not served over TLS")
+            limit = self._body_bytes
+            if self._is_trusted is not None and not self._is_trusted(head.sender, ip):
+                limit = min(limit, ANONYMOUS_BODY_BYTES)
             async with asyncio.timeout(self._body_s):
-                return head, await framing.read_body(reader, head.length, self._body_bytes)
+                return head, await framing.read_body(reader, head.length, limit)
         except asyncio.IncompleteReadError:
             return None
         except asyncio.LimitOverrunError:

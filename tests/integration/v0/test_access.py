@@ -140,3 +140,13 @@ async def test_plain_text_on_a_tls_master_is_logged(authority, credentials, capl
         await driver.subscribe()
     (record,) = [each for each in caplog.records if "without encryption" in each.getMessage()]
     assert record.levelname == "WARNING"
+
+
+async def test_large_messages_need_a_login(credentials):
+    name = "x" * 70_000
+    async with serving(credentials=credentials) as master:
+        async with fake_driver(master.port) as driver:
+            assert (await driver.send_subscribe(name=name))[0] == 413
+        async with fake_driver(master.port) as driver:
+            assert await driver.authenticate("ann", "s3cret")
+            assert (await driver.send_subscribe(name=name))[0] == 202

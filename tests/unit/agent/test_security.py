@@ -5,15 +5,16 @@ from pathlib import Path
 
 import pytest
 
+from agent.api.access.executors import ExecutorAuth
 from agent.api.access.socket_owners import peer_uid
 from agent.core.resources.sandbox_paths import SecretFile
 from agent.executor_key import ExecutorSigner, load_key
 from agent.ids import RandomIds
 from agent.security import AgentSecurityFlags, identity_of, make_guard, warnings_of
 from agent.volumes.secrets import SecretStore
-from mesos_py.errors import InvalidValue
+from mesos_py.errors import InvalidValue, Unauthenticated
 from mesos_py.security.authenticator import basic_header
-from mesos_py.security.guard import Realm
+from mesos_py.security.guard import Guard, Realm
 
 LOGIN = '{"principal": "p", "secret": "hunter2"}'
 
@@ -69,6 +70,13 @@ def test_tokens_and_container_ids_depend_on_the_key():
     assert [one.generated(each) for each in ids] == [True, False, False]
     found = {one.token(*parts) for parts in ("fec", "Fec", "fEc", "feC")} | {two.token(*"fec")}
     assert len(found) == 5
+
+
+def test_tokenless_executor_calls_from_other_hosts_are_rejected_before_their_body():
+    auth = ExecutorAuth(Guard(), ExecutorSigner(b"key"), required=True, allow_tokenless=True)
+    assert auth.precheck("", "127.0.0.1", uid=1000)
+    with pytest.raises(Unauthenticated):
+        auth.precheck("", "10.0.0.1", uid=None)
 
 
 def test_only_an_open_socket_has_an_owner(tmp_path):

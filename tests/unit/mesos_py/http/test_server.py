@@ -164,7 +164,7 @@ async def test_what_is_no_http_is_a_400(data: bytes) -> None:
 
 
 async def test_what_cannot_be_read_does_not_fill_the_log(caplog: pytest.LogCaptureFixture) -> None:
-    packed = {"Content-Encoding": "gzip"}
+    packed = {"Content-Encoding": "gzip", "Connection": "close"}
     async with serving() as server:
         for data, status in (
             (request("GET", "/nothing", {"a b": "c"}), 400),

@@ -1,0 +1,41 @@
+"""Protection against DNS rebinding, for routes that need no login.
+
+A web page can point its own domain at a daemon's address and then counts as the same site. Its
+requests still carry that domain in the Host header.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+from collections.abc import Collection, Mapping
+
+
+def is_rebinding(headers: Mapping[str, str], allowed_hosts: Collection[str]) -> bool:
+    """Return whether a browser addressed the server by a name that a stranger may control."""
+    return _is_browser(headers) and not _is_trusted(headers.get("Host", ""), allowed_hosts)
+
+
+def _is_browser(headers: Mapping[str, str]) -> bool:
+    if "Origin" in headers or "Sec-Fetch-Site" in headers:
+        return True
+    # A same-origin GET over plain HTTP has neither, and a page can replace User-Agent. It cannot
+    # remove Accept-Language or add Sec-Fetch-Mode, both of which Node.js sends.
+    if "Accept-Language" in headers:
+        return "Sec-Fetch-Mode" not in headers
+    agent = headers.get("User-Agent", "")
+    return agent.startswith("Mozilla/") and "PowerShell" not in agent
+
+
+def _is_trusted(host: str, allowed_hosts: Collection[str]) -> bool:
+    name = host[1:].partition("]")[0] if host.startswith("[") else host.partition(":")[0].lower()
+    # Nobody can register a name without a dot, and IPv6 addresses usually have none.
+    if "." not in name or "*" in allowed_hosts:
+        return True
+    name = name.removesuffix(".")
+    if name in allowed_hosts or name.rpartition(".")[2] == "localhost":
+        return True
+    try:
+        ipaddress.ip_address(name)
+    except ValueError:
+        return False
+    return True
