@@ -11,7 +11,7 @@ import contextlib
 import errno
 import os
 import stat
-from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -20,7 +20,7 @@ from typing import Any, Final
 import grpc.aio
 
 from agent.api.access.logins import ExecutorCaller, Logins
-from agent.api.access.sandboxes import MayRead, audited, may_read, open_checked
+from agent.api.access.sandboxes import MayRead, audited, may_read, open_checked, owner_of
 from agent.api.inotify import FileWatcher
 from agent.api.output import OutputReader
 from agent.api.threaded_open import open_in_thread
@@ -33,6 +33,7 @@ from agent.sandboxes.removals import Removals
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused, Unavailable
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import Caller, concealed
 from mesos_py.telemetry import logs
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2
@@ -50,6 +51,7 @@ OPEN_RETRY_S: Final = 0.1
 # A follow request can overtake the launch, which uses another connection. Limit the wait by polls
 # rather than by time, so that a paused host does not use it up.
 UNKNOWN_TASK_POLLS: Final = 20
+_NO_SANDBOX: Final = "has no sandbox on this agent"
 
 Context = grpc.aio.ServicerContext[Any, Any]
 
@@ -91,7 +93,7 @@ class FileService(AgentFilesServicer):
         self, request: agent_pb2.ReadLogRequest, context: Context
     ) -> AsyncIterator[agent_pb2.LogChunk]:
         try:
-            with self._authorized(context, request.only_users) as allowed:
+            async with self._authorized(context, request) as allowed:
                 async for chunk in self._read(request, allowed):
                     yield chunk
         except MesosPyError as error:
@@ -106,7 +108,7 @@ class FileService(AgentFilesServicer):
         self, request: agent_pb2.OutputRequest, context: Context
     ) -> agent_pb2.OutputResponse:
         try:
-            with self._authorized(context, request.only_users) as allowed:
+            async with self._authorized(context, request) as allowed:
                 return await self._output.read(request, allowed)
         except MesosPyError as error:
             await rpc.abort(context, error)
@@ -120,7 +122,7 @@ class FileService(AgentFilesServicer):
         self, request: agent_pb2.ReadLogRequest, context: Context
     ) -> agent_pb2.FileList:
         try:
-            with self._authorized(context, request.only_users) as allowed:
+            async with self._authorized(context, request) as allowed:
                 key = (request.framework_id.value, request.task_id.value)
                 check_id("framework_id", key[0])
                 check_id("task_id", key[1])
@@ -147,12 +149,37 @@ class FileService(AgentFilesServicer):
             files = list(list_directory("", opened.fd, MAX_LISTED + 1))
         return agent_pb2.FileList(files=files[:MAX_LISTED], truncated=len(files) > MAX_LISTED)
 
-    @contextlib.contextmanager
-    def _authorized(self, context: Context, only_users: Collection[str]) -> Iterator[MayRead]:
+    @contextlib.asynccontextmanager
+    async def _authorized(
+        self, context: Context, request: agent_pb2.ReadLogRequest | agent_pb2.OutputRequest
+    ) -> AsyncIterator[MayRead]:
         with self._logins.grpc(context) as caller, audited(caller):
             if isinstance(caller, ExecutorCaller):
                 raise caller.denied(Action.ACCESS_SANDBOXES, None, "own nested containers only")
-            yield may_read(caller, only_users)
+            if not caller.may_all(Action.ACCESS_SANDBOXES):
+                if isinstance(request, agent_pb2.OutputRequest):
+                    task_ids = dict.fromkeys(each.task_id for each in request.cursors)
+                else:
+                    task_ids = {request.task_id.value: None}
+                for task_id in task_ids:
+                    await self._require_sandbox(caller, (request.framework_id.value, task_id))
+            yield may_read(caller, request.only_users)
+
+    async def _require_sandbox(self, caller: Caller, key: TaskKey) -> None:
+        """Check a restricted caller, for whom hidden, removed and unknown tasks look the same."""
+        check_id("framework_id", key[0])
+        check_id("task_id", key[1])
+        unknown = NotFound("task", key[1], _NO_SANDBOX)
+        location = self._find(key)
+        if location is None or not (user := location.user):
+            with concealed(False, unknown):
+                user = await asyncio.to_thread(self._owner, key, location)
+        with concealed(caller.may(Action.VIEW_TASKS, user), unknown):
+            caller.require(Action.ACCESS_SANDBOXES, user)
+
+    def _owner(self, key: TaskKey, location: SandboxLocation | None) -> str:
+        with self._sandbox(key, location) as (directory, _):
+            return owner_of(directory)
 
     async def _read(
         self, request: agent_pb2.ReadLogRequest, allowed: MayRead = None
@@ -294,7 +321,7 @@ class FileService(AgentFilesServicer):
         if removal is not None:
             return f"its sandbox was removed at {_format_timestamp(removal.at_wall_s)}"
         if location is None:
-            return "has no sandbox on this agent"
+            return _NO_SANDBOX
         if not location.started:
             return "it was not started, so it has no sandbox"
         # The mtime of the nearest remaining ancestor approximates the removal time.

@@ -160,7 +160,8 @@ class AgentOperator(AgentOperatorServiceServicer):
         return Response(type=Response.GET_CONTAINERS, get_containers=found)
 
     def get_operations(self, _: Call, caller: Caller) -> Response:
-        visible = filter(Visibility(caller).operation, self._s.operations)
+        view = Visibility(caller)
+        visible = (each for each in self._s.operations if view.operation(self._s, each))
         found = Response.GetOperations(operations=with_statuses(visible))
         return Response(type=Response.GET_OPERATIONS, get_operations=found)
 

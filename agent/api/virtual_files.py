@@ -13,6 +13,7 @@ from collections.abc import Callable
 from typing import Final
 
 from agent.api.access.sandboxes import MayRead, audited, may_read
+from agent.api.access.visibility import EVERYTHING, Visibility
 from agent.api.http.sandboxes import MAX_ENTRIES, OpenFile, PathBlocked
 from agent.api.http_paths import Location
 from agent.api.threaded_open import open_in_thread
@@ -53,6 +54,7 @@ class VirtualFiles:
         """Open a virtual path. The caller must close the result."""
         if self._own_log.is_meant_by(path):
             caller.require(Action.ACCESS_MESOS_LOGS)
+            caller.hold(Action.ACCESS_MESOS_LOGS)
             return await open_in_thread(self._open_own_log)
         allowed = may_read(caller)
         with audited(caller):
@@ -82,13 +84,13 @@ class VirtualFiles:
             size = found.status.st_size
             return size, await asyncio.to_thread(part_of, found.fd, size, offset, length)
 
-    def table(self, s: AgentState) -> dict[str, str]:
-        """Return the mapping from virtual paths to real paths."""
+    def table(self, s: AgentState, view: Visibility = EVERYTHING) -> dict[str, str]:
+        """Return the mapping from the visible virtual paths to real paths."""
         made: dict[str, str] = {}
         own_log = self.own_log()
         if own_log is not None:
             made[OWN_LOG] = own_log
-        for executor in (*s.completed_executors, *s.executors.values()):
+        for executor in filter(view.executor, (*s.completed_executors, *s.executors.values())):
             real = posixpath.join(s.settings.work_dir, *executor.sandbox)
             latest = posixpath.join(posixpath.dirname(real), "latest")
             made[real] = made[latest] = made[virtual_sandbox_path(*executor.key)] = real

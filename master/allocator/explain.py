@@ -177,7 +177,7 @@ class Explainer:
             return headroom.admission.waiting[contender.framework_id]
         if code == "reserved":
             roles = headroom.reservations.owners(agent) or set(map(role_of, free.names()))
-            owners = " and ".join(map(repr, sorted(roles)))
+            owners = " and role ".join(map(repr, sorted(roles)))
             return f"reserved for role {owners} and its subroles"
         if code in ("limit", "quota"):
             return cap_reason(headroom, contender, agent, free)
@@ -201,7 +201,9 @@ class Explainer:
                 continue
             own = Resources({name: milli for name, milli in amounts.items() if milli})
             held[contender.framework_id] = held.get(contender.framework_id, Resources()) + own
-            names[contender.framework_id] = f"{contender.name!r} ({contender.framework_id})"
+            names[contender.framework_id] = (
+                f"framework {contender.name!r} ({contender.framework_id})"
+            )
         order = sorted(held, key=lambda one: (-self.shares.of(held[one].scalars), one))
         texts = [
             f"{'the framework itself' if one == framework_id else names[one]} {held[one]}"

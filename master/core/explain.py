@@ -10,9 +10,11 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from master.core.agents import recovery
+from master.core.frameworks import rights
 from master.core.offers import revocation
 from master.core.roles import needs, plans
 from master.core.state.cluster import Cluster
+from master.core.state.disclosure import Disclosure
 from master.core.state.records import Agent, Framework, Task
 from master.core.state.registry import AGENT
 from master.core.transactions import report
@@ -25,6 +27,7 @@ from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
+from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
 
@@ -40,6 +43,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     found = recovery.findings(c)
     if not framework.connected:
         found.append("the framework is not connected, so it is offered nothing")
+    found.extend(rights.findings(framework))
     found.extend(_standby_findings(c, framework))
     found.extend(revocation.findings(c, framework, now))
     found.extend(report.blockers(c, framework, now))
@@ -276,8 +280,8 @@ def share_findings(c: Cluster, framework: Framework) -> list[str]:
     ]
 
 
-def role_findings(c: Cluster, role: str, now: Now) -> list[str]:
-    """Explain a role's share, policy and frameworks.
+def role_findings(c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED) -> list[str]:
+    """Explain a role's share and policy, and those of its frameworks that `caller` may view.
 
     Raises NotFound if the role has no frameworks and no policy.
     """
@@ -300,14 +304,16 @@ def role_findings(c: Cluster, role: str, now: Now) -> list[str]:
         state = allocator.snapshot(c.ledger, now.monotonic_s)
         found[:0] = allocator.demand_of(state, role, "", now.monotonic_s)
     found += _policy_findings(c, role)
-    if below:
+    disclosure = Disclosure(c, caller)
+    if below := list(filter(disclosure.role, below)):
         found.append(f"subroles: {', '.join(below)}")
     if not members:
         found.append("no framework is in the role itself")
-    for framework in members[:MAX_FRAMEWORKS]:
-        found.append(_describe_member(c, framework, role, now))
-    if len(members) > MAX_FRAMEWORKS:
-        found.append(f"{len(members) - MAX_FRAMEWORKS} more frameworks are in it")
+    described = [each for each in members if disclosure.framework(each.framework_id)]
+    del described[MAX_FRAMEWORKS:]
+    found.extend(_describe_member(c, each, role, now) for each in described)
+    if len(members) > len(described):
+        found.append(f"{len(members) - len(described)} more frameworks are in it")
     return found
 
 

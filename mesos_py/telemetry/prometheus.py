@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final, TypeAlias
 
 from aiohttp import web
 
 from mesos_py.http import access
 from mesos_py.http.server import HttpServer, Routes
+from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.security.guard import Guard
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import CONTENT_TYPE
@@ -45,10 +47,24 @@ class MetricsServer:
     """A standalone HTTP server for `/metrics`."""
 
     def __init__(self, render: Render, guard: Guard | None = None) -> None:
-        routes = Routes()
+        routes = self._routes = Routes()
         routes.add(PATH, answering(render), exact=True, access=access.METRICS)
         self._server = HttpServer(routes, guard=guard)
         self.port = 0
+
+    @classmethod
+    def per_caller(cls, render: Callable[[Caller], bytes], guard: Guard) -> MetricsServer:
+        """Create a server whose page depends on the caller."""
+
+        async def page(caller: Caller = UNRESTRICTED) -> bytes:
+            return render(caller)
+
+        async def answer(request: web.Request) -> web.Response:
+            return await answering(partial(page, access.caller_of(request)))(request)
+
+        server = cls(page, guard)
+        server._routes.add(PATH, answer, exact=True, access=access.METRICS)
+        return server
 
     async def start(self, ip: str, port: int) -> int:
         """Start listening and return the port. Port 0 picks a free one. Raises PortInUse."""

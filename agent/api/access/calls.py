@@ -11,7 +11,7 @@ from mesos_py.base.enums import name_of
 from mesos_py.errors import NotFound
 from mesos_py.security.authorization import actions
 from mesos_py.security.authorization.actions import Action
-from mesos_py.security.caller import Caller
+from mesos_py.security.caller import Caller, concealed
 from mesos_py.v1.agent_operator_pb2 import Call
 
 # Calls that need only a login. Their handlers filter the response, check the file, or do nothing.
@@ -83,6 +83,11 @@ def _authorize_container(caller: Caller, call: Call, name: str, nested: NestedCo
     launches = call.type in _AS_USER
     user = nested.user_of(names[:-1] if launches else names)
     needed = {_ON_CONTAINER[call.type]: user}
+    unknown = NotFound("container", format_path(names), "cannot be found")
+    # A caller who may act on a container can also learn that it exists.
+    is_visible = caller.may(Action.VIEW_CONTAINERS, user) or caller.may(
+        _ON_CONTAINER[call.type], user
+    )
     if launches:
         user = needed[_AS_USER[call.type]] = payload.command.user or user
     if isinstance(caller, ExecutorCaller):
@@ -90,10 +95,12 @@ def _authorize_container(caller: Caller, call: Call, name: str, nested: NestedCo
         if names[0] != own.container_id or len(names) == 1 or set(needed.values()) != {own.user}:
             raise caller.denied(name, format_path(names), "own nested containers only")
     elif None not in needed.values():
-        for action, target in needed.items():
-            caller.require(action, target)
+        with concealed(is_visible, unknown):
+            for action, target in needed.items():
+                caller.require(action, target)
+                caller.hold(action, target)
     elif not caller.may_all(*needed):
-        raise NotFound("container", format_path(names), "cannot be found")
+        raise unknown
     if call.type not in _UNAUDITED:
         # Arguments are left out, because they may contain secrets.
         caller.record(name, container=format_path(names), user=user)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, Protocol, TypeAlias, TypeVar
 
 from agent.containers.os_level import sandbox
-from mesos_py.errors import Unavailable
+from mesos_py.errors import NotFound, Unavailable
 from mesos_py.security import tokens
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
@@ -43,24 +43,47 @@ class SandboxDenied(Exception):
     def __init__(self, user: str) -> None:
         super().__init__(user)
         self.user = user
+        # The error for a sandbox that does not exist, if the whole sandbox is denied.
+        self.unknown: NotFound | None = None
 
 
 def may_read(caller: Caller, only_users: Collection[str] = ()) -> MayRead:
     """Combine the caller's access_sandboxes rules with a restriction that the master set."""
     if not only_users and caller.may_all(Action.ACCESS_SANDBOXES):
+        caller.hold(Action.ACCESS_SANDBOXES, ...)
         return None
     listed = frozenset(only_users)
-    return lambda user: (not listed or user in listed) and caller.may(Action.ACCESS_SANDBOXES, user)
+
+    def allowed(user: str) -> bool:
+        if (listed and user not in listed) or not caller.may(Action.ACCESS_SANDBOXES, user):
+            return False
+        caller.hold(Action.ACCESS_SANDBOXES, user)
+        return True
+
+    return allowed
 
 
 @contextlib.contextmanager
 def audited(caller: Caller, rule: str = "only_users") -> Iterator[None]:
-    """Convert SandboxDenied to Forbidden. `rule` is the reason if the ACLs are not."""
+    """Convert SandboxDenied to Forbidden, or to NotFound if the caller may not view the tasks.
+
+    `rule` is the reason if the ACLs are not.
+    """
     try:
         yield
     except SandboxDenied as denied:
-        caller.require(Action.ACCESS_SANDBOXES, denied.user)
-        raise caller.denied(Action.ACCESS_SANDBOXES, denied.user, rule) from None
+        is_visible = caller.may(Action.VIEW_TASKS, denied.user)
+        allowed, acl = caller.policy.authorizer.decide(
+            caller.principal, Action.ACCESS_SANDBOXES, denied.user
+        )
+        # The master's caller is unrestricted, but the client behind it is not.
+        error = caller.denied(
+            Action.ACCESS_SANDBOXES,
+            denied.user,
+            rule if allowed else acl,
+            name_target=is_visible and not allowed,
+        )
+        raise (error if is_visible else denied.unknown or error) from None
 
 
 def open_checked(

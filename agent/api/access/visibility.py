@@ -68,8 +68,15 @@ class Visibility(View):
         roles = [each.role for each in resource.reservations]
         return all(map(self.role, [*roles, resource.role, resource.allocation_info.role]))
 
-    def operation(self, operation: pb.Operation) -> bool:
-        return self._everything or all(map(self.resource, _resources_in(operation.info)))
+    def operation(self, s: AgentState, operation: pb.Operation) -> bool:
+        if self._everything:
+            return True
+        owner = operation.framework_id.value
+        if owner and not self._caller.may_all(Action.VIEW_FRAMEWORKS):
+            framework = s.frameworks.get(owner)
+            if framework is None or not self.framework(framework):
+                return False
+        return all(map(self.resource, _resources_in(operation.info)))
 
     def container(self, user: str | None) -> bool:
         """Return whether a container of `user` is visible. None means that it has exited."""

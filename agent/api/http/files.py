@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from agent.api.access.visibility import Visibility
 from agent.api.http.sandboxes import file_headers, send
 from agent.api.virtual_files import VirtualFiles
 from agent.core.state.agent_state import AgentState
@@ -65,7 +66,7 @@ class FilesEndpoints:
 
     async def debug(self, request: web.Request) -> web.StreamResponse:
         files, state = self._require_open()
-        return json_answer(request, files.table(state))
+        return json_answer(request, files.table(state, Visibility(caller_of(request))))
 
     def _require_open(self) -> tuple[VirtualFiles, AgentState]:
         if self._open is None:

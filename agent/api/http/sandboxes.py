@@ -23,6 +23,7 @@ from aiohttp import web
 
 from agent.api.access.sandboxes import (
     MayRead,
+    SandboxDenied,
     audited,
     is_shared_with,
     may_read,
@@ -255,11 +256,23 @@ class SandboxFiles:
         self, location: Location, allowed: MayRead = None, *, follow: bool = False
     ) -> OpenFile:
         """Open a file or directory. Raises SandboxDenied, MesosPyError or OSError."""
-        run, directory = self._open_sandbox(location)
+        try:
+            run, directory = self._open_sandbox(location)
+        except _Gone:
+            # The record has no user, and anyone can guess the path of the latest run.
+            if allowed is not None and location.run == LATEST:
+                raise _unknown(location) from None
+            raise
         with sandbox.closing(directory):
             cuts = partial(self._rotation, run) if follow else None
             opener = partial(_open_path, directory, run, list(location.parts), cuts)
-            return open_checked(directory, self.user_of(run), location.parts, allowed, opener)
+            user = self.user_of(run)
+            try:
+                return open_checked(directory, user, location.parts, allowed, opener)
+            except SandboxDenied as denied:
+                if allowed is not None and not allowed(user or owner_of(directory)):
+                    denied.unknown = _unknown(location)
+                raise
 
     def _shared_user(self, location: Location, token: str) -> str | None:
         """Return the sandbox's user if it is shared with `token`."""
@@ -293,7 +306,11 @@ class SandboxFiles:
         if removal is not None:
             at = datetime.fromtimestamp(removal.at_wall_s, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
             return _Gone("sandbox", location.run, f"was removed at {at}")
-        return NotFound("sandbox", location.run, "is not on this agent")
+        return _unknown(location)
+
+
+def _unknown(location: Location) -> NotFound:
+    return NotFound("sandbox", location.run, "is not on this agent")
 
 
 def _resolve_run(runs: int, location: Location) -> str:
@@ -400,11 +417,27 @@ async def send(
         os.fdopen(os.dup(opened.fd), "rb") as file,
     ):
         if transport is not None:
-            sent = await asyncio.get_running_loop().sendfile(transport, file, start, count)
+            if request.secure:
+                # asyncio's fallback for TLS raises AttributeError if the connection is lost.
+                sent = await _copy(response, file.fileno(), start, count)
+            else:
+                sent = await asyncio.get_running_loop().sendfile(transport, file, start, count)
             if sent < count:
                 # The file was truncated. Abort so the client does not wait for the rest.
                 transport.abort()
     return response
+
+
+async def _copy(response: web.StreamResponse, fd: int, start: int, count: int) -> int:
+    """Write up to `count` bytes of a file to the response, and return their number."""
+    sent = 0
+    while sent < count:
+        data = await asyncio.to_thread(os.pread, fd, min(CHUNK_BYTES, count - sent), start + sent)
+        if not data:
+            break
+        await response.write(data)
+        sent += len(data)
+    return sent
 
 
 def _resolve_offset(size: int, offset: int) -> int:

@@ -161,7 +161,7 @@ class HoldsView:
         )
         if not found:
             return "the framework itself, until a whole bundle is free"
-        return ", ".join(f"{known.get(one, one)!r} ({one})" for one in found)
+        return ", ".join(f"framework {known.get(one, one)!r} ({one})" for one in found)
 
 
 def _cap_hold(own: Quantities, free: Resources, kept: Quantities) -> Quantities:

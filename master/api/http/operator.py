@@ -29,7 +29,7 @@ from mesos_py.v1 import types_pb2 as pb
 Call: Final = op.Call
 BodyReader: TypeAlias = Callable[[web.Request], Awaitable[bytes]]
 # Supplies the values for GET_METRICS, under their Mesos names.
-MetricsSource: TypeAlias = Callable[[], dict[str, float]]
+MetricsSource: TypeAlias = Callable[[Caller], dict[str, float]]
 
 # Mesos call types that this master does not implement.
 _UNSUPPORTED: Final = {
@@ -108,7 +108,7 @@ class OperatorApi:
             handler = _FILE_HANDLERS[call.type]
             return _with_body(accepted.dumps(handler(self._files, file_call)), accepted)
         if call.type == Call.GET_METRICS:
-            return await _respond(self._metrics(), accepted)
+            return await _respond(self._metrics(caller), accepted)
         # Leadership may have ended while the body was being read.
         operator = require_operator(self._leader_state, request)
         if call.type == Call.SUBSCRIBE:
@@ -119,8 +119,8 @@ class OperatorApi:
             return _with_body(data, accepted)
         return await execute(operator, call, accepted, caller)
 
-    def _metrics(self) -> op.Response:
-        stats = sorted(self._read_metrics().items())
+    def _metrics(self, caller: Caller) -> op.Response:
+        stats = sorted(self._read_metrics(caller).items())
         metrics = [pb.Metric(name=name, value=value) for name, value in stats]
         found = op.Response.GetMetrics(metrics=metrics)
         return op.Response(type=op.Response.GET_METRICS, get_metrics=found)

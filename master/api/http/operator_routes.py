@@ -14,6 +14,7 @@ from mesos_py.http.help import Help
 from mesos_py.http.log_file import OwnLog
 from mesos_py.http.log_toggle import LoggingToggle
 from mesos_py.http.server import Routes
+from mesos_py.security.caller import Caller
 
 
 def add_operator_routes(
@@ -21,7 +22,7 @@ def add_operator_routes(
     leader_state: LeaderState,
     body: BodyReader,
     flags: Mapping[str, str],
-    render: Callable[[], bytes] | None = None,
+    render: Callable[[Caller], bytes] | None = None,
     log: OwnLog | None = None,
 ) -> None:
     """Register the operator routes.

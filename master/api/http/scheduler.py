@@ -20,6 +20,7 @@ from master.api.http.compat_fields import supports_refinement
 from master.api.http.leader import require_leading
 from master.api.http.scheduler_calls import check_call
 from master.api.http.scheduler_link import EventFormat, SchedulerLink
+from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState
 from master.api.stream_handler import Streams
 from master.core.validation.permissions import set_principal
@@ -29,6 +30,7 @@ from mesos_py.http.access import caller_of
 from mesos_py.http.error_responses import HttpRefusal, not_allowed
 from mesos_py.http.media import accepted_media, content_media
 from mesos_py.http.server import HttpServer, empty
+from mesos_py.security.caller import Caller
 from mesos_py.telemetry import logs
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
@@ -82,7 +84,7 @@ class SchedulerApi:
             )
             return await self._subscribe(request, streams, call, event_format)
         stream_id = request.headers.get(STREAM_ID)
-        take = partial(_handle_call, streams, call, caller.principal, stream_id)
+        take = partial(_handle_call, streams, call, caller, stream_id)
         shell = streams.schedulers.shell
         if shell.lease.is_valid() and shell.fair_queue.can_run_now():
             return empty(_run_as_leader(streams, take))
@@ -165,9 +167,9 @@ def _dispatch(streams: Streams, link: int, call: Call) -> bool:
     return streams.schedulers.handle_call(link, call)
 
 
-def _handle_call(streams: Streams, call: Call, principal: str | None, stream_id: str | None) -> int:
+def _handle_call(streams: Streams, call: Call, caller: Caller, stream_id: str | None) -> int:
     """Validate a call's stream, pass the call to the core and return the HTTP status."""
-    link = _require_link(streams, call, principal, stream_id)
+    link = _require_link(streams, call, caller, stream_id)
     # mesos-py clients receive rejections on the stream, as for all other calls.
     if call.type == Call.UPDATE_FRAMEWORK and not link.event_format.extensions:
         shell = streams.schedulers.shell
@@ -181,14 +183,15 @@ def _handle_call(streams: Streams, call: Call, principal: str | None, stream_id:
 
 
 def _require_link(
-    streams: Streams, call: Call, principal: str | None, stream_id: str | None
+    streams: Streams, call: Call, caller: Caller, stream_id: str | None
 ) -> SchedulerLink:
     """Return the calling framework's link, after checking the principal and stream ID."""
-    framework_id = call.framework_id.value
+    framework_id, principal = call.framework_id.value, caller.principal
     framework = streams.schedulers.shell.core.cluster.frameworks.get(framework_id)
-    if framework is None:
+    is_foreign = framework is not None and principal not in (None, framework.info.principal)
+    if framework is None or (is_foreign and not Visibility(caller).framework(framework.info)):
         raise InvalidValue("framework_id", framework_id, "is not a known framework")
-    if principal is not None and principal != framework.info.principal:
+    if is_foreign:
         reason = (
             f"belongs to {framework.info.principal!r}, not to the authenticated principal "
             f"{principal!r}"

@@ -14,6 +14,7 @@ from master.console.server import Console
 from mesos_py.http.access import PUBLIC, Access
 from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.http.server import HttpServer, Limits, Routes, as_json, empty
+from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.version import MESOS_VERSION, VERSION
 
@@ -43,7 +44,9 @@ class MasterHttpServer:
         self.routes.add("/version", _version, access=PUBLIC)
         self.routes.add("/redirect", self._redirect, exact=True, access=PUBLIC)
 
-    def add_operator_routes(self, flags: Mapping[str, str], render: Callable[[], bytes]) -> None:
+    def add_operator_routes(
+        self, flags: Mapping[str, str], render: Callable[[Caller], bytes]
+    ) -> None:
         """Register the operator routes; `render` produces the Prometheus page."""
         add_operator_routes(self.routes, self._leader_state, self.server.body, flags, render)
 

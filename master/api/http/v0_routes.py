@@ -24,6 +24,8 @@ from mesos_py.http.jsonpb import as_object
 from mesos_py.http.pages import answer, callback_of, json_answer
 from mesos_py.http.server import Routes
 from mesos_py.http.system_metrics import stats
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.telemetry.metrics import CONTENT_TYPE
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import MESOS_VERSION
@@ -42,7 +44,7 @@ class V0Endpoints:
         self,
         leader_state: LeaderState,
         flags: Mapping[str, str],
-        render: Callable[[], bytes] | None = None,
+        render: Callable[[Caller], bytes] | None = None,
         now_s: Callable[[], float] = time.monotonic,
         wall_s: Callable[[], float] = time.time,
     ) -> None:
@@ -70,12 +72,12 @@ class V0Endpoints:
         if self._render is not None:
             routes.add("/metrics", self.prometheus, exact=True, access=access.METRICS)
 
-    def metric_values(self) -> dict[str, float]:
+    def metric_values(self, caller: Caller = UNRESTRICTED) -> dict[str, float]:
         """Return the current values for /metrics/snapshot."""
         operator = self._leader_state.operator
         cluster = operator.cluster if operator is not None else None
         uptime_s = self._wall_s() - self._started_wall_s
-        return snapshot(cluster, uptime_s=uptime_s, leading=operator is not None)
+        return snapshot(cluster, uptime_s=uptime_s, leading=operator is not None, caller=caller)
 
     # --- Leader only -----------------------------------------------------------------------------
 
@@ -136,18 +138,23 @@ class V0Endpoints:
             raise InvalidValue("timeout", timeout, "is not a valid duration, such as 5secs")
 
         async def make() -> bytes:
-            return text(dict(sorted(self.metric_values().items()))).encode()
+            return text(dict(sorted(self.metric_values(caller).items()))).encode()
 
-        return await self._page(request, ("metrics", self._leader_state.operator is None), make)
+        caller = caller_of(request)
+        # Which frameworks have metrics also depends on view_containers.
+        sees_all = caller.may_all(Action.VIEW_CONTAINERS)
+        key = "metrics", self._leader_state.operator is None, sees_all
+        return await self._page(request, key, make)
 
     async def system(self, request: web.Request) -> web.Response:
         """Serve the host's system statistics."""
         return json_answer(request, stats())
 
-    async def prometheus(self, _: web.Request) -> web.Response:
+    async def prometheus(self, request: web.Request) -> web.Response:
         """Serve the mesos-py metrics in Prometheus format."""
         assert self._render is not None, "/metrics is not registered"
-        return web.Response(body=self._render(), headers={"Content-Type": CONTENT_TYPE})
+        body = self._render(caller_of(request))
+        return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE})
 
     async def _page(self, request: web.Request, key: Hashable, make: Render) -> web.Response:
         # Reject an invalid JSONP callback before rendering the page.

@@ -8,11 +8,14 @@ from typing import Final, Protocol
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from master.api.metrics.role_metrics import share_families
+from master.api.metrics.visibility import hide_series, metrics_disclosure
 from master.api.runtime.shell import Shell
+from master.core import security_policy
 from master.core.state.cluster import Cluster
 from master.core.state.machines import MODE
 from master.registry.registrar import Registrar, RegistrarStats
 from mesos_py.model.task_states import is_terminal
+from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import types_pb2 as pb
 
 PREFIX: Final = "mesos_py_master_"
@@ -43,6 +46,10 @@ def gauges(c: Cluster, step_failures: int) -> dict[str, float]:
         "agents_awaiting_removal": len(c.removals),
         "agents_draining": sum(agent.draining for agent in c.agents.values()),
         "agents_out_of_service": sum(agent.deactivated for agent in c.agents.values()),
+        "agents_outdated_policy": sum(
+            agent.connected and security_policy.is_current(c, agent) is False
+            for agent in c.agents.values()
+        ),
         "machines_down": sum(each.mode == MODE.DOWN for each in c.machines),
         "inverse_offers_outstanding": len(c.inverse.offers),
         "offers_held_back": c.recovery.held,
@@ -136,8 +143,8 @@ class MasterMetrics:
         found = {**self._gauges(), **self._counters()}
         return [pb.Metric(name=f"master/{name}", value=found[name]) for name in sorted(found)]
 
-    def families(self) -> list[Metric]:
-        """Collect the Prometheus metrics, including those of the current term."""
+    def families(self, caller: Caller = UNRESTRICTED) -> list[Metric]:
+        """Collect the Prometheus metrics that `caller` may read, including the current term's."""
         found: list[Metric] = [
             GaugeMetricFamily(PREFIX + name, _HELP[name], value=value)
             for name, value in self._gauges().items()
@@ -149,6 +156,7 @@ class MasterMetrics:
         shell = self._election.shell
         if shell is not None:
             found.extend(families(shell.core.cluster, shell.failures))
+            hide_series(found, metrics_disclosure(shell.core.cluster, caller))
             held, help = (
                 shell.lease.held,
                 "Actions delayed by an unconfirmed lease in this term",

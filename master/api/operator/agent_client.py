@@ -87,14 +87,16 @@ class UsageRelay:
         """
         timeout_s = _timeout_s(call)
         framework_id = call.framework_id.value
-        if framework_id and framework_id not in c.frameworks:
+        sees_all, view = caller.may_all(Action.VIEW_CONTAINERS), Visibility(caller)
+        if framework_id and not (
+            framework_id in c.frameworks and (sees_all or view.framework_id(c, framework_id))
+        ):
             raise NotFound("framework", framework_id)
         agents = _select_agents(c, call.agent_id.value, framework_id)
         await self._channels.prune(c.agents.values())
         semaphore = asyncio.Semaphore(MAX_PARALLEL)
         response = Usage()
         capacity = MAX_CONTAINERS
-        sees_all, view = caller.may_all(Action.VIEW_CONTAINERS), Visibility(caller)
 
         async def ask(agent: Agent) -> Containers | MesosPyError:
             async with semaphore:

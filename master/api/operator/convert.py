@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
+from master.core import security_policy
 from master.core.agents.registry_record import record_of
 from master.core.offers import inverse_offers, offer_lifecycle
 from master.core.roles import plans
@@ -74,6 +75,11 @@ def agent_message(c: Cluster, agent: Agent) -> op.Response.GetAgents.Agent:
         state=state,
         running_tasks=sum(_is_active_task(c, *key) for key in agent.tasks),
     )
+    if (current := security_policy.is_current(c, agent)) is not None:
+        message.security_policy_current = current
+    if agent.policy is not None and agent.policy.digest:
+        status = message.security_policy
+        status.version, status.digest, status.problem = agent.policy
     if agent.registered is not None:
         message.registered_time.CopyFrom(time_info(agent.registered))
     if agent.reregistered is not None:

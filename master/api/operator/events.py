@@ -8,7 +8,7 @@ be reflected in it.
 from __future__ import annotations
 
 import asyncio
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable
 from typing import Final, TypeAlias
 
@@ -24,7 +24,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 log = logs.get("master.events")
 
-# Beyond this, the oldest subscriber is disconnected.
+# Beyond this, the oldest subscriber of the principal that has the most is disconnected.
 MAX_SUBSCRIBERS: Final = 1000
 # Maximum events buffered while a subscriber's snapshot is being built.
 MAX_BUFFERED: Final = 100_000
@@ -87,7 +87,7 @@ class EventPublisher:
     # --- Subscribers -----------------------------------------------------------------------------
 
     def join(self, subscriber: Subscriber) -> None:
-        """Add a subscriber, evicting the oldest if there are too many."""
+        """Add a subscriber, evicting one if there are too many."""
         if self._ended:
             subscriber.queue.close("the leadership has ended")
             return
@@ -95,7 +95,9 @@ class EventPublisher:
             self._begin()
         self._subscribers[subscriber] = None
         while len(self._subscribers) > MAX_SUBSCRIBERS:
-            oldest, _ = self._subscribers.popitem(last=False)
+            counts = Counter(each.caller.principal for each in self._subscribers)
+            oldest = max(self._subscribers, key=lambda each: counts[each.caller.principal])
+            del self._subscribers[oldest]
             oldest.queue.close(f"there are more than {MAX_SUBSCRIBERS} subscribers")
 
     def leave(self, subscriber: Subscriber) -> None:

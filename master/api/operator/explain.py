@@ -7,10 +7,12 @@ from collections.abc import Iterable, Mapping
 from master.api.operator.visibility import Visibility
 from master.core import explain
 from master.core.state.cluster import Cluster
+from master.core.state.disclosure import HIDDEN, Disclosure
 from master.core.state.records import Framework
 from mesos_py.allocation import Standing
 from mesos_py.base.clock import Now
 from mesos_py.resources import Resources
+from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1 import types_pb2 as pb
 
@@ -56,11 +58,13 @@ def _add_skip_counts(
         )
 
 
-def explain_role(c: Cluster, role: str, now: Now) -> op.Response.Explain.Role:
+def explain_role(
+    c: Cluster, role: str, now: Now, caller: Caller = UNRESTRICTED
+) -> op.Response.Explain.Role:
     """Explain a role. Raises NotFound if it has no frameworks and no policy."""
     return op.Response.Explain.Role(
         name=role,
-        findings=explain.role_findings(c, role, now),
+        findings=explain.role_findings(c, role, now, caller),
         standings=_messages(explain.role_standings(c, role)),
     )
 
@@ -69,18 +73,26 @@ def hide_others(response: op.Response.Explain, c: Cluster, view: Visibility) -> 
     """Remove the names and standings of the frameworks and roles that are not visible."""
     if view.everything:
         return
-    hidden = {key: each for key, each in c.frameworks.items() if not view.framework(each.info)}
+    hidden = {key for key, each in c.frameworks.items() if not view.framework(each.info)}
 
-    def mask(text: str) -> str:
+    def mask(text: str, roles: Iterable[str]) -> str:
+        text = Disclosure(c, view.caller, roles).text(text)
+        # A custom allocator may name a framework in any form.
         for framework_id in filter(text.__contains__, hidden):
-            name = f"{hidden[framework_id].info.name!r} ({framework_id})"
-            text = text.replace(name, "(hidden)").replace(framework_id, "(hidden)")
+            text = text.replace(framework_id, HIDDEN)
         return text
 
+    for role in response.roles:
+        role.findings[:] = [mask(each, [role.name]) for each in role.findings]
+    for framework in response.frameworks:
+        found = c.frameworks.get(framework.framework_id.value)
+        own = found.roles if found is not None else ()
+        framework.findings[:] = [mask(each, own) for each in framework.findings]
+        for refusal in framework.refusals:
+            refusal.message = mask(refusal.message, own)
     entries: list[op.Response.Explain.Framework | op.Response.Explain.Role]
     entries = [*response.frameworks, *response.roles]
     for entry in entries:
-        entry.findings[:] = [mask(each) for each in entry.findings]
         for index in reversed(range(len(entry.standings))):
             standing = entry.standings[index]
             if not view.role(standing.role) or standing.framework_id.value in hidden:

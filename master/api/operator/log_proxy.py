@@ -9,16 +9,16 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 import grpc.aio
 
 from master.api.operator.agent_client import AgentChannels, address_of, metadata_for
-from master.core.state import owners
+from master.api.operator.visibility import Visibility
 from master.core.state.cluster import Cluster
 from master.core.state.records import Agent, Task
 from mesos_py.base.ids import check_id
-from mesos_py.errors import NotFound, Refused, Unavailable, shown
+from mesos_py.errors import MesosPyError, NotFound, Refused, Unavailable, shown
 from mesos_py.model.task_output import reuse_response_buffers
 from mesos_py.model.task_states import short_name
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import effective_user
-from mesos_py.security.caller import Caller
+from mesos_py.security.caller import Caller, concealed
 from mesos_py.transport import rpc
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
@@ -124,20 +124,31 @@ def readable_users(
     Forbidden, or Unavailable if the framework has not subscribed to this leader yet.
     """
     if caller.may_all(Action.ACCESS_SANDBOXES):
+        caller.hold(Action.ACCESS_SANDBOXES, ...)
         return []
     framework = c.frameworks.get(framework_id) or c.completed_frameworks.get(framework_id)
+    unknown: MesosPyError = NotFound("framework", framework_id)
+    owner = c.owners.get(framework_id) if framework is None else None
+    may_return = owner is not None and not owner.HasField("ended")
+    if not c.options.durable or (
+        owner and may_return and caller.principal in (None, owner.principal)
+    ):
+        unknown = Unavailable(f"framework {shown(framework_id)} is not registered")
     if framework is None:
-        if owners.owner_of(c.registry, framework_id) is not None or not c.options.durable:
-            raise Unavailable(f"framework {shown(framework_id)} is not registered")
-        raise NotFound("framework", framework_id)
-    running = {framework.user_of(task) for task in filter(None, map(framework.find, task_ids))}
-    for user in running:
-        caller.require(Action.ACCESS_SANDBOXES, user)
-    own = effective_user(framework.info.user)
-    candidates = sorted({own, *running, *framework.task_users})
-    allowed = [user for user in candidates if caller.may(Action.ACCESS_SANDBOXES, user)]
-    if not allowed:
-        caller.require(Action.ACCESS_SANDBOXES, own)
+        raise unknown
+    view = Visibility(caller)
+    with concealed(view.framework(framework.info), unknown):
+        running = set()
+        for task in filter(None, map(framework.find, task_ids)):
+            running.add(user := framework.user_of(task))
+            caller.require(Action.ACCESS_SANDBOXES, user, name_target=view.task(framework, task))
+        own = effective_user(framework.info.user)
+        candidates = sorted({own, *running, *framework.task_users})
+        allowed = [user for user in candidates if caller.may(Action.ACCESS_SANDBOXES, user)]
+        if not allowed:
+            caller.require(Action.ACCESS_SANDBOXES, own)
+    for user in allowed:
+        caller.hold(Action.ACCESS_SANDBOXES, user)
     return allowed
 
 

@@ -10,6 +10,7 @@ from mesos_py.http.jsonpb import as_object
 from mesos_py.security.authorization import actions
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller
+from mesos_py.security.policy.contents import PolicyText
 from mesos_py.v1 import operator_pb2 as op
 
 Call: Final = op.Call
@@ -73,6 +74,8 @@ _CHECKED_LATER: Final = (
     Call.DESTROY_VOLUMES,
     Call.GROW_VOLUME,
     Call.SHRINK_VOLUME,
+    Call.GET_SECURITY_POLICY,
+    Call.APPLY_SECURITY_POLICY,
 )
 
 # A plan covers every role, so these calls need their permissions without any exception.
@@ -134,6 +137,9 @@ def audit(caller: Caller, call: op.Call) -> None:
         # The text is in the plan's history.
         digest = hashlib.sha256(call.apply_plan.text.encode()).hexdigest()
         request = {"message": call.apply_plan.message, "sha256": digest}
+    elif call.type == Call.APPLY_SECURITY_POLICY:
+        given = call.apply_security_policy
+        request = {"digest": PolicyText.of(given.acls, given.tokens, given.crl).digest}
     elif call.ByteSize() <= _MAX_AUDITED_BYTES:
         request = as_object(getattr(call, name))
     caller.record(name, request=request)

@@ -16,6 +16,7 @@ from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
 from master.core.roles import plans
 from master.core.state.cluster import Cluster
+from master.core.state.disclosure import HIDDEN, Disclosure
 from master.plans import checks, cluster_checks, diff, parser
 from master.plans.problems import Problem, raise_first
 from master.plans.reports import quantity, review_of
@@ -142,8 +143,8 @@ def _add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, no
         for task_id in each.task_ids:
             visible = view.task(framework, framework.tasks[task_id])
             review.victims.add(
-                framework_id=each.framework_id if visible else "(hidden)",
-                task_id=task_id if visible else "(hidden)",
+                framework_id=each.framework_id if visible else HIDDEN,
+                task_id=task_id if visible else HIDDEN,
                 role=each.role,
                 agent_id=each.agent_id,
                 hostname=c.agents[each.agent_id].info.hostname,
@@ -216,7 +217,8 @@ def _consumers(
             if key != "want" or not made.wants_all:
                 getattr(made, key).update(quantity(plan, [sum(each[span]) for each in table]))
         if not node.children and book.accounts:
-            made.reason = allocator.why_waiting(state, book, node, now.monotonic_s)
+            reason = allocator.why_waiting(state, book, node, now.monotonic_s)
+            made.reason = Disclosure(c, view.caller, [node.path]).text(reason)
         return made
 
     for node in book.tree.nodes[1:]:

@@ -28,8 +28,7 @@ class RoleCalls:
 
     def get_roles(self, view: Visibility) -> op.Response:
         c = self._shell.core.cluster
-        roles = convert.role_messages(c, c.allocator.shares(c.ledger))
-        roles = [each for each in roles if view.role(each.name)]
+        roles = view.roles(c, convert.role_messages(c, c.allocator.shares(c.ledger)))
         return op.Response(type=op.Response.GET_ROLES, get_roles=op.Response.GetRoles(roles=roles))
 
     def get_weights(self, view: Visibility) -> op.Response:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+import contextlib
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -20,8 +21,9 @@ from master.api.operator.log_proxy import LogRelay, readable_users
 from master.api.operator.maintenance import MaintenanceCalls
 from master.api.operator.plans import PlanCalls
 from master.api.operator.roles import RoleCalls
+from master.api.operator.security_policy import SecurityPolicyCalls
 from master.api.operator.snapshots import PendingResponse, Snapshots
-from master.api.operator.visibility import Visibility
+from master.api.operator.visibility import Visibility, roles_of
 from master.api.runtime.shell import Shell
 from master.core import explain
 from master.core.offers.operation_status import resources_of
@@ -29,11 +31,11 @@ from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Task
 from mesos_py.base.clock import Now
 from mesos_py.base.time_slicing import SLICE_S, sliced
-from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
+from mesos_py.errors import Conflict, Forbidden, InvalidValue, MesosPyError, NotFound
 from mesos_py.model.operation_listing import with_statuses
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.security.authorization.actions import Action
-from mesos_py.security.caller import UNRESTRICTED, Caller
+from mesos_py.security.caller import UNRESTRICTED, Caller, concealed
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.log_level import Verbosity
 from mesos_py.transport import rpc
@@ -45,6 +47,10 @@ from mesos_py.version import VERSION
 log = logs.get("master.operator")
 
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
+
+_ON_VOLUMES: Final = frozenset(
+    {pb.Offer.Operation.DESTROY, pb.Offer.Operation.GROW_VOLUME, pb.Offer.Operation.SHRINK_VOLUME}
+)
 
 
 class TermInfo(NamedTuple):
@@ -79,6 +85,7 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         self.maintenance = MaintenanceCalls(shell, self._changes)
         self.roles = RoleCalls(shell, self._changes)
         self.plans = PlanCalls(shell, self._changes)
+        self.security_policy = SecurityPolicyCalls(shell, self._changes)
         self.verbosity = Verbosity()
         self.events = EventPublisher(lambda: self.cluster)
         self.snapshots = Snapshots(lambda: self.cluster)
@@ -162,10 +169,12 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
 
     def _authorize_sandbox(self, request: agent_pb2.ReadLogRequest, caller: Caller) -> Task:
         """Find the request's task, and restrict the request to what the caller may read."""
-        task = self.find_task(request.framework_id.value, request.task_id.value, caller)
-        user = self._framework(task.framework_id).user_of(task)
-        caller.require(Action.ACCESS_SANDBOXES, user)
-        request.only_users[:] = [] if caller.may_all(Action.ACCESS_SANDBOXES) else [user]
+        with self._named_task(request.framework_id.value, request.task_id.value, caller) as task:
+            user = self._framework(task.framework_id).user_of(task)
+            caller.require(Action.ACCESS_SANDBOXES, user)
+        reads_all = caller.may_all(Action.ACCESS_SANDBOXES)
+        request.only_users[:] = [] if reads_all else [user]
+        caller.hold(Action.ACCESS_SANDBOXES, ... if reads_all else user)
         return task
 
     # --- Queries ---------------------------------------------------------------------------------
@@ -213,13 +222,14 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         )
 
     def get_operations(self, _: op.Call, caller: Caller) -> op.Response:
-        agents, view = self.cluster.agents.values(), Visibility(caller)
+        c, view = self.cluster, Visibility(caller)
         found = op.Response.GetOperations(
             operations=with_statuses(
                 each.message
-                for agent in agents
+                for agent in c.agents.values()
                 for each in agent.operations.values()
                 if all(map(view.resource, resources_of(each.message.info)))
+                and (not (owner := each.message.framework_id.value) or view.framework_id(c, owner))
             )
         )
         return op.Response(type=op.Response.GET_OPERATIONS, get_operations=found)
@@ -234,6 +244,11 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         response = self.maintenance.get_status(call)
         if not caller.may(Action.GET_MAINTENANCE_STATUSES):
             response.get_maintenance_status.status.Clear()
+        view = Visibility(caller)
+        for machine in response.get_maintenance_status.status.draining_machines:
+            for index, status in reversed(list(enumerate(machine.statuses))):
+                if not view.framework_id(self.cluster, status.framework_id.value):
+                    del machine.statuses[index]
         return response
 
     async def get_usage(self, call: op.Call, caller: Caller) -> op.Response:
@@ -244,6 +259,8 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         c, now, view = self.cluster, self._shell.now(), Visibility(caller)
         response = op.Response.Explain()
         framework_id, task_id = call.explain.framework_id.value, call.explain.task_id.value
+        if framework_id and not view.framework_id(c, framework_id):
+            raise NotFound("framework", framework_id)
         if task_id:
             framework, task = self._find_waiting(framework_id, task_id, caller)
             if not (view.framework(framework.info) if task is None else view.task(framework, task)):
@@ -254,12 +271,9 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
             response.frameworks.append(entry)
         elif call.explain.role:
             caller.require(Action.VIEW_ROLES, call.explain.role)
-            response.roles.append(explain_role(c, call.explain.role, now))
+            response.roles.append(explain_role(c, call.explain.role, now, caller))
         elif framework_id:
-            found = self._framework(framework_id)
-            if not view.framework(found.info):
-                raise NotFound("framework", framework_id)
-            response.frameworks.append(explain_framework(c, found, now))
+            response.frameworks.append(explain_framework(c, self._framework(framework_id), now))
         else:
             # Each answer simulates an allocation cycle, so let other work run in between.
             one = partial(explain_framework, c, now=now)
@@ -314,6 +328,19 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
             )
         return chosen[0]
 
+    @contextlib.contextmanager
+    def _named_task(self, framework_id: str, task_id: str, caller: Caller) -> Iterator[Task]:
+        """Find a task. If the caller may not view it, errors say that it does not exist."""
+        if not task_id:
+            raise InvalidValue("task_id", task_id, "must not be empty")
+        view = Visibility(caller)
+        is_visible = not framework_id or view.framework_id(self.cluster, framework_id)
+        with concealed(is_visible, NotFound("framework", framework_id)):
+            task = self.find_task(framework_id, task_id, caller)
+            is_visible = view.task(self._framework(task.framework_id), task)
+            with concealed(is_visible, NotFound("task", task_id)):
+                yield task
+
     def _find_waiting(
         self, framework_id: str, task_id: str, caller: Caller
     ) -> tuple[Framework, Task | None]:
@@ -331,15 +358,17 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
     # --- Mutations -------------------------------------------------------------------------------
 
     def teardown(self, call: op.Call, caller: Caller) -> op.Response:
-        self._shell.core.teardown(call.teardown.framework_id.value, self._shell.now(), caller)
+        framework_id = call.teardown.framework_id.value
+        is_visible = Visibility(caller).framework_id(self.cluster, framework_id)
+        with concealed(is_visible, NotFound("framework", framework_id)):
+            self._shell.core.teardown(framework_id, self._shell.now(), caller)
         return op.Response(type=op.Response.DONE)
 
     def kill_task(self, call: op.Call, caller: Caller) -> op.Response:
         wanted = call.kill_task
-        task = self.find_task(wanted.framework_id.value, wanted.task_id.value, caller)
-        caller.require(
-            Action.TEARDOWN_FRAMEWORKS, self._framework(task.framework_id).info.principal
-        )
+        with self._named_task(wanted.framework_id.value, wanted.task_id.value, caller) as task:
+            owner = self._framework(task.framework_id).info.principal
+            caller.require(Action.TEARDOWN_FRAMEWORKS, owner)
         if is_terminal(task.state):
             state = short_name(task.state)
             raise Conflict(f"task {task.task_id!r} has already ended: {state}", state=state)
@@ -390,12 +419,21 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
         return self._operate(request.agent_id.value, operation, caller)
 
     def _operate(self, agent_id: str, operation: pb.Offer.Operation, caller: Caller) -> op.Response:
-        self._shell.core.operate(agent_id, operation, self._shell.now(), caller)
+        try:
+            self._shell.core.operate(agent_id, operation, self._shell.now(), caller)
+        except (InvalidValue, Forbidden, Conflict):
+            # The error would tell whether a volume of a hidden role exists, and who created it.
+            if operation.type in _ON_VOLUMES:
+                for resource in resources_of(operation):
+                    for role in roles_of(resource):
+                        caller.require(Action.VIEW_ROLES, role)
+            raise
         return op.Response(type=op.Response.DONE)
 
     def end(self) -> None:
         """Fail pending calls and close event streams at the end of the term. Idempotent."""
         self._changes.end()
+        self.security_policy.end()
         self.verbosity.end()
         self.events.end()
 
@@ -473,6 +511,10 @@ HANDLERS: Final[dict[int, Handler]] = {
     ),
     op.Call.CHECK_PLAN: lambda service, call, caller: service.plans.check(call, Visibility(caller)),
     op.Call.APPLY_PLAN: lambda service, call, caller: service.plans.apply(call, caller),
+    op.Call.GET_SECURITY_POLICY: lambda service, _, caller: service.security_policy.get(caller),
+    op.Call.APPLY_SECURITY_POLICY: lambda service, call, caller: service.security_policy.apply(
+        call, caller
+    ),
     op.Call.GET_MASTER: OperatorService.get_master,
     op.Call.TEARDOWN: OperatorService.teardown,
     op.Call.KILL_TASK: OperatorService.kill_task,
@@ -506,6 +548,7 @@ MUTATING_CALLS: Final = frozenset(
         op.Call.SET_QUOTA,
         op.Call.REMOVE_QUOTA,
         op.Call.APPLY_PLAN,
+        op.Call.APPLY_SECURITY_POLICY,
         op.Call.TEARDOWN,
         op.Call.KILL_TASK,
         op.Call.RESERVE_RESOURCES,

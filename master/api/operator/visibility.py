@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, MutableSequence
 from typing import Final
 
+from master.core.state.cluster import Cluster
+from master.core.state.disclosure import Disclosure
 from master.core.state.records import Executor, Framework, Task
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import effective_user
@@ -39,6 +41,10 @@ class Visibility:
     def framework(self, info: pb.FrameworkInfo) -> bool:
         return self.everything or self.caller.may(Action.VIEW_FRAMEWORKS, effective_user(info.user))
 
+    def framework_id(self, c: Cluster, framework_id: str) -> bool:
+        """Return whether a framework is visible. An unknown one is only if all are."""
+        return self.everything or Disclosure(c, self.caller).framework(framework_id)
+
     def task(self, framework: Framework, task: Task) -> bool:
         if self.everything:
             return True
@@ -47,6 +53,15 @@ class Visibility:
 
     def role(self, name: str) -> bool:
         return self.everything or self.caller.may(Action.VIEW_ROLES, name)
+
+    def roles(self, c: Cluster, roles: Iterable[pb.Role]) -> list[pb.Role]:
+        """Return the visible roles, and remove their invisible frameworks in place."""
+        found = [each for each in roles if self.role(each.name)]
+        for role in () if self.everything else found:
+            members = [each for each in role.frameworks if self.framework_id(c, each.value)]
+            del role.frameworks[:]
+            role.frameworks.extend(members)
+        return found
 
     def frameworks(self, frameworks: Iterable[Framework]) -> list[Framework]:
         return [each for each in frameworks if self.framework(each.info)]
@@ -66,9 +81,7 @@ class Visibility:
 
     def resource(self, resource: pb.Resource) -> bool:
         """Return whether all roles that a resource is reserved for or allocated to are visible."""
-        roles = [each.role for each in resource.reservations]
-        roles += [resource.role, resource.allocation_info.role]
-        return all(self.role(role) for role in roles if role not in ("", "*"))
+        return all(map(self.role, roles_of(resource)))
 
     def filter_agent(self, agent: op.Response.GetAgents.Agent) -> None:
         """Remove the resources of invisible roles in place."""
@@ -85,3 +98,10 @@ class Visibility:
 
 
 EVERYTHING: Final = Visibility()
+
+
+def roles_of(resource: pb.Resource) -> list[str]:
+    """Return the roles that a resource is reserved for or allocated to."""
+    roles = [each.role for each in resource.reservations]
+    roles += [resource.role, resource.allocation_info.role]
+    return [role for role in roles if role not in ("", "*")]

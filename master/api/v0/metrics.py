@@ -10,11 +10,13 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from master.api.metrics.visibility import metrics_disclosure
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework
 from mesos_py.http.system_metrics import system
 from mesos_py.model.task_states import is_terminal
 from mesos_py.resources.vector import MILLI
+from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import types_pb2 as pb
 
 _KINDS: Final = ("cpus", "mem", "disk", "gpus")
@@ -34,7 +36,9 @@ _COUNTER_NAMES: Final = {
 }
 
 
-def snapshot(c: Cluster | None, *, uptime_s: float, leading: bool) -> dict[str, float]:
+def snapshot(
+    c: Cluster | None, *, uptime_s: float, leading: bool, caller: Caller = UNRESTRICTED
+) -> dict[str, float]:
     """Return all metrics by name. Cluster metrics are 0 on a standby master."""
     found: dict[str, float] = {"elected": float(leading), "uptime_secs": uptime_s}
     found |= _resources(c)
@@ -55,8 +59,11 @@ def snapshot(c: Cluster | None, *, uptime_s: float, leading: bool) -> dict[str, 
         count for name, count in counters.items() if name.startswith("dropped/")
     )
     named = {f"master/{name}": float(value) for name, value in found.items()}
-    for each in frameworks:
-        named |= _framework(each)
+    if c is not None:
+        disclosure = metrics_disclosure(c, caller)
+        for each in frameworks:
+            if disclosure.framework(each.framework_id):
+                named |= _framework(each)
     return named | system()
 
 

@@ -178,8 +178,7 @@ class Pages:
         usages = RoleUsages(c)
         result = [
             json_models.role(each, usages.of(each.name))
-            for each in role_messages(c, {})
-            if self._view.role(each.name)
+            for each in self._view.roles(c, role_messages(c, {}))
         ]
         roles = [text(each) for each in result]
         return await _page({}, {"roles": roles}, Pace(self._slice_s))

@@ -7,11 +7,14 @@ from typing import Any, Final
 
 from master.console.pages.names import agent_ref, amounts, find_framework, framework_ref
 from master.console.paging import Json, Listing, Query, searchable
+from master.core.state.disclosure import Disclosure
 from master.core.state.machines import format_machine
 from master.core.state.records import Offer
 from master.core.state.revocations import ActiveRevocation, EndedRevocation
 from master.core.state.transactions import Rejected
+from mesos_py.allocation import Revocation
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.authorization.launches import effective_user
 from mesos_py.v1 import maintenance_pb2 as mt
 from mesos_py.v1 import operator_pb2 as op
 
@@ -22,10 +25,25 @@ _ANSWERS: Final = {
 
 
 def _sees(query: Query, framework_id: str) -> bool:
-    if query.view.everything:
-        return True
+    return query.view.framework_id(query.cluster, framework_id)
+
+
+def _masked(query: Query, framework_id: str, message: str) -> str:
+    """Hide the names of other tenants in a message about a visible framework."""
     framework = find_framework(query.cluster, framework_id)
-    return framework is not None and query.view.framework(framework.info)
+    roles = framework.roles if framework is not None else ()
+    return Disclosure(query.cluster, query.view.caller, roles).text(message)
+
+
+def _visible_tasks(query: Query, plan: Revocation) -> list[str]:
+    framework, view = find_framework(query.cluster, plan.framework_id), query.view
+    if view.everything or framework is None:
+        return list(plan.task_ids) if view.everything else []
+    users = {effective_user(framework.info.user), *framework.task_users}
+    if all(view.caller.may(Action.VIEW_TASKS, user) for user in users):
+        return list(plan.task_ids)
+    active = filter(None, map(framework.find, plan.task_ids))
+    return [task.task_id for task in view.tasks(framework, active)]
 
 
 def _text(query: Query, framework_id: str, agent_id: str, *more: str) -> str:
@@ -76,7 +94,7 @@ async def conflicts(query: Query) -> Json:
             "framework": framework_ref(c, each.framework_id),
             "agent": agent_ref(c, each.agent_id) if each.agent_id else None,
             "reason": each.reason,
-            "message": each.message,
+            "message": _masked(query, each.framework_id, each.message),
             "rejected": each.rejected,
             "launched": each.launched,
         }
@@ -110,9 +128,9 @@ async def reclaims(query: Query) -> Json:
             "claimant": framework_ref(c, plan.beneficiary)
             if plan.beneficiary and is_known
             else None,
-            "tasks": list(plan.task_ids),
+            "tasks": _visible_tasks(query, plan),
             "resources": amounts(plan.resources.scalars),
-            "reason": plan.reason if is_known else "",
+            "reason": _masked(query, plan.framework_id, plan.reason),
             "started": active.started_wall_s,
             "deadline": active.deadline_wall_s,
             "ended": each.ended_wall_s if isinstance(each, EndedRevocation) else None,
@@ -120,13 +138,11 @@ async def reclaims(query: Query) -> Json:
 
     def text(each: ActiveRevocation | EndedRevocation) -> str:
         plan = _active(each).plan
-        return _text(query, plan.framework_id, plan.agent_id, plan.role, *plan.task_ids)
+        tasks = _visible_tasks(query, plan)
+        return _text(query, plan.framework_id, plan.agent_id, plan.role, *tasks)
 
     def is_visible(each: ActiveRevocation | EndedRevocation) -> bool:
-        framework = find_framework(c, _active(each).plan.framework_id)
-        if query.view.everything or framework is None:
-            return query.view.everything
-        return query.view.framework(framework.info) and query.view.caller.may_all(Action.VIEW_TASKS)
+        return _sees(query, _active(each).plan.framework_id)
 
     orders: dict[str, Callable[[ActiveRevocation | EndedRevocation], Any]] = {
         "started": lambda e: (isinstance(e, ActiveRevocation), _active(e).started_wall_s)
@@ -172,7 +188,6 @@ async def maintenance(query: Query) -> Json:
                     "answer": _ANSWERS.get(each.status, "no answer"),
                 }
                 for each in responses.get(name, ())
-                if _sees(query, each.framework_id.value)
             ],
         }
 

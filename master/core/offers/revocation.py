@@ -19,6 +19,7 @@ from typing import Final
 
 from master.core.offers import offer_lifecycle
 from master.core.state.cluster import Cluster
+from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework, KillCause, Task
 from master.core.state.revocations import Account, AccountKey, ActiveRevocation, EndedRevocation
 from master.core.tasks.kills import send_kill
@@ -104,7 +105,9 @@ def _send_inverse_offers(
         c.revocations.by_offer.pop(revocation.offer_id, None)
         revocation.offer_id, revocation.link = c.ids.offer_id(), framework.link
         c.revocations.by_offer[revocation.offer_id] = revocation
-        event.inverse_offers.inverse_offers.append(message(framework, revocation))
+        inverse_offer = message(framework, revocation)
+        inverse_offer.revocation.reason = Disclosure.to(c, framework).text(revocation.plan.reason)
+        event.inverse_offers.inverse_offers.append(inverse_offer)
         c.counters["revocations/asked"] += 1
     c.to_framework(framework, event)
 
@@ -242,7 +245,8 @@ def _kill(c: Cluster, revocation: ActiveRevocation, task: Task) -> None:
     reason = pb.TaskStatus.REASON_CONTAINER_PREEMPTED
     c.counters["tasks_preempted"] += 1
     revocation.killed += 1
-    send_kill(c, task, policy, KillCause(reason, f"Preempted: {revocation.plan.reason}"))
+    why = Disclosure.to(c, c.frameworks[task.framework_id]).text(revocation.plan.reason)
+    send_kill(c, task, policy, KillCause(reason, f"Preempted: {why}"))
 
 
 def _is_terminating(task: Task) -> bool:

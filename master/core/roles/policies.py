@@ -307,7 +307,7 @@ def _rescind_reserved(c: Cluster, before: Mapping[str, RolePolicy], now: Now) ->
         names = (offer.agent_id, *agent_names(c.agents[offer.agent_id].info.hostname))
         for role in (role for name in names for role in owners.get(name, ())):
             if not is_under(offer.role, role):
-                offer_lifecycle.rescind(c, offer, f"the agent is reserved for {role}", now)
+                offer_lifecycle.rescind(c, offer, f"the agent is reserved for role {role!r}", now)
                 break
 
 
@@ -374,7 +374,7 @@ def _rescind_until_behind(c: Cluster, pairs: list[tuple[str, str]], now: Now) ->
         shares = c.allocator.shares(c.ledger)
         pairs = [(a, b) for a, b in pairs if offers.get(a) and shares[a] > shares[b]]
         for loser, winner in pairs:
-            why = f"{winner} now outranks {loser} by weight"
+            why = f"role {winner!r} now outranks role {loser!r} by weight"
             for offer in reversed(offers[loser][-count:]):
                 if offer.offer_id in c.offers:
                     offer_lifecycle.rescind(c, offer, why, now)

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from typing import Final, NamedTuple
 
 from master.core.state.cluster import Cluster
+from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework
 from master.core.state.transactions import History, Rejected
 from master.core.transactions import watch
@@ -61,6 +62,9 @@ def reject(result: CommitResult, task_id: str, agent_id: str, why: Why) -> None:
 def send(c: Cluster, framework: Framework, result: CommitResult, agent_ids: Iterable[str]) -> None:
     """Send a result together with the current state of the given agents."""
     event = sched.Event(type=sched.Event.COMMIT_RESULT, commit_result=result)
+    if result.rejections and not (disclosure := Disclosure.to(c, framework)).everything:
+        for rejection in event.commit_result.rejections:
+            rejection.message = disclosure.text(rejection.message)
     watch.attach_rows(c, framework, agent_ids, event.commit_result)
     c.to_framework(framework, event)
 

@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Final, TypeAlias
 
 from master.core.state.cluster import Cluster
+from master.core.state.disclosure import Disclosure
 from master.core.state.records import Framework
 from master.core.state.transactions import Watcher
 from master.core.validation.permissions import authorize_roles
@@ -22,6 +23,7 @@ from mesos_py.security.authorization.actions import Action
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.v1 import cell_pb2 as cell
 from mesos_py.v1 import scheduler_pb2 as sched
+from mesos_py.v1 import types_pb2 as pb
 
 # Bounds the size of an update and the time for which encoding it blocks the master.
 MAX_ROWS: Final = 2500
@@ -47,7 +49,7 @@ def watch(c: Cluster, framework: Framework, call: cell.Watch, now: Now) -> None:
     else:
         try:
             authorize_roles(framework.caller, Action.WATCH_CELL_STATE, framework.roles)
-            for role in framework.roles:
+            for role in framework.allowed_roles:
                 gate_for(c, framework, role, now)
         except MesosPyError as error:
             c.refuse_call(framework, sched.Call.WATCH_CELL, error, now)
@@ -101,15 +103,27 @@ def send_updates(c: Cluster, now: Now) -> None:
         if not (watcher.wants_page or (periodic and watcher.wants_update)):
             continue
         framework = c.frameworks[framework_id]
-        try:
-            # The ACLs or the framework's roles may have changed.
-            authorize_roles(framework.caller, Action.WATCH_CELL_STATE, framework.roles)
-        except Forbidden as error:
-            stop(c, framework)
-            c.publish_framework(framework, now)
-            c.refuse_call(framework, sched.Call.WATCH_CELL, error, now)
-        else:
+        # The framework's roles may have changed.
+        if _is_still_allowed(c, framework, now):
             _send_update(c, framework, watcher, encoded, now)
+
+
+def reauthorize(c: Cluster, now: Now) -> None:
+    """End the watches that the ACLs no longer allow."""
+    for framework_id in list(c.transactions.watchers):
+        _is_still_allowed(c, c.frameworks[framework_id], now)
+
+
+def _is_still_allowed(c: Cluster, framework: Framework, now: Now) -> bool:
+    """Return whether the framework may watch, and end its watch otherwise."""
+    try:
+        authorize_roles(framework.caller, Action.WATCH_CELL_STATE, framework.roles)
+    except Forbidden as error:
+        stop(c, framework)
+        c.publish_framework(framework, now)
+        c.refuse_call(framework, sched.Call.WATCH_CELL, error, now)
+        return False
+    return True
 
 
 def _queue_changes(c: Cluster) -> None:
@@ -182,10 +196,12 @@ def _describe(
         role: c.allocator.claim_gate(framework.framework_id, role, c.ledger, now.monotonic_s)
         for role in framework.roles
     }
-    add = update.agents.add
+    add, disclosure = update.agents.add, Disclosure.to(c, framework)
     for agent in agents:
         message = add()
         message.info.MergeFromString(agent.encoded_info)
+        if not disclosure.everything and agent.total.has_reserved:
+            _hide_reservations(message.info, disclosure)
         if inactive := agent.why_inactive:
             message.inactive = inactive
         if agent.unavailability is not None:
@@ -195,7 +211,14 @@ def _describe(
         for role, gate in gates.items():
             if gate is not None and gate.excludes(agent.agent_id) is None:
                 message.roles.append(role)
-    fill_table(update.totals, [agent.total for agent in agents])
+    fill_table(update.totals, [disclosure.resources(agent.total) for agent in agents])
+
+
+def _hide_reservations(info: pb.AgentInfo, disclosure: Disclosure) -> None:
+    for index, resource in reversed(list(enumerate(info.resources))):
+        roles = [resource.role or "*", *(each.role for each in resource.reservations)]
+        if not all(map(disclosure.role, roles)):
+            del info.resources[index]
 
 
 def attach_rows(
@@ -203,15 +226,17 @@ def attach_rows(
 ) -> None:
     """Add the current state of agents to a result, so that a retry need not wait for an update."""
     watcher = c.transactions.watchers.get(framework.framework_id)
-    if watcher is not None:
+    may = framework.caller.may
+    if watcher is not None and all(may(Action.WATCH_CELL_STATE, each) for each in framework.roles):
         present = [each for each in agent_ids if each in watcher.known and c.ledger.has(each)]
         _add_rows(c, framework, watcher, present, result.rows)
 
 
 def _viewer(framework: Framework, watcher: Watcher) -> str | None:
-    """Return the framework's ID if its task rows must be filtered, and otherwise None."""
-    sees_all = framework.caller.may_all(Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS)
-    return None if sees_all or not watcher.tasks else framework.framework_id
+    """Return the framework's ID if its rows must be filtered, and otherwise None."""
+    may_all = framework.caller.may_all
+    sees_tasks = not watcher.tasks or may_all(Action.VIEW_FRAMEWORKS, Action.VIEW_TASKS)
+    return None if sees_tasks and may_all(Action.VIEW_ROLES) else framework.framework_id
 
 
 def _is_visible(c: Cluster, viewer: Framework, tenant: Tenant) -> bool:
@@ -229,11 +254,12 @@ def _add_rows(
     ledger = c.ledger
     update.agent_ids.extend(agent_ids)
     update.versions.extend(map(ledger.version, agent_ids))
-    fill_table(update.free, [ledger.unallocated(agent_id) for agent_id in agent_ids])
+    free = [ledger.unallocated(agent_id) for agent_id in agent_ids]
+    sees_all, disclosure = _viewer(framework, watcher) is None, Disclosure.to(c, framework)
+    fill_table(update.free, free if sees_all else list(map(disclosure.resources, free)))
     if not watcher.tasks:
         return
     resources = []
-    sees_all = _viewer(framework, watcher) is None
     for row, agent_id in enumerate(agent_ids):
         for tenant in ledger.tenants(agent_id):
             if not (sees_all or _is_visible(c, framework, tenant)):

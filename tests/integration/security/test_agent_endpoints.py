@@ -22,7 +22,7 @@ import pytest
 import mesos_py.v1
 from mesos_py.base.address import Address
 from mesos_py.cli.commands.tasks.exec_session import Asked, Input, talking
-from mesos_py.errors import Forbidden, Unauthenticated, Unavailable
+from mesos_py.errors import Refused, Unauthenticated, Unavailable
 from mesos_py.http.recordio import framed
 from mesos_py.security import tokens
 from mesos_py.security.authorization import grants
@@ -59,17 +59,19 @@ LOGIN = (401, 401, 200, 200)
 ADMIN = (401, 401, 403, 200)
 UNSUPPORTED = (401, 401, 501, 501)
 # The container of these calls does not exist.
-ADMIN_404 = (401, 401, 403, 404)
+ADMIN_404 = (401, 401, 404, 404)
+# The object exists, but the guest may not view it.
+HIDDEN = (401, 401, 404, 200)
 
 ROUTES = {
     "/api/v1": (401, 401, 405, 405),
     "/api/v1/executor": (401, 401, 401, 401),
     "/containers": ADMIN,
-    "/files": ADMIN,
-    "/files/browse": ADMIN,
+    "/files": HIDDEN,
+    "/files/browse": HIDDEN,
     "/files/debug": ADMIN,
-    "/files/download": ADMIN,
-    "/files/read": ADMIN,
+    "/files/download": HIDDEN,
+    "/files/read": HIDDEN,
     "/flags": ADMIN,
     "/health": PUBLIC,
     "/help": LOGIN,
@@ -89,8 +91,8 @@ CALLS = {
     "GET_METRICS": ADMIN,
     "GET_LOGGING_LEVEL": LOGIN,
     "SET_LOGGING_LEVEL": ADMIN,
-    "LIST_FILES": ADMIN,
-    "READ_FILE": ADMIN,
+    "LIST_FILES": HIDDEN,
+    "READ_FILE": HIDDEN,
     "GET_STATE": LOGIN,
     "GET_CONTAINERS": LOGIN,
     "GET_FRAMEWORKS": LOGIN,
@@ -100,15 +102,15 @@ CALLS = {
     "GET_OPERATIONS": LOGIN,
     "GET_RESOURCE_PROVIDERS": LOGIN,
     "PRUNE_IMAGES": LOGIN,
-    "LAUNCH_NESTED_CONTAINER": ADMIN,
-    "LAUNCH_NESTED_CONTAINER_SESSION": ADMIN,
-    "LAUNCH_CONTAINER": ADMIN,
+    "LAUNCH_NESTED_CONTAINER": HIDDEN,
+    "LAUNCH_NESTED_CONTAINER_SESSION": HIDDEN,
+    "LAUNCH_CONTAINER": HIDDEN,
     "WAIT_NESTED_CONTAINER": ADMIN_404,
     "WAIT_CONTAINER": ADMIN_404,
     "KILL_NESTED_CONTAINER": ADMIN_404,
     "KILL_CONTAINER": ADMIN_404,
-    "REMOVE_NESTED_CONTAINER": ADMIN,
-    "REMOVE_CONTAINER": ADMIN,
+    "REMOVE_NESTED_CONTAINER": HIDDEN,
+    "REMOVE_CONTAINER": HIDDEN,
     "ATTACH_CONTAINER_INPUT": ADMIN_404,
     "ATTACH_CONTAINER_OUTPUT": ADMIN_404,
     "ADD_RESOURCE_PROVIDER_CONFIG": UNSUPPORTED,
@@ -121,9 +123,9 @@ HTTP_ONLY = {"LAUNCH_NESTED_CONTAINER_SESSION", "ATTACH_CONTAINER_INPUT", "ATTAC
 EXECUTOR_CALLS = {"UNKNOWN": 501, "SUBSCRIBE": 200, "UPDATE": 202, "MESSAGE": 202, "HEARTBEAT": 202}
 # 0 means that the TLS handshake fails, because gRPC requires a client certificate.
 RPCS = {
-    "AgentFiles/ListFiles": (0, 401, 403, 200),
-    "AgentFiles/ReadLog": (0, 401, 403, 200),
-    "AgentFiles/ReadOutput": (0, 401, 403, 200),
+    "AgentFiles/ListFiles": (0, 401, 404, 200),
+    "AgentFiles/ReadLog": (0, 401, 404, 200),
+    "AgentFiles/ReadOutput": (0, 401, 404, 200),
     "AgentOperatorService/Execute": (0, 401, 403, 200),
 }
 SOCKET_RPCS = {"ExecutorService/Subscribe"}
@@ -375,9 +377,9 @@ def test_users_reach_only_their_own_tasks(world):
         who, url = world.cluster.identity(principal), world.env(task)["MESOS_PY_FILES_URL"]
         assert url.startswith("https://")
         statuses = [world.get(who, urlsplit(url).path + name)[0] for name in ("/stdout", "/none")]
-        assert statuses == ([200, 404] if allowed else [403, 403])
+        assert statuses == ([200, 404] if allowed else [404, 404])
         launched = world.post(who, world.call("LAUNCH_NESTED_CONTAINER", task))[0]
-        assert launched == (200 if allowed else 403)
+        assert launched == (200 if allowed else 404)
     assert world.get("alice", "/files/read?path=/slave/log")[0] == 403
 
 
@@ -397,7 +399,7 @@ async def test_exec_explains_why_it_was_rejected(world):
     for who, kind, message in (
         (Identity(use_tls=True), Unavailable, "not issued by a trusted authority"),
         (world.cluster.anonymous(), Unauthenticated, "Authorization: is missing"),
-        (world.cluster.identity("bob"), Forbidden, "principal 'bob' is not authorized"),
+        (world.cluster.identity("bob"), Refused, "cannot be found"),
     ):
         async with talking(Address(LOOPBACK, world.port), LIMIT_S, who) as agent:
             with pytest.raises(kind, match=message):

@@ -75,7 +75,7 @@ def test_executors_survive_new_authentication_and_a_rejected_login():
             assert request(reader, port, shared) == (200, b"shared\n")
             # The agent has forgotten the task, so the sandbox's owner decides.
             owners = [request(cluster.identity(name), port, shared)[0] for name in ("alice", "bob")]
-            assert owners == [200, 403]
+            assert owners == [200, 404]
             flags = request(cluster.identity("admin"), port, "/flags")[1]
             assert json.loads(flags)["flags"]["credential"] == "***"
             for name in ("old", "new"):

@@ -30,12 +30,18 @@ from tests.kit.security import SecureCluster, request
 
 # What a principal without permissions gets. Only PUBLIC endpoints work without a login.
 PUBLIC, OPEN, FILTERED, DENIED = "public", "open", "filtered", "denied"
+# The request names an object that the guest may not view, so it gets "unknown".
+UNKNOWN = "unknown"
 # Part of the name of everything in the cluster that `guest` must not see.
 HIDDEN = "classified"
 ROLE = f"{HIDDEN}-role"
 MACHINES = [{"hostname": f"{HIDDEN}-machine"}]
 SCHEDULE = {"windows": [{"machine_ids": MACHINES, "unavailability": {"start": {"nanoseconds": 1}}}]}
-RPC_STATUS = {grpc.StatusCode.UNAUTHENTICATED: 401, grpc.StatusCode.PERMISSION_DENIED: 403}
+RPC_STATUS = {
+    grpc.StatusCode.NOT_FOUND: 404,
+    grpc.StatusCode.UNAUTHENTICATED: 401,
+    grpc.StatusCode.PERMISSION_DENIED: 403,
+}
 SUBSCRIBE = "/mesos_py.v1.scheduler.SchedulerService/Subscribe"
 EXECUTE = "/mesos_py.v1.operator.OperatorService/Execute"
 # The headers that a route requires.
@@ -120,8 +126,8 @@ def operator_calls(agent, spare, framework, task):
         "REACTIVATE_AGENT": (DENIED, spare),
         "DRAIN_AGENT": (DENIED, spare),
         "MARK_AGENT_GONE": (DENIED, spare),
-        "KILL_TASK": (DENIED, {**framework, **task}),
-        "TEARDOWN": (DENIED, framework),
+        "KILL_TASK": (UNKNOWN, {**framework, **task}),
+        "TEARDOWN": (UNKNOWN, framework),
     }
 
 
@@ -180,7 +186,7 @@ def routes(agent_id, framework_id):
         "/unreserve": [(DENIED, "POST", "", form("resources", dynamic("admin")))],
         "/create-volumes": [(DENIED, "POST", "", form("volumes", [volume(2)]))],
         "/destroy-volumes": [(DENIED, "POST", "", form("volumes", [volume(2)]))],
-        "/teardown": [(DENIED, "POST", "", f"frameworkId={framework_id}".encode())],
+        "/teardown": [(UNKNOWN, "POST", "", f"frameworkId={framework_id}".encode())],
     }
 
 
@@ -239,8 +245,11 @@ class Scene:
         answers = {caller: send(caller) for caller in self.callers}
         statuses = [200 if status in (202, 302, 307) else status for status, _ in answers.values()]
         anonymous, guest = 200 if expected == PUBLIC else 401, 403 if expected == DENIED else 200
+        if expected == UNKNOWN:
+            guest = 400 if statuses[2] == 400 else 404
+            assert b": unknown" in answers["guest"][1], name
         assert statuses == [anonymous, anonymous, guest, 200], (name, answers)
-        assert HIDDEN.encode() not in answers["guest"][1] or expected == DENIED, name
+        assert HIDDEN.encode() not in answers["guest"][1] or expected in (DENIED, UNKNOWN), name
         if expected == DENIED:
             assert b"principal 'guest' is not authorized for" in answers["guest"][1], name
         if expected == FILTERED:
@@ -301,6 +310,10 @@ def test_every_operator_call(scene, running, transport):
     spare_id = agent_pb2.Events.FromString(answer).events[0].registered.agent_id.value
     spare = {"agent_id": {"value": spare_id}}
     table = operator_calls(running["agent_id"], spare, running["framework_id"], running["task_id"])
+    files = {"acls": "acls.json", "tokens": "tokens.json", "crl": "crl.pem"}
+    directory = scene.cluster.identity_dir("policy")
+    policy = {key: (directory / name).read_text() for key, name in files.items()}
+    table |= {"GET_SECURITY_POLICY": (DENIED, None), "APPLY_SECURITY_POLICY": (DENIED, policy)}
     assert table.keys() | PLAN_CALLS.keys() == set(op.Call.Type.keys()) - {"UNKNOWN"}
     for name, (expected, payload) in table.items():
         call = {"type": name, **({name.lower(): payload} if payload else {})}
@@ -371,9 +384,9 @@ def test_every_rpc(scene, running):
     cursors = [{"task_id": running["task_id"]["task_id"]["value"], "path": "stdout"}]
     table = {
         "OperatorService/Execute": (OPEN, op.Call(type=op.Call.GET_HEALTH)),
-        "OperatorService/ReadLog": (DENIED, from_object(agent_pb2.ReadLogRequest, log)),
+        "OperatorService/ReadLog": (UNKNOWN, from_object(agent_pb2.ReadLogRequest, log)),
         "OperatorService/ReadOutput": (
-            DENIED,
+            UNKNOWN,
             from_object(agent_pb2.OutputRequest, {**ids, "cursors": cursors}),
         ),
         "SchedulerService/Subscribe": (
@@ -432,7 +445,7 @@ def test_no_scheduler_call_works_on_the_framework_of_another_principal(scene, ru
         assert event.type == sched.Event.ERROR, name
         if name != "SUBSCRIBE":
             status, text = scene.http("guest", "/api/v1/scheduler", call)
-            assert (status, b"not to the authenticated principal" in text) == (400, True), text
+            assert (status, b"is not a known framework" in text) == (400, True), text
     tasks = json.loads(scene.http("admin", "/tasks")[1])["tasks"]
     own = [each for each in tasks if each["framework_id"] == framework["framework_id"]["value"]]
     assert [each["state"] for each in own] == ["TASK_RUNNING"]

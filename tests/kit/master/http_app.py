@@ -44,7 +44,7 @@ class HttpMaster:
         self.routes, self.server = front.routes, front.server
         flags = {"port": "5050"}
         body = self.server.body
-        add_operator_routes(self.routes, self.leading, body, flags, lambda: b"metrics 1\n", log)
+        add_operator_routes(self.routes, self.leading, body, flags, lambda _: b"metrics 1\n", log)
         self.client: Connection
 
     def elsewhere(self) -> None:

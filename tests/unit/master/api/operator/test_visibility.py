@@ -131,6 +131,16 @@ def test_agents_are_told_whose_output_a_caller_may_read(service):
 
     assert users("admin", "hidden-nobody") == []
     assert users("ann", "shown-task", "forgotten") == ["nobody"]
-    for principal, task_id in (("ann", "hidden-nobody"), ("bob", "forgotten")):
-        with pytest.raises(Forbidden, match="access_sandboxes"):
-            users(principal, task_id)
+    with pytest.raises(Forbidden, match=r"access_sandboxes \(rule"):
+        users("ann", "hidden-nobody")
+    with pytest.raises(NotFound, match="framework"):
+        users("bob", "forgotten")
+
+
+async def test_a_flood_of_subscribers_evicts_its_own_principal_first(service, monkeypatch):
+    monkeypatch.setattr("master.api.operator.events.MAX_SUBSCRIBERS", 3)
+    names = ["admin", "ann", "ann", "ann", "ann", "bob"]
+    subscribers = [Subscriber(bytes, print, service.world.caller(name)) for name in names]
+    for each in subscribers:
+        service.events.join(each)
+    assert [n for n, each in enumerate(subscribers) if each.queue.closed is None] == [0, 4, 5]
