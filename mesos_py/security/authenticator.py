@@ -13,6 +13,10 @@ from mesos_py.security.caller import Login, PathEntry
 from mesos_py.security.tokens import TokenEntry, digest_of
 
 _INVALID: Final = "Authorization: has invalid credentials"
+_INVALID_WITH_CERTIFICATE: Final = (
+    f"{_INVALID}; to log in with the client certificate, remove the token or secret from the "
+    "identity"
+)
 
 
 class PeerCertificate(NamedTuple):
@@ -56,7 +60,12 @@ class Authenticator:
         if not required:
             login = Login()
         elif header is not None:
-            login = self._from_header(header)
+            try:
+                login = self._from_header(header)
+            except Unauthenticated:
+                if certificate is None:
+                    raise
+                raise Unauthenticated(_INVALID_WITH_CERTIFICATE) from None
         elif certificate is None:
             raise Unauthenticated("Authorization: is missing, and no client certificate was sent")
         elif certificate.common_name:
