@@ -34,9 +34,10 @@ from mesos_py.errors import (
 )
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
+from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.transport import rpc
-from mesos_py.v1 import agent_pb2, maintenance_pb2, plan_pb2, types_pb2
+from mesos_py.v1 import agent_pb2, maintenance_pb2, plan_pb2, security_pb2, types_pb2
 from mesos_py.v1 import operator_pb2 as pb
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 
@@ -66,7 +67,8 @@ class OperatorClient:
     Not thread-safe. Use it as a context manager or call `close`.
 
     Args:
-        master: `host:port[,host:port...]` or `zk[+tls]://host:port[,...]/path`.
+        master: `host:port[,host:port...]` or `zk[+tls]://host:port[,...]/path`. Defaults to the
+            identity's master, which MESOS_PY_MASTER overrides, or else to 127.0.0.1:5060.
         timeout_s: Timeout for each call, including finding the leader.
         election_timeout_s: Extra time to wait if an election is in progress, that is, if the leader
             in ZooKeeper does not respond or only standby masters do.
@@ -75,20 +77,23 @@ class OperatorClient:
 
     def __init__(
         self,
-        master: str = DEFAULT_MASTER,
+        master: str | None = None,
         *,
         timeout_s: float = 10.0,
         election_timeout_s: float = 0.0,
         identity: Identity | None = None,
     ) -> None:
         self.identity = identity or Identity.from_environment()
+        if master is None:
+            defaults = self.identity.defaults
+            master = default_master(defaults) if defaults.master else DEFAULT_MASTER
         self._masters = parse_where(master, identity=self.identity)
         self.timeout_s = timeout_s
         self.election_timeout_s = election_timeout_s
         # Whether the last search found signs of an election.
         self._electing = False
         self._leader: Address | None = None
-        self._channels: dict[Address, grpc.Channel] = {}
+        self._channels: dict[tuple[Address, object], grpc.Channel] = {}
 
     def __enter__(self) -> OperatorClient:
         return self
@@ -321,6 +326,25 @@ class OperatorClient:
         )
         return self.execute(pb.Call(type=pb.Call.CHECK_PLAN, check_plan=proposal)).check_plan
 
+    def security_policy(self) -> security_pb2.Summary:
+        """Return the version of the security policy. Only administrators may."""
+        return self.execute(pb.Call(type=pb.Call.GET_SECURITY_POLICY)).get_security_policy
+
+    def apply_security_policy(
+        self, acls: str, tokens: str = "", crl: str = ""
+    ) -> security_pb2.Summary:
+        """Apply the contents of the policy files, and return once the leader enforces them.
+
+        Agents follow shortly; see `security_policy_current` in `agents`.
+
+        Raises:
+            InvalidValue: The policy has errors or would lock out the caller.
+            Conflict: The revocation list is older than the one in force.
+        """
+        policy = security_pb2.Policy(acls=acls, tokens=tokens, crl=crl)
+        call = pb.Call(type=pb.Call.APPLY_SECURITY_POLICY, apply_security_policy=policy)
+        return self.execute(call).apply_security_policy
+
     def apply_plan(
         self,
         text: str,
@@ -476,10 +500,13 @@ class OperatorClient:
             # that only the leader serves.
             self.execute(pb.Call(type=pb.Call.GET_WEIGHTS))
         leader = cast(Address, self._leader)
+        tls = self.identity.tls()
         stream = self._stub(leader).ReadLog(request, metadata=self.identity.metadata())
         try:
             yield from stream
         except grpc.RpcError as error:
+            if error.code() is grpc.StatusCode.UNAUTHENTICATED and tls is not self.identity.tls():
+                raise Unavailable("the client certificate was replaced") from error
             raise _convert_error(error, leader) from error
         finally:
             stream.cancel()
@@ -540,9 +567,11 @@ class OperatorClient:
         raise MasterUnreachable("; ".join(dict.fromkeys([*failures, *search.failures])))
 
     def _stub(self, address: Address) -> OperatorServiceStub:
-        if address not in self._channels:
-            self._channels[address] = rpc.open_blocking_channel(address, self.identity)
-        return OperatorServiceStub(self._channels[address])
+        # A channel keeps the certificates that it was opened with, which may be revoked by now.
+        key = (address, self.identity.tls())
+        if key not in self._channels:
+            self._channels[key] = rpc.open_blocking_channel(address, self.identity)
+        return OperatorServiceStub(self._channels[key])
 
 
 class _Retry:

@@ -158,13 +158,13 @@ def _broken_command(name: str, error: InvalidValue) -> click.Command:
 @click.option(
     "--identity",
     metavar="DIR",
-    help="Certificates and credentials for a secure cluster.  [environment: MESOS_PY_IDENTITY]",
+    help="Credentials and defaults for a secure cluster.  [environment: MESOS_PY_IDENTITY]",
 )
 def group(identity: str | None = None) -> None:
     """A resource manager for clusters of Linux machines.
 
     Clients find the master through --master or MESOS_PY_MASTER: host:port, a comma-separated list,
-    or zk://host:port,.../path. The default is 127.0.0.1:5060.
+    or zk://host:port,.../path. The default is the identity's master, or 127.0.0.1:5060.
     """
     if identity is not None:
         # Frameworks start further clients in child processes.

@@ -63,12 +63,29 @@ def expand_file_uri(ctx: click.Context, param: click.Parameter, value: str | Non
     return content
 
 
+def _identity_master() -> str | None:
+    from mesos_py.security.defaults import Defaults
+
+    return Defaults.from_environment().master or None
+
+
+def _identity_role() -> str:
+    from mesos_py.security.defaults import default_role
+
+    return default_role()
+
+
 master_option: Final = click.option(
     "--master",
     metavar="HOST:PORT[,...]|zk[+tls]://...",
     envvar=MASTER_VARIABLE,
+    default=_identity_master,
     callback=expand_file_uri,
-    help=f"Master address.  [environment: {MASTER_VARIABLE}; default: 127.0.0.1:5060]",
+    help=f"Master address.  [environment: {MASTER_VARIABLE}; default: the identity's, or "
+    "127.0.0.1:5060]",
+)
+role_option: Final = click.option(
+    "--role", default=_identity_role, help="Role to run under.  [default: the identity's, or *]"
 )
 timeout_option: Final = click.option(
     "--timeout",
@@ -101,12 +118,12 @@ def environ_with_master(env_prefix: str) -> dict[str, str]:
 def open_master(master: str | None, timeout_s: float) -> OperatorClient:
     """Open a client. It waits out a leader election unless --timeout was given."""
     from mesos_py.election import ELECTION_TIMEOUT_S
-    from mesos_py.operator import DEFAULT_MASTER, OperatorClient
+    from mesos_py.operator import OperatorClient
 
     ctx = click.get_current_context(silent=True)
     waits = ctx is not None and ctx.get_parameter_source("timeout_s") is ParameterSource.DEFAULT
     return OperatorClient(
-        master or DEFAULT_MASTER,
+        master or None,
         timeout_s=timeout_s,
         election_timeout_s=ELECTION_TIMEOUT_S if waits else 0.0,
     )

@@ -19,6 +19,7 @@ from mesos_py.scheduler import transports, validation
 from mesos_py.scheduler.calls import SchedulerCalls, SharedSession
 from mesos_py.scheduler.link import SchedulerLink, Stop
 from mesos_py.scheduler.session import Disconnected, Item, SchedulerSession
+from mesos_py.security.defaults import Defaults, default_master
 from mesos_py.security.identity import Identity
 from mesos_py.transport.inbox import Doorbell, Inbox
 from mesos_py.transport.rpc import LINK_TIMEOUTS, LinkTimeouts
@@ -59,7 +60,7 @@ class SchedulerClient(SchedulerCalls):
     def __init__(
         self,
         framework: FrameworkInfo,
-        master: str | Detector,
+        master: str | Detector | None = None,
         *,
         implicit_acknowledgements: bool = True,
         standby: bool = False,
@@ -78,7 +79,8 @@ class SchedulerClient(SchedulerCalls):
                 timeout (one hour) have defaults. Set `id` to take over from an earlier scheduler.
             master: `host:port[,host:port...]`, `zk://h1:p1,h2:p2/path` or a `Detector`. Use
                 `http[s]://[principal:secret@]host:port[,...]` or `http[s]+zk://...` for the v1
-                HTTP API, which also works with Apache Mesos.
+                HTTP API, which also works with Apache Mesos. Defaults to MESOS_PY_MASTER, the
+                identity's master, or 127.0.0.1:5060.
             implicit_acknowledgements: Acknowledge each update when the iteration moves past it. If
                 false, call `acknowledge`.
             standby: Wait while another instance is active, and take over when it leaves. All
@@ -90,7 +92,8 @@ class SchedulerClient(SchedulerCalls):
             on_disconnected: Called with the reason when the subscription is lost, in event order.
             timeouts: Connection, heartbeat and backoff settings.
             clock: Time source. Defaults to the system clock.
-            identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
+            identity: TLS settings, credentials, and the default master, role and user. Defaults to
+                `Identity.from_environment()`.
 
         Raises:
             InvalidValue: `framework`, `master` or a timeout is invalid.
@@ -102,7 +105,12 @@ class SchedulerClient(SchedulerCalls):
         if connect_timeout_s is not None:
             validation.seconds("connect_timeout_s", connect_timeout_s)
         validation.seconds("election_timeout_s", election_timeout_s)
-        shared = _session(framework, clock or SystemClock(), implicit_acknowledgements, standby)
+        identity = identity or Identity.from_environment()
+        if master is None:
+            master = default_master(identity.defaults)
+        shared = _session(
+            framework, identity.defaults, clock or SystemClock(), implicit_acknowledgements, standby
+        )
         super().__init__(shared, implicit_acknowledgements)
         self._detector, self._dial = transports.parse(master, identity)
         self._connect_timeout_s = connect_timeout_s
@@ -290,19 +298,23 @@ class Acknowledgements:
 
 
 def _session(
-    framework: FrameworkInfo, clock: Clock, implicit_acknowledgements: bool, standby: bool
+    framework: FrameworkInfo,
+    defaults: Defaults,
+    clock: Clock,
+    implicit_acknowledgements: bool,
+    standby: bool,
 ) -> SharedSession:
     """Create the shared session. Raises InvalidValue if `framework` is invalid."""
-    user, hostname = default_user(), socket.gethostname()
+    user, hostname = defaults.user or default_user(), socket.gethostname()
     session = SchedulerSession(
-        validation.complete_framework(framework, user, hostname),
+        validation.complete_framework(framework, user, hostname, defaults.role),
         clock=clock,
         client=f"mesos-py {VERSION}",
         instance=os.urandom(8).hex(),
         implicit_acknowledgements=implicit_acknowledgements,
         standby=standby,
     )
-    return SharedSession(session, user, hostname)
+    return SharedSession(session, user, hostname, defaults.role)
 
 
 def default_user() -> str:

@@ -46,7 +46,13 @@ class SharedSession:
     Leaving the block calls `wake` on the same thread, so that queued calls and events get flushed.
     """
 
-    def __init__(self, session: SchedulerSession, default_user: str, default_hostname: str) -> None:
+    def __init__(
+        self,
+        session: SchedulerSession,
+        default_user: str,
+        default_hostname: str,
+        default_role: str = "",
+    ) -> None:
         self.session = session
         self.lock = threading.Lock()
         self.wake: Callable[[], None] = lambda: None
@@ -56,6 +62,7 @@ class SharedSession:
         self.failure: BaseException | None = None
         self.default_user = default_user
         self.default_hostname = default_hostname
+        self.default_role = default_role
 
     def __enter__(self) -> SchedulerSession:
         if self.failure is not None:
@@ -383,7 +390,10 @@ class SchedulerCalls:
         Raises InvalidValue if the id, user, principal or checkpoint flag differs.
         """
         info = validation.complete_framework(
-            framework, self._shared.default_user, self._shared.default_hostname
+            framework,
+            self._shared.default_user,
+            self._shared.default_hostname,
+            self._shared.default_role,
         )
         with self._shared as session:
             session.update_framework(info)

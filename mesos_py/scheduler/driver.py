@@ -246,7 +246,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         self,
         scheduler: Scheduler,
         framework: FrameworkInfo,
-        master: str | Detector,
+        master: str | Detector | None = None,
         *,
         implicit_acknowledgements: bool = True,
         standby: bool = False,
@@ -265,7 +265,8 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
                 timeout (one hour) have defaults. Set `id` to take over from an earlier scheduler.
             master: `host:port[,host:port...]`, `zk://h1:p1,h2:p2/path` or a `Detector`. Use
                 `http[s]://[principal:secret@]host:port[,...]` or `http[s]+zk://...` for the v1
-                HTTP API, which also works with Apache Mesos.
+                HTTP API, which also works with Apache Mesos. Defaults to MESOS_PY_MASTER, the
+                identity's master, or 127.0.0.1:5060.
             implicit_acknowledgements: Acknowledge each update when `status_update` returns. If
                 false, the scheduler must call `acknowledge`.
             standby: Wait while another instance is active; see `Scheduler.standby`. All instances
@@ -276,7 +277,8 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
             stop_timeout_s: How long `stop` tries to deliver TEARDOWN.
             timeouts: Connection, heartbeat and backoff settings.
             clock: Time source. Defaults to the system clock.
-            identity: TLS settings and credentials. Defaults to `Identity.from_environment()`.
+            identity: TLS settings, credentials, and the default master, role and user. Defaults to
+                `Identity.from_environment()`.
 
         Raises:
             InvalidValue: `framework`, `master` or a timeout is invalid.

@@ -203,12 +203,14 @@ def checked_size(what: str, size: int, limit: int) -> int:
 # ---- The framework -----------------------------------------------------------
 
 
-def complete_framework(given: FrameworkInfo, user: str, hostname: str) -> FrameworkInfo:
+def complete_framework(
+    given: FrameworkInfo, user: str, hostname: str, role: str = ""
+) -> FrameworkInfo:
     """Validate `given` and return a copy with the SDK's defaults filled in.
 
     The failover timeout defaults to one hour, because the protocol default of zero kills all tasks
     on a brief disconnect. `checkpoint` defaults to true, so that executors survive agent restarts.
-    Setting `roles` adds the MULTI_ROLE capability.
+    Setting `roles` adds the MULTI_ROLE capability. `role` applies if `given` names no role.
     """
     info = FrameworkInfo()
     info.CopyFrom(given)
@@ -230,6 +232,9 @@ def complete_framework(given: FrameworkInfo, user: str, hostname: str) -> Framew
         raise InvalidValue("framework.role", info.role, "set either role or roles")
     if info.roles and not _has_capability(info, Capability.MULTI_ROLE):
         info.capabilities.add(type=Capability.MULTI_ROLE)
+    # A MULTI_ROLE framework without roles asks for no offers.
+    if role and not info.HasField("role") and not _has_capability(info, Capability.MULTI_ROLE):
+        info.role = role
     return info
 
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authenticator import basic_header
+from mesos_py.security.defaults import IDENTITY_VARIABLE, Defaults
 from mesos_py.security.documents import parse_document
 from mesos_py.security.reloading import Reloadable
 from mesos_py.security.tls import libprocess
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 log = logs.get("security")
 
-VARIABLE: Final = "MESOS_PY_IDENTITY"
+VARIABLE: Final = IDENTITY_VARIABLE
 # Everything that `Identity.from_environment` reads, apart from LIBPROCESS_SSL_*.
 VARIABLES: Final = frozenset(
     f"MESOS_PY_{name}"
@@ -49,6 +50,9 @@ class Identity:
         credential: A principal and its secret, for Basic authentication.
         use_tls: Use TLS even without files, trusting the system's authorities.
 
+    Attributes:
+        defaults: The master, role and user from the identity's directory.
+
     Raises:
         InvalidValue: A file is unreadable or invalid, or the certificate has expired.
     """
@@ -65,6 +69,7 @@ class Identity:
     ) -> None:
         paths = [None if each is None else Path(each) for each in (ca_file, cert_file, key_file)]
         files = TlsFiles(*(each and each.absolute() for each in paths))
+        self.defaults = Defaults()
         self._tls: Reloadable[Tls] | None = None
         # A server's guard reloads the files itself.
         self._reloads = True
@@ -82,7 +87,9 @@ class Identity:
     @classmethod
     def from_directory(cls, directory: str | os.PathLike[str]) -> Identity:
         """Load a directory that `mesos-py security issue` wrote. Raises InvalidValue."""
-        return cls._from_files(_files_in(Path(directory)), None)
+        identity = cls._from_files(_files_in(Path(directory)), None)
+        identity.defaults = Defaults.from_directory(Path(directory))
+        return identity
 
     @classmethod
     def from_environment(cls, environ: Mapping[str, str] | None = None) -> Identity:
@@ -108,7 +115,9 @@ class Identity:
             for name in (CA_FILE, CERT_FILE, KEY_FILE):
                 if given := (flags or {}).get(f"tls-{Path(name).stem}-file"):
                     files[name] = Path(given)
-        return cls._from_files(files, token, use_tls=use_tls)
+        identity = cls._from_files(files, token, use_tls=use_tls)
+        identity.defaults = Defaults.from_environment(environ)
+        return identity
 
     @classmethod
     def _from_files(
@@ -146,7 +155,9 @@ class Identity:
         """Return an identity that uses TLS, with the system's authorities if it has no others."""
         if self.uses_tls:
             return self
-        return Identity(use_tls=True).with_authorization(self._authorization)
+        identity = Identity(use_tls=True).with_authorization(self._authorization)
+        identity.defaults = self.defaults
+        return identity
 
     @property
     def uses_tls(self) -> bool:

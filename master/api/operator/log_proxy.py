@@ -112,6 +112,9 @@ def _agent_errors(agent: Agent) -> Iterator[None]:
             yield
     except grpc.aio.AioRpcError as error:
         name = f"agent {agent.info.hostname} at {address_of(agent)}"
+        if error.code() is grpc.StatusCode.UNAUTHENTICATED:
+            # The master's login failed, not the caller's. A renewed certificate may be accepted.
+            raise Unavailable(f"{name} rejected the master: {error.details()}") from error
         raise rpc.from_rpc_error(error, name) from error
 
 

@@ -10,7 +10,7 @@ import grpc.aio
 
 from mesos_py.base.address import Address, parse_address
 from mesos_py.election import parse_master
-from mesos_py.errors import NotFound, NotLeader, Unavailable
+from mesos_py.errors import NotFound, NotLeader, Unauthenticated, Unavailable
 from mesos_py.model.task_output import describe_gap
 from mesos_py.operator import advance
 from mesos_py.security.identity import Identity
@@ -36,7 +36,7 @@ class Relay:
         self._identity = Identity.from_environment()
         self._metadata = self._identity.metadata()
         self._detector = parse_master(master)
-        self._channels: dict[Address, grpc.aio.Channel] = {}
+        self._channels: dict[tuple[Address, object], grpc.aio.Channel] = {}
 
     async def close(self) -> None:
         channels, self._channels = self._channels, {}
@@ -96,6 +96,7 @@ class Relay:
         gap = ""
         while True:
             address = await self._detector.leader()
+            tls = self._identity.tls()
             stream = self._stub(address).ReadLog(request, metadata=self._metadata)
             try:
                 async for chunk in stream:
@@ -115,6 +116,9 @@ class Relay:
             if isinstance(error, (Unavailable, NotLeader)):
                 self._update_leader(address, error)
                 known = True
+            elif isinstance(error, Unauthenticated) and tls is not self._identity.tls():
+                # Resume with the renewed certificate.
+                until = loop.time() + PATIENCE_S
             elif not (known and isinstance(error, NotFound)):
                 raise error
             if loop.time() + pause_s > until:
@@ -130,6 +134,8 @@ class Relay:
             self._detector.failed(address)
 
     def _stub(self, address: Address) -> OperatorServiceAsyncStub:
-        if address not in self._channels:
-            self._channels[address] = rpc.open_channel(address, self._identity)
-        return OperatorServiceStub(self._channels[address])
+        # A channel keeps the certificates that it was opened with, which may be revoked by now.
+        key = (address, self._identity.tls())
+        if key not in self._channels:
+            self._channels[key] = rpc.open_channel(address, self._identity)
+        return OperatorServiceStub(self._channels[key])

@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, TypeAlias
 
+from mesos_py.security.authorization.actions import METRICS as METRICS_PATH
 from mesos_py.security.authorization.actions import OBJECT_KEY, Action
 
 # The objects that are granted for each action. None means all objects.
@@ -13,6 +14,8 @@ Grants: TypeAlias = Mapping[Action, Sequence[str] | None]
 
 ADMIN: Final[Grants] = dict.fromkeys(Action)
 AGENT: Final[Grants] = {Action.REGISTER_AGENTS: None}
+# An agent's metrics include the usage of its containers.
+METRICS: Final[Grants] = {Action.GET_ENDPOINTS: [METRICS_PATH], Action.VIEW_CONTAINERS: None}
 
 _PER_ROLE: Final = (
     Action.REGISTER_FRAMEWORKS,
@@ -35,6 +38,17 @@ def user_grants(principal: str, roles: Sequence[str], users: Sequence[str]) -> G
         **dict.fromkeys(_PER_ROLE, roles),
         **dict.fromkeys(_PER_USER, users),
         Action.TEARDOWN_FRAMEWORKS: [principal],
+    }
+
+
+def reservation_grants(principal: str, roles: Sequence[str]) -> Grants:
+    """Allow reservations and volumes in `roles`, and removing the principal's own."""
+    return {
+        Action.RESERVE_RESOURCES: roles,
+        Action.CREATE_VOLUMES: roles,
+        Action.RESIZE_VOLUMES: roles,
+        Action.UNRESERVE_RESOURCES: [principal],
+        Action.DESTROY_VOLUMES: [principal],
     }
 
 

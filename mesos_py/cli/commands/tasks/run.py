@@ -14,7 +14,7 @@ import click
 
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import require_text, variables_of
-from mesos_py.cli.options import DURATION, master_option, naming_the_default
+from mesos_py.cli.options import DURATION, master_option, naming_the_default, role_option
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.types import megabytes
 from mesos_py.errors import InvalidValue
@@ -112,7 +112,7 @@ RETRY_DELAY_S: Final = 0.5
     help="POSIX resource limit, such as nofile=4096 or core=unlimited. Repeatable.",
 )
 @click.option("--name", help="Framework and task name.  [default: the program name]")
-@click.option("--role", default="*", show_default=True, help="Role to run under.")
+@role_option
 @click.option(
     "--scheduling",
     type=click.Choice(["offers", "shared"]),
@@ -140,7 +140,7 @@ RETRY_DELAY_S: Final = 0.5
     help="With --image: host, bridge, none or a Docker network name.  [default: host]",
 )
 @click.option("--pull", is_flag=True, help="With --image: pull it even if the agent has it.")
-@click.option("--user", help="User to run as on the agents.  [default: the current user]")
+@click.option("--user", help="User to run as on the agents.  [default: the identity's, or yours]")
 @click.option(
     "--host",
     "hosts",

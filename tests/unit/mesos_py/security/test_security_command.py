@@ -6,20 +6,8 @@ import pytest
 
 from master.flags import ENV_PREFIX, MasterFlags
 from master.security import make_guard
-from mesos_py.cli.main import run
 from mesos_py.config import flags as config
 from mesos_py.security.guard import Realm
-
-
-@pytest.fixture
-def security(tmp_path, capsys):
-    def command(name, *args):
-        code = run(["security", name, str(tmp_path / "s"), *args])
-        captured = capsys.readouterr()
-        return code, captured.out + captured.err
-
-    assert command("init", "--host", "m1", "10.0.0.1")[0] == 0
-    return command
 
 
 def listed(security):
@@ -96,6 +84,13 @@ def test_an_overridden_grant_is_an_error(security, tmp_path):
         ("issue agent a1 --host 0.0.0.0", 2, "clients connect to"),
         ("issue agent a1 --admin", 2, "applies only to users"),
         ("issue user ann --role eng", 2, "requires --run-as"),
+        ("issue user ann --reserve", 2, "requires a --role other than *"),
+        ("issue user ann --master m1", 2, "has no port"),
+        ("issue agent a1 --host *.cluster", 2, "two or more labels"),
+        ("remove-rights nobody", 1, "has no rights"),
+        ("remove-rights master --role eng", 1, "no rights that match --role eng"),
+        ("remove-rights admin", 1, "last administrator"),
+        ("rotate-ca finish", 1, "out of order"),
         ("revoke nobody", 1, "has no certificate or token"),
         ("check ann run_tasks", 2, "is required"),
     ],

@@ -1,0 +1,26 @@
+"""The `mesos-py security` commands."""
+
+from __future__ import annotations
+
+import click
+
+from mesos_py.cli.commands.security.credentials import list_issued, revoke
+from mesos_py.cli.commands.security.issuing import init, issue
+from mesos_py.cli.commands.security.permissions import check, remove_rights, show_rights
+from mesos_py.cli.commands.security.rotation import rotate_ca
+from mesos_py.cli.summaries import SUMMARIES
+
+
+@click.group(
+    short_help=SUMMARIES["security"],
+    commands=[init, issue, revoke, list_issued, check, show_rights, remove_rights, rotate_ca],
+)
+def command() -> None:
+    """Manage a cluster's certificates, tokens and access policy.
+
+    These commands only change the directory DIR. Daemons reload their copy of DIR/policy and their
+    certificates within a second.
+    """
+
+
+__all__ = ["check", "command", "init", "issue", "list_issued", "revoke"]

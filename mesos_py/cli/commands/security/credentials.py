@@ -1,0 +1,65 @@
+"""`security list` and `security revoke`."""
+
+from __future__ import annotations
+
+import contextlib
+from pathlib import Path
+from typing import Final
+
+import click
+
+from mesos_py.cli import output
+from mesos_py.cli.commands.security import directory as reports
+from mesos_py.cli.commands.security.directory import directory_argument, open_authority
+from mesos_py.cli.options import json_option
+from mesos_py.cli.output import Column
+from mesos_py.errors import InvalidValue
+
+_COLUMNS: Final = [
+    Column("PRINCIPAL", lambda row: row["principal"]),
+    Column("KIND", lambda row: row["kind"]),
+    Column("STATE", lambda row: row["state"]),
+    Column("EXPIRES", lambda row: (row["expires"] or output.NOTHING)[:10]),
+    Column("ID", lambda row: row["id"]),
+    Column("HOSTS", lambda row: ",".join(row["hosts"]) or output.NOTHING, loose=True),
+]
+
+
+@click.command(short_help="Revoke a principal's certificates and tokens.")
+@directory_argument
+@click.argument("name")
+@click.option("--id", "only", help="Revoke only this credential; see `security list`.")
+def revoke(directory: Path, name: str, only: str | None) -> None:
+    """Revoke the certificates and tokens of the principal NAME.
+
+    Daemons close the principal's connections. Its rights remain until `remove-rights`, or
+    until `issue` uses the name again.
+    """
+    authority = open_authority(directory)
+    for each in authority.revoke(name, only):
+        click.echo(f"Revoked {each.kind} {each.id} of {name}.")
+    # Only a warning, because a stolen credential must be revocable, even with damaged ACLs.
+    with contextlib.suppress(InvalidValue):
+        if authority.authorizer().is_administrator(name):
+            reports.warn_of_lockout(authority)
+    reports.policy_changed(authority)
+
+
+@click.command("list", short_help="List the issued certificates and tokens.")
+@directory_argument
+@json_option
+def list_issued(directory: Path, as_json: bool) -> None:
+    """List the certificates and tokens that were issued from DIR."""
+    rows = []
+    for each in open_authority(directory).issued():
+        rows.append(
+            {
+                "principal": each.principal,
+                "kind": each.kind,
+                "id": each.id,
+                "state": "revoked" if each.revoked else "valid" if each.is_valid else "expired",
+                "expires": None if each.expires is None else each.expires.isoformat(),
+                "hosts": list(each.hosts),
+            }
+        )
+    output.show(rows, _COLUMNS, as_json=as_json, empty="nothing was issued")

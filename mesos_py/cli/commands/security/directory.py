@@ -1,0 +1,50 @@
+"""The DIR argument of the security commands, and the reports that follow a change to it."""
+
+from __future__ import annotations
+
+import shlex
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+if TYPE_CHECKING:
+    from mesos_py.security.authority import Authority
+
+directory_argument: Final = click.argument(
+    "directory", metavar="DIR", type=click.Path(file_okay=False, path_type=Path)
+)
+
+
+def open_authority(directory: Path) -> Authority:
+    """Open a security directory. The import is deferred, because `cryptography` loads slowly."""
+    from mesos_py.security.authority import Authority
+
+    return Authority(directory)
+
+
+def policy_changed(authority: Authority) -> None:
+    """End a command that changed DIR/policy."""
+    click.echo(f"The policy changed: copy {authority.policy} to the daemons on other hosts.")
+
+
+def warn_of_lockout(authority: Authority) -> None:
+    """Warn if no administrator has a valid credential."""
+    if not authority.administrators():
+        warn(
+            "no administrator has a valid certificate or token; add one with: mesos-py security "
+            f"issue {quoted(authority.directory)} user NAME --admin"
+        )
+
+
+def warn(text: str) -> None:
+    click.echo(f"mesos-py: warning: {text}", err=True)
+
+
+def split(values: tuple[str, ...]) -> list[str]:
+    """Flatten the comma-separated values of a repeatable option."""
+    return [part.strip() for value in values for part in value.split(",")]
+
+
+def quoted(path: Path) -> str:
+    return shlex.quote(str(path))

@@ -1,0 +1,209 @@
+"""`security init` and `security issue`."""
+
+from __future__ import annotations
+
+import datetime
+from collections.abc import Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import click
+
+from mesos_py.cli.commands.security import directory as reports
+from mesos_py.cli.commands.security.directory import (
+    directory_argument,
+    open_authority,
+    quoted,
+    split,
+)
+from mesos_py.cli.commands.security.selection import Selection, summary, update_defaults
+from mesos_py.errors import InvalidValue, Refused
+from mesos_py.security.authorization import grants, rights
+from mesos_py.security.defaults import check_master
+from mesos_py.security.directory.names import check_wildcards, checked_hosts
+
+if TYPE_CHECKING:
+    from mesos_py.security.authority import Authority
+
+_MASTER_METAVAR: Final = "HOST:PORT[,...]|zk[+tls]://..."
+_days: Final = click.option(
+    "--days",
+    type=click.IntRange(1, 3649),
+    default=365,
+    show_default=True,
+    help="Validity of the new credentials.",
+)
+
+
+@click.command(short_help="Create a CA, a policy and the first identities.")
+@directory_argument
+@click.argument("more_hosts", metavar="", nargs=-1)
+@click.option(
+    "--host",
+    "hosts",
+    multiple=True,
+    required=True,
+    metavar="NAME...",
+    help="Host names or IP addresses of the masters.",
+)
+@click.option(
+    "--master",
+    metavar=_MASTER_METAVAR,
+    help="Where agents and clients find the masters.  [default: port 5060 on each --host]",
+)
+@_days
+def init(
+    directory: Path,
+    more_hosts: tuple[str, ...],
+    hosts: tuple[str, ...],
+    master: str | None,
+    days: int,
+) -> None:
+    """Create a certificate authority, a default-deny policy, and master and admin identities."""
+    from mesos_py.security.authority import ADMIN, MASTER, Authority
+
+    all_hosts = split((*hosts, *more_hosts))
+    root = Authority.create(directory, all_hosts, datetime.timedelta(days=days), master).directory
+    click.echo(
+        f"Created {root}. Keep it private: ca/ can issue any identity.\n\n"
+        f"Start a master:  mesos-py master --config {quoted(root / MASTER / 'master.conf')}\n"
+        f"Add an agent:    mesos-py security issue {quoted(root)} agent HOSTNAME\n"
+        f"Add a user:      mesos-py security issue {quoted(root)} user NAME --run-as USER\n"
+        f"Act as admin:    export MESOS_PY_IDENTITY={quoted(root / ADMIN)}"
+    )
+
+
+@click.command(short_help="Add or renew an agent, master or user.")
+@directory_argument
+@click.argument("kind", type=click.Choice(["agent", "master", "user"]))
+@click.argument("name")
+@click.option(
+    "--host",
+    "hosts",
+    multiple=True,
+    metavar="NAME",
+    help="Host name or IP address to serve TLS on. Repeatable.  [default: as before, or NAME for "
+    "a new daemon]",
+)
+@click.option(
+    "--run-as",
+    "users",
+    multiple=True,
+    metavar="USER",
+    help="Allow tasks as this Unix user. Repeatable; the first becomes the default.",
+)
+@click.option(
+    "--role",
+    "roles",
+    multiple=True,
+    help="Allow frameworks in this role. Repeatable; the first becomes the default.  [default: *]",
+)
+@click.option("--reserve", is_flag=True, help="Allow reservations and volumes in the given roles.")
+@click.option(
+    "--metrics", is_flag=True, help="Allow reading metrics and the usage of all containers."
+)
+@click.option("--admin", is_flag=True, help="Allow everything.")
+@click.option("--token", is_flag=True, help="Issue a token for HTTP clients, not a certificate.")
+@click.option(
+    "--master",
+    metavar=_MASTER_METAVAR,
+    help="Change the masters' address in this and later identities.  [default: as before]",
+)
+@_days
+def issue(
+    directory: Path,
+    kind: str,
+    name: str,
+    *,
+    hosts: tuple[str, ...],
+    users: tuple[str, ...],
+    roles: tuple[str, ...],
+    token: bool,
+    master: str | None,
+    days: int,
+    **switches: bool,
+) -> None:
+    """Write credentials for the principal NAME to DIR/NAME, and add its rules to the policy.
+
+    Running it again renews the credentials and keeps the rights. The old credentials stay valid
+    until they expire or are revoked. If all of them were revoked, NAME gets only the rights that
+    this command asks for.
+    """
+    authority, lifetime = open_authority(directory), datetime.timedelta(days=days)
+    _check_options(kind, {"run-as": users, "role": roles, "token": token, **switches})
+    asked = Selection.parse(users, roles, **switches)
+    wanted = grants.AGENT if kind == "agent" else asked.to_grant(name)
+    _require_kind(authority, name, kind)
+    served = _hosts_to_serve(authority, kind, name, split(hosts), token=token)
+    if master is not None:
+        check_master("--master", master)
+    if not token:
+        authority.check_lifetime(lifetime)
+    with authority.ca.locked():
+        had_rules = rights.is_named(authority.acls(), name)
+        # Before issuing, so that a crash cannot leave a new credential with the old rights.
+        if dropped := had_rules and authority.is_revoked(name):
+            with authority.editing_acls() as acls:
+                rights.remove_rights(acls, name)
+        if master is not None:
+            authority.set_master(master)
+        if kind != "user":
+            created = authority.issue_daemon(kind, name, served, lifetime)
+        elif token:
+            created = authority.issue_token(name, lifetime)
+        else:
+            created = authority.issue_certificate(name, served, lifetime)
+        overriding = authority.grant(name, wanted)
+        update_defaults(authority, name, asked)
+    click.echo(f"Wrote {created}.")
+    if kind == "user":
+        _report_user(authority, name, had_rules=had_rules, dropped=dropped)
+    else:
+        _report_daemon(created / f"{kind}.conf", master)
+    if wanted or token or dropped:
+        reports.policy_changed(authority)
+    if overriding:
+        raise Refused(f"earlier rules deny some of the new permissions: {', '.join(overriding)}")
+
+
+def _check_options(kind: str, user_options: Mapping[str, object]) -> None:
+    for option, given in user_options.items():
+        if given and kind != "user":
+            raise InvalidValue(f"--{option}", kind, "applies only to users")
+
+
+def _hosts_to_serve(
+    authority: Authority, kind: str, name: str, hosts: list[str], *, token: bool
+) -> list[str]:
+    if token and hosts:
+        raise InvalidValue("--host", hosts[0], "needs a certificate, so it excludes --token")
+    check_wildcards(hosts)
+    return checked_hosts(hosts or authority.hosts_of(name) or ([] if kind == "user" else [name]))
+
+
+def _report_user(authority: Authority, name: str, *, had_rules: bool, dropped: bool) -> None:
+    if dropped:
+        click.echo(f"All credentials of {name} had been revoked, so its old rights were removed.")
+        reports.warn_of_lockout(authority)
+    elif had_rules:
+        click.echo(f"{name} keeps its earlier rights.")
+    defaults = authority.defaults_of(name).as_dict()
+    described = "; ".join(f"{key} {value}" for key, value in defaults.items())
+    click.echo(f"Rights: {summary(authority, name)}.\nDefaults: {described or 'none'}.")
+    click.echo(f"Use it with: export MESOS_PY_IDENTITY={quoted(authority.directory / name)}")
+
+
+def _report_daemon(config: Path, master: str | None) -> None:
+    click.echo(f"Copy it to the host, following links, and pass {config.name} to --config.")
+    if master is not None and master.strip() not in config.read_text(errors="replace"):
+        reports.warn(f"{config} does not name {master}; check its addresses")
+
+
+def _require_kind(authority: Authority, name: str, kind: str) -> None:
+    """Refuse to reuse a name for another kind, which would share its permissions."""
+    authority.hosts_of(name)
+    directory = authority.directory / name
+    if directory.exists():
+        daemons = (each for each in ("master", "agent") if (directory / f"{each}.conf").exists())
+        if (existing := next(daemons, "user")) != kind:
+            raise InvalidValue("name", name, f"is already used for the kind {existing!r}")

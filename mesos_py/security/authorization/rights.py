@@ -1,0 +1,106 @@
+"""The effective rights of a principal in an ACL document, and their removal. No I/O."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from mesos_py.security.authorization.acl_file import parse_acls
+from mesos_py.security.authorization.actions import OBJECT_KEY, Action
+from mesos_py.security.authorization.authorizer import Authorizer
+from mesos_py.security.authorization.grants import Grants
+
+
+class Right(NamedTuple):
+    """An action that a principal may perform, on `objects` or on all but `excluded`."""
+
+    action: Action
+    # None means all objects.
+    objects: tuple[str, ...] | None
+    # Objects that a rule denies although `objects` covers them.
+    excluded: tuple[str, ...]
+    # The rules that allow it.
+    rules: tuple[str, ...]
+
+
+def authorizer_of(acls: Mapping[str, Any]) -> Authorizer:
+    """Parse an ACL document. Raises InvalidValue."""
+    return parse_acls(json.dumps(acls), "the policy")
+
+
+def rights_of(acls: Mapping[str, Any], principal: str) -> dict[Action, Right]:
+    """Return everything that a valid document allows, also through ANY and `permissive`."""
+    authorizer, found = authorizer_of(acls), {}
+    for action in Action:
+        rules = (each for each in acls.get(action, ()) if _applies(each, principal))
+        named = [value for each in rules for value in each[OBJECT_KEY[action]].get("values", ())]
+        # None stands for the objects that no rule names.
+        decisions = {each: authorizer.decide(principal, action, each) for each in (*named, None)}
+        allowing = dict.fromkeys(each.rule for each in decisions.values() if each.allowed)
+        if not allowing:
+            continue
+        allowed = tuple(each for each in dict.fromkeys(named) if decisions[each].allowed)
+        denied = [each for each in dict.fromkeys(named) if each not in allowed]
+        objects = None if decisions[None].allowed else allowed
+        if objects is not None:
+            prefixes = tuple(each[:-1] for each in objects if each.endswith("/%"))
+            denied = [each for each in denied if each.startswith(prefixes)]
+        found[action] = Right(action, objects, tuple(denied), tuple(allowing))
+    return found
+
+
+def is_named(acls: Mapping[str, Any], principal: str) -> bool:
+    """Return whether any rule names the principal."""
+    rules = (rule for action in Action for rule in acls.get(action, ()))
+    return any(principal in rule["principals"].get("values", ()) for rule in rules)
+
+
+def remove_rights(acls: dict[str, Any], principal: str, unwanted: Grants | None = None) -> None:
+    """Take the principal out of the rules that allow it `unwanted`, or by default anything.
+
+    In `unwanted`, None selects the rules for ANY object. Denying rules and the rights of other
+    principals do not change.
+    """
+    for action in Action if unwanted is None else unwanted:
+        key, kept = OBJECT_KEY[action], []
+        for rule in acls.get(action, ()):
+            names, entity = rule["principals"].get("values", ()), rule[key]
+            values = entity.get("values", [])
+            objects = values if unwanted is None else unwanted[action]
+            left = [each for each in values if each not in (objects or ())]
+            if entity.get("type") == "ANY":
+                is_selected = unwanted is None or objects is None
+            else:
+                is_selected = left != values
+            if principal not in names or not is_selected:
+                kept.append(rule)
+                continue
+            if others := [each for each in names if each != principal]:
+                kept.append({**rule, "principals": {"values": others}})
+            if left:
+                kept.append({"principals": {"values": [principal]}, key: {"values": left}})
+        if action in acls:
+            acls[action] = kept
+
+
+def rules_allowing(acls: Mapping[str, Any], principal: str, grants: Grants | None) -> list[str]:
+    """Return the rules through which the principal has any of `grants`, or of all rights."""
+    authorizer, rights = authorizer_of(acls), rights_of(acls, principal)
+    if grants is None:
+        return list(dict.fromkeys(rule for each in rights.values() for rule in each.rules))
+    decisions = []
+    for action, right in rights.items():
+        if action not in grants:
+            continue
+        objects = grants[action]
+        prefixes = tuple(each[:-1] for each in objects or () if each.endswith("/%"))
+        below = [each for each in right.objects or () if each.startswith(prefixes)]
+        for target in (None,) if objects is None else (*objects, *below):
+            decisions.append(authorizer.decide(principal, action, target))
+    return list(dict.fromkeys(each.rule for each in decisions if each.allowed))
+
+
+def _applies(rule: Mapping[str, Any], principal: str) -> bool:
+    entity = rule["principals"]
+    return entity.get("type", "SOME") != "SOME" or principal in entity.get("values", ())

@@ -1,0 +1,112 @@
+"""The master, role and user that a client uses when it is given none.
+
+They come from `defaults.json` in its identity directory. They are a convenience and grant nothing.
+"""
+
+from __future__ import annotations
+
+import getpass
+import json
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from mesos_py.base.ids import check_role
+from mesos_py.config import textfiles
+from mesos_py.errors import InvalidValue
+from mesos_py.formats import FORMAT_KEY, pop_format
+from mesos_py.security.documents import as_object, as_text, parse_document
+
+DEFAULTS_FILE: Final = "defaults.json"
+FORMAT: Final = 1
+IDENTITY_VARIABLE: Final = "MESOS_PY_IDENTITY"
+MASTER_VARIABLE: Final = "MESOS_PY_MASTER"
+LOCAL_MASTER: Final = "127.0.0.1:5060"
+
+
+class Defaults(NamedTuple):
+    """An identity's defaults. An empty string means that it has none."""
+
+    master: str = ""
+    role: str = ""
+    user: str = ""
+
+    @classmethod
+    def from_directory(cls, directory: Path) -> Defaults:
+        """Read the file of an identity directory, if it has one. Raises InvalidValue."""
+        path = directory.expanduser() / DEFAULTS_FILE
+        if not os.path.lexists(path):
+            return cls()
+        return parse_defaults(textfiles.read_text("identity", path), str(path))
+
+    @classmethod
+    def from_environment(cls, environ: Mapping[str, str] | None = None) -> Defaults:
+        """Read the file of the identity in MESOS_PY_IDENTITY. Raises InvalidValue."""
+        directory = (os.environ if environ is None else environ).get(IDENTITY_VARIABLE)
+        return cls.from_directory(Path(directory)) if directory else cls()
+
+    def as_dict(self) -> dict[str, str]:
+        """Return the values that are set."""
+        return {key: value for key, value in self._asdict().items() if value}
+
+    def encode(self) -> bytes:
+        """Return the content of the file."""
+        return (json.dumps({FORMAT_KEY: FORMAT, **self.as_dict()}, indent=2) + "\n").encode()
+
+
+def parse_defaults(text: str, source: str) -> Defaults:
+    """Parse the content of the file. Raises InvalidValue naming `source` and the key."""
+    content = parse_document("identity", text, source)
+    pop_format(source, content, FORMAT)
+    checks = {"master": check_master, "role": check_role, "user": check_user}
+    found = {}
+    for key, value in as_object(source, content, checks).items():
+        field = f"{source}: {key}"
+        if given := as_text(field, value).strip():
+            found[key] = checks[key](field, given)
+    return Defaults(**found)
+
+
+def check_master(field: str, text: str) -> str:
+    """Return a master location that may be handed to every client. Raises InvalidValue."""
+    from mesos_py.election.parse import parse_where
+    from mesos_py.election.zookeeper.url import is_zookeeper, parse_url
+
+    if is_zookeeper(text):
+        url = parse_url(text, field)
+        if url.credentials is not None:
+            reason = "must not contain the ZooKeeper password, which is only for the masters"
+            raise InvalidValue(field, str(url), reason)
+    elif "@" in text:
+        raise InvalidValue(field, "...@" + text.rpartition("@")[2], "must not contain credentials")
+    else:
+        parse_where(text, field)
+    return text.strip()
+
+
+def check_user(field: str, user: str) -> str:
+    """Return a Unix user name. Raises InvalidValue."""
+    if not user or not user.isprintable() or " " in user:
+        raise InvalidValue(field, user, "is not a valid user name")
+    return user
+
+
+def default_master(defaults: Defaults | None = None, fallback: str = LOCAL_MASTER) -> str:
+    """Return MESOS_PY_MASTER, or else the identity's master, or else `fallback`.
+
+    Without `defaults`, the identity is that of the environment. Raises InvalidValue.
+    """
+    if given := os.environ.get(MASTER_VARIABLE):
+        return textfiles.expand_file_uri(MASTER_VARIABLE, given)
+    return (defaults or Defaults.from_environment()).master or fallback
+
+
+def default_role() -> str:
+    """Return the role of the environment's identity, or else "*". Raises InvalidValue."""
+    return Defaults.from_environment().role or "*"
+
+
+def default_user() -> str:
+    """Return the user of the environment's identity, or else the current user."""
+    return Defaults.from_environment().user or getpass.getuser()

@@ -1,0 +1,1 @@
+"""The parts of the directory that `mesos-py security` manages."""
