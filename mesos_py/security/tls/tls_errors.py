@@ -32,7 +32,7 @@ _EXPLANATIONS: Final = [
             "its certificate has expired or was not issued by a trusted authority",
         ),
         (
-            r"alert.handshake.failure|no.shared.signature|no.suitable.signature",
+            r"alert.handshake.failure|no.(shared|common|suitable).signature",
             "a certificate is missing or has an unsupported key; gRPC needs RSA, P-256 or P-384",
         ),
         (r"wrong.version.number|record layer failure|http.request", "it does not use TLS"),

@@ -1,5 +1,6 @@
 """Identity defaults, CA rotation and outside CAs on a running cluster."""
 
+import asyncio
 import contextlib
 import datetime
 import shutil
@@ -10,8 +11,11 @@ import pytest
 from mesos_py import Identity, Unauthenticated
 from mesos_py.cli.main import run
 from mesos_py.operator import OperatorClient
+from mesos_py.scheduler.aio import SchedulerClient
+from mesos_py.security.defaults import Defaults
 from mesos_py.security.directory import ca
 from mesos_py.security.tls import certificates
+from mesos_py.v1.types_pb2 import FrameworkInfo
 from tests.kit import local, pki
 from tests.kit.cluster import Cluster
 from tests.kit.security import SecureCluster, request
@@ -81,13 +85,24 @@ def test_tenant_task_and_its_output_survive_a_ca_rotation(tmp_path):
             assert (job.wait(local.LIMIT_S), job.stdout.read()) == (0, "done\n")
 
 
+async def test_scheduler_takes_master_role_and_user_from_its_identity(tmp_path, monkeypatch):
+    monkeypatch.delenv("MESOS_PY_MASTER", raising=False)
+    with SecureCluster(tmp_path) as cluster:
+        cluster.authority.set_defaults("admin", Defaults(cluster.address, "eng", "nobody"))
+        client = SchedulerClient(FrameworkInfo(name="f"), identity=cluster.identity("admin"))
+        async with asyncio.timeout(local.LIMIT_S), client:
+            await anext(aiter(client))
+            info = cluster.operator.frameworks().frameworks[0].framework_info
+        assert (info.role, info.user) == ("eng", "nobody")
+
+
 def test_tenant_manages_reservations_and_volumes_only_in_its_role(tmp_path):
     with SecureCluster(tmp_path) as cluster:
         add_tenant(cluster, "--reserve")
         for command in (
             "reserve a disk:10 --role eng",
             "volume create a --id data --path data --role eng --disk 10",
-            "volume destroy data",
+            "volume destroy a data --yes",
             "unreserve a disk:10 --role eng",
         ):
             ended = cluster.cli(*command.split(), principal="ann")

@@ -256,6 +256,12 @@ def test_unusable_chain_is_refused_at_start_and_reload(make_guard, tmp_path, key
     assert (guard.stale_settings, guard.tls.current.chain[0]) == (1, MASTER.certificate)
 
 
+async def test_client_key_that_grpcio_rejects_is_explained(make_guard, client):
+    own = pki.issue("alice", ROOT, key=ec.generate_private_key(ec.SECP521R1()))
+    async with over_grpcio(make_guard([ROOT])) as ask:
+        assert "gRPC needs RSA, P-256 or P-384" in await ask(client(own))
+
+
 def test_https_only_server_may_use_p521(make_guard):
     own = pki.issue("tracker", ROOT, key=ec.generate_private_key(ec.SECP521R1()))
     assert make_guard([ROOT], [own], flags=SecurityFlags).tls.current.chain == [own.certificate]
