@@ -50,6 +50,7 @@ from agent.isolation import base as isolation
 from agent.isolation.runner import IsolatorRunner
 from agent.resources import offered, parse_attributes, parse_domain, warn_of_ephemeral_ports
 from agent.sandboxes.manager import SandboxManager
+from agent.sandboxes.privacy import hide_ids
 from agent.usage.collector import UsageCollector
 from agent.usage.network import NetworkSampler, check_interface
 from agent.usage.totals import report_totals
@@ -65,11 +66,14 @@ from mesos_py.config import mesos_compat
 from mesos_py.election import Backoff, Detector, parse_master
 from mesos_py.errors import InternalError, InvalidValue, MesosPyError, Refused
 from mesos_py.resources import Resources
+from mesos_py.security.grpc_calls import LoginFirst
 from mesos_py.security.guard import Realm
+from mesos_py.security.policy.keeper import PolicyKeeper
 from mesos_py.security.tokens import new_token
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.transport import rpc
+from mesos_py.transport.health import Health
 from mesos_py.v1 import agent_pb2, agent_pb2_grpc
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.version import VERSION
@@ -143,13 +147,19 @@ class AgentDaemon:
             self._checkpoint = checkpoint
             stack.callback(self._close_checkpoint)
             warn_of_ephemeral_ports(self._resources)
+            if flags.isolate_users:
+                await asyncio.to_thread(hide_ids, str(self.work_dir))
+            self._policy = PolicyKeeper(self._guard, self.work_dir)
             self._guard.start()
             self._set_up_logins()
             hostname, tls = flags.hostname or socket.gethostname(), self._guard.tls
             if tls is not None and tls.choose_host(advertised_ip, hostname) != advertised_ip:
                 advertised_ip = None
-            server = rpc.new_server()
+            server = rpc.new_server(LoginFirst(self._logins.identify))
             stack.push_async_callback(server.stop, 0.2)
+            health = Health(agent_pb2.DESCRIPTOR.services_by_name["AgentFiles"])
+            health.add_to(server, self._guard)
+            stack.callback(health.stop)
             self.port = rpc.bind(server, flags.ip, flags.port, tls)
             info = pb.AgentInfo(
                 hostname=hostname,
@@ -251,6 +261,7 @@ class AgentDaemon:
             os.urandom(8).hex(),
             identity=self._identity,
             access_token=self._logins.master_token,
+            policy=self._policy,
         )
         self._docker = containerizers.docker_launcher(
             dataclasses.asdict(flags), settings, shell, fetcher, metrics

@@ -38,8 +38,10 @@ from mesos_py.election.zookeeper.security import with_identity
 from mesos_py.election.zookeeper.url import ZooKeeperUrl, parse_url
 from mesos_py.errors import InvalidValue
 from mesos_py.http.server import Limits
+from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard
 from mesos_py.security.metrics import security_families
+from mesos_py.security.policy.keeper import PolicyKeeper
 from mesos_py.security.reloading import Reloadable, json_setting
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import rendered
@@ -79,6 +81,8 @@ class MasterDaemon:
         self.http: MasterHttpServer | None = None
         self._zk: ZooKeeperUrl | None = None
         self._guard = Guard()
+        self._policy = PolicyKeeper(self._guard)
+        self._reset_policy = flags.reset_policy
         self._rate_limits: Reloadable[RateLimits] | None = None
         # Set if peers must connect by host name, because the certificate does not list the IP.
         self._grpc_host: str | None = None
@@ -120,9 +124,10 @@ class MasterDaemon:
                 self._leader_state,
                 OperatorRouter(self._leader_state, advertised, stats.local, self._guard),
             )
-            http.add_operator_routes(advertised, lambda: self._render_metrics(stats))
+            http.add_operator_routes(advertised, lambda caller: self._render_metrics(stats, caller))
             await self._serve_metrics(stack, stats)
             stack.push_async_callback(server.server.stop, rpc.LINK_TIMEOUTS.grace_s)
+            stack.callback(server.health.stop)
             # Runs before the server stops, so that relayed calls end within its grace period.
             stack.push_async_callback(self._channels.close)
             await server.server.start()
@@ -166,6 +171,9 @@ class MasterDaemon:
         flags = self.flags
         guard = self._guard = make_guard(flags)
         stack.callback(guard.close)
+        self._policy = PolicyKeeper(guard, flags.work_dir)
+        if flags.reset_policy and not self._policy.enabled:
+            raise InvalidValue("--reset-policy", "true", "requires --security-dir or --acls")
         self._channels = AgentChannels(guard.identity)
         if self._zk is not None:
             self._zk = with_identity(self._zk, guard.identity)
@@ -179,7 +187,12 @@ class MasterDaemon:
             if flags.hostname is None and not covers(self._hostname) and covers(ip):
                 # HTTP clients are redirected to the host name.
                 self._hostname = ip
+        guard.on_acls_changed(self._acls_changed)
         guard.start()
+
+    def _acls_changed(self) -> None:
+        if self._leadership is not None and self._leadership.term is not None:
+            self._leadership.term.acls_changed()
 
     async def _begin(self, stack: contextlib.AsyncExitStack, leadership: Leadership) -> None:
         """Join the election. A standalone master also waits until it leads."""
@@ -196,6 +209,13 @@ class MasterDaemon:
             self.http.console.find_masters = find_masters
             following = asyncio.create_task(self._track_leader(detector))
             stack.callback(following.cancel)
+            if self._policy.enabled:
+                from master.standby_policy import follow
+
+                timeout_s = self.flags.zk_session_timeout_s
+                reading = asyncio.create_task(follow(self._zk, timeout_s, self._policy, leadership))
+                stack.push_async_callback(asyncio.wait, [reading])
+                stack.callback(reading.cancel)
         running = self._running = asyncio.create_task(leadership.run())
 
         async def stop() -> None:
@@ -252,7 +272,7 @@ class MasterDaemon:
 
     def _make_term(self, context: TermContext) -> Term:
         durable = self._zk is not None or self.flags.work_dir is not None
-        return Term(
+        term = Term(
             self.flags,
             context,
             self._channels,
@@ -262,6 +282,9 @@ class MasterDaemon:
             guard=self._guard,
             rate_limits=self._rate_limits,
         )
+        term.operator.security_policy.start(self._policy, reset=self._reset_policy)
+        self._reset_policy = False
+        return term
 
     # --- HTTP, metrics and shutdown --------------------------------------------------------------
 
@@ -286,7 +309,7 @@ class MasterDaemon:
             silence_s=flags.http_silence_timeout_s,
         )
         drivers = v0.DriverApi(self._leader_state, self._guard, settings)
-        server.server.receive_messages(drivers.handle)
+        server.server.receive_messages(drivers.handle, drivers.is_trusted)
         stack.push_async_callback(drivers.close)
         self.http = server
         self.http_port = await server.server.start(flags.ip, flags.http_port)
@@ -301,17 +324,16 @@ class MasterDaemon:
             return
         from mesos_py.telemetry.prometheus import MetricsServer
 
-        async def render() -> bytes:
-            return self._render_metrics(stats)
-
-        server = MetricsServer(render, self._guard)
+        server = MetricsServer.per_caller(
+            lambda caller: self._render_metrics(stats, caller), self._guard
+        )
         await server.start(self.flags.ip, self.flags.metrics_port)
         stack.push_async_callback(server.close)
 
-    def _render_metrics(self, stats: MasterMetrics) -> bytes:
+    def _render_metrics(self, stats: MasterMetrics, caller: Caller) -> bytes:
         """Render all metrics in the Prometheus text format."""
         http = http_families(self.http.server) if self.http is not None else []
-        return rendered([*stats.families(), *http, *security_families(PREFIX, self._guard)])
+        return rendered([*stats.families(caller), *http, *security_families(PREFIX, self._guard)])
 
     async def run_until(self, ended: asyncio.Event) -> None:
         """Run until `ended` is set, propagating any fatal error."""

@@ -8,25 +8,29 @@ from __future__ import annotations
 
 import asyncio
 import ssl
+import sys
 import time
+import weakref
 from collections.abc import Callable, Collection, Mapping
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from mesos_py.base.address import readable_peer
 from mesos_py.errors import InvalidValue, Unauthenticated
 from mesos_py.security.audit import AuditLog
-from mesos_py.security.authenticator import Authenticator
+from mesos_py.security.authenticator import Authenticator, PeerCertificate
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.caller import Caller, Policy
 from mesos_py.security.flags import DaemonSecurityFlags, SecurityFlags
 from mesos_py.security.identity import Identity
+from mesos_py.security.policy.contents import PolicyText, Rules
 from mesos_py.security.reloading import Reloadable, is_world_readable, json_setting
 from mesos_py.security.sessions import Authorize, Disconnect, Sessions
 from mesos_py.security.tls.contexts import read_pem
+from mesos_py.security.tls.revocation import Revocations, parse_revocations
 from mesos_py.security.tls.server import ServerTls
-from mesos_py.security.tokens import digest_of, parse_tokens
+from mesos_py.security.tokens import TokenEntry, digest_of, parse_tokens
 from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:
@@ -34,11 +38,14 @@ if TYPE_CHECKING:
 
 log = logs.get("security")
 
+T = TypeVar("T")
+
 RELOAD_S: Final = 1.0
 # How often open sessions are checked for expired credentials.
 _EXPIRY_CHECK_S: Final = 30.0
 _LOG_INTERVAL_S: Final = 1.0
 _WARN_BEFORE_EXPIRY_S: Final = 30 * 86400.0
+_CHAINS: Final[weakref.WeakKeyDictionary[ssl.SSLObject, bytes]] = weakref.WeakKeyDictionary()
 
 
 class Realm(Enum):
@@ -97,28 +104,39 @@ class Guard:
         flags = flags or SecurityFlags()
         self.realms = frozenset(realms)
         self.name = name
+        self.browser_hosts = flags.browser_hosts()
         self.tls = ServerTls.from_flags(flags)
-        self._acls = flags.acls and json_setting("acls", flags.acls, parse_acls)
+        self._acls = flags.acls and json_setting("acls", flags.acls, _with_text(parse_acls))
         self._secrets = _load_credentials(credentials_flag, credentials)
-        self._tokens = flags.tokens and json_setting("tokens", str(flags.tokens), parse_tokens)
-        self._revoked = _load_revoked(flags.tls_crl_file)
+        self._tokens = flags.tokens and json_setting(
+            "tokens", str(flags.tokens), _with_text(parse_tokens)
+        )
+        self._revoked = self._load_revocations(flags)
+        # Certificates come first, because they verify the revocation lists.
         sources = (
+            self.tls and self.tls.source,
             self._acls,
             self._secrets,
             self._tokens,
             self._revoked,
-            self.tls and self.tls.source,
         )
         self._sources: list[Reloadable[Any]] = [each for each in sources if each]
         self._require_login_method(credentials_flag)
         self._audit = AuditLog(flags.audit_log) if flags.audit_log is not None else None
         self.policy = Policy(audit=self._audit.write if self._audit is not None else None)
+        # The cluster's policy, which replaces the ACL and token files, and its version.
+        self._applied: Rules | None = None
+        self.policy_version = 0
+        # Why a policy or an edit of the policy files is not in effect.
+        self._policy_problem = ""
         self._authenticator = Authenticator()
         self._apply()
         self._sessions = Sessions()
         self._listeners: list[Callable[[], object]] = []
+        self._reload_listeners: list[Callable[[], object]] = []
         self._timer: asyncio.TimerHandle | None = None
         self._expiry_check_s = self._expiry_warning_s = self._quiet_until_s = 0.0
+        self._overdue: list[str] = []
         self.failed_logins = 0
 
     # --- Life cycle ------------------------------------------------------------------------------
@@ -141,7 +159,19 @@ class Guard:
 
     def reload(self) -> None:
         """Load the files that have changed, and end the sessions that they invalidate."""
+        error = self.reload_error
         changed = [each.name for each in self._sources if each.refresh()]
+        self._take_effect(changed)
+        if changed or error != self.reload_error:
+            for listener in self._reload_listeners:
+                listener()
+
+    def enforce(self, rules: Rules | None, version: int) -> None:
+        """Enforce a version of the cluster's policy, or with None, the files again."""
+        self._applied, self.policy_version = rules, version
+        self._take_effect([f"policy version {version}"])
+
+    def _take_effect(self, changed: list[str]) -> None:
         now_s, authorizer = time.time(), self.policy.authorizer
         if changed:
             self._apply()
@@ -150,6 +180,7 @@ class Guard:
             self._expiry_check_s = now_s + _EXPIRY_CHECK_S
             self._end_invalid_sessions(now_s)
             self._warn_of_expiry(now_s)
+            self._warn_of_overdue_lists(now_s)
         if self.policy.authorizer is not authorizer:
             self._sessions.end_forbidden()
             for listener in self._listeners:
@@ -160,14 +191,90 @@ class Guard:
         self.reload()
 
     def _apply(self) -> None:
-        if self._acls:
-            self.policy.authorizer = self._acls.value
+        rules = self._applied or Rules(
+            self._acls.value[1] if self._acls else self.policy.authorizer,
+            self._tokens.value[1] if self._tokens else {},
+            Revocations(),
+        )
+        self.policy.authorizer = rules.authorizer
+        self._revocations = self._with_own_lists(rules.revocations)
+        self._authenticator = self._make_authenticator(rules.tokens, self._revocations)
+
+    def _with_own_lists(self, revocations: Revocations) -> Revocations:
+        own = self._revoked.value.lists if self._revoked else ()
+        return Revocations((*own, *revocations.lists))
+
+    def _make_authenticator(
+        self, tokens: Mapping[bytes, TokenEntry], revocations: Revocations
+    ) -> Authenticator:
         secrets = self._secrets.value if self._secrets else {}
-        self._authenticator = Authenticator(
+        return Authenticator(
             {name: digest_of(secret) for name, secret in secrets.items()},
-            self._tokens.value if self._tokens else {},
-            self._revoked.value if self._revoked else frozenset(),
-            secrets,
+            tokens,
+            keys=secrets,
+            revocations=revocations.entries,
+            authorities=self.tls.current.trust.keys if self.tls else frozenset(),
+        )
+
+    @property
+    def revocations(self) -> Revocations:
+        """The revocation lists in force."""
+        return self._revocations
+
+    @property
+    def policy_files(self) -> PolicyText:
+        """The contents of this server's policy files, as last loaded."""
+        lists = self._revoked.value.lists if self._revoked else ()
+        return PolicyText.of(
+            self._acls.value[0] if self._acls else "",
+            self._tokens.value[0] if self._tokens else "",
+            b"".join(each.pem for each in lists).decode(),
+        )
+
+    @property
+    def authority_names(self) -> set[str]:
+        """The subjects of the trusted certificate authorities."""
+        authorities = self.tls.current.trust.authorities if self.tls is not None else ()
+        return {each.subject.rfc4514_string() for each in authorities}
+
+    def why_invalid_under(self, rules: Rules, caller: Caller) -> str | None:
+        """Return why a login would no longer hold under another policy, or None."""
+        revocations = self._with_own_lists(rules.revocations)
+        authenticator = self._make_authenticator(rules.tokens, revocations)
+        return authenticator.why_invalid(caller.login, time.time())
+
+    def on_reload(self, listener: Callable[[], object]) -> None:
+        """Call `listener` after each attempt to load a changed file."""
+        self._reload_listeners.append(listener)
+
+    @property
+    def reload_error(self) -> str:
+        """The reason why a changed file could not be loaded, or ""."""
+        return next((each.error for each in self._sources if each.error), "")
+
+    def report_policy_problem(self, problem: str) -> None:
+        """Log and count a policy that is not in effect. An empty string clears it."""
+        if problem and problem != self._policy_problem:
+            log.error("the security policy needs attention", why=problem)
+        self._policy_problem = problem
+
+    def parse_revocations(self, field: str, source: str, pem: bytes) -> Revocations:
+        """Parse PEM lists, and verify those of the authorities that this server knows.
+
+        Raises InvalidValue.
+        """
+        tls = self.tls.current if self.tls is not None else None
+        known = (*tls.trust.authorities, *tls.chain[1:]) if tls is not None else ()
+        return parse_revocations(field, source, pem, known)
+
+    def _load_revocations(self, flags: SecurityFlags) -> Reloadable[Revocations] | None:
+        field, path = "tls-crl-file", flags.tls_crl_file
+        if path is None:
+            return None
+        # The lists are verified again when the authorities change.
+        files = (path, flags.tls_ca_file)
+        return Reloadable(
+            field, files, lambda: self.parse_revocations(field, str(path), read_pem(field, path))
         )
 
     def _require_login_method(self, credentials_flag: str) -> None:
@@ -187,10 +294,17 @@ class Guard:
             self._expiry_warning_s = now_s + 86400
             log.warning("the TLS certificate expires soon", days_left=round(left_s / 86400, 1))
 
+    def _warn_of_overdue_lists(self, now_s: float) -> None:
+        overdue = self.revocations.overdue(now_s)
+        if overdue and overdue != self._overdue:
+            log.warning("a revocation list is past its next update", issuers=overdue)
+        self._overdue = overdue
+
     @property
     def stale_settings(self) -> int:
-        """The number of settings whose files changed but could not be loaded."""
-        return sum(each.error is not None for each in self._sources)
+        """The number of settings that could not be reloaded, plus overdue revocation lists."""
+        failed = sum(each.error is not None for each in self._sources)
+        return failed + bool(self._policy_problem) + len(self.revocations.overdue(time.time()))
 
     @property
     def lost_records(self) -> int:
@@ -209,14 +323,11 @@ class Guard:
     ) -> Caller:
         """Identify a peer from its Authorization header and verified certificate.
 
+        `certificate` is a PEM chain, or a single certificate in DER form.
         Raises Unauthenticated if `realm` requires a login and there is no valid one.
         """
-        parsed = None
-        if certificate:
-            from mesos_py.security.tls.certificates import parse_peer
-
-            parsed = parse_peer(certificate)
         try:
+            parsed = self._read_certificate(certificate) if certificate else None
             login = self._authenticator.login(
                 header, parsed, required=realm in self.realms, now_s=time.time()
             )
@@ -225,6 +336,13 @@ class Guard:
             raise
         return Caller(self.policy, login, peer)
 
+    def _read_certificate(self, encoded: bytes) -> PeerCertificate:
+        if self.tls is not None:
+            return self.tls.current.trust.peer(encoded)
+        from mesos_py.security.tls.certificates import parse_peer
+
+        return parse_peer(encoded)
+
     def grpc_caller(
         self, realm: Realm | None, context: grpc.aio.ServicerContext[Any, Any]
     ) -> Caller:
@@ -232,7 +350,8 @@ class Guard:
         certificate = None
         if self.tls is not None:
             properties: Mapping[str, Any] = context.auth_context()
-            certificate = next(iter(properties.get("x509_pem_cert", ())), None)
+            if own := properties.get("x509_pem_cert"):
+                certificate = b"".join((*own, *properties.get("x509_pem_cert_chain", ())))
         return self.caller(
             realm, grpc_authorization(context), certificate, readable_peer(context.peer())
         )
@@ -303,6 +422,32 @@ def peer_certificate(transport: asyncio.BaseTransport | None) -> bytes | None:
     return None if connection is None else connection.getpeercert(binary_form=True)
 
 
+def peer_chain(transport: asyncio.BaseTransport | None) -> bytes | None:
+    """Return the verified client certificate and those sent with it in PEM form, if any."""
+    connection = transport.get_extra_info("ssl_object") if transport is not None else None
+    if connection is None:
+        return None
+    if (chain := _CHAINS.get(connection)) is None:
+        chain = _CHAINS[connection] = _read_chain(connection).encode()
+    return chain or None
+
+
+def _read_chain(connection: ssl.SSLObject) -> str:
+    if (own := connection.getpeercert(binary_form=True)) is None:
+        return ""
+    # The verified chain is not available in a resumed session.
+    if sys.version_info >= (3, 13):
+        blocks = map(ssl.DER_cert_to_PEM_cert, connection.get_unverified_chain())
+    else:
+        sent = connection._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
+        blocks = (each.public_bytes() for each in sent or ())
+    return "".join(blocks) or ssl.DER_cert_to_PEM_cert(own)
+
+
+def _with_text(parse: Callable[[str, str], T]) -> Callable[[str, str], tuple[str, T]]:
+    return lambda text, source: (text, parse(text, source))
+
+
 def _load_credentials(flag: str, given: Path | str | None) -> Reloadable[dict[str, str]] | None:
     if given is None:
         return None
@@ -312,12 +457,3 @@ def _load_credentials(flag: str, given: Path | str | None) -> Reloadable[dict[st
         log.warning("the credentials file is readable by all users", path=str(given))
 
     return json_setting(flag, str(given), lambda text, _: parse_secrets(text, flag))
-
-
-def _load_revoked(path: Path | None) -> Reloadable[frozenset[int]] | None:
-    if path is None:
-        return None
-    from mesos_py.security.tls.certificates import parse_revoked
-
-    field = "tls-crl-file"
-    return Reloadable(field, [path], lambda: parse_revoked(field, str(path), read_pem(field, path)))

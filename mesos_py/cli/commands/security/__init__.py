@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from mesos_py.cli.commands.security.applying import apply, status
 from mesos_py.cli.commands.security.credentials import list_issued, revoke
 from mesos_py.cli.commands.security.issuing import init, issue
 from mesos_py.cli.commands.security.permissions import check, remove_rights, show_rights
@@ -13,13 +14,16 @@ from mesos_py.cli.summaries import SUMMARIES
 
 @click.group(
     short_help=SUMMARIES["security"],
-    commands=[init, issue, revoke, list_issued, check, show_rights, remove_rights, rotate_ca],
+    commands=[
+        *(init, issue, revoke, list_issued, rotate_ca),
+        *(check, show_rights, remove_rights, apply, status),
+    ],
 )
 def command() -> None:
     """Manage a cluster's certificates, tokens and access policy.
 
-    These commands only change the directory DIR. Daemons reload their copy of DIR/policy and their
-    certificates within a second.
+    Most commands only change the directory DIR. `apply`, or their option --apply, sends its policy
+    to the cluster. Daemons reload their own files within a second.
     """
 
 

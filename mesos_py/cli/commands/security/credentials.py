@@ -10,6 +10,7 @@ import click
 
 from mesos_py.cli import output
 from mesos_py.cli.commands.security import directory as reports
+from mesos_py.cli.commands.security.applying import with_apply
 from mesos_py.cli.commands.security.directory import directory_argument, open_authority
 from mesos_py.cli.options import json_option
 from mesos_py.cli.output import Column
@@ -29,6 +30,7 @@ _COLUMNS: Final = [
 @directory_argument
 @click.argument("name")
 @click.option("--id", "only", help="Revoke only this credential; see `security list`.")
+@with_apply
 def revoke(directory: Path, name: str, only: str | None) -> None:
     """Revoke the certificates and tokens of the principal NAME.
 

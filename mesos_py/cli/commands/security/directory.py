@@ -11,6 +11,9 @@ import click
 if TYPE_CHECKING:
     from mesos_py.security.authority import Authority
 
+# The key in the click context that is true if the command was given --apply.
+APPLIES: Final = "mesos_py.security.applies"
+
 directory_argument: Final = click.argument(
     "directory", metavar="DIR", type=click.Path(file_okay=False, path_type=Path)
 )
@@ -25,7 +28,9 @@ def open_authority(directory: Path) -> Authority:
 
 def policy_changed(authority: Authority) -> None:
     """End a command that changed DIR/policy."""
-    click.echo(f"The policy changed: copy {authority.policy} to the daemons on other hosts.")
+    if not click.get_current_context().meta.get(APPLIES):
+        apply = f"mesos-py security apply {quoted(authority.directory)}"
+        click.echo(f"The policy changed. Send it to a running cluster with: {apply}")
 
 
 def warn_of_lockout(authority: Authority) -> None:

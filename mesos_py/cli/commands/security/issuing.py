@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 import click
 
 from mesos_py.cli.commands.security import directory as reports
+from mesos_py.cli.commands.security.applying import with_apply
 from mesos_py.cli.commands.security.directory import (
     directory_argument,
     open_authority,
@@ -110,6 +111,7 @@ def init(
     help="Change the masters' address in this and later identities.  [default: as before]",
 )
 @_days
+@with_apply
 def issue(
     directory: Path,
     kind: str,

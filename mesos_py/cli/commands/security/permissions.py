@@ -10,6 +10,7 @@ import click
 
 from mesos_py.cli import output
 from mesos_py.cli.commands.security import directory as reports
+from mesos_py.cli.commands.security.applying import with_apply
 from mesos_py.cli.commands.security.directory import directory_argument, open_authority
 from mesos_py.cli.commands.security.selection import Selection, summary, update_defaults
 from mesos_py.cli.exit_codes import Exit
@@ -74,6 +75,7 @@ def show_rights(directory: Path, name: str, as_json: bool) -> None:
 )
 @click.option("--metrics", is_flag=True, help="Reading metrics and the usage of all containers.")
 @click.option("--admin", is_flag=True, help="Rights for all objects.")
+@with_apply
 def remove_rights(
     directory: Path, name: str, *, users: tuple[str, ...], roles: tuple[str, ...], **switches: bool
 ) -> None:

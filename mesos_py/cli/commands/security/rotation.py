@@ -8,6 +8,7 @@ from typing import Final
 import click
 
 from mesos_py.cli.commands.security import directory as reports
+from mesos_py.cli.commands.security.applying import with_apply
 from mesos_py.cli.commands.security.directory import directory_argument, open_authority, quoted
 
 # The result of each stage, and what the operator does next.
@@ -30,6 +31,7 @@ _STAGES: Final = {
 @click.command("rotate-ca", short_help="Replace the CA in three stages.")
 @directory_argument
 @click.argument("stage", required=False, type=click.Choice(list(_STAGES)))
+@with_apply
 def rotate_ca(directory: Path, stage: str | None) -> None:
     """Run the next stage of replacing the certificate authority, or complete an interrupted one.
 

@@ -14,6 +14,7 @@ from agent.checks.command import CommandProbes
 from agent.checks.groups import MAX_LOOKUPS, GroupProbes
 from agent.containers.os_level.users import User
 from agent.core.state.check_state import Outcome
+from agent.core.state.records import Framework
 from agent.isolation.base import AgentFacts, Isolator, Preparation
 from agent.isolation.runner import IsolatorRunner
 from mesos_py.builders.tasks import health_command
@@ -227,7 +228,8 @@ async def test_lookups_leave_threads_to_others(scene, slow):
 
 async def test_nothing_is_run_as_the_agents_user_for_want_of_another(scene):
     scene.run()
-    scene.world.core.state.frameworks.clear()
+    for executor in scene.world.core.state.executors.values():
+        executor.framework = Framework(pb.FrameworkInfo(), owner_known=False)
     scene.probe()
     async with asyncio.timeout(WITHIN_S):
         await scene.told.wait()

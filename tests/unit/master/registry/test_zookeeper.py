@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 
 import pytest
 
-from master.core.state.registry import OWNERS, PLAN
+from master.core.state.registry import OWNERS, PLAN, SECURITY_POLICY
 from master.registry import buckets
 from mesos_py.election.zookeeper.steps import Create, Delete, Put
 from mesos_py.errors import (
@@ -352,3 +352,16 @@ async def test_a_node_that_is_none_of_ours_is_noticed(world):
 
 def test_a_transaction_is_far_below_what_servers_take():
     assert buckets.MAX_TRANSACTION < 0.8 * 1_048_575
+
+
+async def test_a_standby_reads_a_record_without_fencing_the_leader(world):
+    leader, standby = OnFake(world), OnFake(world)
+    assert await standby.peek(SECURITY_POLICY) is None
+    await leader.claim()
+    await leader.write([{SECURITY_POLICY: b"1"}])
+    assert [await standby.peek(SECURITY_POLICY) for _ in range(2)] == [b"1", None]
+    # These split the bucket, so that the record moves.
+    rng = random.Random(1)
+    await leader.write([{f"agent/{n}": rng.randbytes(100_000)} for n in range(12)])
+    await leader.write([{SECURITY_POLICY: b"2"}])
+    assert await standby.peek(SECURITY_POLICY) == b"2"
