@@ -67,6 +67,8 @@ class Oracle:
         grants.add_grants(acls, ADMIN, grants.ADMIN)
         grants.add_grants(acls, "node", grants.AGENT)
         for name in TENANTS:
+            # A user stays reserved while its tenant has lost it. Otherwise the other could name it.
+            grants.add_grants(acls, "auditor", {Action.VIEW_FRAMEWORKS: USERS[name]})
             wanted = grants.user_grants(name, sorted(self.roles[name]), sorted(self.users[name]))
             grants.add_grants(acls, name, wanted)
         return json.dumps(acls)

@@ -64,10 +64,12 @@ def authorize_takeover(c: Cluster, caller: Caller, info: pb.FrameworkInfo) -> bo
 
 
 def authorize_user(caller: Caller, info: pb.FrameworkInfo) -> None:
-    """Reject a new framework that would appear in the listings of a user foreign to the caller."""
-    user = effective_user(info.user)
-    # A framework that only sets users per task need not be able to run as its own.
-    if not caller.may(Action.VIEW_FRAMEWORKS, user):
+    """Reject a new framework that would appear in another tenant's listings.
+
+    Other users are accepted, because a framework that sets each task's user never runs as its own.
+    """
+    user, view = effective_user(info.user), Action.VIEW_FRAMEWORKS
+    if not caller.may(view, user) and caller.policy.authorizer.grants_object(view, user):
         caller.require(Action.RUN_TASKS, user)
 
 

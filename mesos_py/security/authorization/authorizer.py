@@ -81,6 +81,11 @@ class Authorizer:
             found = self._unrestricted[key] = self._evaluate_all(principal, action)
         return found
 
+    def grants_object(self, action: Action, target: str) -> bool:
+        """Return whether a rule allows `action` on `target` by name, to any principal."""
+        rules = self._rules.get(action, ())
+        return any(rule.allows and target in (rule.objects.values or ()) for rule in rules)
+
     def is_administrator(self, principal: str) -> bool:
         """Return whether `principal` is allowed everything, or granted everything by name.
 

@@ -16,7 +16,6 @@ from agent.core.state.agent_state import AgentState
 from master.core import security_policy
 from master.core.agents import ownership
 from master.core.state import owners
-from master.core.validation import permissions
 from mesos_py.errors import Forbidden, NotFound
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
@@ -232,7 +231,6 @@ def let_subscriptions_replace_the_user(monkeypatch):
 
     monkeypatch.setattr(AgentState, "framework", framework)
     monkeypatch.setattr(owners.Owners, "user_of", lambda *_: None)
-    monkeypatch.setattr(permissions, "authorize_user", lambda *_: None)
     # The framework's visibility would otherwise show the fault before a process does.
     monkeypatch.setattr("tests.kit.tenants.require_own", lambda *_: None)
 

@@ -37,9 +37,9 @@ def withdraw(world, action):
 
 def test_a_tenant_cannot_subscribe_as_another_tenants_user(world):
     assert "run_tasks on 'nobody'" in subscribe(world, "bob", "nobody").error
-    assert "run_tasks on 'root'" in subscribe(world, "bob", "").error
-    world.grant("bob", {Action.VIEW_FRAMEWORKS: ["root"]})
     assert subscribe(world, "bob", "root").error == ""
+    world.grant("bob", {Action.VIEW_FRAMEWORKS: ["nobody"]})
+    assert subscribe(world, "bob", "nobody").error == ""
 
 
 def test_the_first_user_survives_a_failover(world):
@@ -57,7 +57,7 @@ def test_only_its_owner_can_reuse_the_id_of_a_removed_framework(world):
     assert (
         "another principal owns this ID" in subscribe(leader, "bob", "daemon", first.info.id).error
     )
-    assert "run_tasks on 'root'" in subscribe(leader, "ann", "root", first.info.id).error
+    assert "run_tasks on 'daemon'" in subscribe(leader, "ann", "daemon", first.info.id).error
     assert subscribe(leader, "ann", "nobody", first.info.id).error == ""
 
 
