@@ -25,6 +25,7 @@ from frameworks.runtime.elastic_workers import ElasticWorkers, WorkerCommand, re
 from frameworks.runtime.task_secrets import is_secure
 from mesos_py.builders.tasks import command_info
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.security.defaults import default_master
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
 
@@ -78,7 +79,7 @@ class MesosCluster(SpecCluster):
         *,
         n_workers: int = 0,
         name: str | None = None,
-        role: str = "*",
+        role: str | None = None,
         user: str | None = None,
         python: str | None = None,
         env: Mapping[str, str] | None = None,
@@ -95,12 +96,12 @@ class MesosCluster(SpecCluster):
         """Start the scheduler and subscribe to the master.
 
         Args:
-            master: Master address. Defaults to MESOS_PY_MASTER, or else 127.0.0.1:5060.
+            master: Master address. Defaults to MESOS_PY_MASTER, the identity's, or 127.0.0.1:5060.
             cpus: CPUs per worker. A worker has one thread per whole CPU, and at least one.
             mem: Memory per worker, in MB or as a size such as "4GiB".
             n_workers: Initial number of workers.
             name: Name of the cluster and its framework.
-            role: Role to request resources for.
+            role: Role to request resources for. Defaults to the identity's, or else `*`.
             user: Unix user of the workers. Defaults to the current user.
             python: Interpreter on the agents. Defaults to the path of this one.
             env: Environment variables of the workers.
@@ -137,11 +138,11 @@ class MesosCluster(SpecCluster):
         self._host = host
         self._failure: MesosPyError | None = None
         self._pool = ElasticWorkers(
-            resolve_master(master),
+            resolve_master(master or default_master(identity.defaults)),
             identity,
             engine="dask",
             name=name or "dask",
-            role=role,
+            role=(identity.defaults.role or "*") if role is None else role,
             user=user or "",
             size=self._size,
             command=self._command,

@@ -46,6 +46,7 @@ from frameworks.mapreduce.data import files
 from frameworks.mapreduce.model.job import JobSpec, Program
 from frameworks.mapreduce.model.work import Counters, Failure
 from mesos_py.errors import InvalidValue, MesosPyError, Unavailable
+from mesos_py.security.defaults import default_role
 from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce")
@@ -246,7 +247,7 @@ def run(
         JobFailed: The job failed or was killed.
         TimeoutError: The timeout expired.
     """
-    target = Target(master=master, local=local, tracker=tracker, state=state)
+    target = Target(master=master, local=local, tracker=tracker, state=state, role=default_role())
     with _submit(asked, target) as job:
         try:
             return job.wait(timeout_s)
@@ -276,7 +277,7 @@ def submit(
 
     Takes the same arguments as `run`, except `timeout_s`. The caller must close the handle.
     """
-    target = Target(master=master, local=local, tracker=tracker, state=state)
+    target = Target(master=master, local=local, tracker=tracker, state=state, role=default_role())
     return _submit(asked, target)
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from mesos_py.cli.options import DURATION, MEGABYTES, master_option, naming_the_default
+from mesos_py.cli.options import DURATION, MEGABYTES, master_option, naming_the_default, role_option
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue
 
@@ -68,8 +68,8 @@ def command() -> None:
     help="Collect offers for all ranks, or claim them in the shared cell state at once.",
 )
 @click.option("--image", help="Docker image to run the ranks in. It must include MPI.")
-@click.option("--role", default="*", show_default=True, help="Role to run under.")
-@click.option("--user", help="User to run as on the agents.  [default: the current user]")
+@role_option
+@click.option("--user", help="User to run as on the agents.  [default: the identity's, or yours]")
 @click.option(
     "--beyond-guarantee",
     "beyond",

@@ -19,6 +19,7 @@ from mesos_py.cli.options import MASTER_VARIABLE
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.types import parse_megabytes
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.security.defaults import Defaults
 from mesos_py.version import VERSION
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -36,7 +37,12 @@ _PROPERTY_OPTIONS: Final = (
     ),
     ("--executor-memory", "spark.executor.memory", "SIZE", "Memory per executor.  [default: 1g]"),
     ("--total-executor-cores", "spark.cores.max", "N", "Maximum CPUs across all executors."),
-    ("--role", "spark.mesos.role", "ROLE", "Role to request resources for.  [default: *]"),
+    (
+        "--role",
+        "spark.mesos.role",
+        "ROLE",
+        "Role to request resources for.  [default: the identity's, or *]",
+    ),
     ("--image", "spark.mesos.executor.docker.image", "IMAGE", "Docker image for executors."),
     (
         "--python",
@@ -89,7 +95,7 @@ def _options(function: F) -> F:
             metavar="local[N]|HOST:PORT[,...]|zk://...",
             envvar=MASTER_VARIABLE,
             help="Where to run: on this machine in N processes, or on a cluster.  "
-            f"[environment: {MASTER_VARIABLE}; default: local[*]]",
+            f"[environment: {MASTER_VARIABLE}; default: the identity's, or local[*]]",
         ),
         *(
             click.option(option, metavar=metavar, help=text)
@@ -212,6 +218,8 @@ def _settings(options: dict[str, Any]) -> dict[str, str]:
     for option, name in _FILE_LISTS.items():
         if paths := _paths(option, options[_key(option)]):
             conf[name] = ",".join(paths)
+    if "spark.master" not in conf and (master := Defaults.from_environment().master):
+        conf["spark.master"] = master
     submission.check_conf(conf)
     master_url.check(conf.get("spark.master", "local"))
     scheduler_config.scheduler_options(conf)

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import getpass
-import os
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -32,13 +30,13 @@ from mesos_py import (
 )
 from mesos_py.config import textfiles
 from mesos_py.election import ELECTION_TIMEOUT_S
-from mesos_py.operator import DEFAULT_MASTER, OperatorClient
+from mesos_py.operator import OperatorClient
+from mesos_py.security.defaults import default_master, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
 
 log = logs.get("workers")
 
-MASTER_VARIABLE: Final = "MESOS_PY_MASTER"
 # The longest grace period that a revocation allows.
 GRACE_S: Final = 30.0
 # With a target of zero, no worker remains to take over the work.
@@ -76,8 +74,8 @@ class PoolView:
 
 
 def resolve_master(master: str | None) -> str:
-    """Return `master`, or else the address in MESOS_PY_MASTER, or else the default."""
-    given = master or os.environ.get(MASTER_VARIABLE) or DEFAULT_MASTER
+    """Return `master`, or else MESOS_PY_MASTER, the identity's master or the default."""
+    given = master or default_master()
     return textfiles.expand_file_uri("master", given)
 
 
@@ -111,7 +109,7 @@ class ElasticWorkers(Scheduler):
         self._core = CoreThread(self._settle, self._crashed, f"{engine} worker pool")
         framework = FrameworkInfo(
             name=name,
-            user=user or getpass.getuser(),
+            user=user or identity.defaults.user or default_user(),
             roles=[role],
             failover_timeout=_FAILOVER_S,
             checkpoint=True,

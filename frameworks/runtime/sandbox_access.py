@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from mesos_py.errors import InvalidValue
 from mesos_py.security import tokens
+from mesos_py.security.tls.contexts import new_context
 
 if TYPE_CHECKING:
     from mesos_py.security.identity import Identity
@@ -69,9 +70,7 @@ def authorities_of(identity: Identity) -> str:
 
 @functools.cache
 def _context(ca: str) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.hostname_checks_common_name = False
+    context = new_context(ssl.PROTOCOL_TLS_CLIENT)
     if ca:
         context.load_verify_locations(cadata=ca)
     else:

@@ -26,8 +26,16 @@ _PROPERTY_OPTIONS: Final = {
     "--executor-memory": ("spark.executor.memory", "SIZE", "Heap per executor.  [default: 1g]"),
     "--num-executors": ("spark.executor.instances", "N", "Initial and maximum executor count."),
     "--total-executor-cores": ("spark.cores.max", "N", "Maximum CPUs of an application."),
-    "--role": ("spark.mesos.role", "ROLE", "Role to request resources for.  [default: *]"),
-    "--user": ("spark.mesos_py.user", "USER", "Unix user of the workers.  [default: yours]"),
+    "--role": (
+        "spark.mesos.role",
+        "ROLE",
+        "Role to request resources for.  [default: the identity's, or *]",
+    ),
+    "--user": (
+        "spark.mesos_py.user",
+        "USER",
+        "Unix user of the workers.  [default: the identity's, or yours]",
+    ),
     "--python": ("spark.mesos_py.python", "PATH", "Python on the agents.  [default: this one]"),
 }
 # spark-submit options that are passed on unchanged.

@@ -24,6 +24,7 @@ from frameworks.spark.installation import Installation
 from frameworks.spark.standalone import SparkMaster
 from mesos_py.base.local_hosts import is_local_agent
 from mesos_py.errors import MesosPyError, Unavailable
+from mesos_py.security.defaults import default_role
 from mesos_py.security.identity import Identity
 from mesos_py.telemetry import logs
 
@@ -87,7 +88,7 @@ class SparkCluster:
             identity,
             engine="spark",
             name=options.name,
-            role=settings.ROLE.of(conf),
+            role=settings.ROLE.of({settings.ROLE.name: default_role(), **conf}),
             user=settings.USER.of(conf),
             size=sizing.task_size(sizing.heap_mb),
             command=self._command,

@@ -227,6 +227,7 @@ def load(
     environ: Mapping[str, str] | None = None,
     config_text: str | None = None,
     config_name: str = "the configuration file",
+    defaults: Mapping[str, object] | None = None,
     file_uris: bool = False,
     warn: Warn = print_warning,
 ) -> C:
@@ -243,6 +244,7 @@ def load(
         environ: Environment variables.
         config_text: Content of the TOML file.
         config_name: File name for error messages.
+        defaults: Values by flag name that replace the declared defaults.
         file_uris: Replace file://PATH values with the file's content, as Mesos does.
         warn: Called for unknown or missing tables.
 
@@ -256,7 +258,7 @@ def load(
     layers = [from_file, _from_environment(unset_flags, env_prefix, environ or {}), from_options]
     values: dict[str, Any] = {}
     for each in flags:
-        for layer in layers:
+        for layer in (defaults or {}, *layers):
             if each.name in layer:
                 values[each.field] = layer[each.name]
         if each.required and values.get(each.field) is None:
@@ -316,6 +318,7 @@ def from_command(
     options: Mapping[str, object],
     environ: Mapping[str, str] = os.environ,
     *,
+    defaults: Mapping[str, object] | None = None,
     file_uris: bool = False,
     warn: Warn = print_warning,
 ) -> C:
@@ -338,6 +341,7 @@ def from_command(
         environ=environ,
         config_text=config_text,
         config_name=str(given or ""),
+        defaults=defaults,
         file_uris=file_uris,
         warn=warn,
     )

@@ -9,7 +9,7 @@ import click
 
 from mesos_py.cli.commands.tasks.run import command as run_command
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
-from mesos_py.cli.options import DURATION, master_option
+from mesos_py.cli.options import DURATION, master_option, role_option
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.telemetry.logs import FORMATS, LEVELS
 
@@ -103,8 +103,8 @@ def run(master: str | None, **options: Any) -> int:
 @policy_option
 @rack_option
 @click.option("--name", default="flow", show_default=True, help="Framework name.")
-@click.option("--role", default="*", show_default=True, help="Role to run under.")
-@click.option("--user", help="User to run tasks as.  [default: the current user]")
+@role_option
+@click.option("--user", help="User to run tasks as.  [default: the identity's, or yours]")
 @click.option(
     "--solver",
     type=click.Choice(["race", "ortools"]),

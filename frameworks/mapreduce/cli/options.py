@@ -16,6 +16,7 @@ from frameworks.mapreduce.client import (
 )
 from mesos_py.base.ids import check_role
 from mesos_py.errors import InvalidValue
+from mesos_py.security.defaults import default_role
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -50,13 +51,15 @@ def target_options(function: F) -> F:
             metavar="HOST:PORT[,...]|zk://...",
             help=(
                 "Run on this cluster with an embedded tracker.  [environment: "
-                f"{MASTER_VARIABLE}; default: 127.0.0.1:5050]"
+                f"{MASTER_VARIABLE}; default: the identity's, or 127.0.0.1:5050]"
             ),
         ),
         tracker_option,
         state_option,
         click.option(
-            "--role", default="*", show_default=True, help="With --master: the role to run under."
+            "--role",
+            default=default_role,
+            help="With --master: the role to run under.  [default: the identity's, or *]",
         ),
     )
     for decorate in reversed(decorators):
@@ -79,7 +82,7 @@ def target_of(options: dict[str, Any]) -> Target:
         )
     except InvalidValue as error:
         raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
-    for name, given in (("--state", bool(state)), ("--role", role != "*")):
+    for name, given in (("--state", bool(state)), ("--role", role != default_role())):
         if given and target.master is None:
             click.echo(f"mesos-py: warning: {name} has no effect without --master", err=True)
     return target

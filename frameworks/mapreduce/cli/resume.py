@@ -7,6 +7,7 @@ import time
 import click
 
 from frameworks.mapreduce.client import MASTER_VARIABLE
+from mesos_py.security.defaults import default_master, default_role
 
 
 @click.command(short_help="Resume a job whose tracker has stopped.")
@@ -19,7 +20,11 @@ from frameworks.mapreduce.client import MASTER_VARIABLE
     envvar=MASTER_VARIABLE,
     help=f"Master address.  [environment: {MASTER_VARIABLE}; default: 127.0.0.1:5050]",
 )
-@click.option("--role", default="*", show_default=True, help="Role that the job ran under.")
+@click.option(
+    "--role",
+    default=default_role,
+    help="Role that the job ran under.  [default: the identity's, or *]",
+)
 @click.option("--quiet", is_flag=True, help="Print only warnings and failures.")
 @click.argument("job", required=False)
 def command(state: str, master: str | None, role: str, quiet: bool, job: str | None) -> int:
@@ -40,9 +45,10 @@ def command(state: str, master: str | None, role: str, quiet: bool, job: str | N
     from mesos_py.telemetry import logs
 
     logs.setup("error")
-    target = Target(master=master or DEFAULT_MASTER, state=state, role=role)
+    master = master or default_master(fallback=DEFAULT_MASTER)
+    target = Target(master=master, state=state, role=role)
     with naming_the_default(master):
-        check_master(master or DEFAULT_MASTER)
+        check_master(master)
     with (
         interrupts() as signals,
         EmbeddedClient(target, state, temporary=is_temporary_state(state)) as client,

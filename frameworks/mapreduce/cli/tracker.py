@@ -9,6 +9,7 @@ import click
 from frameworks.mapreduce.cli.flags import ENV_PREFIX, TrackerFlags, options_of
 from mesos_py.cli.options import environ_with_master
 from mesos_py.config import flags as config
+from mesos_py.security.defaults import Defaults
 from mesos_py.telemetry import logs
 
 
@@ -21,7 +22,13 @@ def command(**options: Any) -> None:
     --state resumes the jobs. If there are no jobs, the framework is torn down.
     """
     environ = environ_with_master(ENV_PREFIX)
-    flags = config.from_command(TrackerFlags, ENV_PREFIX, options, environ)
+    flags = config.from_command(
+        TrackerFlags,
+        ENV_PREFIX,
+        options,
+        environ,
+        defaults=Defaults.from_environment(environ).as_dict(),
+    )
     logs.setup(flags.log_level, flags.log_format)
     from frameworks.mapreduce.tracker.access import configure
     from frameworks.mapreduce.tracker.run import serve

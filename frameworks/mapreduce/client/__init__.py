@@ -8,6 +8,7 @@ from typing import Final
 from frameworks.mapreduce.client.base import Client
 from frameworks.mapreduce.client.base import Target as Target
 from mesos_py.errors import InvalidValue
+from mesos_py.security.defaults import default_master
 
 TRACKER_VARIABLE: Final = "MESOS_PY_MAPREDUCE_TRACKER"
 MASTER_VARIABLE: Final = "MESOS_PY_MASTER"
@@ -27,7 +28,7 @@ def from_environment(target: Target) -> Target:
     tracker = os.environ.get(TRACKER_VARIABLE, "")
     if tracker:
         return Target(tracker=tracker)
-    master = os.environ.get(MASTER_VARIABLE, "") or DEFAULT_MASTER
+    master = default_master(fallback=DEFAULT_MASTER)
     return Target(master=master, state=target.state, role=target.role)
 
 

@@ -17,6 +17,7 @@ from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import InternalError, MasterUnreachable, MesosPyError, Unavailable
 from mesos_py.formats import UnsupportedFormat
 from mesos_py.operator import OperatorClient
+from mesos_py.security.defaults import Defaults
 from mesos_py.telemetry import logs
 from mesos_py.v1.operator_pb2 import Call
 
@@ -47,6 +48,8 @@ class EmbeddedClient(Client):
             master=master,
             state=state,
             role=target.role,
+            # The state must be readable by the workers' user.
+            user=Defaults.from_environment().user,
             connect_s=CONNECT_S,
         )
         self._tracker = Tracker(options)

@@ -17,6 +17,7 @@ from frameworks.mapreduce.hadoop.log4j import Log
 from frameworks.mapreduce.hadoop.paths import qualify
 from frameworks.mapreduce.hadoop.tasklogs import TaskLogs
 from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.security.defaults import default_role
 
 HOME_VARIABLE: Final = "MESOS_PY_HADOOP_HOME"
 _STREAMING: Final = re.compile(r".*streaming.*\.jar", re.IGNORECASE)
@@ -55,7 +56,7 @@ def run(argv: Sequence[str], streams: Streams) -> int:
 
 
 def _run(options: Options, streams: Streams) -> int:
-    target = from_environment(Target())
+    target = from_environment(Target(role=default_role()))
     if options.background and target.tracker is None:
         raise InvalidValue("-background", "", "needs a standalone tracker")
     given = options.output

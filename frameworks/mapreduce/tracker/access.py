@@ -95,4 +95,4 @@ def _principal_of(identity: Identity) -> str:
     from mesos_py.security.tls import certificates
 
     certificate = certificates.parse_certificates("certificate", str(tls.files.cert), tls.cert)[0]
-    return certificates.common_name(certificate)
+    return certificates.principal_of(certificate)

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import getpass
 import secrets
 import sys
 import threading
@@ -60,6 +59,7 @@ from mesos_py import (
 from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
+from mesos_py.security.defaults import default_role, default_user
 from mesos_py.security.identity import Identity
 from mesos_py.security.tokens import new_token
 from mesos_py.telemetry import logs
@@ -180,8 +180,8 @@ class MesosBackend:
         self._core_thread = CoreThread(self._settle, self._failed, "rdd cluster")
         framework = FrameworkInfo(
             name=name,
-            user=properties.USER.of(conf) or getpass.getuser(),
-            roles=[properties.ROLE.of(conf)],
+            user=properties.USER.of(conf) or default_user(),
+            roles=[properties.ROLE.of({properties.ROLE.name: default_role(), **conf})],
             failover_timeout=_FAILOVER_S,
             checkpoint=True,
         )

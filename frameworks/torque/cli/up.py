@@ -9,6 +9,7 @@ import click
 from frameworks.torque.cli.flags import ENV_PREFIX, UpFlags, build_options
 from mesos_py.cli.options import environ_with_master
 from mesos_py.config import flags as config
+from mesos_py.security.defaults import Defaults
 from mesos_py.telemetry import logs
 
 
@@ -27,7 +28,9 @@ def command(**options: Any) -> None:
     mesos-py torque up --state-dir /var/lib/pbs --max-nodes 20 --idle 5m
     """
     environ = environ_with_master(ENV_PREFIX)
-    flags = config.from_command(UpFlags, ENV_PREFIX, options, environ)
+    flags = config.from_command(
+        UpFlags, ENV_PREFIX, options, environ, defaults=Defaults.from_environment(environ).as_dict()
+    )
     logs.setup(flags.log_level, flags.log_format)
     from frameworks.torque.lifecycle import serve
 

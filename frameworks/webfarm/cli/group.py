@@ -11,6 +11,7 @@ from frameworks.webfarm.options import ENV_PREFIX, STATE_DIRECTORY, FarmFlags
 from mesos_py.cli.options import DURATION, master_option
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config import flags as config
+from mesos_py.security.defaults import Defaults
 from mesos_py.telemetry import logs
 
 state_option = click.option(
@@ -57,7 +58,9 @@ def up(master: str | None, **options: Any) -> None:
     mesos-py webfarm up --min 2 --max 8 --target-sessions 150 --site /srv/site/
     mesos-py webfarm up --config farm.toml       # [webfarm]  min = 2  max = 8 ...
     """
-    flags = config.from_command(FarmFlags, ENV_PREFIX, options)
+    flags = config.from_command(
+        FarmFlags, ENV_PREFIX, options, defaults=Defaults.from_environment().as_dict()
+    )
     logs.setup(flags.log_level, flags.log_format)
     from frameworks.webfarm.cli.actions import run_farm
 

@@ -14,8 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from mesos_py.security.authorization import grants
+from mesos_py.security.authorization import grants, rights
 from mesos_py.security.authorization.actions import Action
+from mesos_py.security.defaults import Defaults
 from mesos_py.v1 import operator_pb2 as op
 from tests.kit.cluster import LOOPBACK
 from tests.kit.local import LIMIT_S, MESOS_PY, Ended, environment
@@ -41,7 +42,13 @@ def cluster():
         del allowed[Action.WATCH_CELL_STATE]
         cluster.authority.issue_certificate("carol")
         cluster.authority.grant("carol", allowed)
+        # Only the default in her identity leads a framework to alice's role.
+        with cluster.authority.editing_acls() as acls:
+            rights.remove_rights(acls, "alice")
+        cluster.authority.grant("alice", grants.user_grants("alice", ["eng"], ["nobody"]))
         with cluster:
+            cluster.authority.set_master(cluster.address)
+            cluster.authority.set_defaults("alice", Defaults(cluster.address, "eng", "nobody"))
             for number, (name, other) in enumerate(("ab", "ba")):
                 ports = f"[{23400 + 10 * number}-{23409 + 10 * number}]"
                 agent = cluster.agent(name, f"cpus:1;mem:2048;disk:0;ports:{ports}")
@@ -76,6 +83,8 @@ class User:
             "HOME": str(self.home),
             "MESOS_PY_IDENTITY": str(self.identity),
         }
+        if principal == "alice":
+            del self._env["MESOS_PY_MASTER"]
 
     def run(self, *args):
         argv = [*self._prefix, *map(str, args)]

@@ -69,7 +69,7 @@ def test_one_apply_reaches_the_agent_and_survives_restarts(tmp_path):
 
         agent.pause()
         late = security(cluster, "revoke", "bob", "--apply", "--wait", "1s")
-        assert (late.code, b"2 (outdated)" in late.err) == (5, True), late
+        assert (late.code, "2 (outdated)" in late.err) == (5, True), late
         assert cluster.cli("security", "status").code == 1
         agent.resume()
         until(lambda: policies(cluster) == [(3, True)])

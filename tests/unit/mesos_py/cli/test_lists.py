@@ -209,6 +209,7 @@ def test_an_agent_row(master, cli):
             "deactivated": False,
             "drain": None,
             "version": "0.1.0",
+            "policy": None,
             "attributes": {"rack": "a"},
             "total": {"cpus": 4.0, "mem": 1024.0, "ports": "[1000-1009]"},
             "allocated": {"cpus": 1.5, "ports": "[1000-1001]"},
