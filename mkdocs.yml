@@ -49,6 +49,7 @@ nav:
       - operations/plans.md
       - operations/security.md
       - operations/access-control.md
+      - operations/policy.md
       - operations/threat-model.md
       - operations/upgrade.md
       - operations/backup.md
