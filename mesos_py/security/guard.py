@@ -14,31 +14,27 @@ import weakref
 from collections.abc import Callable, Collection, Mapping
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from mesos_py.base.address import readable_peer
 from mesos_py.errors import InvalidValue, Unauthenticated
 from mesos_py.security.audit import AuditLog
 from mesos_py.security.authenticator import Authenticator, PeerCertificate
-from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.caller import Caller, Policy
 from mesos_py.security.flags import DaemonSecurityFlags, SecurityFlags
 from mesos_py.security.identity import Identity
-from mesos_py.security.policy.contents import PolicyText, Rules
+from mesos_py.security.policy.contents import Rules
+from mesos_py.security.policy.files import PolicyFiles
 from mesos_py.security.reloading import Reloadable, is_world_readable, json_setting
 from mesos_py.security.sessions import Authorize, Disconnect, Sessions
-from mesos_py.security.tls.contexts import read_pem
-from mesos_py.security.tls.revocation import Revocations, parse_revocations
 from mesos_py.security.tls.server import ServerTls
-from mesos_py.security.tokens import TokenEntry, digest_of, parse_tokens
+from mesos_py.security.tokens import digest_of
 from mesos_py.telemetry import logs
 
 if TYPE_CHECKING:
     import grpc.aio
 
 log = logs.get("security")
-
-T = TypeVar("T")
 
 RELOAD_S: Final = 1.0
 # How often open sessions are checked for expired credentials.
@@ -106,22 +102,12 @@ class Guard:
         self.name = name
         self.browser_hosts = flags.browser_hosts()
         self.tls = ServerTls.from_flags(flags)
-        self._acls = flags.acls and json_setting("acls", flags.acls, _with_text(parse_acls))
+        self.files = PolicyFiles(flags, self.tls)
         self._secrets = _load_credentials(credentials_flag, credentials)
-        self._tokens = flags.tokens and json_setting(
-            "tokens", str(flags.tokens), _with_text(parse_tokens)
-        )
-        self._revoked = self._load_revocations(flags)
         # Certificates come first, because they verify the revocation lists.
-        sources = (
-            self.tls and self.tls.source,
-            self._acls,
-            self._secrets,
-            self._tokens,
-            self._revoked,
-        )
+        sources = (self.tls and self.tls.source, self._secrets, *self.files.sources)
         self._sources: list[Reloadable[Any]] = [each for each in sources if each]
-        self._require_login_method(credentials_flag)
+        self._require_login_method(flags, credentials_flag)
         self._audit = AuditLog(flags.audit_log) if flags.audit_log is not None else None
         self.policy = Policy(audit=self._audit.write if self._audit is not None else None)
         # The cluster's policy, which replaces the ACL and token files, and its version.
@@ -191,56 +177,23 @@ class Guard:
         self.reload()
 
     def _apply(self) -> None:
-        rules = self._applied or Rules(
-            self._acls.value[1] if self._acls else self.policy.authorizer,
-            self._tokens.value[1] if self._tokens else {},
-            Revocations(),
-        )
-        self.policy.authorizer = rules.authorizer
-        self._revocations = self._with_own_lists(rules.revocations)
-        self._authenticator = self._make_authenticator(rules.tokens, self._revocations)
+        rules = self.files.rules(self._applied)
+        self.policy.authorizer, self.revocations = rules.authorizer, rules.revocations
+        self._authenticator = self._make_authenticator(rules)
 
-    def _with_own_lists(self, revocations: Revocations) -> Revocations:
-        own = self._revoked.value.lists if self._revoked else ()
-        return Revocations((*own, *revocations.lists))
-
-    def _make_authenticator(
-        self, tokens: Mapping[bytes, TokenEntry], revocations: Revocations
-    ) -> Authenticator:
+    def _make_authenticator(self, rules: Rules) -> Authenticator:
         secrets = self._secrets.value if self._secrets else {}
         return Authenticator(
             {name: digest_of(secret) for name, secret in secrets.items()},
-            tokens,
+            rules.tokens,
             keys=secrets,
-            revocations=revocations.entries,
+            revocations=rules.revocations.entries,
             authorities=self.tls.current.trust.keys if self.tls else frozenset(),
         )
 
-    @property
-    def revocations(self) -> Revocations:
-        """The revocation lists in force."""
-        return self._revocations
-
-    @property
-    def policy_files(self) -> PolicyText:
-        """The contents of this server's policy files, as last loaded."""
-        lists = self._revoked.value.lists if self._revoked else ()
-        return PolicyText.of(
-            self._acls.value[0] if self._acls else "",
-            self._tokens.value[0] if self._tokens else "",
-            b"".join(each.pem for each in lists).decode(),
-        )
-
-    @property
-    def authority_names(self) -> set[str]:
-        """The subjects of the trusted certificate authorities."""
-        authorities = self.tls.current.trust.authorities if self.tls is not None else ()
-        return {each.subject.rfc4514_string() for each in authorities}
-
     def why_invalid_under(self, rules: Rules, caller: Caller) -> str | None:
         """Return why a login would no longer hold under another policy, or None."""
-        revocations = self._with_own_lists(rules.revocations)
-        authenticator = self._make_authenticator(rules.tokens, revocations)
+        authenticator = self._make_authenticator(self.files.rules(rules))
         return authenticator.why_invalid(caller.login, time.time())
 
     def on_reload(self, listener: Callable[[], object]) -> None:
@@ -258,33 +211,14 @@ class Guard:
             log.error("the security policy needs attention", why=problem)
         self._policy_problem = problem
 
-    def parse_revocations(self, field: str, source: str, pem: bytes) -> Revocations:
-        """Parse PEM lists, and verify those of the authorities that this server knows.
-
-        Raises InvalidValue.
-        """
-        tls = self.tls.current if self.tls is not None else None
-        known = (*tls.trust.authorities, *tls.chain[1:]) if tls is not None else ()
-        return parse_revocations(field, source, pem, known)
-
-    def _load_revocations(self, flags: SecurityFlags) -> Reloadable[Revocations] | None:
-        field, path = "tls-crl-file", flags.tls_crl_file
-        if path is None:
-            return None
-        # The lists are verified again when the authorities change.
-        files = (path, flags.tls_ca_file)
-        return Reloadable(
-            field, files, lambda: self.parse_revocations(field, str(path), read_pem(field, path))
-        )
-
-    def _require_login_method(self, credentials_flag: str) -> None:
+    def _require_login_method(self, flags: SecurityFlags, credentials_flag: str) -> None:
         has_certificates = self.tls is not None and self.tls.current.ca is not None
-        if self.realms and not (self._secrets or self._tokens or has_certificates):
+        if self.realms and not (self._secrets or flags.tokens or has_certificates):
             reason = (
                 f"requires {credentials_flag}, --tokens or --tls-ca-file, or no one could log in"
             )
-            flags = [flag for realm, flag in REALM_FLAGS.items() if realm in self.realms]
-            raise InvalidValue(", ".join(flags), "true", reason)
+            names = [flag for realm, flag in REALM_FLAGS.items() if realm in self.realms]
+            raise InvalidValue(", ".join(names), "true", reason)
 
     def _warn_of_expiry(self, now_s: float) -> None:
         if self.tls is None or now_s < self._expiry_warning_s:
@@ -442,10 +376,6 @@ def _read_chain(connection: ssl.SSLObject) -> str:
         sent = connection._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
         blocks = (each.public_bytes() for each in sent or ())
     return "".join(blocks) or ssl.DER_cert_to_PEM_cert(own)
-
-
-def _with_text(parse: Callable[[str, str], T]) -> Callable[[str, str], tuple[str, T]]:
-    return lambda text, source: (text, parse(text, source))
 
 
 def _load_credentials(flag: str, given: Path | str | None) -> Reloadable[dict[str, str]] | None:

@@ -43,7 +43,7 @@ class SecurityPolicyCalls:
         stored, cached = security_policy.stored(self._cluster), keeper.revision
         if reset:
             log.warning("--reset-policy: this master's files replace the cluster's security policy")
-            revision = self._revise(keeper.guard.policy_files, "")
+            revision = self._revise(keeper.guard.files.text, "")
         elif cached.version > stored.version:
             # The registry was lost or restored from a backup, which must not undo revocations.
             log.warning("restoring the security policy from the cache", version=cached.version)
@@ -86,7 +86,7 @@ class SecurityPolicyCalls:
             raise Conflict("this master could not keep a policy; start it with --work-dir or --zk")
         given, keeper = call.apply_security_policy, self._keeper
         text = PolicyText.of(given.acls, given.tokens, given.crl)
-        before = keeper.text if keeper.revision.version else keeper.guard.policy_files
+        before = keeper.text if keeper.revision.version else keeper.guard.files.text
         if text != keeper.text or not keeper.revision.version:
             revision = self._revise(text, caller.principal or "")
             self._check(text, caller)
@@ -115,8 +115,8 @@ class SecurityPolicyCalls:
     def _check(self, text: PolicyText, caller: Caller | None) -> None:
         """Raise MesosPyError unless `text` may replace the policy in force."""
         guard = self._keeper.guard
-        rules = contents.parse(text, guard.parse_revocations)
-        checks.require_current(rules.revocations, guard.revocations, guard.authority_names)
+        rules = contents.parse(text, guard.files.parse_revocations)
+        checks.require_current(rules.revocations, guard.revocations, guard.files.authority_names)
         checks.require_administrator(rules.authorizer, caller.principal if caller else None)
         if caller is not None and (why := guard.why_invalid_under(rules, caller)) is not None:
             raise checks.lockout(caller.principal, why)
@@ -141,7 +141,7 @@ class SecurityPolicyCalls:
     def _on_change(self) -> None:
         """Apply the master's edited files as a new revision."""
         keeper = self._keeper
-        files = keeper.guard.policy_files
+        files = keeper.guard.files.text
         self._cluster.security.files_digest = files.digest
         edited = keeper.edited()
         if not edited or self._ended or not self._idle.is_set():

@@ -38,7 +38,7 @@ class PolicyKeeper:
     def __init__(self, guard: Guard, work_dir: Path | None = None) -> None:
         """Enforce the cached revision, if any. Raises InvalidValue for a newer cache format."""
         self.guard = guard
-        self.enabled = bool(guard.policy_files.acls)
+        self.enabled = bool(guard.files.text.acls)
         self._cache = None if work_dir is None else work_dir / CACHE_NAME
         self.revision = sec.Revision()
         self.text = PolicyText()
@@ -75,7 +75,7 @@ class PolicyKeeper:
         """Return the parts whose file has changed since, and differs from, the revision."""
         if not self.revision.version:
             return []
-        files = self.guard.policy_files.digests
+        files = self.guard.files.text.digests
         return [name for name, digest in files.items() if digest != self._seen.get(name)]
 
     def is_based_on_revision(self, part: str) -> bool:
@@ -91,8 +91,8 @@ class PolicyKeeper:
         text, rules = PolicyText(), None
         if revision.version:
             text = contents.unpack(revision)
-            rules = contents.parse(text, self.guard.parse_revocations)
-        files, before = self.guard.policy_files.digests, self.text.digests
+            rules = contents.parse(text, self.guard.files.parse_revocations)
+        files, before = self.guard.files.text.digests, self.text.digests
         for name, digest in text.digests.items():
             if not self.revision.version or digest != before[name]:
                 self._seen[name] = files[name]
@@ -108,7 +108,7 @@ class PolicyKeeper:
         self.on_change()
 
     def _update_status(self) -> None:
-        files = self.guard.policy_files
+        files = self.guard.files.text
         if self.revision.version:
             matching = dict(files.digests.items() & self.text.digests.items())
             if not matching.items() <= self._seen.items():
