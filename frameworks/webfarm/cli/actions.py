@@ -57,8 +57,11 @@ async def _run(settings: Settings, flags: FarmFlags) -> None:
     try:
         state = StateDirectory(flags.state_dir)
         await Wrapper(settings, state, balancer, flags.apache()).run()
-    except* MesosPyError as group:
-        # Report the first failure; the task group cancelled the other workers.
+    except ExceptionGroup as group:
+        # Report the first failure; the task group cancelled the other workers. Before Python
+        # 3.11.4, an `except*` clause would wrap it in a group again.
+        if group.split(MesosPyError)[1] is not None:
+            raise
         raise _first_error(group) from group
     finally:
         balancer.leave()
