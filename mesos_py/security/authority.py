@@ -22,12 +22,17 @@ from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
 from mesos_py.formats import FORMAT_KEY
 from mesos_py.security import tokens
 from mesos_py.security.authorization import grants, rights
-from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.authorizer import Authorizer
-from mesos_py.security.defaults import DEFAULTS_FILE, Defaults, check_master
+from mesos_py.security.defaults import DEFAULTS_FILE, Defaults
 from mesos_py.security.directory import configs
 from mesos_py.security.directory.ca import CaFiles, entry_of, new_authority, now, read_certificate
-from mesos_py.security.directory.names import CA_DIR, check_wildcards, checked_hosts, checked_name
+from mesos_py.security.directory.names import (
+    CA_DIR,
+    check_wildcards,
+    checked_hosts,
+    checked_master,
+    checked_name,
+)
 from mesos_py.security.directory.state import State
 from mesos_py.security.flags import ACLS_FILE, CRL_FILE, POLICY_DIR, TOKENS_FILE
 from mesos_py.security.identity import CA_FILE, CERT_FILE, KEY_FILE, TOKEN_FILE
@@ -84,7 +89,7 @@ class Authority:
         """
         hosts = checked_hosts(hosts)
         check_wildcards(hosts)
-        master = configs.master_at(hosts) if master is None else check_master("--master", master)
+        master = configs.master_at(hosts) if master is None else checked_master(master)
         if lifetime >= CA_LIFETIME:
             raise InvalidValue("days", lifetime.days, f"must be less than {CA_LIFETIME.days}")
         if directory.exists() and any(directory.iterdir()):
@@ -181,7 +186,7 @@ class Authority:
     def set_master(self, master: str) -> None:
         """Change the location of the masters for the identities that are issued from now on."""
         with self.ca.locked():
-            self.ca.save(self.ca.state()._replace(master=check_master("--master", master)))
+            self.ca.save(self.ca.state()._replace(master=checked_master(master)))
 
     def defaults_of(self, name: str) -> Defaults:
         """Return the master, role and user of an identity."""
@@ -197,7 +202,7 @@ class Authority:
         """Return the validated ACL document."""
         path = self.policy / ACLS_FILE
         text = textfiles.read_text("acls", path)
-        parse_acls(text, str(path))
+        rights.parse_once(text, str(path))
         return dict(json.loads(text))
 
     @contextlib.contextmanager
@@ -226,7 +231,7 @@ class Authority:
     def authorizer(self) -> Authorizer:
         """Parse the current policy."""
         path = self.policy / ACLS_FILE
-        return parse_acls(textfiles.read_text("acls", path), str(path))
+        return rights.parse_once(textfiles.read_text("acls", path), str(path))
 
     def administrators(self) -> set[str]:
         """Return the administrators that have a valid certificate or token."""

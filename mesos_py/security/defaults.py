@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from mesos_py.base.address import parse_address
 from mesos_py.base.ids import check_role
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
@@ -70,18 +71,14 @@ def parse_defaults(text: str, source: str) -> Defaults:
 
 def check_master(field: str, text: str) -> str:
     """Return a master location that may be handed to every client. Raises InvalidValue."""
-    from mesos_py.election.parse import parse_where
-    from mesos_py.election.zookeeper.url import is_zookeeper, parse_url
-
-    if is_zookeeper(text):
-        url = parse_url(text, field)
-        if url.credentials is not None:
-            reason = "must not contain the ZooKeeper password, which is only for the masters"
-            raise InvalidValue(field, str(url), reason)
-    elif "@" in text:
-        raise InvalidValue(field, "...@" + text.rpartition("@")[2], "must not contain credentials")
-    else:
-        parse_where(text, field)
+    is_zookeeper = text.strip().startswith("zk") and "://" in text
+    if "@" in text:
+        secret = "the ZooKeeper password, which is for masters" if is_zookeeper else "credentials"
+        raise InvalidValue(field, "...@" + text.rpartition("@")[2], f"must not contain {secret}")
+    # The rest of a ZooKeeper URL is checked by the election, which depends on this package.
+    hosts = text.partition("://")[2].partition("/")[0] if is_zookeeper else text
+    for part in hosts.strip().split(","):
+        parse_address(part, field)
     return text.strip()
 
 

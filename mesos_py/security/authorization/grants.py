@@ -35,10 +35,15 @@ def user_grants(principal: str, roles: Sequence[str], users: Sequence[str]) -> G
     if not users:
         return {}
     return {
-        **dict.fromkeys(_PER_ROLE, roles),
+        **role_grants(roles),
         **dict.fromkeys(_PER_USER, users),
         Action.TEARDOWN_FRAMEWORKS: [principal],
     }
+
+
+def role_grants(roles: Sequence[str]) -> Grants:
+    """Allow running frameworks in `roles`."""
+    return dict.fromkeys(_PER_ROLE, roles)
 
 
 def reservation_grants(principal: str, roles: Sequence[str]) -> Grants:

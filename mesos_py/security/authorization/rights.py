@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import functools
 import json
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from mesos_py.security.authorization.acl_file import parse_acls
 from mesos_py.security.authorization.actions import OBJECT_KEY, Action
@@ -24,9 +25,13 @@ class Right(NamedTuple):
     rules: tuple[str, ...]
 
 
+# One command consults the same few versions of a document many times, which takes seconds if large.
+parse_once: Final = functools.lru_cache(maxsize=4)(parse_acls)
+
+
 def authorizer_of(acls: Mapping[str, Any]) -> Authorizer:
     """Parse an ACL document. Raises InvalidValue."""
-    return parse_acls(json.dumps(acls), "the policy")
+    return parse_once(json.dumps(acls), "the policy")
 
 
 def rights_of(acls: Mapping[str, Any], principal: str) -> dict[Action, Right]:

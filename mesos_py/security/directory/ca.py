@@ -27,11 +27,10 @@ from mesos_py.security.identity import CERT_FILE, KEY_FILE
 from mesos_py.security.tls import certificates
 from mesos_py.security.tls.certificates import KeyPair
 from mesos_py.security.tls.contexts import read_pem
-from mesos_py.security.tls.revocation import Revocations, parse_revocations
+from mesos_py.security.tls.revocation import OWN_AUTHORITY, Revocations, parse_revocations
 
 OLD_FILE: Final = "old.pem"
 NEW_FILE: Final = "new.pem"
-_NAME: Final = "mesos-py CA"
 
 
 def now() -> datetime.datetime:
@@ -41,7 +40,7 @@ def now() -> datetime.datetime:
 
 def new_authority(lifetime: datetime.timedelta) -> KeyPair:
     """Create an authority with a unique name."""
-    return certificates.create_authority(f"{_NAME} {os.urandom(4).hex()}", now(), lifetime)
+    return certificates.create_authority(f"{OWN_AUTHORITY} {os.urandom(4).hex()}", now(), lifetime)
 
 
 def read_certificate(path: Path) -> x509.Certificate | None:
@@ -139,7 +138,9 @@ class CaFiles:
         }
         # The list of a replaced authority is needed until that authority expires.
         expired = [
-            each for each in current.overdue(moment.timestamp()) if each.startswith(f"CN={_NAME} ")
+            each
+            for each in current.overdue(moment.timestamp())
+            if each.startswith(f"CN={OWN_AUTHORITY} ")
         ]
         lists = [each.pem for each in current.lists if each.issuer not in (*signers, *expired)]
         for name, pair in signers.items():

@@ -7,7 +7,9 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
+from mesos_py.election.zookeeper.url import is_zookeeper, parse_url
 from mesos_py.errors import InvalidValue
+from mesos_py.security.defaults import check_master
 from mesos_py.security.flags import POLICY_DIR
 from mesos_py.security.tls.contexts import WILDCARD
 
@@ -52,3 +54,11 @@ def check_wildcards(hosts: Sequence[str]) -> None:
         if host.startswith("*") and not WILDCARD.fullmatch(host):
             reason = "needs two or more labels without underscores after *., as in *.example.org"
             raise InvalidValue("--host", host, reason)
+
+
+def checked_master(text: str) -> str:
+    """Return a valid value of --master. Raises InvalidValue."""
+    master = check_master("--master", text)
+    if is_zookeeper(master):
+        parse_url(master, "--master")
+    return master

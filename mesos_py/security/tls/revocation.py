@@ -11,6 +11,8 @@ from mesos_py.errors import InvalidValue
 if TYPE_CHECKING:
     from cryptography import x509
 
+# The start of the name of every authority that `mesos-py security` creates.
+OWN_AUTHORITY: Final = "mesos-py CA"
 _BEGIN: Final = b"-----BEGIN X509 CRL-----"
 
 
@@ -25,6 +27,11 @@ class RevocationList(NamedTuple):
     # The issuer and serial number of each revoked certificate.
     entries: frozenset[tuple[str, int]]
     pem: bytes
+
+    @property
+    def is_own(self) -> bool:
+        """Whether `mesos-py security` wrote the list."""
+        return self.issuer.startswith(f"CN={OWN_AUTHORITY} ")
 
     @property
     def order(self) -> tuple[int, float]:
@@ -73,8 +80,7 @@ def parse_revocations(
 
 def _summarize(crl: x509.CertificateRevocationList) -> RevocationList:
     from cryptography import x509
-
-    from mesos_py.security.tls.certificates import pem_of
+    from cryptography.hazmat.primitives.serialization import Encoding
 
     numbers = [each.value for each in crl.extensions if isinstance(each.value, x509.CRLNumber)]
     return RevocationList(
@@ -83,7 +89,7 @@ def _summarize(crl: x509.CertificateRevocationList) -> RevocationList:
         crl.last_update_utc.timestamp(),
         math.inf if crl.next_update_utc is None else crl.next_update_utc.timestamp(),
         frozenset(_entries(crl)),
-        pem_of(crl),
+        crl.public_bytes(Encoding.PEM),
     )
 
 

@@ -37,7 +37,7 @@ class TwoMasters(SecureCluster):
         )
         now, day = datetime.datetime.now(datetime.UTC), datetime.timedelta(days=1)
         pair = certificates.issue(
-            self.authority._key_pair(), "master", ["localhost"], now, 90 * day
+            self.authority.ca.signer(), "master", ["localhost"], now, 90 * day
         )
         (directory / "cert.pem").write_bytes(certificates.pem_of(pair.certificate))
         (directory / "key.pem").write_bytes(pair.key_pem)

@@ -44,6 +44,9 @@ def revoke(directory: Path, name: str, only: str | None) -> None:
     with contextlib.suppress(InvalidValue):
         if authority.authorizer().is_administrator(name):
             reports.warn_of_lockout(authority)
+    is_valid = any(each.principal == name and each.is_valid for each in authority.issued())
+    if not is_valid and (authority.directory / name / "master.conf").exists():
+        reports.warn(f"agents will refuse to send logs to the masters until {name} is reissued")
     reports.policy_changed(authority)
 
 

@@ -20,8 +20,8 @@ from mesos_py.cli.commands.security.directory import (
 from mesos_py.cli.commands.security.selection import Selection, summary, update_defaults
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.security.authorization import grants, rights
-from mesos_py.security.defaults import check_master
-from mesos_py.security.directory.names import check_wildcards, checked_hosts
+from mesos_py.security.authorization.actions import Action
+from mesos_py.security.directory.names import check_wildcards, checked_hosts, checked_master
 
 if TYPE_CHECKING:
     from mesos_py.security.authority import Authority
@@ -97,7 +97,8 @@ def init(
     "--role",
     "roles",
     multiple=True,
-    help="Allow frameworks in this role. Repeatable; the first becomes the default.  [default: *]",
+    help="Allow frameworks in this role. Repeatable; the first becomes the default.  "
+    "[default: * for a principal without a role]",
 )
 @click.option("--reserve", is_flag=True, help="Allow reservations and volumes in the given roles.")
 @click.option(
@@ -134,11 +135,12 @@ def issue(
     authority, lifetime = open_authority(directory), datetime.timedelta(days=days)
     _check_options(kind, {"run-as": users, "role": roles, "token": token, **switches})
     asked = Selection.parse(users, roles, **switches)
-    wanted = grants.AGENT if kind == "agent" else asked.to_grant(name)
+    is_tenant = _is_tenant(authority, name, adds_role=bool(asked.roles))
+    wanted = grants.AGENT if kind == "agent" else asked.to_grant(name, is_tenant=is_tenant)
     _require_kind(authority, name, kind)
     served = _hosts_to_serve(authority, kind, name, split(hosts), token=token)
     if master is not None:
-        check_master("--master", master)
+        checked_master(master)
     if not token:
         authority.check_lifetime(lifetime)
     with authority.ca.locked():
@@ -166,6 +168,13 @@ def issue(
         reports.policy_changed(authority)
     if overriding:
         raise Refused(f"earlier rules deny some of the new permissions: {', '.join(overriding)}")
+
+
+def _is_tenant(authority: Authority, name: str, *, adds_role: bool) -> bool:
+    """Return whether the principal keeps the half of a tenant's rights that is not being added."""
+    action = Action.RUN_TASKS if adds_role else Action.REGISTER_FRAMEWORKS
+    is_named = rights.is_named({action: authority.acls().get(action, [])}, name)
+    return is_named and not authority.is_revoked(name)
 
 
 def _check_options(kind: str, user_options: Mapping[str, object]) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -87,7 +86,7 @@ def remove_rights(
     authority, selection = open_authority(directory), Selection.parse(users, roles, **switches)
     with authority.ca.locked():
         before = authority.acls()
-        acls = copy.deepcopy(before)
+        acls = dict(before)
         remaining = _remove(acls, name, selection)
         _require_administrator(authority, name, acls)
         if acls != before:
@@ -113,7 +112,7 @@ def _remove(acls: dict[str, Any], name: str, selection: Selection) -> list[str]:
     selected: dict[str, grants.Grants | None] = {
         **selection.to_remove(name, rights.rights_of(acls, name))
     }
-    before = copy.deepcopy(acls)
+    before = dict(acls)
     is_admin = rights.authorizer_of(acls).is_administrator(name)
     # Metrics and administrators share the rule for viewing all containers.
     has_metrics = _removed(acls, name, {Action.GET_ENDPOINTS: [actions.METRICS]}) != acls
@@ -133,7 +132,7 @@ def _remove(acls: dict[str, Any], name: str, selection: Selection) -> list[str]:
 
 
 def _removed(acls: dict[str, Any], name: str, unwanted: grants.Grants | None) -> dict[str, Any]:
-    result = copy.deepcopy(acls)
+    result = dict(acls)
     rights.remove_rights(result, name, unwanted)
     return result
 

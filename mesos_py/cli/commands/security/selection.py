@@ -34,9 +34,12 @@ class Selection(NamedTuple):
             [check_user("--run-as", each) for each in split(users)], split(roles), **switches
         )
 
-    def to_grant(self, name: str) -> grants.Grants:
-        """Return the rights that `issue` adds. Raises InvalidValue."""
-        if self.roles and not (self.users or self.reserve):
+    def to_grant(self, name: str, *, is_tenant: bool = False) -> grants.Grants:
+        """Return the rights that `issue` adds. Raises InvalidValue.
+
+        A principal that `is_tenant` already has a role, so it does not get `*` by default.
+        """
+        if self.roles and not (self.users or self.reserve or is_tenant):
             raise InvalidValue("--role", self.roles[0], "requires --run-as or --reserve")
         reservable = [each for each in self.roles if each != "*"]
         if self.reserve and not reservable:
@@ -44,6 +47,10 @@ class Selection(NamedTuple):
         if self.admin:
             return grants.ADMIN
         wanted = dict(grants.user_grants(name, self.roles or ["*"], self.users))
+        if is_tenant and not self.roles:
+            wanted = {action: on for action, on in wanted.items() if OBJECT_KEY[action] != "roles"}
+        elif is_tenant and not (self.users or self.reserve):
+            wanted = dict(grants.role_grants(self.roles))
         if self.reserve:
             wanted |= {Action.VIEW_ROLES: self.roles, **grants.reservation_grants(name, reservable)}
         if self.metrics:

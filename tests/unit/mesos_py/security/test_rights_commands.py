@@ -142,3 +142,16 @@ def test_each_revocation_increases_the_crl_number(security, tmp_path):
         security("revoke", name)
         numbers += [each.number for each in Authority(tmp_path / "s").ca.revocations().lists]
     assert numbers == [2, 3]
+
+
+def test_a_tenant_gains_a_user_or_a_role_without_gaining_the_default_role(security):
+    security("issue", "user", "ann", "--run-as", "web", "--role", "eng")
+    assert security("issue", "user", "ann", "--run-as", "db")[0] == 0
+    assert security("issue", "user", "ann", "--role", "ads")[0] == 0
+    found = rights(security, "ann")
+    assert found["run_tasks"]["objects"] == ["web", "db"]
+    assert found["register_frameworks"]["objects"] == ["eng", "ads"]
+
+
+def test_revoking_the_last_certificate_of_the_masters_warns(security):
+    assert "agents will refuse" in security("revoke", "master")[1]
