@@ -282,7 +282,8 @@ class MasterDaemon:
             guard=self._guard,
             rate_limits=self._rate_limits,
         )
-        term.operator.security_policy.start(self._policy, reset=self._reset_policy)
+        elected = self._zk is not None
+        term.operator.security_policy.start(self._policy, reset=self._reset_policy, elected=elected)
         self._reset_policy = False
         return term
 

@@ -327,11 +327,11 @@ class OperatorClient:
         return self.execute(pb.Call(type=pb.Call.CHECK_PLAN, check_plan=proposal)).check_plan
 
     def security_policy(self) -> security_pb2.Summary:
-        """Return the version of the security policy. Only administrators may."""
+        """Return the applied security policy and its version. Only administrators may."""
         return self.execute(pb.Call(type=pb.Call.GET_SECURITY_POLICY)).get_security_policy
 
     def apply_security_policy(
-        self, acls: str, tokens: str = "", crl: str = ""
+        self, acls: str, tokens: str = "", crl: str = "", *, if_version: int | None = None
     ) -> security_pb2.Summary:
         """Apply the contents of the policy files, and return once the leader enforces them.
 
@@ -339,9 +339,9 @@ class OperatorClient:
 
         Raises:
             InvalidValue: The policy has errors or would lock out the caller.
-            Conflict: The revocation list is older than the one in force.
+            Conflict: `if_version` is not in force, or the revocation list is out of date.
         """
-        policy = security_pb2.Policy(acls=acls, tokens=tokens, crl=crl)
+        policy = security_pb2.Policy(acls=acls, tokens=tokens, crl=crl, if_version=if_version)
         call = pb.Call(type=pb.Call.APPLY_SECURITY_POLICY, apply_security_policy=policy)
         return self.execute(call).apply_security_policy
 

@@ -65,7 +65,7 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
         skips = c.allocator.explain(framework.framework_id, c.ledger, now.monotonic_s)
         found.extend(_skip_findings(skips))
         found.extend(_unreachable(c))
-        if not skips and not framework.offers and not c.recovery.held:
+        if not (skips or framework.offers or c.recovery.held or framework.withdrawn_roles):
             found.append("an offer is due in the next allocation cycle")
     found.extend(share_findings(c, framework))
     found.append(_last_offer(framework, now))

@@ -34,12 +34,19 @@ class SecurityPolicyCalls:
         self._idle = asyncio.Event()
         self._idle.set()
         self._ended = False
+        # By part: the digest of this master's file when it was elected.
+        self._standby_files: dict[str, str] = {}
 
-    def start(self, keeper: PolicyKeeper, *, reset: bool = False) -> None:
-        """Enforce the stored revision, or with `reset`, replace it by the master's files."""
+    def start(self, keeper: PolicyKeeper, *, reset: bool = False, elected: bool = False) -> None:
+        """Enforce the stored revision, or with `reset`, replace it by the master's files.
+
+        An `elected` master does not apply the edits made before its term, which could be very old.
+        """
         if not keeper.enabled:
             return
         self._keeper = keeper
+        if elected:
+            self._standby_files = keeper.guard.files.text.digests
         stored, cached = security_policy.stored(self._cluster), keeper.revision
         if reset:
             log.warning("--reset-policy: this master's files replace the cluster's security policy")
@@ -51,12 +58,13 @@ class SecurityPolicyCalls:
         else:
             revision = stored
         keeper.install(revision)
-        if revision is stored:
+        if revision is stored and not keeper.is_foreign:
             security_policy.distribute(self._cluster, stored, self._shell.now())
         else:
-            # Agents keep the revision that they have until this one is durable.
+            # Agents keep the revision that they have until the next is durable.
             self._cluster.security.paused = True
-            self._store(revision, lambda: None)
+            if revision is not stored:
+                self._store(revision, lambda: None)
         keeper.on_change = self._on_change
         self._on_change()
 
@@ -71,8 +79,9 @@ class SecurityPolicyCalls:
         """Handle GET_SECURITY_POLICY."""
         if self._keeper.enabled:
             _require_administrator(caller)
-        kind = op.Response.GET_SECURITY_POLICY
-        return op.Response(type=kind, get_security_policy=self._summary())
+        summary, policy = self._summary(), self._keeper.text
+        summary.policy.acls, summary.policy.tokens, summary.policy.crl = policy
+        return op.Response(type=op.Response.GET_SECURITY_POLICY, get_security_policy=summary)
 
     async def apply(self, call: op.Call, caller: Caller) -> op.Response:
         """Handle APPLY_SECURITY_POLICY, responding once the policy is durable and enforced here."""
@@ -88,6 +97,9 @@ class SecurityPolicyCalls:
         text = PolicyText.of(given.acls, given.tokens, given.crl)
         before = keeper.text if keeper.revision.version else keeper.guard.files.text
         if text != keeper.text or not keeper.revision.version:
+            if given.HasField("if_version") and given.if_version != keeper.revision.version:
+                reason = f"version {keeper.revision.version} is in force"
+                raise Conflict(f"if_version: {given.if_version}: {reason}", field="if_version")
             revision = self._revise(text, caller.principal or "")
             self._check(text, caller)
             await self._changes.done(partial(self._store, revision))
@@ -138,29 +150,42 @@ class SecurityPolicyCalls:
         security_policy.store(self._cluster, revision, on_durable, self._shell.now())
         self._shell.rearm()
 
-    def _on_change(self) -> None:
-        """Apply the master's edited files as a new revision."""
+    def _on_change(self) -> bool:
+        """Apply the master's edited files. Return whether a revision is being stored."""
         keeper = self._keeper
-        files = keeper.guard.files.text
-        self._cluster.security.files_digest = files.digest
-        edited = keeper.edited()
-        if not edited or self._ended or not self._idle.is_set():
-            return
-        try:
-            for part in edited:
-                # Revocation lists are numbered, so an outdated one is recognized by its content.
-                if part != "crl" and not keeper.is_based_on_revision(part):
-                    raise Conflict(
-                        f"{part} was already out of date, and would undo other changes; "
-                        "run `mesos-py security apply`"
-                    )
-            text = keeper.text._replace(**{part: getattr(files, part) for part in edited})
-            revision = self._revise(text, "")
-            self._check(text, None)
-        except MesosPyError as error:
-            keeper.reject_edits(error.message)
-        else:
-            self._store(revision, lambda: None)
+        self._cluster.security.files_digest = keeper.guard.files.text.digest
+        if self._idle.is_set() and not self._ended:
+            try:
+                if (text := self._edited_policy()) is not None:
+                    self._store(self._revise(text, ""), lambda: None)
+            except MesosPyError as error:
+                keeper.reject_edits(error.message)
+        return not self._idle.is_set()
+
+    def _edited_policy(self) -> PolicyText | None:
+        """Return the policy with the edits of the files, if any. Raises MesosPyError."""
+        keeper, files = self._keeper, self._keeper.guard.files.text
+        if keeper.is_foreign:
+            log.warning("the files replace the security policy of another certificate authority")
+            return files
+        digests = files.digests
+        # Revocation lists are numbered, so an outdated one is recognized by its content.
+        edited = [
+            part
+            for part in keeper.edited()
+            if part == "crl" or digests[part] != self._standby_files.get(part)
+        ]
+        for part in edited:
+            if part != "crl" and not keeper.is_based_on_revision(part):
+                raise Conflict(
+                    f"{part} was already out of date, and would undo other changes; "
+                    "run `mesos-py security apply`"
+                )
+        if not edited:
+            return None
+        text = keeper.text._replace(**{part: getattr(files, part) for part in edited})
+        self._check(text, None)
+        return text
 
 
 def _require_administrator(caller: Caller) -> None:

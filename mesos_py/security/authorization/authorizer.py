@@ -97,10 +97,13 @@ class Authorizer:
 
     def has_administrator(self) -> bool:
         """Return whether any principal is an administrator."""
-        rules = (rule for each in self._rules.values() for rule in each)
-        named = {name for rule in rules for name in rule.principals.values or ()}
         # The empty name stands for the principals that no rule names.
-        return any(map(self.is_administrator, {"", *named}))
+        denied = next((action for action in Action if not self.allows_all("", action)), None)
+        if denied is None:
+            return True
+        rules = (rule for rule in self._rules.get(denied, ()) if rule.objects.values is None)
+        named = {name for rule in rules for name in rule.principals.values or ()}
+        return any(map(self.is_administrator, named))
 
     def _grants_by_name(self, principal: str, action: Action) -> bool:
         for rule in self._rules.get(action, ()):

@@ -23,8 +23,21 @@ def require_administrator(authorizer: Authorizer, author: str | None) -> None:
 
 def lockout(author: str | None, why: str) -> InvalidValue:
     """Build the error for a policy that its own author could not replace."""
-    reason = f"would be locked out ({why}); apply the policy as an administrator who remains"
+    reason = f"would be locked out; apply as an administrator who remains ({why})"
     return InvalidValue("principal", author or "", reason)
+
+
+def is_of_replaced_directory(applied: Revocations, files: Revocations) -> bool:
+    """Return whether a server's files come from a later `security init` than the policy.
+
+    A rotation is not such a case, because it keeps the list of the old authority.
+    """
+    lists = (*applied.lists, *files.lists)
+    return (
+        bool(applied.lists and files.lists)
+        and all(each.is_own for each in lists)
+        and applied.latest.keys().isdisjoint(files.latest)
+    )
 
 
 def require_current(new: Revocations, in_force: Revocations, trusted: Collection[str]) -> None:
@@ -36,13 +49,13 @@ def require_current(new: Revocations, in_force: Revocations, trusted: Collection
         elif found.order < old.order:
             problem = "is older than the one in force"
         else:
-            # Two copies of the security directory have each revoked something.
-            diverged = 0 < found.number == old.number and not old.entries <= found.entries
+            # Other authorities drop expired entries. Ours lack some only if two copies diverged.
+            diverged = old.is_own and not old.entries <= found.entries
             problem = "lacks entries of the one in force" if diverged else ""
         if problem:
             raise Conflict(
                 f"crl: the revocation list of {issuer} {problem}, so this copy of the policy is "
-                "out of date",
+                "out of date; `mesos-py security fetch` updates it",
                 field="crl",
                 value=issuer,
             )

@@ -18,8 +18,9 @@ from mesos_py.base.atomic_files import write_durably
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, check_format
 from mesos_py.security.guard import Guard
-from mesos_py.security.policy import contents
+from mesos_py.security.policy import checks, contents
 from mesos_py.security.policy.contents import PolicyText
+from mesos_py.security.tls.revocation import Revocations
 from mesos_py.telemetry import logs
 from mesos_py.v1 import security_pb2 as sec
 
@@ -42,16 +43,18 @@ class PolicyKeeper:
         self._cache = None if work_dir is None else work_dir / CACHE_NAME
         self.revision = sec.Revision()
         self.text = PolicyText()
+        self._lists = Revocations()
         # By part: the digest of the local file when it last matched the revision or was superseded.
         self._seen: dict[str, str] = {}
-        self._failure = self._rejection = ""
+        self._failure = self._rejection = self._problem = ""
         self._status = sec.Status()
-        # Called when the files, the revision or the status may have changed.
+        # Called when the files, the revision or the status may have changed. The leader returns
+        # true while it stores a revision, which is about to settle any edit.
         self.on_change: Callable[[], object] = lambda: None
         if self.enabled:
             self._load()
             guard.on_reload(self._files_changed)
-            self._update_status()
+            self._changed()
 
     @property
     def status(self) -> sec.Status:
@@ -82,10 +85,19 @@ class PolicyKeeper:
         """Return whether a file matched the revision before it was edited."""
         return self._seen.get(part) == self.text.digests[part]
 
+    @property
+    def is_foreign(self) -> bool:
+        """Whether the revision is from a security directory that this daemon no longer uses."""
+        files = self.guard.files
+        is_trusted = not files.authority_names.isdisjoint(self._lists.latest)
+        own = files.rules(None).revocations
+        return not is_trusted and checks.is_of_replaced_directory(self._lists, own)
+
     def reject_edits(self, why: str) -> None:
         """Record why the leader does not apply its edited files."""
         self._rejection = why
         self._update_status()
+        self.guard.report_policy_problem(self._problem)
 
     def _enforce(self, revision: sec.Revision) -> None:
         text, rules = PolicyText(), None
@@ -97,6 +109,7 @@ class PolicyKeeper:
             if not self.revision.version or digest != before[name]:
                 self._seen[name] = files[name]
         self.revision, self.text, self._failure = revision, text, ""
+        self._lists = rules.revocations if rules else Revocations()
         self.guard.enforce(rules, revision.version)
 
     def _files_changed(self) -> None:
@@ -105,7 +118,8 @@ class PolicyKeeper:
 
     def _changed(self) -> None:
         self._update_status()
-        self.on_change()
+        if not self.on_change():
+            self.guard.report_policy_problem(self._problem)
 
     def _update_status(self) -> None:
         files = self.guard.files.text
@@ -120,9 +134,9 @@ class PolicyKeeper:
         if ignored and not problem:
             why = self._rejection or "run `mesos-py security apply`"
             problem = f"the edit of its {' and '.join(ignored)} file is not in effect: {why}"
-        self.guard.report_policy_problem(problem)
+        self._problem = problem
         digest = self.revision.digest or files.digest
-        problem = problem or self.guard.reload_error
+        problem = "; ".join(filter(None, (self.guard.reload_error, problem)))
         self._status = sec.Status(version=self.revision.version, digest=digest, problem=problem)
 
     def _load(self) -> None:
@@ -142,6 +156,9 @@ class PolicyKeeper:
             self._failure = f"{self._cache} cannot be used: {error}"
         else:
             self._seen = seen
+            if self.is_foreign:
+                log.warning("ignoring the cached policy of another certificate authority")
+                self._enforce(sec.Revision())
 
     def _save(self) -> None:
         if self._cache is None:

@@ -75,6 +75,23 @@ def test_one_apply_reaches_the_agent_and_survives_restarts(tmp_path):
         until(lambda: policies(cluster) == [(3, True)])
 
 
+def test_a_directory_cannot_undo_changes_that_it_lacks(tmp_path):
+    cluster = SecureCluster(tmp_path)
+    detach(cluster, cluster.master)
+    with cluster:
+        assert security(cluster, "issue", "user", "ops", "--admin", "--token", "--apply").code == 0
+        ops = cluster.identity("ops")
+        old = str(shutil.copytree(cluster.authority.directory, tmp_path / "old", symlinks=True))
+        assert security(cluster, "revoke", "ops", "--apply").code == 0
+
+        refused = cluster.cli("security", "remove-rights", old, "bob", "--apply")
+        assert (refused.code, "that this directory lacks" in refused.err) == (1, True), refused
+        assert "acls.json.old" in cluster.cli("security", "fetch", old).err
+        assert cluster.cli("security", "remove-rights", old, "bob", "--apply").code == 0
+        assert status_of(ops, cluster.http_port) == 401
+        assert security(cluster, "apply").code == 1
+
+
 def test_an_agent_with_other_files_is_marked_before_any_policy_is_applied(tmp_path):
     cluster = SecureCluster(tmp_path)
     with cluster:

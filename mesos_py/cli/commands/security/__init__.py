@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import click
 
-from mesos_py.cli.commands.security.applying import apply, status
+from mesos_py.cli.commands.security.applying import apply, fetch, status
 from mesos_py.cli.commands.security.credentials import list_issued, revoke
 from mesos_py.cli.commands.security.issuing import init, issue
 from mesos_py.cli.commands.security.permissions import check, remove_rights, show_rights
@@ -16,7 +16,7 @@ from mesos_py.cli.summaries import SUMMARIES
     short_help=SUMMARIES["security"],
     commands=[
         *(init, issue, revoke, list_issued, rotate_ca),
-        *(check, show_rights, remove_rights, apply, status),
+        *(check, show_rights, remove_rights, apply, fetch, status),
     ],
 )
 def command() -> None:

@@ -1,4 +1,4 @@
-"""`security apply` and `security status`, and the --apply option of the other commands."""
+"""`security apply`, `fetch` and `status`, and the --apply option of the other commands."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import datetime
 import functools
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -15,17 +15,21 @@ import click
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output
 from mesos_py.cli.commands.cluster.agents import policy as policy_text
-from mesos_py.cli.commands.security.directory import APPLIES, directory_argument, quoted, warn
+from mesos_py.cli.commands.security.directory import APPLIES, directory_argument, warn
 from mesos_py.cli.exit_codes import Exit
 from mesos_py.cli.options import DURATION, json_option, master_option, with_master
 from mesos_py.cli.output import Row
-from mesos_py.config import textfiles
-from mesos_py.errors import InvalidValue, MesosPyError
+from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
 
 if TYPE_CHECKING:
     from mesos_py.operator import OperatorClient
+    from mesos_py.security.policy.contents import PolicyText
+    from mesos_py.security.policy.directory import PolicyDirectory
+    from mesos_py.v1.security_pb2 import Summary
 
 _POLL_S: Final = 0.2
+# A revoked agent never reconnects.
+_RECONNECT_S: Final = 10.0
 _MAX_LISTED: Final = 20
 _wait_option: Final = click.option(
     "--wait",
@@ -49,14 +53,14 @@ def with_apply(function: Callable[..., None]) -> Callable[..., int]:
         if given and not applies:
             raise InvalidValue("--wait", f"{wait_s:g}s", "requires --apply")
         context.meta[APPLIES] = applies
-        function(directory, **options)
+        with _policy_in(directory).recording():
+            function(directory, **options)
         if not applies:
             return Exit.OK
         try:
             return _apply(directory, None, wait_s)
         except MesosPyError:
-            retry = f"mesos-py security apply {quoted(directory)}"
-            warn(f"the change is saved but may not be in effect; after this error, run: {retry}")
+            warn(f"the change is saved in {directory}, but is not in effect")
             raise
 
     return command
@@ -66,23 +70,32 @@ def with_apply(function: Callable[..., None]) -> Callable[..., int]:
 @directory_argument
 @master_option
 @_wait_option
-def apply(directory: Path, master: str | None, wait_s: float) -> int:
+@click.option("--force", is_flag=True, help="Overwrite changes that DIR lacks.")
+def apply(directory: Path, master: str | None, wait_s: float, *, force: bool) -> int:
     """Apply the policy in DIR to the leader, which stores it and sends it to all daemons.
 
     Logs in as DIR/admin unless an identity is given. Exits with 5 if a connected agent does not
     enforce the policy in time.
     """
-    return _apply(directory, master, wait_s)
+    return _apply(directory, master, wait_s, force=force)
 
 
-def _apply(directory: Path, master: str | None, wait_s: float) -> int:
-    texts = _read_policy(directory)
+def _apply(directory: Path, master: str | None, wait_s: float, *, force: bool = False) -> int:
+    files = _policy_in(directory)
+    text = files.read()
     with _connect(directory, master) as client:
-        summary = client.apply_security_policy(*texts)
+        # Agents that the policy disconnects, as at the end of a CA rotation, are awaited too.
+        expected = {row["id"] for row in _agents(client) if row["state"] == "connected"}
+        summary = _replace(client, directory, text, force=force)
+        files.remember(text)
         changed = f"changed {', '.join(summary.changed)}" if summary.changed else "no changes"
         click.echo(f"The leader enforces policy version {summary.revision.version} ({changed}).")
-        deadline_s = time.monotonic() + wait_s
-        while _pending(agents := _agents(client)) and time.monotonic() < deadline_s:
+        started_s = time.monotonic()
+        while _pending(agents := _agents(client), expected):
+            if (waited_s := time.monotonic() - started_s) >= wait_s:
+                break
+            if waited_s >= _RECONNECT_S:
+                expected.clear()
             time.sleep(_POLL_S)
     behind = [row for row in agents if not _is_current(row)]
     click.echo(f"{len(agents) - len(behind)} of {len(agents)} agents enforce it.")
@@ -91,26 +104,53 @@ def _apply(directory: Path, master: str | None, wait_s: float) -> int:
     return Exit.INCOMPLETE if any(row["state"] == "connected" for row in behind) else Exit.OK
 
 
-def _read_policy(directory: Path) -> tuple[str, str, str]:
-    """Read and validate the files, so that an error names its file. Raises InvalidValue."""
-    from mesos_py.security import flags
-    from mesos_py.security.authorization.acl_file import parse_acls
-    from mesos_py.security.tls.revocation import parse_revocations
-    from mesos_py.security.tokens import parse_tokens
+def _replace(
+    client: OperatorClient, directory: Path, text: PolicyText, *, force: bool, attempts: int = 3
+) -> Summary:
+    """Apply `text`, unless the policy in force has changes that the directory lacks."""
+    found = client.security_policy()
+    revision = found.revision
+    unknown = _policy_in(directory).unknown_parts(_text_of(found), text)
+    if unknown and not force:
+        raise Conflict(
+            f"policy version {revision.version}, applied {_source(revision.author)}, has changes "
+            f"to {' and '.join(unknown)} that this directory lacks; run `mesos-py security fetch` "
+            "and repeat your change, or overwrite them with `security apply --force`"
+        )
+    try:
+        return client.apply_security_policy(*text, if_version=revision.version)
+    except Conflict as error:
+        # A leader that reads this directory applies its files by itself.
+        if error.fields.get("field") != "if_version" or attempts == 1:
+            raise
+    return _replace(client, directory, text, force=force, attempts=attempts - 1)
 
-    def read(field: str, name: str, parse: Callable[[str, str], object]) -> str:
-        path = directory / flags.POLICY_DIR / name
-        if field != "acls" and not os.path.lexists(path):
-            return ""
-        text = textfiles.read_text(field, path)
-        parse(text, str(path))
-        return text
 
-    return (
-        read("acls", flags.ACLS_FILE, parse_acls),
-        read("tokens", flags.TOKENS_FILE, parse_tokens),
-        read("crl", flags.CRL_FILE, lambda text, at: parse_revocations("crl", at, text.encode())),
-    )
+@click.command(short_help="Copy the cluster's policy into DIR/policy.")
+@directory_argument
+@master_option
+def fetch(directory: Path, master: str | None) -> None:
+    """Replace the policy in DIR by the one in force. Replaced files are kept as NAME.old."""
+    with _connect(directory, master) as client:
+        found = client.security_policy()
+    if not found.revision.version:
+        raise NotFound("security policy", "applied", "does not exist; the daemons use their files")
+    backups = _policy_in(directory).replace(_text_of(found))
+    click.echo(f"{directory} has policy version {found.revision.version}.")
+    for path in backups:
+        warn(f"changes that were not applied, including revocations, are now only in {path}")
+
+
+def _policy_in(directory: Path) -> PolicyDirectory:
+    from mesos_py.security.policy.directory import PolicyDirectory
+
+    return PolicyDirectory(directory)
+
+
+def _text_of(summary: Summary) -> PolicyText:
+    from mesos_py.security.policy.contents import PolicyText
+
+    return PolicyText(summary.policy.acls, summary.policy.tokens, summary.policy.crl)
 
 
 def _connect(directory: Path, master: str | None) -> OperatorClient:
@@ -132,7 +172,7 @@ def _connect(directory: Path, master: str | None) -> OperatorClient:
 @json_option
 @with_master
 def status(client: OperatorClient, *, as_json: bool) -> int:
-    """Show the version of the security policy, and the daemons that need attention.
+    """Show the version of the security policy, and whether the leader or agents need attention.
 
     Exits with 1 if there are any.
     """
@@ -160,8 +200,11 @@ def _headline(version: int, author: str, applied_s: float | None) -> str:
     if applied_s is None:
         return "No policy was applied, so each daemon enforces its own files."
     when = datetime.datetime.fromtimestamp(applied_s, datetime.UTC)
-    source = f"by {output.printable(author)}" if author else "from the leader's files"
-    return f"Policy version {version}, applied {source} on {when:%Y-%m-%d %H:%M:%S} UTC."
+    return f"Policy version {version}, applied {_source(author)} on {when:%Y-%m-%d %H:%M:%S} UTC."
+
+
+def _source(author: str) -> str:
+    return f"by {output.printable(author)}" if author else "from the leader's files"
 
 
 def _agents(client: OperatorClient) -> list[Row]:
@@ -174,14 +217,13 @@ def _is_current(row: Row) -> bool:
     return row["policy"] is not None and bool(row["policy"]["current"])
 
 
-def _pending(agents: Sequence[Row]) -> bool:
-    """Return whether a connected agent can be expected to receive the policy."""
+def _pending(agents: Sequence[Row], expected: Collection[str]) -> bool:
+    """Return whether an agent can be expected to receive the policy soon."""
+    behind = (row for row in agents if row["policy"] is not None and not _is_current(row))
     return any(
-        row["state"] == "connected"
-        and not _is_current(row)
-        and row["policy"]["version"] is not None
-        for row in agents
-        if row["policy"] is not None
+        row["policy"]["version"] is not None
+        and (row["state"] == "connected" or row["id"] in expected)
+        for row in behind
     )
 
 
@@ -189,7 +231,10 @@ def _describe(agents: Sequence[Row]) -> list[str]:
     lines = []
     for row in agents[:_MAX_LISTED]:
         text = f"agent {agent_name(row['hostname'])} is {row['state']}"
-        if row["policy"] is not None:
+        if row["policy"] is None or row["policy"]["version"] is None:
+            if row["state"] != "expected":
+                text += " and reports no policy; upgrade it, or give it --security-dir"
+        else:
             text += f" and has policy {policy_text(row)}"
             if row["policy"]["problem"]:
                 text += f": {row['policy']['problem']}"

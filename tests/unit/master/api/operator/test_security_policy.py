@@ -38,7 +38,7 @@ class Leader:
         self.world = World(Options(durable=True))
         self.shell = None
 
-    async def start(self, *, keep_registry=True, reset=False):
+    async def start(self, *, keep_registry=True, **options):
         self.stop()
         if not keep_registry:
             self.world.records.clear()
@@ -48,7 +48,7 @@ class Leader:
         self.keeper = PolicyKeeper(self.guard, self.work_dir)
         self.shell = Shell(self.world.core, self.world.clock)
         self.calls = SecurityPolicyCalls(self.shell, DurableChanges(self.shell))
-        self.calls.start(self.keeper, reset=reset)
+        self.calls.start(self.keeper, **options)
         await self.settle()
 
     def stop(self):
@@ -144,7 +144,7 @@ async def test_a_policy_that_revokes_its_author_is_refused(leader):
     leader.authority.grant("ann", grants.ADMIN)
     await leader.apply()
     leader.authority.revoke("admin")
-    with pytest.raises(InvalidValue, match=r"would be locked out \(.* was revoked\)"):
+    with pytest.raises(InvalidValue, match=r"would be locked out;.* was revoked"):
         await leader.apply()
     assert (await leader.apply("ann")).changed == ["crl"]
 
@@ -174,6 +174,44 @@ async def test_an_old_copy_cannot_undo_a_revocation(leader, problem):
     await leader.apply()
     with pytest.raises(Conflict, match=problem):
         await leader.apply(crl=old)
+
+
+async def test_a_diverged_copy_with_a_higher_list_number_cannot_undo_a_revocation(leader, tmp_path):
+    other = Authority(shutil.copytree(leader.authority.directory, tmp_path / "copy", symlinks=True))
+    leader.authority.revoke("ann")
+    await leader.apply()
+    for _ in range(3):
+        other.ca.revoke(())
+    with pytest.raises(Conflict, match="lacks entries"):
+        await leader.apply(crl=(other.policy / "crl.pem").read_text())
+
+
+async def test_a_stale_if_version_is_refused(leader):
+    await leader.apply()
+    leader.grant("bin")
+    with pytest.raises(Conflict, match="if_version: 0: version 1 is in force"):
+        await leader.apply(if_version=0)
+
+
+@pytest.mark.parametrize("while_stopped", [False, True])
+async def test_a_new_security_directory_replaces_the_policy(leader, tmp_path, while_stopped):
+    leader.grant("bin")
+    await leader.apply()
+    leader.authority = Authority.create(tmp_path / "new", ["127.0.0.1"])
+    leader.authority.issue_certificate("ann")
+    shutil.copytree(tmp_path / "new/master", leader.own, dirs_exist_ok=True)
+    await (leader.start() if while_stopped else leader.settle())
+    assert (leader.allows("bin"), leader.keeper.status.problem) == (False, "")
+    assert leader.world.cluster.security.revision.version == 2
+
+
+async def test_an_edit_on_a_standby_is_not_applied_when_it_is_elected(leader):
+    await leader.apply()
+    leader.grant("bin")
+    leader.copy("acls")
+    await leader.start(elected=True)
+    assert (leader.allows("bin"), leader.guard.stale_settings) == (False, 1)
+    assert "acls file is not in effect" in leader.keeper.status.problem
 
 
 async def test_files_are_not_distributed_before_the_first_policy(leader):

@@ -123,6 +123,10 @@ async def test_an_answer_says_what_it_answers(scene, kind):
         code, details = await scene.refused(kind)
         assert (code, "--allocator plan" in details) == (grpc.StatusCode.ABORTED, True)
         return
+    if kind == Call.APPLY_SECURITY_POLICY:
+        code, details = await scene.refused(kind)
+        assert (code, "--security-dir" in details) == (grpc.StatusCode.ABORTED, True)
+        return
     response = await scene.ask(kind)
     name = Call.Type.Name(kind)
     assert op.Response.Type.Name(response.type) in (name, "DONE")

@@ -1,0 +1,112 @@
+"""The policy files of a security directory, and the record of the contents that they have had.
+
+A directory may replace the cluster's policy only if it has had that policy itself. Otherwise an old
+or diverged copy would undo revocations and other changes.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Final
+
+from mesos_py.base.atomic_files import write_durably
+from mesos_py.config import textfiles
+from mesos_py.errors import InvalidValue
+from mesos_py.formats import FORMAT_KEY, pop_format
+from mesos_py.security.authorization.acl_file import parse_acls
+from mesos_py.security.documents import as_list, as_object, parse_document
+from mesos_py.security.flags import ACLS_FILE, CRL_FILE, POLICY_DIR, TOKENS_FILE
+from mesos_py.security.policy.contents import PolicyText
+from mesos_py.security.tls.revocation import parse_revocations
+from mesos_py.security.tokens import parse_tokens
+
+# No identity's name starts with a dot.
+HISTORY_FILE: Final = ".policy-history.json"
+FORMAT: Final = 1
+_MAX_DIGESTS: Final = 30_000
+_FILES: Final = {"acls": ACLS_FILE, "tokens": TOKENS_FILE, "crl": CRL_FILE}
+_PARSERS: Final[dict[str, Callable[[str, str], object]]] = {
+    "acls": parse_acls,
+    "tokens": parse_tokens,
+    "crl": lambda text, source: parse_revocations("crl", source, text.encode()),
+}
+
+
+class PolicyDirectory:
+    """The files in DIR/policy. Methods raise InvalidValue, or OSError if they cannot write."""
+
+    def __init__(self, directory: Path) -> None:
+        self._paths = {part: directory / POLICY_DIR / name for part, name in _FILES.items()}
+        self._history = directory / HISTORY_FILE
+
+    def read(self, *, validate: bool = True) -> PolicyText:
+        """Read the files, of which only the ACLs are required."""
+        texts = dict.fromkeys(_FILES, "")
+        for part, path in self._paths.items():
+            if part == "acls" or os.path.lexists(path):
+                texts[part] = textfiles.read_text(part, path)
+                if validate:
+                    _PARSERS[part](texts[part], str(path))
+        return PolicyText.of(**texts)
+
+    def replace(self, text: PolicyText) -> list[Path]:
+        """Write the parts that differ, and return the backups of the files that they replace."""
+        if not self._paths["acls"].parent.is_dir():
+            raise InvalidValue("directory", str(self._history.parent), f"has no {POLICY_DIR}/")
+        backups = []
+        for (part, path), new in zip(self._paths.items(), text, strict=True):
+            if path.exists():
+                old = path.read_bytes()
+                if getattr(PolicyText.of(*[old.decode(errors="replace")] * 3), part) == new:
+                    continue
+                backups.append(path.with_name(f"{path.name}.old"))
+                write_durably(backups[-1], old)
+            if new:
+                write_durably(path, f"{new}\n".encode())
+            else:
+                path.unlink(missing_ok=True)
+        self.remember(text)
+        return backups
+
+    def remember(self, text: PolicyText) -> None:
+        """Record that the files have had this content. A failure only makes `apply` stricter."""
+        with contextlib.suppress(InvalidValue, OSError):
+            known = self._known()
+            if new := [each for each in text.digests.values() if each not in known]:
+                content = {FORMAT_KEY: FORMAT, "digests": [*known, *new][-_MAX_DIGESTS:]}
+                write_durably(self._history, json.dumps(content).encode())
+
+    @contextlib.contextmanager
+    def recording(self) -> Iterator[None]:
+        """Remember the contents before and after the block, if it changes them."""
+        before = self._read_if_possible()
+        try:
+            yield
+        finally:
+            if (after := self._read_if_possible()) != before:
+                self.remember(before)
+                self.remember(after)
+
+    def _read_if_possible(self) -> PolicyText:
+        try:
+            return self.read(validate=False)
+        except InvalidValue:
+            return PolicyText()
+
+    def unknown_parts(self, in_force: PolicyText, own: PolicyText) -> list[str]:
+        """Return the parts of the policy in force that these files have never had."""
+        known = {*self._known(), *own.digests.values(), *PolicyText().digests.values()}
+        return [part for part, digest in in_force.digests.items() if digest not in known]
+
+    def _known(self) -> list[str]:
+        if not self._history.exists():
+            return []
+        source = str(self._history)
+        content = parse_document(source, textfiles.read_text(source, self._history), source)
+        pop_format(source, content, FORMAT)
+        content = as_object(source, content, ("digests",), ("digests",))
+        return [str(each) for each in as_list(source, content["digests"])]
