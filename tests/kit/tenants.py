@@ -4,6 +4,7 @@ Messages are delivered at once, and processes exist only as the effects that wou
 `Oracle` knows the rights and launches without asking the product.
 """
 
+import contextlib
 import itertools
 import json
 from dataclasses import dataclass, field, replace
@@ -17,6 +18,7 @@ from agent.core.tasks import check_schedule, nested
 from agent.default_executor import description
 from master.api.operator.visibility import Visibility
 from master.core import security_policy
+from mesos_py.errors import InvalidValue
 from mesos_py.security.authorization import grants
 from mesos_py.security.authorization.actions import Action
 from mesos_py.security.caller import Caller, Login
@@ -241,8 +243,10 @@ class Node(AgentWorld):
         """Check the user of an `exec` in each container, and what each tenant sees here."""
         s, oracle = self.state, self.cluster.oracle
         for id, executor in s.containers.items():
-            user = nested.parent_context(s, executor).user
-            oracle.process(oracle.containers[id], "container", user, "an exec")
+            # A refused `exec` starts no process.
+            with contextlib.suppress(InvalidValue):
+                user = nested.parent_context(s, executor).user
+                oracle.process(oracle.containers[id], "container", user, "an exec")
         for tenant in TENANTS:
             caller = Caller(self.keeper.guard.policy, Login(tenant, "token"))
             view = AgentVisibility(caller)
