@@ -132,6 +132,8 @@ class MasterDaemon:
             stack.push_async_callback(self._channels.close)
             await server.server.start()
             await self._begin(stack, leadership)
+            assert http.starting is not None
+            http.starting.set_result(None)
             sampling = asyncio.create_task(http.console.run())
             stack.push_async_callback(asyncio.wait, [sampling])
             stack.callback(sampling.cancel)
@@ -313,6 +315,7 @@ class MasterDaemon:
         server.server.receive_messages(drivers.handle, drivers.is_trusted)
         stack.push_async_callback(drivers.close)
         self.http = server
+        server.starting = asyncio.get_running_loop().create_future()
         self.http_port = await server.server.start(flags.ip, flags.http_port)
         stack.push_async_callback(server.server.close)
         advertised = flags.advertise_http_port or self.http_port

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Mapping
+from typing import Final
 
 from aiohttp import web
 
@@ -17,6 +19,8 @@ from mesos_py.http.server import HttpServer, Limits, Routes, as_json, empty
 from mesos_py.security.caller import Caller
 from mesos_py.security.guard import Guard, Realm
 from mesos_py.version import MESOS_VERSION, VERSION
+
+_MAX_HEALTH_WAIT_S: Final = 1.0
 
 
 class MasterHttpServer:
@@ -34,13 +38,15 @@ class MasterHttpServer:
         self.routes = Routes("master")
         self.server = HttpServer(self.routes, limits, guard)
         self._leader_state = leader_state
+        # Done when the master has started.
+        self.starting: asyncio.Future[None] | None = None
         scheduler = SchedulerApi(
             self.server, leader_state, heartbeat_after_event=heartbeat_after_event
         )
         self.routes.add("/api/v1/scheduler", scheduler.answer, access=Access(Realm.HTTP_FRAMEWORKS))
         self.console = Console(leader_state, self.server.body)
         self.console.add_to(self.routes)
-        self.routes.add("/health", _health, access=PUBLIC)
+        self.routes.add("/health", self._health, access=PUBLIC)
         self.routes.add("/version", _version, access=PUBLIC)
         self.routes.add("/redirect", self._redirect, exact=True, access=PUBLIC)
 
@@ -57,9 +63,11 @@ class MasterHttpServer:
             raise HttpRefusal(503, "No leader elected")
         raise redirect(leader, "")
 
-
-async def _health(_: web.Request) -> web.StreamResponse:
-    return empty(200)
+    async def _health(self, _: web.Request) -> web.StreamResponse:
+        # Clients take the first answer as a sign that a standalone master accepts calls.
+        if self.starting is not None:
+            await asyncio.wait([self.starting], timeout=_MAX_HEALTH_WAIT_S)
+        return empty(200)
 
 
 async def _version(_: web.Request) -> web.StreamResponse:
