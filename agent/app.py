@@ -159,7 +159,7 @@ class AgentDaemon:
             stack.push_async_callback(server.stop, 0.2)
             health = Health(agent_pb2.DESCRIPTOR.services_by_name["AgentFiles"])
             health.add_to(server, self._guard)
-            stack.callback(health.stop)
+            stack.push_async_callback(health.stop)
             self.port = rpc.bind(server, flags.ip, flags.port, tls)
             info = pb.AgentInfo(
                 hostname=hostname,

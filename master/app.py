@@ -127,7 +127,7 @@ class MasterDaemon:
             http.add_operator_routes(advertised, lambda caller: self._render_metrics(stats, caller))
             await self._serve_metrics(stack, stats)
             stack.push_async_callback(server.server.stop, rpc.LINK_TIMEOUTS.grace_s)
-            stack.callback(server.health.stop)
+            stack.push_async_callback(server.health.stop)
             # Runs before the server stops, so that relayed calls end within its grace period.
             stack.push_async_callback(self._channels.close)
             await server.server.start()

@@ -19,6 +19,7 @@ from mesos_py.security.guard import Guard, Realm, grpc_authorization
 
 SERVICE: Final = "grpc.health.v1.Health"
 _SERVING, _NOT_SERVING, _SERVICE_UNKNOWN = 1, 2, 3
+_STOP_TIMEOUT_S: Final = 2.0
 _CODECS: Final = (Request.FromString, Response.SerializeToString)
 
 Context: TypeAlias = grpc.aio.ServicerContext[Any, Any]
@@ -31,10 +32,14 @@ class Health:
         # The empty name stands for the whole server.
         self._names = {"", SERVICE, *(each.full_name for each in services)}
         self._stopped = asyncio.Event()
+        self._watches: set[asyncio.Task[Any]] = set()
 
-    def stop(self) -> None:
+    async def stop(self) -> None:
         """Report NOT_SERVING, and end the watches so that they do not delay the shutdown."""
         self._stopped.set()
+        # grpcio's server can stop before its handlers return, and logs those that are cancelled.
+        if self._watches:
+            await asyncio.wait(self._watches, timeout=_STOP_TIMEOUT_S)
 
     def handlers(self) -> dict[str, Any]:
         """Return the method handlers, for a server that limits the size of their requests."""
@@ -74,6 +79,9 @@ class Health:
         return Response(value=_NOT_SERVING if self._stopped.is_set() else _SERVING)
 
     async def _watch(self, request: Request, context: Context) -> AsyncIterator[Response]:
+        if (task := asyncio.current_task()) is not None:
+            self._watches.add(task)
+            task.add_done_callback(self._watches.discard)
         if request.value not in self._names:
             yield Response(value=_SERVICE_UNKNOWN)
             await self._stopped.wait()
