@@ -279,10 +279,14 @@ async def test_tasks_that_outlive_dockerd_go_on_with_all_their_output(own_docker
     own_dockerd.stop()
     own_dockerd.start("--live-restore")
     async with rig(own_dockerd, tmp_path / "agent", timeout_s=2) as here:
-        await started(here, COUNT, "c1")
+        # A killed dockerd loses what it has read but not logged, so the task is silent then.
+        wait = "echo 0; until [ -e $MESOS_SANDBOX/go ]; do sleep 0.01; done; echo 1; "
+        await started(here, wait + COUNT.replace("i=0", "i=2"), "c1")
         await eventually(here.output)
         own_dockerd.kill()
+        (here.work_dir / "agents/A1/runs/c1/go").touch()
         own_dockerd.start("--live-restore")
         stop(here, "c1")
         assert (await here.heard.until("ended"))[2] == Exit(0)
+        assert here.output().startswith("0\n1\n")
         assert counted_all(here.output())
