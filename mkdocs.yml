@@ -39,6 +39,7 @@ nav:
       - concepts/overview.md
       - concepts/allocation.md
       - concepts/revocation.md
+      - concepts/promise.md
       - concepts/shared-state.md
       - concepts/high-availability.md
       - concepts/glossary.md

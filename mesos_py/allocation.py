@@ -25,12 +25,13 @@ suite in `mesos_py.testing.allocator_contract`.
 
 from __future__ import annotations
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol, TypeAlias
 
-from mesos_py.constraints import Constraint, Host
+from mesos_py.constraints import ANYWHERE, Constraint, Host, Where
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -71,6 +72,10 @@ class Need:
         agent_id: Required agent, or empty for any agent that the role may use.
         mandatory: Whether the framework is unable to run with less.
         name: Display name.
+        where: Further restrictions on the agents.
+        gang: Whether the units that are not running yet can only start together.
+        per_agent: The most units of a gang on one agent, or 0 for no limit.
+        max_task_s: The time limit of each task, if it has one.
     """
 
     role: str
@@ -79,6 +84,10 @@ class Need:
     agent_id: str = ""
     mandatory: bool = False
     name: str = ""
+    where: Where = ANYWHERE
+    gang: bool = False
+    per_agent: int = 0
+    max_task_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,6 +235,7 @@ class Tenant:
         short: Whether the task uses capacity set aside for short tasks.
         precedence: The precedence of the transaction that launched the task, otherwise 0.
         agent_id: The task's agent. It may be empty in entries that describe offers.
+        until_s: The monotonic time at which the task reaches its time limit, or infinity.
     """
 
     framework_id: str
@@ -237,6 +247,7 @@ class Tenant:
     short: bool = False
     precedence: int = 0
     agent_id: str = field(default="", compare=False)
+    until_s: float = math.inf
 
 
 class ClusterView(Protocol):

@@ -13,7 +13,7 @@ from typing import Final
 
 import re2
 
-from mesos_py.base.local_hosts import agent_name
+from mesos_py.base.local_hosts import agent_name, agent_names
 from mesos_py.errors import InvalidValue
 from mesos_py.v1 import scheduler_pb2 as pb
 from mesos_py.v1 import types_pb2
@@ -106,6 +106,63 @@ class Constraint:
 
     def __str__(self) -> str:
         return " or ".join(" and ".join(str(term) for term in group) for group in self.groups)
+
+
+@dataclass(frozen=True, slots=True)
+class Where:
+    """The agents on which one need can run. Empty fields allow every agent.
+
+    Attributes:
+        hosts: Host names, of which the agent must have one.
+        attributes: Names and values that the agent must all have. Numbers compare by value.
+        avoid: Host names and agent IDs that are ruled out.
+    """
+
+    hosts: frozenset[str] = frozenset()
+    attributes: tuple[tuple[str, str], ...] = ()
+    avoid: frozenset[str] = frozenset()
+
+    def __bool__(self) -> bool:
+        return bool(self.hosts or self.attributes or self.avoid)
+
+    def allows(self, agent_id: str, host: Host) -> bool:
+        """Return whether the need can run on an agent."""
+        names = agent_names(host.hostname)
+        if self.hosts and self.hosts.isdisjoint(names):
+            return False
+        if self.avoid and not self.avoid.isdisjoint((agent_id, *names)):
+            return False
+        return all(_has_attribute(host, name, value) for name, value in self.attributes)
+
+    def __str__(self) -> str:
+        parts = [f"host {_some(self.hosts)}"] if self.hosts else []
+        parts += [f"attribute {name}:{value}" for name, value in self.attributes]
+        if self.avoid:
+            parts.append(f"a name other than {_some(self.avoid)}")
+        return " and ".join(parts)
+
+
+ANYWHERE: Final = Where()
+
+
+def where_of(request: types_pb2.Request) -> Where:
+    """Extract the placement of a need."""
+    attributes = tuple(sorted(request.attributes.items()))
+    return Where(frozenset(request.hosts), attributes, frozenset(request.avoid)) or ANYWHERE
+
+
+def _has_attribute(host: Host, name: str, value: str) -> bool:
+    if name not in host.numbers:
+        return host.texts.get(name) == value
+    try:
+        return host.numbers[name] == float(value)
+    except ValueError:
+        return False
+
+
+def _some(names: frozenset[str]) -> str:
+    shown = " or ".join(map(repr, sorted(names)[:3]))
+    return shown if len(names) <= 3 else f"{shown} or {len(names) - 3} more"
 
 
 def hosts_only(hostnames: list[str]) -> pb.OfferConstraints.RoleConstraints:

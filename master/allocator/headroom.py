@@ -273,7 +273,7 @@ class Headroom:
         return [
             one
             for one, lacking in self.wanted.items()
-            if (contenders is None or one in contenders) and lacking.of(agent.agent_id, free)
+            if (contenders is None or one in contenders) and lacking.of(agent, free)
         ]
 
     def max_duration_s(self, stage: Stage) -> float | None:
@@ -402,7 +402,7 @@ class Headroom:
             rest, code = self._within_caps(contender.role, agent, rest, stage, own, code)
         if stage == "needed":
             lacking = self.wanted.get(contender)
-            rest = lacking.of(agent.agent_id, rest) if lacking is not None else EMPTY
+            rest = lacking.of(agent, rest) if lacking is not None else EMPTY
         elif self._max_offer and stage != "claim":
             rest = self._cap_to_max_offer(rest, taken)
         if not rest:

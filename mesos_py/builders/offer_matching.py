@@ -18,10 +18,8 @@ from typing import TypeVar
 
 from mesos_py.errors import InsufficientResources
 from mesos_py.resources import Resources
-from mesos_py.resources import ranges as rng
 from mesos_py.resources.conversions import with_volumes_as
-from mesos_py.resources.reservation_keys import is_volume, plain_name, stack_of
-from mesos_py.resources.vector import EMPTY, total
+from mesos_py.resources.usable import take_any
 from mesos_py.v1.types_pb2 import Offer
 
 T = TypeVar("T")
@@ -64,17 +62,9 @@ class Room:
             The exact resources for the task to request, or None (taking nothing) if too few are
                 left.
         """
-        missing = wanted.require_unreserved("wanted")
-        names = [name for name in self.left.names() if not is_volume(name)]
-        parts: list[Resources] = []
-        for name in sorted(names, key=lambda name: -len(stack_of(name))):
-            part = _matching_part(self.left, name, missing)
-            parts.append(part)
-            missing = missing - part.plain
-        if missing:
-            return None
-        taken = total(parts)
-        self.left = self.left - taken
+        taken = take_any(self.left, wanted.require_unreserved("wanted"))
+        if taken is not None:
+            self.left = self.left - taken
         return taken
 
     def take_some(self, *, ports: int = 0, **amounts: float | Decimal) -> Resources | None:
@@ -143,19 +133,6 @@ def _next_fit(rooms: list[Room], need: Resources, start: int, reserved: bool) ->
         if room.take_any(need) is not None if reserved else room.take(need):
             return index
     return None
-
-
-def _matching_part(available: Resources, key: str, wanted: Resources) -> Resources:
-    """Return as much of the resource `key` as `wanted` requests under its unreserved name."""
-    name = plain_name(key)
-    if key in available.scalars:
-        milli = min(available.scalars[key], wanted.scalars.get(name, 0))
-        return Resources({key: milli}) if milli else EMPTY
-    if key in available.ranges:
-        spans = rng.intersection(available.ranges[key], wanted.ranges.get(name, ()))
-        return Resources({}, {key: spans}) if spans else EMPTY
-    items = available.sets[key] & wanted.sets.get(name, frozenset())
-    return Resources({}, {}, {key: items}) if items else EMPTY
 
 
 __all__ = ["Room", "match_offers", "resources_of"]

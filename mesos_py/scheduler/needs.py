@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass, field
 from typing import Final, TypeAlias
 
 from mesos_py.base.ids import check_id
@@ -28,6 +28,15 @@ class Need:
         agent_id: Required agent, or empty for any agent.
         mandatory: Whether the framework cannot run with less. It gets no offers until all of its
             mandatory needs can be met.
+        hosts: Host names on which the units can run, or empty for all.
+        attributes: Attributes that an agent must have, by name.
+        avoid: Host names and agent ids on which the units cannot run.
+        gang: Whether the units that are not running yet can only start together. Nothing is
+            revoked for a part of a gang.
+        per_agent: The most units of a gang on one agent, or 0 for no limit.
+        max_task_s: The time limit of each task. It lets the tasks backfill resources that the
+            master holds for larger work, through offers with a `max_task_duration` or through
+            claims with a `max_completion_time`.
     """
 
     name: str
@@ -36,6 +45,12 @@ class Need:
     role: str = ""
     agent_id: str = ""
     mandatory: bool = False
+    hosts: Collection[str] = ()
+    attributes: Mapping[str, str] = field(default_factory=dict, hash=False)
+    avoid: Collection[str] = ()
+    gang: bool = False
+    per_agent: int = 0
+    max_task_s: float | None = None
 
 
 # The tuple form is (name, resources, count).
@@ -60,10 +75,41 @@ def requests_of(needs: Iterable[NeedLike], *, waiting: bool = False) -> list[Req
             request.mandatory = True
         if waiting:
             request.waiting = True
+        _add_placement(request, need)
         requests.append(request)
     if len(requests) > MAX_NEEDS:
         raise InvalidValue("needs", len(requests), f"must be at most {MAX_NEEDS}")
     return requests
+
+
+def _is_name(value: object) -> bool:
+    return isinstance(value, str) and bool(value)
+
+
+def _add_placement(request: Request, need: Need) -> None:
+    for name, given, names in (
+        ("hosts", need.hosts, request.hosts),
+        ("avoid", need.avoid, request.avoid),
+    ):
+        if isinstance(given, str) or not all(map(_is_name, given)):
+            raise InvalidValue(name, given, "must be a list of non-empty names")
+        names.extend(sorted(given))
+    for key, value in need.attributes.items():
+        if not _is_name(key) or not isinstance(value, str):
+            raise InvalidValue(f"attributes.{key}", value, "must have a name and a text value")
+        request.attributes[key] = value
+    if type(need.per_agent) is not int or not 0 <= need.per_agent < 2**32:
+        raise InvalidValue("per_agent", need.per_agent, "must be an integer of 0 or more")
+    if need.per_agent and not need.gang:
+        raise InvalidValue("per_agent", need.per_agent, "applies only to a gang")
+    if need.gang:
+        request.gang = True
+    if need.per_agent:
+        request.per_agent = need.per_agent
+    if need.max_task_s is not None:
+        if not 1e-9 <= need.max_task_s < 2**63 / 1e9:
+            raise InvalidValue("max_task_s", need.max_task_s, "must be positive and finite")
+        request.max_task_duration.nanoseconds = int(need.max_task_s * 1e9)
 
 
 @dataclass(frozen=True, slots=True)

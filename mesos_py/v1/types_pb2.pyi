@@ -2464,6 +2464,7 @@ class Task(_message.Message):
     ENDED_TIME_FIELD_NUMBER: _builtins.int
     SHORT_FIELD_NUMBER: _builtins.int
     REVOCATION_COST_FIELD_NUMBER: _builtins.int
+    MAX_COMPLETION_TIME_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     state: Global___TaskState.ValueType
     status_update_state: Global___TaskState.ValueType
@@ -2501,6 +2502,8 @@ class Task(_message.Message):
     def kill_policy(self) -> Global___KillPolicy: ...
     @_builtins.property
     def limits(self) -> _containers.MessageMap[_builtins.str, Global___Value.Scalar]: ...
+    @_builtins.property
+    def max_completion_time(self) -> Global___DurationInfo: ...
     def __init__(
         self,
         *,
@@ -2526,10 +2529,11 @@ class Task(_message.Message):
         ended_time: _builtins.float | None = ...,
         short: _builtins.bool | None = ...,
         revocation_cost: _builtins.float | None = ...,
+        max_completion_time: Global___DurationInfo | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "revocation_cost", b"revocation_cost", "short", b"short", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "max_completion_time", b"max_completion_time", "revocation_cost", b"revocation_cost", "short", b"short", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "limits", b"limits", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "state", b"state", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "statuses", b"statuses", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role", "_ended_time", b"_ended_time", "_launched_time", b"_launched_time", "_revocation_cost", b"_revocation_cost", "_short", b"_short", "_status_update_state", b"_status_update_state", "_status_update_uuid", b"_status_update_uuid", "_user", b"_user", "agent_id", b"agent_id", "allocation_role", b"allocation_role", "container", b"container", "discovery", b"discovery", "ended_time", b"ended_time", "executor_id", b"executor_id", "framework_id", b"framework_id", "health_check", b"health_check", "kill_policy", b"kill_policy", "labels", b"labels", "launched_time", b"launched_time", "limits", b"limits", "max_completion_time", b"max_completion_time", "name", b"name", "resources", b"resources", "revocation_cost", b"revocation_cost", "short", b"short", "state", b"state", "status_update_state", b"status_update_state", "status_update_uuid", b"status_update_uuid", "statuses", b"statuses", "task_id", b"task_id", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__allocation_role: _TypeAlias = _typing.Literal["allocation_role"]  # noqa: Y015
     _WhichOneofArgType__allocation_role: _TypeAlias = _typing.Literal["_allocation_role", b"_allocation_role"]  # noqa: Y015
@@ -4124,6 +4128,26 @@ class Request(_message.Message):
 
     DESCRIPTOR: _descriptor.Descriptor
 
+    @_typing.final
+    class AttributesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     AGENT_ID_FIELD_NUMBER: _builtins.int
     RESOURCES_FIELD_NUMBER: _builtins.int
     COUNT_FIELD_NUMBER: _builtins.int
@@ -4131,6 +4155,12 @@ class Request(_message.Message):
     MANDATORY_FIELD_NUMBER: _builtins.int
     WAITING_FIELD_NUMBER: _builtins.int
     ROLE_FIELD_NUMBER: _builtins.int
+    GANG_FIELD_NUMBER: _builtins.int
+    PER_AGENT_FIELD_NUMBER: _builtins.int
+    MAX_TASK_DURATION_FIELD_NUMBER: _builtins.int
+    HOSTS_FIELD_NUMBER: _builtins.int
+    ATTRIBUTES_FIELD_NUMBER: _builtins.int
+    AVOID_FIELD_NUMBER: _builtins.int
     count: _builtins.int
     """Number of units of `resources` requested (default: 1), and a description of their purpose."""
     name: _builtins.str
@@ -4145,10 +4175,30 @@ class Request(_message.Message):
     """
     role: _builtins.str
     """Default: the framework's first role."""
+    gang: _builtins.bool
+    """The units that are not running yet can only start together."""
+    per_agent: _builtins.int
+    """The most units of a gang that can share one agent (default: no limit)."""
     @_builtins.property
     def agent_id(self) -> Global___AgentID: ...
     @_builtins.property
     def resources(self) -> _containers.RepeatedCompositeFieldContainer[Global___Resource]: ...
+    @_builtins.property
+    def max_task_duration(self) -> Global___DurationInfo:
+        """The time limit of each task. Tasks with a limit can backfill resources that are held for
+        larger work.
+        """
+
+    @_builtins.property
+    def hosts(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Where the units can run, in addition to the framework's offer constraints: on one of `hosts`
+        (default: any), with all of `attributes`, and on no host name or agent ID in `avoid`.
+        """
+
+    @_builtins.property
+    def attributes(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
+    @_builtins.property
+    def avoid(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
         self,
         *,
@@ -4159,17 +4209,27 @@ class Request(_message.Message):
         mandatory: _builtins.bool | None = ...,
         waiting: _builtins.bool | None = ...,
         role: _builtins.str | None = ...,
+        gang: _builtins.bool | None = ...,
+        per_agent: _builtins.int | None = ...,
+        max_task_duration: Global___DurationInfo | None = ...,
+        hosts: _abc.Iterable[_builtins.str] | None = ...,
+        attributes: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        avoid: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_mandatory", b"_mandatory", "_name", b"_name", "_role", b"_role", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "mandatory", b"mandatory", "name", b"name", "role", b"role", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_role", b"_role", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "gang", b"gang", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "role", b"role", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_mandatory", b"_mandatory", "_name", b"_name", "_role", b"_role", "_waiting", b"_waiting", "agent_id", b"agent_id", "count", b"count", "mandatory", b"mandatory", "name", b"name", "resources", b"resources", "role", b"role", "waiting", b"waiting"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_count", b"_count", "_gang", b"_gang", "_mandatory", b"_mandatory", "_name", b"_name", "_per_agent", b"_per_agent", "_role", b"_role", "_waiting", b"_waiting", "agent_id", b"agent_id", "attributes", b"attributes", "avoid", b"avoid", "count", b"count", "gang", b"gang", "hosts", b"hosts", "mandatory", b"mandatory", "max_task_duration", b"max_task_duration", "name", b"name", "per_agent", b"per_agent", "resources", b"resources", "role", b"role", "waiting", b"waiting"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__count: _TypeAlias = _typing.Literal["count"]  # noqa: Y015
     _WhichOneofArgType__count: _TypeAlias = _typing.Literal["_count", b"_count"]  # noqa: Y015
+    _WhichOneofReturnType__gang: _TypeAlias = _typing.Literal["gang"]  # noqa: Y015
+    _WhichOneofArgType__gang: _TypeAlias = _typing.Literal["_gang", b"_gang"]  # noqa: Y015
     _WhichOneofReturnType__mandatory: _TypeAlias = _typing.Literal["mandatory"]  # noqa: Y015
     _WhichOneofArgType__mandatory: _TypeAlias = _typing.Literal["_mandatory", b"_mandatory"]  # noqa: Y015
     _WhichOneofReturnType__name: _TypeAlias = _typing.Literal["name"]  # noqa: Y015
     _WhichOneofArgType__name: _TypeAlias = _typing.Literal["_name", b"_name"]  # noqa: Y015
+    _WhichOneofReturnType__per_agent: _TypeAlias = _typing.Literal["per_agent"]  # noqa: Y015
+    _WhichOneofArgType__per_agent: _TypeAlias = _typing.Literal["_per_agent", b"_per_agent"]  # noqa: Y015
     _WhichOneofReturnType__role: _TypeAlias = _typing.Literal["role"]  # noqa: Y015
     _WhichOneofArgType__role: _TypeAlias = _typing.Literal["_role", b"_role"]  # noqa: Y015
     _WhichOneofReturnType__waiting: _TypeAlias = _typing.Literal["waiting"]  # noqa: Y015
@@ -4177,9 +4237,13 @@ class Request(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__count) -> _WhichOneofReturnType__count | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__gang) -> _WhichOneofReturnType__gang | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__mandatory) -> _WhichOneofReturnType__mandatory | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__name) -> _WhichOneofReturnType__name | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__per_agent) -> _WhichOneofReturnType__per_agent | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__role) -> _WhichOneofReturnType__role | None: ...
     @_typing.overload

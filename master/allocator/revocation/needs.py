@@ -12,22 +12,42 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from master.allocator.revocation.quantities import Quantities, add, covers
-from mesos_py.allocation import FrameworkRow, Need
+from mesos_py.allocation import AgentRow, FrameworkRow, Need
+from mesos_py.constraints import ANYWHERE, Where
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
 
 class Bundle(NamedTuple):
-    """Resources needed together on one agent; an empty `agent_id` means any agent."""
+    """One unit of a need: resources on one agent, and where and how it can start.
+
+    Attributes:
+        agent_id: The required agent, or "" for any that `where` allows.
+        gang: A name that is unique within the framework's role if all unmet units must start
+            together, otherwise "".
+        per_agent: The most units of a gang on one agent, or 0 for no limit.
+        max_task_s: The time limit of the task, if it has one.
+    """
 
     resources: Resources
     agent_id: str = ""
+    where: Where = ANYWHERE
+    gang: str = ""
+    per_agent: int = 0
+    max_task_s: float | None = None
+
+    def allows(self, agent: AgentRow) -> bool:
+        """Return whether the need's own placement allows the agent."""
+        if self.agent_id and self.agent_id != agent.agent_id:
+            return False
+        return self.where is ANYWHERE or self.where.allows(agent.agent_id, agent.host)
 
 
 @dataclass(slots=True)
 class Demand:
-    """A framework's needs in one role, as bundle counts and as scalar totals."""
+    """A framework's needs in one role: counts in matching order, by bundle, and scalar totals."""
 
+    parts: list[tuple[Bundle, int]] = field(default_factory=list)
     bundles: dict[Bundle, int] = field(default_factory=dict)
     total: dict[str, int] = field(default_factory=dict)
     # Cached last argument and result; holdings rarely change between cycles.
@@ -40,15 +60,15 @@ class Demand:
         return self._last[1]
 
     def _find_unmet(self, pool: dict[str, int]) -> dict[Bundle, int]:
-        found = {}
-        for bundle, count in self.bundles.items():
+        found: dict[Bundle, int] = {}
+        for bundle, count in self.parts:
             scalars = bundle.resources.scalars
             covered = 0
             if covers(pool, scalars):
                 covered = min(count, *(pool[name] // milli for name, milli in scalars.items()))
                 add(pool, scalars, -covered)
             if covered < count:
-                found[bundle] = count - covered
+                found[bundle] = found.get(bundle, 0) + count - covered
         return found
 
 
@@ -64,7 +84,7 @@ class UnmetNeeds:
     # Set when the shortfall has grown since the framework last declined.
     ignore_filters: bool = False
 
-    def of(self, agent_id: str, free: Resources) -> Resources:
+    def of(self, agent: AgentRow, free: Resources) -> Resources:
         """Return the part of `free` to offer for these needs, or EMPTY if no bundle fits.
 
         Resources that the needs do not mention are included, as in any offer.
@@ -72,9 +92,7 @@ class UnmetNeeds:
         scalars = {name: min(m, self.maximum.get(name, m)) for name, m in free.scalars.items()}
         scalars = {name: milli for name, milli in scalars.items() if milli}
         part = Resources(scalars, free.ranges, free.sets) if scalars else EMPTY
-        fits = any(
-            one.agent_id in ("", agent_id) and part.contains(one.resources) for one in self.bundles
-        )
+        fits = any(part.contains(one.resources) and one.allows(agent) for one in self.bundles)
         return part if fits else EMPTY
 
     def take(self, resources: Resources) -> bool:
@@ -91,10 +109,19 @@ def demands(row: FrameworkRow) -> dict[str, Demand]:
     for need in _mandatory_first(row.needs):
         if need.role in row.roles and need.count > 0 and need.resources.scalars:
             demand = found.setdefault(need.role, Demand())
-            bundle = Bundle(need.resources, need.agent_id)
+            bundle = bundle_of(need)
+            while bundle.gang and bundle in demand.bundles:
+                bundle = bundle._replace(gang=f"{bundle.gang}'")
+            demand.parts.append((bundle, need.count))
             demand.bundles[bundle] = demand.bundles.get(bundle, 0) + need.count
             add(demand.total, need.resources.scalars, need.count)
     return found
+
+
+def bundle_of(need: Need) -> Bundle:
+    """Return one unit of a need."""
+    gang = (need.name or "gang") if need.gang else ""
+    return Bundle(need.resources, need.agent_id, need.where, gang, need.per_agent, need.max_task_s)
 
 
 def _mandatory_first(needs: Iterable[Need]) -> list[Need]:

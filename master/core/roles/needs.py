@@ -18,6 +18,7 @@ from master.core.state.records import Framework, Needs
 from mesos_py import allocation as alloc
 from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
+from mesos_py.constraints import where_of
 from mesos_py.errors import InvalidValue, MesosPyError, shortened
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
@@ -69,9 +70,40 @@ def _check(framework: Framework, call: sched.Call.Request) -> None:
             raise InvalidValue("requests.count", item.count, "must be at least 1")
         if item.agent_id.value:
             check_id("requests.agent_id", item.agent_id.value)
+        _check_placement(item)
         role = item.role
         if (item.HasField("role") or not framework.roles) and role not in framework.roles:
             raise InvalidValue("requests.role", role, "is not a role of the framework")
+
+
+def _check_placement(item: pb.Request) -> None:
+    for name, given in (("hosts", item.hosts), ("avoid", item.avoid)):
+        if "" in given:
+            raise InvalidValue(f"requests.{name}", "", "must not contain an empty name")
+    if "" in item.attributes:
+        raise InvalidValue("requests.attributes", "", "must not contain an empty name")
+    if item.per_agent and not item.gang:
+        raise InvalidValue("requests.per_agent", item.per_agent, "applies only to a gang")
+    limit_ns = item.max_task_duration.nanoseconds
+    if item.HasField("max_task_duration") and limit_ns <= 0:
+        raise InvalidValue("requests.max_task_duration", limit_ns, "must be positive")
+
+
+def need_of(item: pb.Request, role: str) -> alloc.Need:
+    """Convert a checked request to the allocator's description of demand."""
+    limit_ns = item.max_task_duration.nanoseconds
+    return alloc.Need(
+        role,
+        Resources.from_proto("requests.resources", item.resources),
+        item.count or 1,
+        item.agent_id.value,
+        item.mandatory,
+        item.name,
+        where_of(item),
+        item.gang,
+        item.per_agent,
+        limit_ns / 1e9 if limit_ns > 0 else None,
+    )
 
 
 # --- Need limits ---------------------------------------------------------------------------------
@@ -81,7 +113,7 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
     """Apply role need limits to the declared needs; return whether the result changed.
 
     Needs consume a limit in declaration order. One that exceeds it has its count reduced, or is
-    dropped if no bundle fits.
+    dropped if it is a gang or no bundle fits.
     """
     state = framework.needs
     before = state.rows
@@ -100,6 +132,8 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         spent = used.setdefault(limiting, {})
         count, short = _allowed(resources, requested, limit, spent)
         if count < requested:
+            # Revoking for a part of a gang would kill tasks in vain.
+            count = 0 if item.gang else count
             left = f"reduced from {requested} to {count}" if count else "dropped"
             maximum = f"{milli_text(limit[short])} {short}"
             state.reductions.append(
@@ -113,9 +147,7 @@ def apply_limits(c: Cluster, framework: Framework) -> bool:
         accepted.CopyFrom(item)
         accepted.count, accepted.role = count, role
         state.accepted.append(accepted)
-        rows.append(
-            alloc.Need(role, resources, count, item.agent_id.value, item.mandatory, item.name)
-        )
+        rows.append(need_of(accepted, role))
     state.rows = tuple(rows)
     return state.rows != before
 

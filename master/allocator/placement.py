@@ -1,0 +1,37 @@
+"""Decide where a framework's needs can run. Every allocator, revocation and `explain` use this."""
+
+from __future__ import annotations
+
+from master.allocator.reservations import Reservations, may_use
+from master.allocator.revocation.needs import Bundle
+from master.allocator.roles import Contender
+from mesos_py.allocation import AgentRow
+from mesos_py.resources import Resources
+from mesos_py.resources.usable import for_role, usable
+
+
+def exclusion(contender: Contender, agent: AgentRow, reservations: Reservations) -> str:
+    """Return the skip code that keeps all of a framework's work off an agent, or ""."""
+    owners = reservations.owners(agent)
+    if owners and not may_use(contender.role, owners):
+        return "reserved"
+    if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
+        return "gpu-only"
+    return "" if contender.allows(agent.agent_id, agent.host) else "constraint"
+
+
+def usable_by(contender: Contender, resources: Resources) -> Resources:
+    """Return the unreserved resources plus the contender's reservations, as plain amounts."""
+    return usable(for_role(resources, contender.role, refines=contender.refines))
+
+
+def can_host(
+    contender: Contender, bundle: Bundle, agent: AgentRow, reservations: Reservations
+) -> bool:
+    """Return whether the agent could run one unit of a need if it were empty."""
+    return (
+        agent.active
+        and bundle.allows(agent)
+        and usable_by(contender, agent.total).contains(bundle.resources)
+        and not exclusion(contender, agent, reservations)
+    )
