@@ -1,0 +1,146 @@
+"""Check 2: no task is killed in vain, within its share, or again and again."""
+
+import math
+from collections import defaultdict
+from dataclasses import dataclass, field
+
+from tests.kit.sharing import answers, sizes
+from tests.kit.sharing.checks.base import SAMPLE_S, Check
+from tests.kit.sharing.shares import path_of
+
+# The time for the beneficiary to launch after its victims have exited. It allows for a gang's
+# other victims, and for one decline filter or retry.
+USE_S = 16
+MAX_REPEATED_KILLS = 3
+
+
+@dataclass
+class _Eviction:
+    """The tasks that were killed together on a host for the same beneficiaries."""
+
+    host: str
+    at_s: float
+    # The jobs of the beneficiaries that waited and could run on the host.
+    works: list
+    victims: list = field(default_factory=list)
+    launched: list = field(default_factory=list)
+    met_otherwise: bool = False
+
+
+class KillsAreUsed(Check):
+    """Follows the resources of each revoked task to their beneficiary."""
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        self._open = {}
+        self._waited_s = defaultdict(lambda: -math.inf)
+
+    def on_kill(self, task, reason):
+        books, victim = self.books, task.work.framework.name
+        names = [name for name in answers.beneficiaries(books, reason) if name != victim]
+        works = [
+            work
+            for work in books.works
+            if (work.framework.name in names if names else work.framework.name != victim)
+        ]
+        # A plan guesses the demand of old schedulers, so the promise does not cover them.
+        guessed = books.plan and books.plan.reclaim_on == "hungry"
+        if guessed and any(work.wanted and not work.declared for work in works):
+            return
+        self.applied["2 kill"] += 1
+        able = [work for work in works if task.host in books.hosts(work)]
+        able = [work for work in able if work.declared and books.is_placeable(work)]
+        waiting = [work for work in able if work.waiting]
+        self.applied["2 kill-for-gang"] += any(work.job.gang for work in waiting)
+        if waiting:
+            key = task.host, books.now_s, *names
+            eviction = self._open.setdefault(key, _Eviction(task.host, books.now_s, waiting))
+            eviction.victims.append(task)
+        elif not self._overtaken_by_events(able):
+            message = f"{task.task_id} was killed on {task.host}, where no beneficiary can start"
+            self.fail("2 kill-for-nobody", (names or [victim])[0], f"{message}: {reason}")
+
+    def _overtaken_by_events(self, works):
+        """Return whether the demand or an agent went away too recently to cancel the kill."""
+        latest_s = max([self.books.changed_s, *(self._waited_s[work] for work in works)])
+        return self.books.now_s - latest_s <= SAMPLE_S
+
+    def on_launch(self, task):
+        work = task.work
+        self._waited_s[work] = self.books.now_s
+        evictions = [each for each in self._open.values() if work in each.works]
+        on_freed_host = any(each.host == task.host for each in evictions)
+        for each in evictions:
+            if each.host == task.host:
+                each.launched.append(task.size)
+            elif not on_freed_host or not work.waiting:
+                each.met_otherwise = True
+
+    def sample(self):
+        books = self.books
+        plan_s = books.plan.grace_s if books.plan and books.plan.paced else 0
+        for key, each in list(self._open.items()):
+            gone = books.recovering or any(
+                not work.wanted
+                or each.host not in books.hosts(work)
+                or not books.is_placeable(work)
+                for work in each.works
+            )
+            if gone:
+                del self._open[key]
+            elif books.now_s > each.at_s + books.scenario.exit_s + USE_S + plan_s:
+                self._judge(self._open.pop(key))
+
+    def _judge(self, eviction):
+        if eviction.met_otherwise:
+            return
+        work, victims = eviction.works[0], eviction.victims
+        killed = ", ".join(task.task_id for task in victims)
+        message = f"{killed} died on {eviction.host} at {eviction.at_s:.1f} s for {work.name}"
+        if not eviction.launched:
+            self.fail("2 kill-unused", work.framework.name, f"{message}, which did not start there")
+            return
+        used, freed = sizes.total(eviction.launched), sizes.total(task.size for task in victims)
+        if any(sizes.covers(sizes.minus(freed, task.size), used) for task in victims):
+            message += f", which used only {sizes.text(used)}"
+            self.fail("2 kill-too-many", work.framework.name, message)
+
+
+class VictimsExceedShare(Check):
+    """Compares each victim's holdings with its share, unless a guarantee may override that."""
+
+    def on_notice(self, task):
+        work = task.work
+        shares = next((each for each in self.shares if task.host in each.hosts), None)
+        if shares is None or shares.guarantees or not work.wanted:
+            return
+        self.applied["2 victim"] += 1
+        leaf = path_of(work)[-1]
+        held, floor = shares.held()[leaf], shares.floors(work)[leaf]
+        if sizes.covers(floor, held):
+            message = f"{work.name} holds {sizes.text(held)} of a share of {sizes.text(floor)}"
+            self.fail("2 victim-within-share", work.framework.name, message)
+
+
+class KillsEnd(Check):
+    """Counts how often a job regains tasks and loses them again while nothing changes."""
+
+    def __init__(self, *args):
+        super().__init__(*args)
+        # The epoch, time and number of running tasks at a job's last kill, and the repeats so far.
+        self._last = {}
+
+    def on_kill(self, task, reason):
+        books, work = self.books, task.work
+        epoch, at_s, running, repeats = self._last.get(work, (-1, 0, 0, 0))
+        if epoch != books.epoch:
+            repeats = 0
+            self.applied["2 settling"] += 1
+        elif work.launched_s <= at_s:
+            return
+        elif work.running >= running:
+            repeats += 1
+        self._last[work] = books.epoch, books.now_s, work.running, repeats
+        if repeats >= MAX_REPEATED_KILLS:
+            message = f"{work.name} was killed {repeats + 1} times under constant demand"
+            self.fail("2 endless-kills", work.framework.name, message)

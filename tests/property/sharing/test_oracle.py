@@ -1,0 +1,88 @@
+"""Check the oracle's arithmetic, and that each of its checks notices a master that is wrong."""
+
+import math
+from dataclasses import replace
+
+import pytest
+
+from tests.kit.sharing import report
+from tests.kit.sharing.cluster import Cluster
+from tests.kit.sharing.generator import generate
+from tests.kit.sharing.runner import run
+from tests.kit.sharing.scenario import Agent, Framework, Job, Policy, Scenario
+from tests.kit.sharing.schedulers.base import ModelScheduler
+from tests.kit.sharing.shares import max_min
+from tests.kit.sharing.shrink import shrink
+
+AGENTS = (Agent("h0", (4, 8, 0), "r1"), Agent("h1", (4, 8, 0), "r2"))
+FILLER = Framework("filler", "a", "offers", (Job((1, 1, 0), 8),))
+
+
+def newcomer_scenario(**job):
+    """Return a full cluster in which another role asks for its half."""
+    newcomer = Framework("newcomer", "b", "offers", (Job((1, 1, 0), 4, start_s=5, **job),))
+    return Scenario(0, "drf", 60, AGENTS, (FILLER, newcomer))
+
+
+@pytest.mark.parametrize(
+    ("weight", "rivals", "share"),
+    [
+        (1, [], 12),
+        (1, [(1, math.inf), (1, math.inf)], 4),
+        (1, [(1, 2), (1, math.inf)], 5),
+        (3, [(1, 12)], 9),
+        (1, [(2, 4), (1, 5)], 4),
+    ],
+)
+def test_max_min_gives_unused_shares_to_the_others(weight, rivals, share):
+    assert max_min(12, weight, rivals) == share
+
+
+def test_revocation_for_a_fair_share_passes():
+    result = run(newcomer_scenario())
+
+    assert not result.failures, report.details(result)
+    assert result.applied["2 kill"] == 4
+
+
+def test_master_without_revocation_fails_check_1():
+    assert "1 starved-fair-share" in run(newcomer_scenario(), victims="off").failures
+
+
+def test_kills_for_work_that_cannot_run_fail_check_2(monkeypatch):
+    request = ModelScheduler._request
+
+    def without_hosts(*args):
+        message = request(*args)
+        message.ClearField("hosts")
+        return message
+
+    monkeypatch.setattr(ModelScheduler, "_request", without_hosts)
+
+    assert "2 kill-for-nobody" in run(newcomer_scenario(hosts=("typo",))).failures
+
+
+def test_resources_withheld_without_a_rule_fail_check_3():
+    scenario = Scenario(0, "drf", 60, AGENTS, (replace(FILLER, kind="old"),))
+
+    assert "3 idle" in run(scenario, short_share=0.5).failures
+
+
+def test_false_explanation_fails_check_4(monkeypatch):
+    monkeypatch.setattr(Cluster, "explain", lambda *_: ["role 'a' is at its limit (limit)"])
+    greedy = replace(FILLER, jobs=(Job((1, 1, 0), 9),))
+
+    assert "4 false-limit" in run(Scenario(0, "drf", 60, AGENTS, (greedy,))).failures
+
+
+def test_shrinking_keeps_only_what_the_failure_needs(monkeypatch):
+    monkeypatch.setattr(Cluster, "explain", lambda *_: [])
+    scenario = replace(newcomer_scenario(), policies=(Policy("a", weight=2),))
+
+    small = shrink(scenario, "4 no-cause")
+
+    assert (len(small.frameworks), small.policies) == (1, ())
+
+
+def test_seed_determines_the_timeline():
+    assert run(generate(1)).timeline == run(generate(1)).timeline
