@@ -104,6 +104,25 @@ class AllocationFlags:
         group="Allocation",
         help="Resources excluded from dominant shares because few frameworks can use them",
     )
+    filter_gpu_resources: bool = flag(
+        True,
+        kind=config.boolean,
+        group="Allocation",
+        help=(
+            "Keep agents with GPUs for frameworks that declare GPU_RESOURCES. Turn this off to let "
+            "all frameworks use them"
+        ),
+    )
+    hold_horizon_s: float = flag(
+        60.0,
+        kind=config.duration_s,
+        check=at_least(0),
+        group="Allocation",
+        help=(
+            "Hold freed resources for a waiting gang or large task while the tasks in its way have "
+            "a time limit, or are younger than this or than half of its wait; 0 disables such holds"
+        ),
+    )
     short_task_share: float = flag(
         0.0,
         kind=config.percent,
@@ -240,6 +259,7 @@ def allocator_options(
         revocation_hold_s=flags.revocation_hold_s,
         preempt=flags.priority_preemption,
         seed=flags.allocator_seed,
+        hold_horizon_s=flags.hold_horizon_s,
     )
 
 

@@ -352,6 +352,7 @@ def options_of(flags: MasterFlags, *, durable: bool) -> Options:
         offer_timeout_s=flags.offer_timeout_s,
         first_offer_timeout_s=first_offer_timeout_s(flags, flags.offer_timeout_s),
         revocation_grace_s=flags.revocation_grace_s,
+        filter_gpu_resources=flags.filter_gpu_resources,
         heartbeat_s=flags.heartbeat_s,
         max_standbys=flags.max_standbys_per_framework,
         standby_hold_s=flags.standby_hold_s,

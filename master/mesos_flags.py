@@ -45,6 +45,7 @@ TABLE: Final = Table(
         MesosFlag("rate_limits", "rate-limits", "also applies to HTTP schedulers", convert=path_of),
         MesosFlag("slave_removal_rate_limit", "agent-removal-rate-limit"),
         MesosFlag("recovery_slave_removal_limit", "recovery-agent-removal-limit"),
+        MesosFlag("filter_gpu_resources", "filter-gpu-resources"),
         MesosFlag("min_allocatable_resources", "min-offer"),
         MesosFlag("fair_sharing_excluded_resource_names", "scarce-resources"),
         *ignored(
@@ -57,7 +58,6 @@ TABLE: Final = Table(
         ),
         *ignored("allocation_interval", "allocation follows each change; see --allocation-window"),
         *ignored("role_sorter user_sorter framework_sorter", "--allocator chooses the policy"),
-        *ignored("filter_gpu_resources", "GPU agents are always offered only with GPU_RESOURCES"),
         *ignored("roles", "any role may be used; `mesos-py roles` sets what each may have"),
         *ignored("cluster", "cluster names are not supported"),
         *ignored("domain", "agents of every region are offered to every framework"),

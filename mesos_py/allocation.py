@@ -236,6 +236,7 @@ class Tenant:
         precedence: The precedence of the transaction that launched the task, otherwise 0.
         agent_id: The task's agent. It may be empty in entries that describe offers.
         until_s: The monotonic time at which the task reaches its time limit, or infinity.
+        reserved: The reserved resources of an offer, which `resources` omits.
     """
 
     framework_id: str
@@ -248,6 +249,7 @@ class Tenant:
     precedence: int = 0
     agent_id: str = field(default="", compare=False)
     until_s: float = math.inf
+    reserved: Resources = EMPTY
 
 
 class ClusterView(Protocol):
@@ -263,6 +265,10 @@ class ClusterView(Protocol):
     def held(self, framework_id: str, role: str) -> Mapping[str, int]:
         """Return the total offered and allocated to a framework in one role."""
         ...
+
+    def offered_to(self, framework_id: str, role: str) -> Mapping[str, int]:
+        """Return the part of `held` that is on offer. O(the framework's offers)."""
+        return {}
 
     def held_by_role(self, role: str) -> Mapping[str, int]:
         """Return the total held in a role, including by frameworks that have left the role."""
@@ -301,6 +307,7 @@ class Grant:
     """A decision to offer resources on one agent to a framework.
 
     If `max_task_s` is set, the resources are only for tasks that run at most that many seconds.
+    They come from the short-task share, unless `backfill` says that they are held for larger work.
     """
 
     framework_id: str
@@ -308,6 +315,7 @@ class Grant:
     agent_id: str
     resources: Resources
     max_task_s: float | None = None
+    backfill: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -372,7 +380,7 @@ SKIP_CODES: Final = frozenset(
         "reserved",  # the agent is reserved for another role
         "quota",  # free resources are needed for the guarantees of other roles
         "limit",  # the role or an ancestor has reached its limit
-        "held",  # free resources were revoked for another framework
+        "held",  # free resources are held for another framework
         "short-only",  # free resources are set aside for short tasks
         "not-admitted",  # the framework's mandatory needs cannot be met
         "unreachable",  # the agent is not responding
@@ -449,6 +457,8 @@ class AllocatorOptions:
         revocation_hold_s: How long freed resources are held for the beneficiary.
         preempt: Whether a priority-aware allocator revokes from lower-priority frameworks.
         seed: Seed for random choices.
+        hold_horizon_s: Resources are held for large work while the tasks in its way have a time
+            limit, or are younger than this or than half of its wait. 0 disables such holds.
     """
 
     policies: Mapping[str, RolePolicy] = field(default_factory=dict)
@@ -467,6 +477,7 @@ class AllocatorOptions:
     revocation_hold_s: float = 30.0
     preempt: bool = False
     seed: int = 0
+    hold_horizon_s: float = 60.0
 
 
 class ClaimGate(Protocol):
@@ -480,6 +491,10 @@ class ClaimGate(Protocol):
     def excludes(self, agent_id: str) -> Skip | None:
         """Return the reason why the framework may not use the agent at all, or None."""
         ...
+
+    def limit_duration(self, max_task_s: float) -> None:
+        """Set the time limit (infinity for none) of the tasks in later checks. Optional."""
+        return
 
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
         """Return the reason why `resources` may not be taken from `available`, or None.
@@ -545,7 +560,7 @@ class Allocator(ABC):
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
         """Return the guaranteed scalars, in thousandths, by framework id (default: empty).
 
-        Revocation never takes a framework below its guarantee.
+        Nothing is revoked from a framework within its guarantee, except for an operator's.
         """
         return {}
 
@@ -593,6 +608,13 @@ class Allocator(ABC):
     def passed_over(self, framework_id: str) -> Sequence[PassedOver]:
         """Return the framework's cumulative skip counts by role and reason (default: empty)."""
         return ()
+
+    def explain_needs(self, framework_id: str, view: ClusterView, now_s: float) -> list[str]:
+        """Describe what is being held or revoked for unmet needs, or why not (default: empty).
+
+        Must not change state.
+        """
+        return []
 
     @abstractmethod
     def explain(self, framework_id: str, view: ClusterView, now_s: float) -> list[Skip]:

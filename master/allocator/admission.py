@@ -17,12 +17,14 @@ from dataclasses import dataclass, field
 
 from master.allocator.free_totals import reserved_scalars
 from master.allocator.reservations import Reservations, may_use
+from master.allocator.revocation.needs import Bundle, bundle_of
 from master.allocator.roles import Roster
 from mesos_py.allocation import AgentRow, FrameworkRow, Need
 from mesos_py.constraints import Constraint
 from mesos_py.policy import RolePolicy, ancestors
 from mesos_py.resources import Resources
-from mesos_py.resources.vector import milli_text
+from mesos_py.resources.usable import for_role, take_any, usable
+from mesos_py.resources.vector import EMPTY, milli_text
 
 
 @dataclass(slots=True)
@@ -131,12 +133,12 @@ def mandatory_needs(row: FrameworkRow) -> tuple[Need, ...]:
 
 def _covers(before: Iterable[Need], now: Iterable[Need]) -> bool:
     """Return whether the new needs are a subset of the previous ones."""
-    previous: dict[tuple[str, Resources, str], int] = {}
+    previous: dict[tuple[str, Bundle], int] = {}
     for need in before:
-        key = need.role, need.resources, need.agent_id
+        key = need.role, bundle_of(need)._replace(gang="")
         previous[key] = previous.get(key, 0) + need.count
     for need in now:
-        key = need.role, need.resources, need.agent_id
+        key = need.role, bundle_of(need)._replace(gang="")
         previous[key] = previous.get(key, 0) - need.count
         if previous[key] < 0:
             return False
@@ -290,11 +292,15 @@ class Packing:
     def _pack(
         self, items: list[_Item], available: dict[str, Resources]
     ) -> tuple[dict[str, Resources], str]:
-        order = sorted(items, key=lambda item: (not item.need.agent_id, -item.size))
+        order = sorted(
+            items, key=lambda item: (not item.need.agent_id, not item.need.where, -item.size)
+        )
         for item in order:
-            left = item.need.count
+            need, left = item.need, item.need.count
             for agent in self._eligible_agents(item):
-                left -= _fill(available, agent.agent_id, item.need.resources, left)
+                if need.where.allows(agent.agent_id, agent.host):
+                    most = min(left, need.per_agent or left)
+                    left -= _fill(available, agent.agent_id, need, most, item.row.refines)
                 if not left:
                     break
             if left:
@@ -337,18 +343,21 @@ def _allows(rule: Constraint, agent: AgentRow) -> bool:
         return False
 
 
-def _fill(available: dict[str, Resources], agent_id: str, bundle: Resources, count: int) -> int:
+def _fill(
+    available: dict[str, Resources], agent_id: str, need: Need, count: int, refines: bool
+) -> int:
     """Place up to `count` bundles on the agent and return how many fit."""
-    free = available[agent_id]
-    if not free.contains(bundle):
+    bundle, free = need.resources, for_role(available[agent_id], need.role, refines=refines)
+    amounts = usable(free)
+    if not amounts.contains(bundle):
         return 0
     if bundle.ranges or bundle.sets:
         # A port or set item can be used only once.
         count = 1
     for name, milli in bundle.scalars.items():
-        count = min(count, free.scalars.get(name, 0) // milli)
+        count = min(count, amounts.scalars.get(name, 0) // milli)
     used = {name: milli * count for name, milli in bundle.scalars.items()}
-    available[agent_id] = free - Resources(used, bundle.ranges, bundle.sets)
+    available[agent_id] -= take_any(free, Resources(used, bundle.ranges, bundle.sets)) or EMPTY
     return count
 
 

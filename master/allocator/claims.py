@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 
 from master.allocator.headroom import Headroom
-from master.allocator.reservations import may_use
+from master.allocator.placement import exclusion
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, Grant, Skip, Tenant
 from mesos_py.resources import Resources
@@ -21,24 +21,32 @@ class Gate:
         agents: Mapping[str, AgentRow],
         headroom: Headroom,
         on_claimed: Callable[[Grant], None],
+        now_s: float,
     ) -> None:
         self._contender = contender
         self._agents = agents
         self._headroom = headroom
         self._on_claimed = on_claimed
         self._restricted = headroom.restricts(contender)
+        self._now_s = now_s
+        headroom.credit_gang_holds(contender)
 
     def excludes(self, agent_id: str) -> Skip | None:
         contender, agent = self._contender, self._agents[agent_id]
-        owners = self._headroom.reservations.owners(agent)
-        if owners and not may_use(contender.role, owners):
-            return Skip("reserved", f"the agent is dedicated to role {min(owners)!r}", agent_id)
-        if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
-            text = "the agent has GPUs and the framework lacks the GPU_RESOURCES capability"
-            return Skip("gpu-only", text, agent_id)
-        if not contender.allows(agent_id, agent.host):
-            return Skip("constraint", "the framework's constraints exclude the agent", agent_id)
-        return None
+        reservations = self._headroom.reservations
+        match code := exclusion(contender, agent, reservations):
+            case "":
+                return None
+            case "reserved":
+                text = f"the agent is dedicated to role {min(reservations.owners(agent))!r}"
+            case "gpu-only":
+                text = "the agent has GPUs and the framework lacks the GPU_RESOURCES capability"
+            case _:
+                text = "the framework's constraints exclude the agent"
+        return Skip(code, text, agent_id)
+
+    def limit_duration(self, max_task_s: float) -> None:
+        self._headroom.held.ends_s = self._now_s + max_task_s
 
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
         if not self._restricted and not available.has_reserved:
@@ -81,7 +89,7 @@ class Gate:
             case "not-admitted":
                 return self._headroom.admission.waiting[self._contender.framework_id]
             case "held":
-                return "the resources were revoked for another framework"
+                return "the resources are held for another framework"
             case "short-only":
                 return "the resources are set aside for short tasks"
             case "limit":

@@ -192,6 +192,8 @@ class Cycle:
                 if self._part_winners.get(key, contender) is not contender:
                     continue
             taken = self._taken.get((contender, agent_id, length_s), EMPTY)
+            if stage == "backfill" and self._has_limited_offer(contender, agent_id):
+                continue
             try:
                 part = self._headroom.part(contender, agent, free, stage, taken, enough=enough)
                 ignore_filters = (
@@ -207,6 +209,10 @@ class Cycle:
                 self._broken.add(contender)
                 self._on_failure(contender.framework_id, error)
         return None
+
+    def _has_limited_offer(self, contender: Contender, agent_id: str) -> bool:
+        """Return whether it has a short-task grant, with which backfill could share a limit."""
+        return (contender, agent_id, self._headroom.max_duration_s("short")) in self._taken
 
     def _record_grant(
         self, agent: AgentRow, free: Resources, winner: Contender, part: Part

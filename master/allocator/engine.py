@@ -92,11 +92,11 @@ class Engine(Allocator):
         # Agents with free resources that no framework could use when last examined.
         self._open: dict[str, None] = {}
         self.revoker = self.revoker_class(self.options, self.roster, self._agents, self._open)
-        self._with_reservations: dict[str, AgentRow] = {}
-        self.revoker.maybe_reserved = self._with_reservations
         self._headroom = self.headroom_class(
             self.options, self.roster, self._agents, holds=self.revoker.progress.holds
         )
+        self.revoker.has_priority = self.outranks
+        self.revoker.unadmitted = self._headroom.admission.waiting
         self._filters = Filters()
         self._failures = Failures()
         # Changes since the last cycle. Dicts serve as ordered sets.
@@ -123,8 +123,9 @@ class Engine(Allocator):
     def outranks(self, one: FrameworkRole, other: FrameworkRole) -> bool:
         """Return whether `one` has the priority to preempt `other`.
 
-        Used only with `AllocatorOptions.preempt`. The relation must be asymmetric, free of side
-        effects and valid for frameworks that have been removed. It is always false by default.
+        It also orders holds, but preempts only with `AllocatorOptions.preempt`. The relation must
+        be asymmetric, free of side effects and valid for frameworks that have been removed. It is
+        always false by default.
         """
         return False
 
@@ -167,6 +168,7 @@ class Engine(Allocator):
                 self._revived(framework_id, roles)
             case PolicyChanged(role, policy):
                 self.roster.set_policy(role, policy)
+                self.revoker.agents_changed()
                 if not self._policies_changed:
                     # Resources that nobody could use may be usable now.
                     self._dirty.update(self._open)
@@ -193,12 +195,9 @@ class Engine(Allocator):
     def _agent_changed(self, agent: AgentRow, attributes_changed: bool) -> None:
         known = self._agents.get(agent.agent_id)
         self._agents[agent.agent_id] = agent
-        if agent.total.has_reserved:
-            self._with_reservations[agent.agent_id] = agent
-        else:
-            self._with_reservations.pop(agent.agent_id, None)
         if known is None or replace(known, why_inactive=agent.why_inactive) != agent:
             self._headroom.admission.touch()
+            self.revoker.agents_changed()
         if attributes_changed:
             self._forget_refusals(agent.agent_id)
         self._dirty[agent.agent_id] = None
@@ -206,7 +205,7 @@ class Engine(Allocator):
     def _agent_removed(self, agent_id: str) -> None:
         if self._agents.pop(agent_id, None) is None:
             return
-        self._with_reservations.pop(agent_id, None)
+        self.revoker.agents_changed()
         self._open.pop(agent_id, None)
         self._dirty.pop(agent_id, None)
         self._deferred.pop(agent_id, None)
@@ -271,8 +270,13 @@ class Engine(Allocator):
             self._dirty[agent_id] = None
         for contender in self.revoker.newly_unmet:
             self._awake[contender] = None
+        for contender, agent_id in self.revoker.to_offer:
+            if agent_id in self._agents:
+                self._filters.drop_agent(agent_id, [contender.refusals])
+                self._dirty[agent_id] = None
         self._headroom.begin(view, self._dirty)
-        self._headroom.wanted = self.revoker.wanted
+        self._headroom.wanted, self._headroom.backfill = self.revoker.wanted, self.revoker.backfill
+        self._headroom.now_s = now_s
         for framework_id in self._headroom.admission.refresh():
             self._awake.update(dict.fromkeys(self.roster.contenders_of(framework_id)))
         candidates = self._candidates(now_s)
@@ -333,7 +337,7 @@ class Engine(Allocator):
         # These agents still need a cycle, but the next gate need not read them again.
         self._deferred.update(self._dirty)
         self._dirty.clear()
-        return Gate(contender, self._agents, self._headroom, self._claimed)
+        return Gate(contender, self._agents, self._headroom, self._claimed, now_s)
 
     def _claimed(self, grant: Grant) -> None:
         if self._headroom.quota:
@@ -384,6 +388,10 @@ class Engine(Allocator):
             piecewise=bool(self.options.max_offer),
             now_s=now_s,
         ).skips(framework_id)
+
+    def explain_needs(self, framework_id: str, view: ClusterView, now_s: float) -> list[str]:
+        contenders = self.roster.contenders_of(framework_id)
+        return [text for one in contenders for text in self.revoker.explain_needs(one, view, now_s)]
 
     def _dry_run_headroom(self, view: ClusterView, now_s: float) -> Headroom:
         self._reload_policies()
@@ -507,7 +515,7 @@ class Engine(Allocator):
         winner.record_grant(agent_id, part.whole, part.max_task_s)
         key = winner.framework_id, winner.role, agent_id, part.max_task_s
         grants.pop(key, None)
-        grants[key] = Grant(winner.framework_id, winner.role, agent_id, part.whole, part.max_task_s)
+        grants[key] = Grant(*key[:3], part.whole, part.max_task_s, part.backfill)
 
     def _finish_agent(self, outcome: Outcome, now_s: float) -> None:
         agent_id = outcome.agent.agent_id

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+import math
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final, Literal, NamedTuple, TypeAlias
@@ -19,7 +20,8 @@ from master.allocator.free_totals import (
 from master.allocator.quota import Cap, Quota
 from master.allocator.reservations import Reservations, may_use, shared_scalars
 from master.allocator.revocation.holds import Holds, HoldsView
-from master.allocator.revocation.needs import UnmetNeeds
+from master.allocator.revocation.needs import Bundle, UnmetNeeds
+from master.allocator.revocation.quantities import add, subtract
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import Sorter
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
@@ -29,9 +31,12 @@ from mesos_py.resources.reservation_keys import is_for, is_refined, is_reserved
 from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
 # Allocation stages, in order: unmet role guarantees, unmet framework needs within guarantees,
-# resources for tasks of any duration, and the short-task share. Transactions use "claim", which is
-# "long" without the cap on offer sizes. The last three belong to the plan allocator.
-Stage: TypeAlias = Literal["owed", "needed", "long", "short", "claim", "poll", "target", "rest"]
+# resources for tasks of any duration, the short-task share, and resources held for large work.
+# Transactions use "claim", which is "long" without the cap on offer sizes. The last three belong to
+# the plan allocator.
+Stage: TypeAlias = Literal[
+    "owed", "needed", "long", "short", "backfill", "claim", "poll", "target", "rest"
+]
 
 UnmetByContender: TypeAlias = dict[Contender, UnmetNeeds]
 
@@ -44,13 +49,14 @@ class Part(NamedTuple):
 
     `max_task_s` limits task duration (None means no limit). `whole` also includes the contender's
     earlier grants on the agent in this cycle. `code` is the skip code of the rule that withheld the
-    rest, or "".
+    rest, or "". `backfill` marks a duration limit that comes from a hold.
     """
 
     resources: Resources
     code: str = ""
     max_task_s: float | None = None
     whole: Resources = EMPTY
+    backfill: bool = False
 
 
 NOTHING = Part(EMPTY)
@@ -80,7 +86,10 @@ class Headroom:
         self.held = HoldsView(self._holds)
         # Unmet needs that lie within each framework's guarantee.
         self.wanted: UnmetByContender = {}
-        # Free scalars held after revocation, by (agent, framework, role).
+        # Unmet needs with a time limit, while a hold could be backfilled, and the current time.
+        self.backfill: Mapping[Contender, Sequence[Bundle]] = {}
+        self.now_s = -math.inf
+        # Free scalars under holds, by (agent, framework, role).
         self._held_free: dict[tuple[str, str, str], dict[str, int]] = {}
         self._agents_with_holds: set[str] = set()
         self._free_totals = FreeTotals()
@@ -157,16 +166,19 @@ class Headroom:
         self._agents_with_holds.clear()
         if not self.quota and not self.options.short_share:
             return
-        for hold in self._holds:
+        for hold in self._holds.all():
             agent = self._agents.get(hold.agent_id)
             try:
                 free = self._view.free(hold.agent_id).scalars
             except Exception:  # Reported when the cycle reaches this agent.
                 continue
+            if self._holds.waiting.get(hold.agent_id) is hold:
+                free = subtract(free, self._holds.total_held(hold.agent_id))
             amounts = {name: min(m, free.get(name, 0)) for name, m in hold.left().items()}
             # Inactive agents are not included in the free totals.
             if agent is not None and agent.active:
-                self._held_free[hold.agent_id, hold.framework_id, hold.role] = amounts
+                key = hold.agent_id, hold.framework_id, hold.role
+                add(self._held_free.setdefault(key, {}), amounts)
                 self._agents_with_holds.add(hold.agent_id)
                 self.assume(hold.role, agent, amounts)
 
@@ -229,6 +241,7 @@ class Headroom:
             self.quota
             or self.reservations
             or self._holds
+            or self._holds.waiting
             or self.wanted
             or self.admission.waiting
             or self._max_offer
@@ -243,7 +256,7 @@ class Headroom:
         first: tuple[Stage, ...] = ("owed",) if self.quota.has_unmet_guarantee else ()
         if self.wanted:
             first += ("needed",)
-        return first + self.general_stages()
+        return first + self.general_stages() + (("backfill",) if self.backfill else ())
 
     def general_stages(self) -> tuple[Stage, ...]:
         """Return the stages that are open to every framework."""
@@ -260,6 +273,12 @@ class Headroom:
         """Return the given contenders (None means all) that take part in a stage, in order."""
         if stage == "needed":
             contenders = self.contenders_in_need(agent, free, contenders)
+        elif stage == "backfill":
+            contenders = [
+                one
+                for one in (self.backfill if agent.agent_id in self._holds.waiting else ())
+                if contenders is None or one in contenders
+            ]
         return sorter.walk(contenders, agent.agent_id)
 
     def explain_plan(self, contender: Contender, agent: AgentRow) -> str:
@@ -336,6 +355,8 @@ class Headroom:
         owners = self.reservations.owners(agent)
         if owners and not may_use(contender.role, owners):
             return Part(EMPTY, "reserved")
+        if stage == "backfill":
+            return self._backfill(contender, agent, free.unreserved)
         if not free.has_reserved:
             return self._apply_rules(contender, agent, free, stage, taken) if enough else _TOO_SMALL
         own = EMPTY
@@ -356,6 +377,19 @@ class Headroom:
         whole = (part.whole if part.resources else taken) + own
         return Part(part.resources + own, part.code, part.max_task_s, whole)
 
+    def _backfill(self, contender: Contender, agent: AgentRow, free: Resources) -> Part:
+        """Return held resources for the first need that fits and ends before they are needed."""
+        is_held = agent.agent_id in self._holds.waiting
+        for bundle in self.backfill.get(contender, ()) if is_held else ():
+            self.held.ends_s = self.now_s + (bundle.max_task_s or math.inf)
+            try:
+                part = self._apply_rules(contender, agent, free, "backfill", EMPTY)
+            finally:
+                self.held.ends_s = math.inf
+            if bundle.allows(agent) and part.resources.contains(bundle.resources):
+                return part._replace(max_task_s=bundle.max_task_s, backfill=True)
+        return Part(EMPTY, "held")
+
     def _apply_rules(
         self,
         contender: Contender,
@@ -364,8 +398,13 @@ class Headroom:
         stage: Stage,
         taken: Resources,
     ) -> Part:
-        """Apply the rules to unreserved resources, crediting the contender's own hold."""
-        held_free = self._held_free.get(_key(contender, agent))
+        """Apply the rules to unreserved resources, crediting holds that the contender may take."""
+        held_free, role = self._held_free.get(_key(contender, agent)), contender.role
+        if not held_free and (hold := self._holds.waiting.get(agent.agent_id)) is not None:
+            assert hold.unit is not None
+            if self.held.may_pass(contender, hold.unit):
+                role = hold.role
+                held_free = self._held_free.get((agent.agent_id, hold.framework_id, role))
         if not held_free or not any(held_free.values()):
             return self._part(contender, agent, free, stage, taken)
         transfer = stage != "short" and any(
@@ -373,12 +412,12 @@ class Headroom:
             for hold in self._holds.on(agent.agent_id)
         )
         deficit = self.quota.deficit() if transfer else {}
-        self.assume(contender.role, agent, held_free, -1)
+        self.assume(role, agent, held_free, -1)
         try:
             with self.quota.tolerating(deficit):
                 return self._part(contender, agent, free, stage, taken)
         finally:
-            self.assume(contender.role, agent, held_free)
+            self.assume(role, agent, held_free)
 
     def _part(
         self,
@@ -388,7 +427,10 @@ class Headroom:
         stage: Stage,
         taken: Resources,
     ) -> Part:
-        rest, max_task_s = self.held.available_to(contender, agent, free), None
+        rest, max_task_s = (
+            self.held.available_to(contender, agent, free, claim=stage == "claim"),
+            None,
+        )
         if not rest:
             return Part(EMPTY, "held")
         code = "held" if rest is not free else ""
@@ -411,11 +453,12 @@ class Headroom:
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         """Account for a grant; `left` is what remains free on the agent."""
-        if part.max_task_s is None:
+        is_long = part.max_task_s is None or part.backfill
+        if is_long:
             self._charge_hold(contender, agent, part)
         if contender in self.wanted and not self.wanted[contender].take(part.resources):
             del self.wanted[contender]
-        if part.max_task_s is None and self.options.short_share:
+        if is_long and self.options.short_share:
             long = self._long.setdefault(agent.agent_id, {})
             for name, milli in part.resources.scalars.items():
                 long[name] = long.get(name, 0) + milli
@@ -440,13 +483,22 @@ class Headroom:
         return bool(
             self.quota
             or self._holds
+            or self._holds.waiting
             or self.options.short_share
             or contender.framework_id in self.admission.waiting
         )
 
+    def credit_gang_holds(self, contender: Contender) -> None:
+        """Stop charging a framework for its gangs' holds, because it may claim other agents."""
+        for hold in self._holds.all() if self._held_free else ():
+            agent = self._agents.get(hold.agent_id)
+            if agent is not None and hold.unit and hold.is_for(contender) and not hold.in_deficit:
+                held = self._held_free.pop(_key(contender, agent), {})
+                self.assume(contender.role, agent, held, -1)
+
     def charge_claim(self, contender: Contender, agent: AgentRow, resources: Resources) -> None:
         """Account for a tentative claim, which `begin` forgets."""
-        if self._holds:
+        if self._holds or self._holds.waiting:
             self._charge_hold(contender, agent, Part(resources))
         if self.quota or self.options.short_share:
             self.assume(contender.role, agent, resources.unreserved.scalars)

@@ -6,16 +6,15 @@ here changes state.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from master.core.agents import recovery
 from master.core.frameworks import rights
 from master.core.offers import revocation
-from master.core.roles import needs, plans
+from master.core.roles import need_findings, needs, plans
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import Disclosure
-from master.core.state.records import Agent, Framework, Task
+from master.core.state.records import Framework, Task
 from master.core.state.registry import AGENT
 from master.core.transactions import report
 from mesos_py.allocation import Skip, Standing
@@ -26,7 +25,6 @@ from mesos_py.errors import NotFound
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.policy import ancestors
 from mesos_py.resources import Resources
-from mesos_py.resources.vector import milli_text
 from mesos_py.security.caller import UNRESTRICTED, Caller
 from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import types_pb2 as pb
@@ -48,9 +46,13 @@ def findings(c: Cluster, framework: Framework, now: Now) -> list[str]:
     found.extend(revocation.findings(c, framework, now))
     found.extend(report.blockers(c, framework, now))
     found.extend(needs.findings(c, framework))
-    uncovered = _uncovered(c, framework)
-    for need in uncovered:
-        found.extend(_unmet(c, framework, need))
+    uncovered = need_findings.uncovered(c, framework)
+    why_unmet = (
+        text for need in uncovered[:MAX_REASONS] for text in need_findings.unmet(c, framework, need)
+    )
+    found.extend(dict.fromkeys(why_unmet))
+    if uncovered:
+        found.extend(c.allocator.explain_needs(framework.framework_id, c.ledger, now.monotonic_s))
     found.extend(plans.findings(c, framework, now))
     running = sum(not is_terminal(task.state) for task in framework.tasks.values())
     if running and not uncovered:
@@ -80,7 +82,7 @@ def is_waiting(c: Cluster, framework: Framework, now: Now) -> bool:
     if history is not None and history.pending:
         return True
     if framework.requests:
-        return bool(_uncovered(c, framework))
+        return bool(need_findings.uncovered(c, framework))
     if framework.offers or framework.suppressed.issuperset(framework.roles):
         return False
     last_s = framework.last_offer_wall_s or framework.registered.wall_s
@@ -96,91 +98,6 @@ def _standby_findings(c: Cluster, framework: Framework) -> list[str]:
     if framework.connected:
         return [f"{subject} behind its active instance"]
     return [f"{subject} up to {c.options.standby_hold_s:g} s for the previously active instance"]
-
-
-def _uncovered(c: Cluster, framework: Framework) -> list[pb.Request]:
-    """Return the requests that the framework's tasks and executors do not cover yet."""
-    pools = {role: Counter(c.ledger.held(framework.framework_id, role)) for role in framework.roles}
-    for offer in map(c.offers.__getitem__, framework.offers):
-        pools.get(offer.role, Counter()).subtract(offer.resources.plain.scalars)
-    found = []
-    for need in sorted(framework.requests, key=lambda need: not need.mandatory):
-        pool = pools.get(need.role or next(iter(framework.roles), ""), Counter())
-        wanted = Resources.from_proto("requests.resources", need.resources)
-        bundle = wanted.scalars
-        count = need.count or 1
-        fitting = min((pool[name] // milli for name, milli in bundle.items()), default=0)
-        # The totals say nothing about particular ports or set items.
-        covered = 0 if need.waiting or wanted.ranges or wanted.sets else min(count, fitting)
-        pool.subtract({name: covered * milli for name, milli in bundle.items()})
-        if covered < count:
-            found.append(need)
-    return found
-
-
-def _unmet(c: Cluster, framework: Framework, need: pb.Request) -> list[str]:
-    """Explain why a declared need is unmet; return [] if nothing blocks it."""
-    wanted = Resources.from_proto("requests.resources", need.resources)
-    what = f"{need.name!r} needs" if need.name else "it needs"
-    agents = [agent for agent in c.agents.values() if agent.connected]
-    if not agents:
-        return [f"{what} {wanted}, and no agent is connected"]
-    allowed = [agent for agent in agents if _allows(framework, agent)]
-    if not allowed:
-        rule = " / ".join(str(rule) for rule in framework.constraints.values())
-        count = len(agents)
-        return [f"{what} an agent with {rule}, and none of the {_agents(count)} matches"]
-    totals = [agent.total.unreserved for agent in allowed]
-    if not any(total.contains(wanted) for total in totals):
-        return [f"{what} {_too_large(wanted, totals)}"]
-    watching = framework.framework_id in c.transactions.watchers
-    free_on = c.ledger.unallocated if watching else c.ledger.free
-    free = [free_on(agent.agent_id) for agent in allowed]
-    offered = [c.offers[offer_id].resources for offer_id in framework.offers]
-    if not any(amount.contains(wanted) for amount in [*free, *offered]):
-        return [f"{what} {_not_free(wanted, free)}"]
-    return []
-
-
-def _allows(framework: Framework, agent: Agent) -> bool:
-    """Return whether the agent satisfies the framework's constraint in at least one role."""
-    rules = framework.constraints
-    return any(role not in rules or rules[role].allows(agent.host) for role in framework.roles)
-
-
-def _agents(count: int) -> str:
-    return "1 agent" if count == 1 else f"{count} agents"
-
-
-def _too_large(wanted: Resources, totals: list[Resources]) -> str:
-    """Describe resources that exceed every agent, as in `100 cpus, largest agent has 2`."""
-    parts: list[str] = []
-    for name, milli in wanted.scalars.items():
-        largest = max(amount.scalars.get(name, 0) for amount in totals)
-        if largest < milli:
-            parts.append(f"{milli_text(milli)} {name}, largest agent has {milli_text(largest)}")
-    for name in [*wanted.ranges, *wanted.sets]:
-        part = Resources(
-            ranges={name: wanted.ranges[name]} if name in wanted.ranges else {},
-            sets={name: wanted.sets[name]} if name in wanted.sets else {},
-        )
-        if not any(amount.contains(part) for amount in totals):
-            parts.append(f"{part}, no agent has it")
-    if parts:
-        return "; ".join(parts)
-    return f"{wanted}: no single agent has all of these"
-
-
-def _not_free(wanted: Resources, free: list[Resources]) -> str:
-    """Describe resources that are in use, as in `4 cpus, at most 1.5 are free on one agent`."""
-    parts: list[str] = []
-    for name, milli in wanted.scalars.items():
-        maximum = max(amount.scalars.get(name, 0) for amount in free)
-        if maximum < milli:
-            parts.append(
-                f"{milli_text(milli)} {name}, at most {milli_text(maximum)} are free on one agent"
-            )
-    return "; ".join(parts) or f"{wanted}: not free together on one agent now"
 
 
 def _offer_findings(c: Cluster, framework: Framework) -> list[str]:
@@ -211,7 +128,7 @@ def _unreachable(c: Cluster) -> list[str]:
         if (record := c.registry.read(AGENT + agent_id, reg.Agent())) is not None
     ]
     more = ", ..." if len(c.unreachable) > MAX_HOSTS else ""
-    agents = _agents(len(c.unreachable))
+    agents = "1 agent" if len(c.unreachable) == 1 else f"{len(c.unreachable)} agents"
     return [f"{agents} ({', '.join(named)}{more}) cannot be reached (unreachable)"]
 
 

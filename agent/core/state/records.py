@@ -373,6 +373,8 @@ def task_message(task: Task, agent_id: str, head: pb.TaskStatus | None) -> pb.Ta
     # The executor may have exited, so the master cannot look its user up.
     if user := info.command.user or info.executor.command.user:
         message.user = user
+    if info.HasField("max_completion_time"):
+        message.max_completion_time.CopyFrom(info.max_completion_time)
     if info.short:
         message.short = True
     if info.HasField("revocation_cost"):

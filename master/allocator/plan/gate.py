@@ -35,6 +35,9 @@ class PlanGate:
     def excludes(self, agent_id: str) -> Skip | None:
         return self._inner.excludes(agent_id)
 
+    def limit_duration(self, max_task_s: float) -> None:
+        self._inner.limit_duration(max_task_s)
+
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
         if (skip := self._inner.check(agent_id, resources, available)) is not None:
             return skip

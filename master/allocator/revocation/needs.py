@@ -1,18 +1,18 @@
 """Frameworks' declared needs and their unmet portion.
 
-Everything that a framework holds in a role, including offers, counts towards its needs on any
-agent. Tasks are not linked to individual needs, so holdings are matched to needs in order,
-mandatory ones first.
+Everything that a framework holds in a role counts towards its needs on any agent. Tasks are not
+linked to individual needs, so holdings are matched to needs in order, mandatory ones first.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
-from master.allocator.revocation.quantities import Quantities, add, covers
-from mesos_py.allocation import AgentRow, FrameworkRow, Need
+from master.allocator.revocation.quantities import Quantities, add, covers, subtract
+from master.allocator.roles import Contender
+from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Need
 from mesos_py.constraints import ANYWHERE, Where
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
@@ -43,6 +43,9 @@ class Bundle(NamedTuple):
         return self.where is ANYWHERE or self.where.allows(agent.agent_id, agent.host)
 
 
+Unmet: TypeAlias = Mapping[Bundle, int]
+
+
 @dataclass(slots=True)
 class Demand:
     """A framework's needs in one role: counts in matching order, by bundle, and scalar totals."""
@@ -50,14 +53,18 @@ class Demand:
     parts: list[tuple[Bundle, int]] = field(default_factory=list)
     bundles: dict[Bundle, int] = field(default_factory=dict)
     total: dict[str, int] = field(default_factory=dict)
-    # Cached last argument and result; holdings rarely change between cycles.
-    _last: tuple[Quantities, Mapping[Bundle, int]] | None = field(default=None, compare=False)
+    # The last results with and without offers; holdings rarely change between cycles.
+    _last: list[tuple[Quantities, Mapping[Bundle, int]]] = field(
+        default_factory=list, compare=False
+    )
 
     def lacking(self, held: Quantities) -> Mapping[Bundle, int]:
         """Return the counts of bundles that `held` does not cover."""
-        if self._last is None or self._last[0] != held:
-            self._last = dict(held), self._find_unmet(dict(held))
-        return self._last[1]
+        for known, found in self._last:
+            if known == held:
+                return found
+        self._last = [(dict(held), self._find_unmet(dict(held))), *self._last[:1]]
+        return self._last[0][1]
 
     def _find_unmet(self, pool: dict[str, int]) -> dict[Bundle, int]:
         found: dict[Bundle, int] = {}
@@ -101,6 +108,15 @@ class UnmetNeeds:
         for name in self.maximum:
             self.maximum[name] = max(0, self.maximum[name] - granted.get(name, 0))
         return any(covers(self.maximum, one.resources.scalars) for one in self.bundles)
+
+
+def allocated(view: ClusterView, contender: Contender) -> Quantities:
+    """Return what a framework holds in a role without its offers, which may be of no use to it."""
+    held = view.held(contender.framework_id, contender.role)
+    # Views written for earlier releases lack this method.
+    offered_to = getattr(view, "offered_to", None)
+    offered = offered_to(contender.framework_id, contender.role) if offered_to else None
+    return subtract(held, offered) if offered else held
 
 
 def demands(row: FrameworkRow) -> dict[str, Demand]:

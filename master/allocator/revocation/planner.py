@@ -2,18 +2,21 @@
 
 Claims are served in allocation order. Each first uses resources that are free or already being
 revoked. For each bundle that still does not fit, the planner picks the agent with the cheapest set
-of victims. Resources used by one claim are unavailable to later claims.
+of victims. Resources used by one claim are unavailable to later claims. A gang's plan is undone
+unless all of its bundles fit.
 """
 
 from __future__ import annotations
 
 import heapq
+import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom
+from master.allocator.placement import can_host
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.holds import Holds
 from master.allocator.revocation.needs import Bundle, Demand
@@ -26,12 +29,14 @@ from master.allocator.revocation.quantities import (
     subtract,
     withhold,
 )
+from master.allocator.revocation.rights import Floor, Right, right_of
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import Choice, OnFailure, VictimSelector
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, ClusterView, Tenant
 from mesos_py.policy import is_under
 from mesos_py.resources import Resources
+from mesos_py.resources.usable import for_role, take_any
 from mesos_py.resources.vector import EMPTY
 
 # Maximum victim searches per round; takes about 0.1 s.
@@ -40,6 +45,10 @@ _MAX_SEARCHES: Final = 500
 _MAX_STEPS: Final = 25_000
 # Stop searching at this number of candidate agents, plus two per needed bundle.
 _TARGET_CANDIDATES: Final = 100
+# Searches added to the budget for each bundle of a gang, which cannot be split over rounds.
+_SEARCHES_PER_MEMBER: Final = 6
+# A task that takes its framework below its guarantee is revoked only after running this long.
+MIN_RUN_S: Final = 8.0
 # Heap of (cost, victim count, agent index, bundles placed when evaluated, choice).
 _Queue: TypeAlias = list[tuple[float, int, int, int, Choice]]
 
@@ -64,6 +73,8 @@ class AgentPlan:
     agent: AgentRow
     bundles: list[Bundle] = field(default_factory=list)
     victims: list[tuple[float, Tenant]] = field(default_factory=list)
+    # The unreserved resources of the bundles.
+    charged: dict[str, int] = field(default_factory=dict)
     # See Hold.
     withheld: Mapping[str, int] = field(default_factory=dict)
     in_deficit: bool = False
@@ -75,14 +86,15 @@ class Rules:
 
     Attributes:
         headroom: Quota and reservation restrictions.
-        strict: Given (contender, tenant, within guarantee), whether the victim's declared needs are
-            protected in addition to its guarantee.
+        outranks: Whether a contender may preempt a tenant regardless of the tenant's needs.
+        has_lost: Whether resources were recently revoked from a contender for a tenant's framework.
         old_enough: Whether an offer has been outstanding long enough to rescind.
         cap: Maximum fraction of the cluster to revoke in the round.
     """
 
     headroom: Headroom
-    strict: Callable[[Contender, Tenant, bool], bool]
+    outranks: Callable[[Contender, Tenant], bool]
+    has_lost: Callable[[Contender, Tenant], bool]
     old_enough: Callable[[Tenant], bool]
     cap: float
 
@@ -102,14 +114,18 @@ class _AgentState:
     """An agent's simulated state during a round.
 
     `available` is unclaimed once the chosen victims have ended. `own` is currently on offer to the
-    framework being served.
+    framework being served, and `reserved` is the unallocated reservations.
     """
 
     agent: AgentRow
     available: Resources
     own: Resources = EMPTY
+    reserved: Resources = EMPTY
     taken: set[str] = field(default_factory=set)
     offers_taken: set[tuple[str, str]] = field(default_factory=set)
+
+    def copy(self) -> _AgentState:
+        return replace(self, taken=set(self.taken), offers_taken=set(self.offers_taken))
 
     def total_available(self) -> Resources:
         return self.available + self.own if self.own else self.available
@@ -121,10 +137,25 @@ class _AgentState:
         self.available = left - self.own
 
 
-class Round:
-    """One revocation round, which collects its result in `plans`.
+@dataclass(slots=True)
+class _Search:
+    """The search for victims for one kind of bundle, down to one floor."""
 
-    The round is `exhausted` once its search budget is spent, even if needs remain unmet.
+    contender: Contender
+    agents: Sequence[AgentRow]
+    bundle: Bundle
+    plans: dict[str, AgentPlan]
+    lowest: Floor
+    right: Right | None = None
+    found: int = 0
+    queue: _Queue = field(default_factory=list)
+
+
+class Round:
+    """One revocation round, which collects its result in `plans`: a list per agent or per gang.
+
+    The round is `exhausted` once its search budget is spent, even if needs remain unmet. `retry_s`
+    is when a task that was too young for the last claim can be revoked.
     """
 
     def __init__(
@@ -146,7 +177,7 @@ class Round:
         self._on_failure = on_failure
         self._states: dict[str, _AgentState | None] = {}
         for hold in inputs.holds:
-            spare.use(hold.left())
+            spare.use(hold.left(), 1, hold.role)
             agent = self._by_id.get(hold.agent_id)
             if agent is not None:
                 rules.headroom.assume(hold.role, agent, hold.left())
@@ -154,7 +185,8 @@ class Round:
         self._deficit: Mapping[str, int] = {}
         self._spent = 0.0
         self._searches = self._steps = 0
-        self.plans: list[AgentPlan] = []
+        self.plans: list[list[AgentPlan]] = []
+        self.retry_s = math.inf
 
     @property
     def exhausted(self) -> bool:
@@ -163,6 +195,7 @@ class Round:
     def in_progress(self, agent_id: str, tenant: Tenant, task_ids: Iterable[str]) -> None:
         """Account for an ongoing revocation as if its resources were already released."""
         self._spare.take(tenant)
+        self._spare.accept_losses()
         state = self._state(agent_id)
         if state is not None:
             self._assume(state.agent, [tenant], -1)
@@ -178,14 +211,16 @@ class Round:
         offers = self._with_own_offers(claim.contender)
         mine: dict[str, int] = {}
         for agent, offer in offers:
-            add(mine, offer.resources.scalars)
+            add(mine, (offer.resources + offer.reserved).plain.scalars)
             self._assume(agent, [offer], -1)
-        self._spare.use(mine, -1)
+        role = self._spare.claimant = claim.contender.role
+        self.retry_s = math.inf
+        self._spare.use(mine, -1, role)
         self._deficit = self._rules.headroom.quota.deficit()
         try:
             return self._serve(claim, subtract(held, mine))
         finally:
-            self._spare.use(mine)
+            self._spare.use(mine, 1, role)
             for agent, offer in offers:
                 self._assume(agent, [offer], 1)
             for state in self._states.values():
@@ -220,27 +255,107 @@ class Round:
             if self.exhausted:
                 served = False
                 break
-            eligible = self._eligible_agents(claim.contender, bundle)
-            left = count - self._from_free(claim.contender, eligible, bundle, count, plans)
-            add(holdings, bundle.resources.scalars, count - left)
-            if left:
-                left -= self._from_others(claim, eligible, bundle, left, holdings, plans)
-            served = served and not left
+            if bundle.gang:
+                served &= self._place_gang(claim, bundle, count, holdings)
+            else:
+                served &= self._place(claim, bundle, count, holdings, plans)
         for plan in plans.values():
             self._prune_victims(plan)
             if plan.victims:
-                self.plans.append(plan)
+                self.plans.append([plan])
         return served
+
+    def _place(
+        self,
+        claim: Claim,
+        bundle: Bundle,
+        count: int,
+        holdings: dict[str, int],
+        plans: dict[str, AgentPlan],
+    ) -> bool:
+        """Find room for as many bundles as possible. Return whether all of them fit."""
+        contender = claim.contender
+        agents = self._eligible_agents(contender, bundle)
+        whole = self._right(contender, bundle, count, holdings) if bundle.gang else None
+        left = count - self._from_reserved(contender, agents, bundle, count, plans)
+        left -= self._from_free(contender, agents, bundle, left, plans)
+        add(holdings, bundle.resources.scalars, count - left)
+        is_patient = left and claim.patient
+        if is_patient and any(self._may_come_back(contender, each, bundle) for each in agents):
+            return False
+        for lowest in (Floor.GUARANTEE, Floor.CROSSED, Floor.EXPLICIT):
+            if left:
+                search = _Search(contender, agents, bundle, plans, lowest)
+                left -= self._from_others(search, left, holdings, whole)
+        return not left
+
+    def _place_gang(
+        self, claim: Claim, bundle: Bundle, count: int, holdings: dict[str, int]
+    ) -> bool:
+        """Find room for all bundles of a gang, or leave the round unchanged."""
+        states = {agent_id: state and state.copy() for agent_id, state in self._states.items()}
+        plans: dict[str, AgentPlan] = {}
+        spent, after, extra = self._spent, dict(holdings), _SEARCHES_PER_MEMBER * count
+        self._searches -= extra
+        placed = self._place(claim, bundle, count, after, plans)
+        self._searches += extra
+        if placed and not (spent and self._spent > self._rules.cap):
+            holdings.update(after)
+            for plan in plans.values():
+                self._prune_victims(plan)
+            if any(plan.victims for plan in plans.values()):
+                self.plans.append(list(plans.values()))
+            return True
+        self._states, self._spent = states, spent
+        for plan in plans.values():
+            for _, tenant in plan.victims:
+                self._spare.take(tenant, -1)
+                self._assume(plan.agent, [tenant], 1)
+            self._charge(plan, dict(plan.charged), -1)
+        return False
 
     def _eligible_agents(self, contender: Contender, bundle: Bundle) -> list[AgentRow]:
         """Return the agents that could host the bundle if they were empty."""
-        self._steps += 1 if bundle.agent_id else len(self._agents)
+        agents = self._agents
         if bundle.agent_id:
-            agent = self._by_id.get(bundle.agent_id)
-            return [agent] if agent is not None and _can_host(contender, agent, bundle) else []
-        return [agent for agent in self._agents if _can_host(contender, agent, bundle)]
+            agents = [self._by_id[bundle.agent_id]] if bundle.agent_id in self._by_id else []
+        self._steps += min(len(agents), _MAX_STEPS // 2) or 1
+        reservations = self._rules.headroom.reservations
+        return [agent for agent in agents if can_host(contender, bundle, agent, reservations)]
+
+    def _charge(self, plan: AgentPlan, amounts: Mapping[str, int], sign: int = 1) -> None:
+        """Count unreserved resources as granted to the plan's framework."""
+        add(plan.charged, amounts, sign)
+        self._spare.use(amounts, sign, plan.contender.role)
+        self._rules.headroom.assume(plan.contender.role, plan.agent, amounts, sign)
 
     # --- Free resources --------------------------------------------------------------------------
+
+    def _from_reserved(
+        self,
+        contender: Contender,
+        agents: Iterable[AgentRow],
+        bundle: Bundle,
+        count: int,
+        plans: dict[str, AgentPlan],
+    ) -> int:
+        """Place up to `count` bundles wholly or partly on the role's reservations."""
+        found = 0
+        for agent in agents:
+            state = self._state(agent.agent_id) if agent.total.has_reserved else None
+            while state is not None and found < count and _room(plans, agent, bundle):
+                own = for_role(state.reserved, contender.role, refines=contender.refines)
+                taken = take_any(own + state.total_available(), bundle.resources)
+                if taken is None or not taken.has_reserved:
+                    break
+                state.reserved -= taken - taken.unreserved
+                state.use(taken.unreserved)
+                plan = plans.setdefault(agent.agent_id, AgentPlan(contender, agent))
+                self._charge(plan, taken.unreserved.scalars)
+                # A hold for single bundles can only wait for unreserved resources.
+                plan.bundles += [bundle] if bundle.gang else []
+                found += 1
+        return found
 
     def _from_free(
         self,
@@ -263,106 +378,99 @@ class Round:
             if state is None or not available.contains(bundle.resources):
                 continue
             usable = self._usable(contender, agent, available)
-            fitting = min(count - found, count_fitting(usable, bundle.resources))
+            room = _room(plans, agent, bundle) if bundle.per_agent else count
+            fitting = min(count - found, room, count_fitting(usable, bundle.resources))
             if fitting:
                 amounts = repeated(bundle.resources, fitting).scalars
                 self._spare.use(amounts)
-                if not self._spare.preserves_guarantees():
-                    self._spare.use(amounts, -1)
+                preserved = self._spare.preserves_guarantees()
+                self._spare.use(amounts, -1)
+                if not preserved:
                     continue
                 state.use(repeated(bundle.resources, fitting))
-                self._rules.headroom.assume(contender.role, agent, amounts)
                 found += fitting
                 plan = plans.setdefault(agent.agent_id, AgentPlan(contender, agent))
                 plan.bundles += [bundle] * fitting
+                self._charge(plan, amounts)
         return found
 
     # --- Resources of other frameworks -----------------------------------------------------------
 
     def _from_others(
-        self,
-        claim: Claim,
-        agents: Sequence[AgentRow],
-        bundle: Bundle,
-        count: int,
-        holdings: dict[str, int],
-        plans: dict[str, AgentPlan],
+        self, search: _Search, count: int, holdings: dict[str, int], whole: Right | None
     ) -> int:
-        """Choose victims for up to `count` bundles and return how many bundles they free."""
-        contender = claim.contender
-        if not self._spare.is_any_above(contender.framework_id, bundle.resources.scalars):
+        """Choose victims for up to `count` bundles and return how many bundles they free.
+
+        All bundles of a gang have the right of the `whole`.
+        """
+        contender, bundle, agents = search.contender, search.bundle, search.agents
+        if search.lowest < Floor.EXPLICIT and not self._spare.is_any_above(
+            contender.framework_id, bundle.resources.scalars
+        ):
             return 0
-        if claim.patient and any(self._may_come_back(contender, one, bundle) for one in agents):
-            return 0
-        found = 0
-        entitled: bool | None = None
-        queue: _Queue = []
-        while found < count:
-            if entitled != (entitled := self._is_entitled(contender, bundle, holdings)):
-                queue = []
+        while search.found < count:
+            right = whole or self._right(contender, bundle, 1, holdings)
+            if not right.reaches(search.lowest):
+                break
+            if right != search.right:
+                search.right, search.queue = right, []
                 # Save half the budget for re-evaluation: each victim changes the other costs.
                 enough = min(
-                    _TARGET_CANDIDATES + 2 * (count - found), (_MAX_SEARCHES - self._searches) // 2
+                    _TARGET_CANDIDATES + 2 * (count - search.found),
+                    (_MAX_SEARCHES - self._searches) // 2,
                 )
-                for number, agent in enumerate(agents):
-                    if queue and len(queue) >= enough:
+                for number in range(len(agents)):
+                    if search.queue and len(search.queue) >= enough:
                         break
-                    self._queue(queue, contender, agent, bundle, number, found, entitled)
-            best = self._best(queue, contender, agents, bundle, found, entitled)
+                    self._queue(search, number)
+            best = self._best(search)
             if best is None:
                 break
             number, choice = best
             share = sum(self._selector.share(one) for one in choice.victims if one.task_id)
-            if self._spent and self._spent + share > self._rules.cap:
+            if self._spent and self._spent + share > self._rules.cap and not bundle.gang:
                 break
             self._spent += share
-            self._commit_choice(contender, agents[number], bundle, choice, plans)
+            self._commit_choice(contender, agents[number], bundle, choice, search.plans)
             add(holdings, bundle.resources.scalars)
-            found += 1
-            self._queue(queue, contender, agents[number], bundle, number, found, entitled)
-        return found
+            search.found += 1
+            self._queue(search, number)
+        return search.found
 
-    def _best(
-        self,
-        queue: _Queue,
-        contender: Contender,
-        agents: Sequence[AgentRow],
-        bundle: Bundle,
-        found: int,
-        entitled: bool,
-    ) -> tuple[int, Choice] | None:
+    def _best(self, search: _Search) -> tuple[int, Choice] | None:
         """Pop the cheapest choice, re-evaluating stale entries (costs can only increase)."""
-        while queue:
-            _, _, number, seen, choice = heapq.heappop(queue)
-            if seen == found:
+        while search.queue:
+            _, _, number, seen, choice = heapq.heappop(search.queue)
+            if seen == search.found:
                 return number, choice
-            self._queue(queue, contender, agents[number], bundle, number, found, entitled)
+            self._queue(search, number)
         return None
 
-    def _queue(
-        self,
-        queue: _Queue,
-        contender: Contender,
-        agent: AgentRow,
-        bundle: Bundle,
-        number: int,
-        found: int,
-        entitled: bool,
-    ) -> None:
-        choice = self._choice(contender, agent, bundle, entitled)
+    def _queue(self, search: _Search, number: int) -> None:
+        choice = self._choice(search, search.agents[number])
         if choice is not None:
-            heapq.heappush(queue, (choice.cost, len(choice.victims), number, found, choice))
+            entry = choice.cost, len(choice.victims), number, search.found, choice
+            heapq.heappush(search.queue, entry)
 
-    def _choice(
-        self, contender: Contender, agent: AgentRow, bundle: Bundle, entitled: bool
-    ) -> Choice | None:
-        state = self._state(agent.agent_id)
-        if state is None or self.exhausted:
+    def _floor(self, search: _Search, tenant: Tenant) -> Floor:
+        contender, rules = search.contender, self._rules
+        assert search.right is not None
+        floor = search.right.floor(tenant.role, search.lowest)
+        if rules.has_lost(contender, tenant) and not search.right.explicit:
+            floor = Floor.NEEDS
+        elif floor >= Floor.CROSSED and tenant.since_s + MIN_RUN_S > self._selector.now_s:
+            self.retry_s = min(self.retry_s, tenant.since_s + MIN_RUN_S)
+            floor = Floor.GUARANTEE
+        return max(floor, Floor.GUARANTEE) if rules.outranks(contender, tenant) else floor
+
+    def _choice(self, search: _Search, agent: AgentRow) -> Choice | None:
+        contender, bundle, state = search.contender, search.bundle, self._state(agent.agent_id)
+        if state is None or self.exhausted or not _room(search.plans, agent, bundle):
             return None
         self._searches += 1
         # The bundle's resources will not be available to other frameworks.
         self._spare.use(bundle.resources.scalars)
-        deficit = self._deficit if entitled else {}
+        deficit = self._deficit if search.right is not None and search.right.entitled else {}
         try:
             # Only what was revoked here may bypass a deficit: nothing is held elsewhere.
             withheld = self._withheld(contender, state, deficit if state.taken else {})
@@ -370,11 +478,13 @@ class Round:
                 bundle.resources,
                 withhold(state.total_available(), withheld),
                 self._within_limits(contender, agent, bundle, self._candidates(contender, state)),
-                lambda tenant: self._rules.strict(contender, tenant, entitled),
+                lambda tenant: self._floor(search, tenant),
             )
             if found is None:
                 return None
-            if not self._spare.preserves_guarantees(found.victims):
+            protected = [one for one in found.victims if self._floor(search, one) < Floor.CROSSED]
+            is_checked = search.lowest < Floor.CROSSED or protected
+            if is_checked and not self._spare.preserves_guarantees(protected):
                 return None
             available = state.total_available()
             for tenant in found.victims:
@@ -392,7 +502,8 @@ class Round:
             return None
         finally:
             self._spare.use(bundle.resources.scalars, -1)
-        refusals = contender.refusals.get(agent.agent_id)
+        # A gang declines whatever is less than all of it.
+        refusals = contender.refusals.get(agent.agent_id) if not bundle.gang else None
         if refusals and blocked_until(refusals, available, self._selector.now_s) is not None:
             return None
         return found
@@ -479,9 +590,9 @@ class Round:
             self._mark(state, tenant, [tenant.task_id] if tenant.task_id else [])
             state.available = state.available + tenant.resources
         state.use(bundle.resources)
-        self._spare.use(bundle.resources.scalars)
         self._assume(agent, choice.victims, -1)
-        self._rules.headroom.assume(contender.role, agent, bundle.resources.scalars)
+        self._charge(plan, bundle.resources.scalars)
+        self._spare.accept_losses()
 
     def _assume(self, agent: AgentRow, tenants: Iterable[Tenant], sign: int) -> None:
         for tenant in tenants:
@@ -514,9 +625,7 @@ class Round:
     def _fits_with(self, plan: AgentPlan, state: _AgentState, tenant: Tenant) -> bool:
         """Check that the rules still allow the planned bundles if the tenant stays."""
         rules, role, agent = self._rules.headroom, plan.contender.role, plan.agent
-        planned: dict[str, int] = {}
-        for bundle in plan.bundles:
-            add(planned, bundle.resources.scalars)
+        planned = plan.charged
         available = state.total_available() - tenant.resources + Resources(planned)
         rules.assume(role, agent, planned, -1)
         self._assume(agent, [tenant], 1)
@@ -528,16 +637,11 @@ class Round:
             self._assume(agent, [tenant], -1)
             rules.assume(role, agent, planned)
 
-    def _is_entitled(
-        self, contender: Contender, bundle: Bundle, holdings: Mapping[str, int]
-    ) -> bool:
-        """Return whether one more bundle stays within the contender's guarantee."""
-        guarantee = self._guarantees.of(contender.framework_id, contender.role)
-        concerned = [name for name in bundle.resources.scalars if name in guarantee]
-        return bool(concerned) and all(
-            holdings.get(name, 0) + bundle.resources.scalars[name] <= guarantee[name]
-            for name in concerned
-        )
+    def _right(
+        self, contender: Contender, bundle: Bundle, count: int, holdings: Mapping[str, int]
+    ) -> Right:
+        more = repeated(bundle.resources, count).scalars
+        return right_of(contender, more, holdings, self._spare.held_under, self._guarantees)
 
     # --- Agents ----------------------------------------------------------------------------------
 
@@ -552,7 +656,11 @@ class Round:
         if agent is None:
             return None
         try:
-            available = self._view.free(agent_id)
+            free = self._view.free(agent_id)
+            available = free.unreserved
+            reserved = free - available
+            for offer in self._view.on_offer(agent_id) if agent.total.has_reserved else ():
+                reserved += offer.reserved
             for hold in self._holds.on(agent_id):
                 for one in hold.in_progress:
                     available = available + one.resources
@@ -562,14 +670,12 @@ class Round:
         kept = self._holds.total_held(agent_id)
         if not covers(available.scalars, kept):
             return None
-        return _AgentState(agent, withhold(available, kept))
+        return _AgentState(agent, withhold(available, kept), reserved=reserved)
 
 
-def _can_host(contender: Contender, agent: AgentRow, bundle: Bundle) -> bool:
-    """Return whether the agent could host the contender's bundle if it were empty."""
-    return (
-        agent.active
-        and agent.total.contains(bundle.resources)
-        and (contender.gpu_capable or "gpus" not in agent.total.plain.scalars)
-        and contender.allows(agent.agent_id, agent.host)
-    )
+def _room(plans: Mapping[str, AgentPlan], agent: AgentRow, bundle: Bundle) -> int:
+    """Return how many more bundles `per_agent` allows on an agent, or 1 without such a limit."""
+    if not bundle.per_agent:
+        return 1
+    plan = plans.get(agent.agent_id)
+    return bundle.per_agent - (len(plan.bundles) if plan is not None else 0)

@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, MutableMapping
+from collections.abc import (
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Mapping,
+    MutableMapping,
+    Sequence,
+)
 from dataclasses import dataclass
 from typing import Final, TypeAlias, TypeVar
 
-from master.allocator.revocation.holds import Hold, Holds
+from master.allocator.revocation.holds import Hold, Holds, Unit
 from master.allocator.revocation.needs import Bundle
 from master.allocator.revocation.planner import AgentPlan
-from master.allocator.revocation.quantities import withhold
+from master.allocator.revocation.quantities import add, covers, withhold
 from master.allocator.revocation.victim_selection import OnFailure
+from master.allocator.roles import Contender
 from mesos_py.allocation import (
     AllocatorOptions,
     ClusterView,
@@ -50,6 +59,7 @@ class Progress:
         self.hold_s = options.revocation_hold_s
         self.holds = Holds()
         self.released: dict[str, None] = {}
+        self.gangs: list[Unit] = []
         self._entries: dict[Revocation, _Entry] = {}
         self._cancelled: list[Revocation] = []
         # (victim, beneficiary) -> end of the cooldown on revoking in the other direction.
@@ -69,8 +79,17 @@ class Progress:
 
     # --- Events ----------------------------------------------------------------------------------
 
-    def begin(self, plan: AgentPlan, now_s: float) -> list[Revocation]:
-        """Create the revocations and the hold for an agent's plan, and return the revocations."""
+    def begin(self, plans: Iterable[AgentPlan], now_s: float) -> list[Revocation]:
+        """Start the plans for one agent, or for all agents of a gang. Return their revocations."""
+        holds = [self._hold_for(plan, now_s) for plan in plans]
+        found = [revocation for hold in holds for revocation in hold.in_progress]
+        if holds[0].bundles[0].gang:
+            self.track_gang(holds, now_s)
+        else:
+            self.track(holds[0], found, now_s)
+        return found
+
+    def _hold_for(self, plan: AgentPlan, now_s: float) -> Hold:
         contender, agent_id = plan.contender, plan.agent.agent_id
         by_holder: dict[tuple[str, str, bool], list[Tenant]] = {}
         for _, tenant in plan.victims:
@@ -90,23 +109,27 @@ class Progress:
             )
             found[revocation] = None
             self._cooldowns[framework_id, beneficiary] = now_s + self.hold_s
-        hold = Hold(
+        return Hold(
             contender.framework_id,
             contender.role,
             agent_id,
             plan.bundles,
-            dict(found),
+            found,
             withheld=plan.withheld,
             in_deficit=plan.in_deficit,
         )
-        self.track(hold, found, now_s)
-        return list(found)
 
     def track(self, hold: Hold | None, revocations: Iterable[Revocation], now_s: float) -> None:
         """Follow new revocations. Without a hold, what they free goes to anyone."""
         stored = self.holds.add(hold) if hold is not None else None
         for one in revocations:
             self._entries[one] = _Entry(stored, now_s + (one.grace_s or 0.0))
+
+    def track_gang(self, holds: Sequence[Hold], now_s: float) -> None:
+        """Follow the holds of one gang and their revocations, which end together."""
+        self.gangs.append(Unit(list(holds)))
+        for hold in holds:
+            self.track(hold, list(hold.in_progress), now_s)
 
     def cancel(self, revocation: Revocation) -> None:
         """Cancel a revocation that has no hold."""
@@ -135,7 +158,8 @@ class Progress:
             self._granted_from_hold.pop((grant.framework_id, grant.role, grant.agent_id), None)
         for grant in grants:
             for hold in list(self.holds.on(grant.agent_id)):
-                if (hold.framework_id, hold.role) == (grant.framework_id, grant.role):
+                same = (hold.framework_id, hold.role) == (grant.framework_id, grant.role)
+                if same and hold.unit is None:
                     hold.take(grant.resources)
                     self._granted_from_hold[grant.framework_id, grant.role, grant.agent_id] = (
                         grant.resources
@@ -152,7 +176,7 @@ class Progress:
         if granted is None or not refusal.resources.contains(granted):
             return False
         for hold in list(self.holds.on(refusal.agent_id)):
-            if (hold.framework_id, hold.role) == key[:2]:
+            if (hold.framework_id, hold.role) == key[:2] and hold.unit is None:
                 self._release(hold)
         return True
 
@@ -167,7 +191,7 @@ class Progress:
     def forget_agent(self, agent_id: str) -> None:
         remove_if(self._entries, lambda revocation: revocation.agent_id == agent_id)
         for hold in list(self.holds.on(agent_id)):
-            self.holds.drop(hold)
+            self._release(hold)
         remove_if(self._granted_from_hold, lambda key: key[2] == agent_id)
 
     def has_lost(self, loser: str, winner: str, now_s: float) -> bool:
@@ -187,8 +211,44 @@ class Progress:
                 yield hold.until_s
             if hold.idle_since_s is not None:
                 yield hold.idle_since_s + self._delay_s
+        for unit in self.gangs:
+            if (due_s := min(unit.until_s, unit.wrong_since_s + self._delay_s)) < math.inf:
+                yield due_s
 
     # --- Start of a cycle ------------------------------------------------------------------------
+
+    def update_gangs(
+        self,
+        view: ClusterView,
+        now_s: float,
+        waiting: Mapping[Contender, Mapping[Bundle, int]],
+        is_usable: Callable[[Contender, Bundle, str], bool],
+    ) -> list[Pair]:
+        """Release the gangs that started or cannot be completed. Return those that expired."""
+        owners = {(one.framework_id, one.role): one for one in waiting} if self.gangs else {}
+        late = []
+        for unit in list(self.gangs):
+            first = unit.holds[0]
+            pair, bundle = (first.framework_id, first.role), first.bundles[0]
+            owner = owners.get(pair)
+            count = waiting[owner].get(bundle, 0) if owner is not None else 0
+            if owner is None or not count:
+                self._release(first)
+                continue
+            unit.update(owner, view, now_s, self.hold_s)
+            whole = count == sum(unit.counts.values()) and all(
+                hold.in_progress or _is_complete(view, hold) for hold in unit.holds
+            )
+            # Counts flicker while a scheduler's needs lag behind its tasks.
+            unit.wrong_since_s = math.inf if whole else min(unit.wrong_since_s, now_s)
+            if unit.until_s <= now_s:
+                late.append(pair)
+            elif now_s < unit.wrong_since_s + self._delay_s and all(
+                is_usable(owner, bundle, hold.agent_id) for hold in unit.holds
+            ):
+                continue
+            self._release(first)
+        return late
 
     def expire(
         self,
@@ -211,6 +271,8 @@ class Progress:
         wanted = {key: dict(what) for key, what in lacking.items()}
         late: list[Pair] = []
         for hold in self.holds:
+            if hold.unit is not None:
+                continue
             key = hold.framework_id, hold.role
             delay_s = 0.0 if hold.framework_id in needs_changed else self._delay_s
             try:
@@ -279,10 +341,13 @@ class Progress:
                 self._cancel(hold, one)
 
     def _release(self, hold: Hold) -> None:
-        for revocation in list(hold.in_progress):
-            self._cancel(hold, revocation)
-        self.holds.drop(hold)
-        self.released[hold.agent_id] = None
+        if hold.unit in self.gangs:
+            self.gangs.remove(hold.unit)
+        for each in hold.unit.holds if hold.unit is not None else (hold,):
+            for revocation in list(each.in_progress):
+                self._cancel(each, revocation)
+            self.holds.drop(each)
+            self.released[each.agent_id] = None
 
     def _cancel(self, hold: Hold, revocation: Revocation) -> None:
         """Cancel a revocation. It still counts until the master confirms, as it may be too late."""
@@ -296,6 +361,14 @@ class Progress:
 def remove_if(known: MutableMapping[K, V], predicate: Callable[[K], bool]) -> None:
     for key in [key for key in known if predicate(key)]:
         del known[key]
+
+
+def _is_complete(view: ClusterView, hold: Hold) -> bool:
+    """Return whether a gang's hold is free, or on offer and about to be."""
+    found = dict(view.free(hold.agent_id).scalars)
+    for offer in view.on_offer(hold.agent_id):
+        add(found, offer.resources.scalars)
+    return covers(found, hold.left())
 
 
 def _available(view: ClusterView, hold: Hold) -> Resources:

@@ -10,21 +10,25 @@ import copy
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import islice
+from itertools import chain, islice
 from typing import Final, TypeAlias
 
-from master.allocator.free_totals import reserved_scalars
 from master.allocator.headroom import Headroom
+from master.allocator.placement import can_host
 from master.allocator.reservations import Reservations
+from master.allocator.revocation import need_reasons
+from master.allocator.revocation.fair_policy import FairPolicy
 from master.allocator.revocation.guarantees import Guarantees
-from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, demands
+from master.allocator.revocation.large_work import Inputs, LargeWork, Policy, Waiting
+from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, allocated, demands
 from master.allocator.revocation.planner import Claim, Round, RoundInput, Rules
 from master.allocator.revocation.progress import Pair, Progress, remove_if
-from master.allocator.revocation.quantities import Quantities, add, covers, subtract
+from master.allocator.revocation.quantities import Quantities, add, covers, repeated, subtract
+from master.allocator.revocation.reach import Reach
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import VictimSelector
 from master.allocator.roles import Contender, Roster
-from master.allocator.sorter import OnFailure, Sorter
+from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import (
     AgentRow,
     AllocatorOptions,
@@ -56,6 +60,8 @@ _MAX_WAIT_S: Final = 600.0
 _MAX_FORMER_ROLES: Final = 32
 # Maximum claims served per round; the rest wait for the next.
 _MAX_CLAIMS: Final = 20
+# In a cluster larger than the window, the index of agents may lag by this time per agent.
+_REACH_LAG_S: Final = 0.0001
 _NOTHING: Quantities = {}
 
 
@@ -98,10 +104,21 @@ class Revoker:
         self._interval_s = max(_MIN_INTERVAL_S, options.revocation_interval_s)
         self._roster = roster
         self._agents = agents
-        # Includes all agents with reserved resources. The engine narrows it to just those.
-        self.maybe_reserved = agents
+        self._reach: Reach | None = None
+        self._reach_s = -math.inf
+        self._reach_stale = False
+        # The engine sets these: who has priority over whom, and who is not admitted.
+        self.has_priority: Callable[[Contender, Contender], bool] = lambda *_: False
+        self.unadmitted: Collection[str] = ()
         self._open = open_agents
         self.progress = Progress(options)
+        self.large_work = LargeWork(options, agents, self.progress.holds)
+        # The unmet needs with a time limit, while there is a hold to backfill.
+        self.backfill: dict[Contender, list[Bundle]] = {}
+        # The gangs and large tasks whose resources are all free, and when they were last offered.
+        self._offered_s: dict[Pair, float] = {}
+        # (framework, agent) pairs whose filters must not hide those resources.
+        self.to_offer: list[tuple[Contender, str]] = []
         # Declared needs, by framework and role.
         self._demands: dict[str, dict[str, Demand]] = {}
         # Includes former roles, under which a framework may still have tasks.
@@ -161,6 +178,21 @@ class Revoker:
         remove_if(self._waits, lambda key: key[0] == framework_id)
         self._left_over = {key for key in self._left_over if key[0] != framework_id}
 
+    def agents_changed(self) -> None:
+        """Record that the agents, or the roles that they are dedicated to, have changed."""
+        self._reach_stale = True
+
+    def reach(self) -> Reach:
+        """Return the index of where needs can run."""
+        size = len(self._agents)
+        is_due = size <= _WINDOW_SIZE or self._now_s >= self._reach_s + size * _REACH_LAG_S
+        if self._reach is None or (self._reach_stale and is_due):
+            roles = self._roster.roles.values()
+            dedicated = Reservations({one.name: one.policy for one in roles if one.policy.agents})
+            self._reach = Reach(self._agents.values(), dedicated)
+            self._reach_s, self._reach_stale = self._now_s, False
+        return self._reach
+
     def refused(self, refusal: Refusal) -> None:
         """Record a decline, and back off if it returned resources revoked for the framework."""
         self._refused.add((refusal.framework_id, refusal.role))
@@ -172,8 +204,10 @@ class Revoker:
     def begin_cycle(self, view: ClusterView, now_s: float, on_failure: OnFailure) -> list[str]:
         """Refresh unmet needs, release stale holds and return the IDs of affected agents."""
         self._now_s = now_s
-        lacking = self._find_unmet(view, now_s, on_failure)
+        lacking = self._find_unmet(view, on_failure)
         self._track_shortfalls(lacking)
+        waiting = self.waiting_needs(view, on_failure)
+        self._start_shortfalls(waiting, now_s)
         self.wanted = self._entitled_to(view, lacking, on_failure) if lacking else {}
         progress = self.progress
         if progress:
@@ -181,18 +215,78 @@ class Revoker:
             for key in progress.expire(view, now_s, wanted, self._needs_changed, on_failure):
                 self._postpone(key)
         self._needs_changed.clear()
+        self.hold_for_large_work(view, now_s, waiting, on_failure)
         released, progress.released = progress.released, {}
         return [agent_id for agent_id in released if agent_id in self._agents]
+
+    def hold_for_large_work(
+        self, view: ClusterView, now_s: float, waiting: Waiting, on_failure: OnFailure
+    ) -> None:
+        """Update the holds for gangs and large tasks, adding to `progress.released`."""
+        progress, large = self.progress, self.large_work
+        for key in progress.update_gangs(view, now_s, waiting, self._can_host):
+            self._postpone(key)
+        large.update(
+            Inputs(
+                view,
+                now_s,
+                waiting,
+                self._roster.all_contenders,
+                self._demand_of,
+                self.reach,
+                lambda: self.hold_policy(view, on_failure),
+            )
+        )
+        progress.released.update(large.changed)
+        large.changed.clear()
+        self.backfill = {
+            one: limited
+            for one, bundles in (waiting.items() if large.units else ())
+            if (limited := [bundle for bundle in bundles if bundle.max_task_s is not None])
+        }
+        self._offer_ready_units(now_s)
+
+    def _offer_ready_units(self, now_s: float) -> None:
+        """Offer each complete gang at once, and again every second while it is declined."""
+        self.to_offer, before, self._offered_s = [], self._offered_s, {}
+        for unit in (*self.progress.gangs, *self.large_work.units.values()):
+            key = unit.holds[0].framework_id, unit.holds[0].role
+            if unit.ready and (owner := self._roster.contender(*key)) is not None:
+                offered_s = before.get(key, -math.inf)
+                if now_s >= offered_s + 1.0:
+                    offered_s = now_s
+                    self.to_offer += [(owner, hold.agent_id) for hold in unit.holds]
+                self._offered_s[key] = offered_s
+
+    def hold_policy(self, view: ClusterView, on_failure: OnFailure) -> Policy:
+        """Return the rules that decide which large work gets a hold."""
+        return self._fair_policy(view, on_failure)
+
+    def _fair_policy(self, view: ClusterView, on_failure: OnFailure) -> FairPolicy:
+        return FairPolicy(
+            view,
+            self._roster,
+            self._demands,
+            self.guarantees(view, on_failure),
+            self.reach(),
+            Shares(view.cluster_total(), self._options.unfair),
+            self.has_priority,
+            self._policy is not None,
+            self.unadmitted,
+        )
+
+    def _can_host(self, contender: Contender, bundle: Bundle, agent_id: str) -> bool:
+        agent = self._agents.get(agent_id)
+        return agent is not None and can_host(contender, bundle, agent, self.reach().reservations)
+
+    def _demand_of(self, contender: Contender) -> Demand | None:
+        return self._demands.get(contender.framework_id, {}).get(contender.role)
 
     def preview(self, view: ClusterView, now_s: float) -> dict[Contender, UnmetNeeds]:
         """Return what `wanted` would be in a cycle that started now, without changing state."""
         trial = copy.copy(self)
-        trial._shortfalls, trial._ignoring_filters = (
-            dict(self._shortfalls),
-            set(self._ignoring_filters),
-        )
-        trial._refused = set(self._refused)
-        lacking = trial._find_unmet(view, now_s, lambda *_: None)
+        trial._ignoring_filters, trial._refused = set(self._ignoring_filters), set(self._refused)
+        lacking = trial._find_unmet(view, lambda *_: None)
         trial._track_shortfalls(lacking)
         return trial._entitled_to(view, lacking, lambda *_: None) if lacking else {}
 
@@ -237,35 +331,49 @@ class Revoker:
             for bundle, count in unmet.items():
                 add(maximum, bundle.resources.scalars, count)
             maximum = {name: min(milli, left.get(name, 0)) for name, milli in maximum.items()}
-            bundles = [bundle for bundle in unmet if covers(maximum, bundle.resources.scalars)]
+            bundles = [
+                bundle
+                for bundle, count in unmet.items()
+                if covers(maximum, repeated(bundle.resources, count if bundle.gang else 1).scalars)
+            ]
             if bundles:
                 ignore_filters = (one.framework_id, one.role) in self._ignoring_filters
                 found[one] = UnmetNeeds(bundles, maximum, ignore_filters)
         return found
 
-    def _find_unmet(
-        self, view: ClusterView, now_s: float, on_failure: OnFailure
-    ) -> dict[Contender, Mapping[Bundle, int]]:
-        """Return the unmet bundles of active contenders, recording when each shortfall began."""
+    def _find_unmet(self, view: ClusterView, on_failure: OnFailure) -> Waiting:
+        """Return the needs that neither tasks nor offers cover, unless revocation is off."""
+        if self._policy is None:
+            return {}
+        return self._uncovered(lambda one: view.held(one.framework_id, one.role), on_failure)
+
+    def waiting_needs(self, view: ClusterView, on_failure: OnFailure) -> Waiting:
+        """Return the needs of active frameworks that their tasks and executors do not cover."""
+        return self._uncovered(lambda one: allocated(view, one), on_failure)
+
+    def _uncovered(self, held: Callable[[Contender], Quantities], on_failure: OnFailure) -> Waiting:
         found: dict[Contender, Mapping[Bundle, int]] = {}
-        for framework_id, by_role in self._demands.items() if self._policy else ():
+        for framework_id, by_role in self._demands.items():
             for role, demand in by_role.items():
                 contender = self._roster.contender(framework_id, role)
                 if contender is None or not (contender.contending or contender.watching):
                     continue
                 try:
-                    lacking = demand.lacking(view.held(framework_id, role))
+                    lacking = demand.lacking(held(contender))
                 except Exception as error:
                     on_failure(framework_id, error)
                     continue
                 if lacking:
                     found[contender] = lacking
-        keys = {(one.framework_id, one.role): None for one in found}
+        return found
+
+    def _start_shortfalls(self, waiting: Waiting, now_s: float) -> None:
+        """Record when each framework's needs became unmet."""
+        keys = {(one.framework_id, one.role): None for one in (waiting if self._policy else ())}
         remove_if(self._shortfalls, lambda key: key not in keys)
         for key in keys:
             if key not in self._shortfalls:
                 self._shortfalls[key] = _Shortfall(now_s, -math.inf, self._interval_s)
-        return found
 
     def _postpone(self, key: Pair) -> None:
         """Delay revocation for a contender with exponential backoff, until its needs change."""
@@ -277,13 +385,20 @@ class Revoker:
 
     def next_wake_s(self) -> float | None:
         """Return the next time at which a hold changes or a round may be due."""
-        deadlines = list(self.progress.deadlines_s())
+        deadlines = list(self.hold_deadlines_s())
         deadlines += [self._due_s(key, shortfall) for key, shortfall in self._shortfalls.items()]
         # Past deadlines were handled in this cycle; avoid a busy loop.
         after = [
             at_s if at_s > self._now_s else self._now_s + self._interval_s for at_s in deadlines
         ]
         return min(after, default=None)
+
+    def hold_deadlines_s(self) -> Iterator[float]:
+        """Yield the times at which a hold of any kind may change."""
+        yield from self.progress.deadlines_s()
+        yield from (offered_s + 1.0 for offered_s in self._offered_s.values())
+        if self.large_work.wake_s < math.inf:
+            yield self.large_work.wake_s
 
     def _due_s(self, key: Pair, shortfall: _Shortfall) -> float:
         return max(
@@ -306,7 +421,8 @@ class Revoker:
         self._now_s = now_s
         if self._policy is None or not self._demands:
             return []
-        lacking = self._find_unmet(view, now_s, on_failure)
+        lacking = self.waiting_needs(view, on_failure)
+        self._start_shortfalls(lacking, now_s)
         due = {
             one
             for one, unmet in lacking.items()
@@ -314,8 +430,8 @@ class Revoker:
         }
         if not due:
             return []
-        wanted = dict.fromkeys(bundle for one in due for bundle in lacking[one])
-        window = self._window(view, [one.resources for one in islice(wanted, _MAX_BUNDLE_KINDS)])
+        wanted = ((one, *each) for one in lacking if one in due for each in lacking[one].items())
+        window = self._window(view, list(islice(wanted, _MAX_BUNDLE_KINDS)))
         planned = self._round(window, view, now_s, headroom(), outranks, on_failure)
         # Serve claims left over from the last round first, to avoid starvation.
         ranked = order().walk(frozenset(one for one in lacking if one.contending))
@@ -329,7 +445,7 @@ class Revoker:
             served += 1
             self._serve(planned, contender, view, now_s, on_failure)
         self._left_over = {(one.framework_id, one.role) for one in claimants[served:]}
-        found = [one for plan in planned.plans for one in self.progress.begin(plan, now_s)]
+        found = [one for plans in planned.plans for one in self.progress.begin(plans, now_s)]
         if found:
             self._round_s = now_s
         return found
@@ -353,7 +469,7 @@ class Revoker:
             on_failure(contender.framework_id, error)
         if served:
             shortfall.wait_s = self._interval_s
-        shortfall.next_s = now_s + shortfall.wait_s
+        shortfall.next_s = min(now_s + shortfall.wait_s, planned.retry_s)
         if not served and not planned.exhausted:
             shortfall.wait_s = min(2 * shortfall.wait_s, _MAX_BACKOFF * self._interval_s)
 
@@ -362,31 +478,8 @@ class Revoker:
         return self._roles.get(framework_id, ())
 
     def guarantees(self, view: ClusterView, on_failure: OnFailure = lambda *_: None) -> Guarantees:
-        reserved: dict[str, int] = {}
-        for agent in self.maybe_reserved.values():
-            if agent.active and agent.total.has_reserved:
-                for amounts in reserved_scalars(agent.total).values():
-                    add(reserved, amounts)
-        return Guarantees(
-            self._roster,
-            view,
-            self._options,
-            self._declares_needs,
-            on_failure,
-            reserved,
-            self._dedicated(),
-        )
-
-    def _dedicated(self) -> dict[str, dict[str, int]]:
-        """Sum the unreserved resources of dedicated agents, by owning role."""
-        roles = self._roster.roles.values()
-        reservations = Reservations({one.name: one.policy for one in roles if one.policy.agents})
-        found: dict[str, dict[str, int]] = {}
-        for agent in self._agents.values() if reservations else ():
-            owners = reservations.owners(agent)
-            if agent.active and len(owners) == 1:
-                add(found.setdefault(min(owners), {}), agent.total.unreserved.scalars)
-        return found
+        reach = self.reach()
+        return Guarantees(self._roster, view, self._options, self._demands, reach, on_failure)
 
     def total(self, framework_id: str, role: str) -> Quantities:
         """Return the framework's total needs in the role."""
@@ -398,9 +491,6 @@ class Revoker:
         held = view.held(framework_id, role)
         wanted = self.total(framework_id, role).items()
         return {name: m - held.get(name, 0) for name, m in wanted if m > held.get(name, 0)}
-
-    def _declares_needs(self, framework_id: str, role: str) -> bool:
-        return role in self._demands.get(framework_id, ())
 
     def _is_covered(self, contender: Contender, lacking: Mapping[Bundle, int]) -> bool:
         """Return whether existing holds cover all of the contender's unmet needs."""
@@ -428,21 +518,15 @@ class Revoker:
         guarantees = self.guarantees(view, on_failure)
         spare = Spare(list(self._roles), view, guarantees, self)
         patience_s = self._options.revocation_patience_s
-
-        def strict(contender: Contender, tenant: Tenant, entitled: bool) -> bool:
-            if outranks(contender, tenant):
-                return False
-            return not entitled or self.progress.has_lost(
-                contender.framework_id, tenant.framework_id, now_s
-            )
-
+        has_lost = self.progress.has_lost
         planned = Round(
             RoundInput(view, window, guarantees, self.progress.holds),
             spare,
             VictimSelector(view, spare, self._policy, now_s, on_failure),
             Rules(
                 headroom,
-                strict,
+                outranks,
+                lambda one, other: has_lost(one.framework_id, other.framework_id, now_s),
                 lambda tenant: now_s - tenant.since_s >= patience_s,
                 self._options.revocation_cap,
             ),
@@ -453,30 +537,31 @@ class Revoker:
             planned.in_progress(one.agent_id, tenant, one.task_ids)
         return planned
 
-    def _window(self, view: ClusterView, wanted: Sequence[Resources]) -> list[AgentRow]:
+    def _window(
+        self, view: ClusterView, wanted: Sequence[tuple[Contender, Bundle, int]]
+    ) -> list[AgentRow]:
         """Select the agents to examine in this round.
 
-        A small cluster is examined in full. In a large one, take agents named by needs or holds,
-        agents where a wanted bundle is free, and a rotating window of the rest.
+        A small cluster is examined in full. In a large one, take the agents with holds, those where
+        a wanted bundle is free, those of needs with few agents, and a rotating window of the rest.
         """
-        agents = self._agents
-        if len(agents) <= _WINDOW_SIZE:
+        agents, reach = self._agents, self.reach()
+        size = max(_WINDOW_SIZE, *(2 * count if b.gang else 0 for _, b, count in wanted))
+        if len(agents) <= size:
             return list(agents.values())
-        named = {
-            bundle.agent_id
-            for by_role in self._demands.values()
-            for demand in by_role.values()
-            for bundle in demand.bundles
-        }
-        named.update(hold.agent_id for hold in self.progress.holds)
-        start = self._cursor % len(agents)
-        self._cursor = start + _WINDOW_SIZE
-        ring = [*islice(agents, start, start + _WINDOW_SIZE)]
-        ring += islice(agents, _WINDOW_SIZE - len(ring))
-        with_capacity = islice(self._agents_with_capacity(view, wanted), _WINDOW_SIZE)
-        return [
-            agents[one] for one in dict.fromkeys((*named, *with_capacity, *ring)) if one in agents
-        ]
+        named = [hold.agent_id for hold in self.progress.holds.all()]
+        named += (b.agent_id for r in self._demands.values() for d in r.values() for b in d.bundles)
+        masks = {reach.of_bundle(contender, bundle) for contender, bundle, _ in wanted}
+        sizes = list({bundle.resources for _, bundle, _ in wanted})
+        named += islice(self._agents_with_capacity(view, sizes), size)
+        for mask in sorted(masks):
+            count = mask.bit_count()
+            part = size if count <= size or size > _WINDOW_SIZE else size // len(masks)
+            start = self._cursor * part % (count or 1)
+            ring = chain(islice(reach.agents(mask), start, None), reach.agents(mask))
+            named += (agent.agent_id for agent in islice(ring, part))
+        self._cursor += 1
+        return [agents[one] for one in dict.fromkeys(named) if one in agents]
 
     def _agents_with_capacity(
         self, view: ClusterView, wanted: Sequence[Resources]
@@ -489,3 +574,43 @@ class Revoker:
                 continue
             if any(map(free.contains, wanted)):
                 yield agent_id
+
+    # --- Explanations ----------------------------------------------------------------------------
+
+    def explain_needs(self, contender: Contender, view: ClusterView, now_s: float) -> list[str]:
+        """Describe the holds and revocations for a framework's unmet needs, or why it has none."""
+        demand, reach, holds = self._demand_of(contender), self.reach(), self.progress.holds
+        if demand is None or not (contender.contending or contender.watching):
+            return []
+        names = {row.framework_id: row.name for row in self._roster.rows()}
+        found = []
+        for bundle, waiting in islice(demand.lacking(allocated(view, contender)).items(), 5):
+            count = waiting if bundle.gang else 1
+            if not reach.can_fit(contender, bundle, count):
+                continue
+            if own := need_reasons.own_holds(holds, contender, bundle, now_s):
+                reasons = [own]
+            else:
+                others = (hold for hold in holds.all() if not hold.is_for(contender))
+                in_the_way = (h for h in others if self._can_host(contender, bundle, h.agent_id))
+                reasons = [
+                    need_reasons.others_holds(in_the_way, names),
+                    *self.why_not_revoked(contender, bundle, count, view, now_s),
+                ]
+            found += [f"{need_reasons.subject(bundle, count)}: {why}" for why in reasons if why]
+        return found
+
+    def why_not_revoked(
+        self, contender: Contender, bundle: Bundle, count: int, view: ClusterView, now_s: float
+    ) -> list[str]:
+        """Give the reasons why nothing is revoked for units of a need that have no hold."""
+        policy = self._fair_policy(view, lambda *_: None)
+        if limit := need_reasons.limit(policy, contender, bundle, count):
+            return [limit]
+        if need_reasons.fits_now(view, self.reach(), contender, bundle, count):
+            return [need_reasons.guarantee(policy, contender, bundle, count)]
+        found = [need_reasons.share(policy, contender, bundle, count)]
+        wait_s = self._waits.get((contender.framework_id, contender.role), (now_s, 0.0))[0] - now_s
+        if (wait_s := max(wait_s, self.large_work.paused_s(contender, now_s))) > 0:
+            found.append(f"the last attempt to make room for it failed; next in {wait_s:.0f} s")
+        return found

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import Protocol
 
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.quantities import Quantities, add, dominant
+from master.allocator.revocation.rights import Floor
 from mesos_py.allocation import ClusterView, Tenant
+from mesos_py.policy import ancestors, is_under
 
 
 class DeclaredNeeds(Protocol):
@@ -25,8 +27,8 @@ class DeclaredNeeds(Protocol):
 class Spare:
     """The resources that remain revocable from each framework as a plan is built.
 
-    A framework is protected down to a floor, both per role and across its roles. The floor is its
-    guarantee or, if `strict`, the larger of its guarantee and its needs.
+    A framework is protected down to a `Floor`, both per role and across its roles. So are those of
+    its roles that do not include the claimant.
 
     An uncontended resource may fall below the floor if the difference is free in the cluster.
     Otherwise a framework with many CPUs and little memory would be immune to revocation.
@@ -49,6 +51,11 @@ class Spare:
         self._floors: dict[tuple[str, str, str, bool], tuple[int, int]] = {}
         # Number of victims by (framework, role, resource name).
         self._victim_counts: dict[tuple[str, str, str], int] = {}
+        # The frameworks and roles that have been taken below their guarantee.
+        self._crossed: set[tuple[str, str]] = set()
+        self._under: dict[str, dict[str, int]] = {}
+        # The role of the framework that is being served.
+        self.claimant = ""
         self._total = view.cluster_total()
         # Free cluster-wide once the plan is complete.
         self._free = dict(self._total)
@@ -60,10 +67,21 @@ class Spare:
         held = self._holdings(tenant.framework_id)
         add(held.setdefault(tenant.role, {}), tenant.resources.scalars, -sign)
         add(self._held_total[tenant.framework_id], tenant.resources.scalars, -sign)
-        self.use(tenant.resources.scalars, -sign)
+        self.use(tenant.resources.scalars, -sign, tenant.role)
         for name in tenant.resources.scalars:
             key = tenant.framework_id, tenant.role, name
             self._victim_counts[key] = self._victim_counts.get(key, 0) + sign
+
+    def held_under(self, role: str) -> dict[str, int]:
+        """Return what a role and its descendants hold once the plan is complete."""
+        if role not in self._under:
+            self._under[role] = dict(self._view.held_under(role))
+        return self._under[role]
+
+    def accept_losses(self) -> None:
+        """Stop protecting the victims that the plan has already taken below their guarantees."""
+        if not self.preserves_guarantees():
+            self._crossed.update(key[:2] for key, count in self._victim_counts.items() if count)
 
     def preserves_guarantees(self, victims: Collection[Tenant] = ()) -> bool:
         """Return whether free resources would still cover every victim's guarantee.
@@ -74,7 +92,7 @@ class Spare:
             self.take(tenant)
         lacking: dict[str, int] = {}
         for (framework_id, role, name), count in self._victim_counts.items():
-            if count > 0:
+            if count > 0 and (framework_id, role) not in self._crossed:
                 below = -self.of(framework_id, role, name, strict=False)
                 lacking[name] = lacking.get(name, 0) + max(0, below)
         kept = all(milli <= self._free.get(name, 0) for name, milli in lacking.items() if milli)
@@ -82,17 +100,40 @@ class Spare:
             self.take(tenant, -1)
         return kept
 
-    def use(self, amounts: Quantities, sign: int = 1) -> None:
-        """Deduct scalars from the cluster's free total."""
+    def use(self, amounts: Quantities, sign: int = 1, role: str = "") -> None:
+        """Deduct scalars from the cluster's free total, and charge them to a role if given."""
         add(self._free, amounts, -sign)
+        for above in ancestors(role) if role else ():
+            add(self.held_under(above), amounts, sign)
 
-    def allows(self, tenant: Tenant, short: Collection[str], strict: bool) -> bool:
+    def allows(self, tenant: Tenant, short: Collection[str], floor: Floor) -> bool:
         """Return whether the tenant may be revoked, given the contended resources in `short`."""
-        for name, milli in tenant.resources.scalars.items():
-            left = self.of(tenant.framework_id, tenant.role, name, strict) - milli
+        scalars = tenant.resources.scalars
+        if floor >= Floor.CROSSED:
+            names = [name for name in short if name in scalars] or scalars
+            return any(self._is_above(tenant, name, floor) for name in names)
+        for name, milli in scalars.items():
+            left = self.of(tenant.framework_id, tenant.role, name, floor is Floor.NEEDS) - milli
             if left < 0 and (name in short or self._free.get(name, 0) + milli < -left):
                 return False
+            if name in short and any(m < milli for _, m in self._role_excess(tenant.role, name)):
+                return False
         return True
+
+    def _is_above(self, tenant: Tenant, name: str, floor: Floor) -> bool:
+        roles = self._role_excess(tenant.role, name)
+        if floor is Floor.EXPLICIT:
+            return all(m > 0 for role, m in roles if self._guarantees.is_explicit(role, name))
+        own = self.of(tenant.framework_id, tenant.role, name, strict=False)
+        return own > 0 and all(milli > 0 for _, milli in roles)
+
+    def _role_excess(self, role: str, name: str) -> Iterator[tuple[str, int]]:
+        """Yield how far each role that is not the claimant's is above its guarantee."""
+        for above in ancestors(role):
+            if is_under(self.claimant, above):
+                return
+            guarantee = self._guarantees.of_role(above).get(name, 0)
+            yield above, self.held_under(above).get(name, 0) - guarantee
 
     def of(self, framework_id: str, role: str, name: str, strict: bool) -> int:
         held = self._holdings(framework_id)

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TypeAlias
 
 from master.allocator.revocation.quantities import dominant
+from master.allocator.revocation.rights import Floor
 from master.allocator.revocation.spare import Spare
 from mesos_py.allocation import ClusterView, Tenant
 from mesos_py.resources import Resources
@@ -45,22 +46,26 @@ class VictimSelector:
         bundle: Resources,
         available: Resources,
         tenants: Iterable[Tenant],
-        strict_for: Callable[[Tenant], bool],
+        floor_of: Callable[[Tenant], Floor],
     ) -> Choice | None:
         """Return the cheapest minimal victim set found, or None if the bundle cannot fit.
 
-        `strict_for` selects which floor protects a tenant's framework (see `Spare`).
+        `floor_of` selects what protects a tenant's framework.
         """
         short = [
             name for name, milli in bundle.scalars.items() if available.scalars.get(name, 0) < milli
         ]
         useful = [
-            (tenant, strict)
+            (tenant, floor)
             for tenant in tenants
             if _helps(tenant, bundle, short)
-            and self._spare.allows(tenant, short, strict := strict_for(tenant))
+            and self._spare.allows(tenant, short, floor := floor_of(tenant))
         ]
         cheap = self._pick_greedily(bundle, available, useful, short)
+        if cheap is None and any(floor >= Floor.CROSSED for _, floor in useful):
+            # A framework's largest task must go last, because it may end its excess.
+            small = sorted(useful, key=lambda item: _coverage(item[0], bundle, short))
+            return self._pick_greedily(bundle, available, small, short, in_order=True)
         if cheap is None or len(cheap.victims) == 1:
             return cheap
         # Cheapest-first may pick many small tasks where one large task suffices.
@@ -93,12 +98,12 @@ class VictimSelector:
         self,
         bundle: Resources,
         available: Resources,
-        useful: Sequence[tuple[Tenant, bool]],
+        useful: Sequence[tuple[Tenant, Floor]],
         short: Sequence[str],
         in_order: bool = False,
     ) -> Choice | None:
         picked: list[tuple[float, Tenant]] = []
-        left = {tenant.task_id or id(tenant): (tenant, strict) for tenant, strict in useful}
+        left = {tenant.task_id or id(tenant): (tenant, floor) for tenant, floor in useful}
         costs = {key: self.cost(tenant) for key, (tenant, _) in left.items()}
         while left and not available.contains(bundle):
             key = (
@@ -106,9 +111,9 @@ class VictimSelector:
                 if in_order
                 else min(left, key=lambda one: _victim_key(costs, left, one))
             )
-            tenant, strict = left.pop(key)
+            tenant, floor = left.pop(key)
             cost = costs[key]
-            if cost is None or not self._spare.allows(tenant, short, strict):
+            if cost is None or not self._spare.allows(tenant, short, floor):
                 continue
             self._spare.take(tenant)
             picked.append((cost, tenant))
@@ -152,7 +157,7 @@ def _coverage(tenant: Tenant, bundle: Resources, short: Sequence[str]) -> float:
 
 def _victim_key(
     costs: dict[str | int, float | None],
-    left: dict[str | int, tuple[Tenant, bool]],
+    left: dict[str | int, tuple[Tenant, Floor]],
     key: str | int,
 ) -> tuple[bool, float, float, str]:
     """Return a sort key: offers first, then lowest cost, then most recently launched."""

@@ -110,6 +110,8 @@ def _apply(c: Cluster, record: reg.Maintenance, now: Now) -> None:
         why = "the maintenance schedule has changed"
         offer_lifecycle.drop_all(c, agent.offers, why, now, notify=True)
         inverse_offers.forget_agent(c, agent.agent_id)
+        for watcher in c.transactions.watchers.values():
+            watcher.describe((agent.agent_id,))
     c.request_allocation(now)
 
 

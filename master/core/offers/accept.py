@@ -56,6 +56,8 @@ def accept(c: Cluster, framework: Framework, call: sched.Call.Accept, now: Now) 
         # For short-task offers, the smallest duration limit applies to all tasks.
         max_task_s = min((o.max_task_s for o in offers if o.max_task_s is not None), default=None)
     plan = LaunchPlan(framework, c.agents[first.agent_id], first.role, offered, max_task_s)
+    if max_task_s is not None:
+        plan.short = not all(offer.backfill for offer in offers)
     for operation in operations:
         apply(c, plan, operation, now)
     c.ledger.claim(first.agent_id, plan.claims, ids, None, plan.conversions)

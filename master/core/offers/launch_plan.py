@@ -63,6 +63,8 @@ class LaunchPlan:
     _role_authorized = False
     # Size of all task groups in the call, including rejected ones.
     _group_bytes = 0
+    # Whether the tasks use the short-task share.
+    short = False
     # Resources named by all operations, including rejected ones.
     _resource_count = 0
     # Usage against per-agent limits, including this plan; computed lazily.
@@ -203,7 +205,9 @@ class LaunchPlan:
             framework.framework_id, task_id, agent_id, info.name, self.role, resources, executor_id
         )
         task.launched_s, task.launched_wall_s = now
-        task.short = self.max_task_s is not None
+        if self.max_task_s is not None:
+            task.short, basic = self.short, False
+            self._limit_time(info, self.max_task_s)
         if user or self.precedence or not basic:
             set_precedence(info, self.precedence)
             task.revocation_cost, task.extras = cost_of(info), extras_of(info, user)
@@ -218,7 +222,10 @@ class LaunchPlan:
             if executor.resources:
                 self.claims.append((executor.holder, executor.resources))
         self.claims.append((task.holder, task.resources))
-        self._limit_time(info)
+        if task.short:
+            info.short = True
+        else:
+            info.ClearField("short")
         self.tasks[task.task_id] = task
         if self.framework.multi_role:
             for resource in info.resources[:]:
@@ -238,13 +245,9 @@ class LaunchPlan:
             value=wanted,
         )
 
-    def _limit_time(self, info: pb.TaskInfo) -> None:
-        """Cap the task's `max_completion_time` if it uses the short-task share."""
-        if self.max_task_s is None:
-            info.ClearField("short")
-            return
-        info.short = True
-        max_ns = int(self.max_task_s * 1e9)
+    def _limit_time(self, info: pb.TaskInfo, max_task_s: float) -> None:
+        """Cap the task's `max_completion_time` at the offer's duration limit."""
+        max_ns = int(max_task_s * 1e9)
         if info.HasField("max_completion_time"):
             max_ns = min(max_ns, info.max_completion_time.nanoseconds)
         info.max_completion_time.nanoseconds = max_ns

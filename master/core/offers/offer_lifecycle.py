@@ -82,6 +82,8 @@ def _create_offer(c: Cluster, grant: alloc.Grant, now: Now) -> Offer:
         grant.resources,
         grant.max_task_s,
         now.monotonic_s,
+        0.0,
+        grant.backfill,
     )
     c.ledger.offer(
         offer.agent_id,
@@ -89,7 +91,7 @@ def _create_offer(c: Cluster, grant: alloc.Grant, now: Now) -> Offer:
         offer.framework_id,
         offer.role,
         offer.resources,
-        offer.max_task_s is not None,
+        offer.max_task_s is not None and not offer.backfill,
         offer.made_s,
     )
     c.offers[offer.offer_id] = offer

@@ -72,6 +72,8 @@ class Options:
     first_offer_timeout_s: float = 2.0
     # Time between a revocation's inverse offer and the killing of its victims.
     revocation_grace_s: float = 5.0
+    # Whether agents with GPUs are only for frameworks with the GPU_RESOURCES capability.
+    filter_gpu_resources: bool = True
     refuse_s: float = 5.0
     max_refuse_s: float = 365 * 86400.0
     heartbeat_s: float = 15.0
@@ -167,11 +169,11 @@ class Cluster:
         self.addresses = AddressIndex()
         self.removals = RemovalLimiter(options.removal_limit, options.removal_per_s)
         self.frameworks: dict[str, Framework] = {}
-        self.ledger = TenantLedger(self.frameworks)
+        self.offers: dict[str, Offer] = {}
+        self.ledger = TenantLedger(self.frameworks, self.offers)
         # Agent ID -> unreachable (framework ID, task ID); keeps mass re-registration fast.
         self.unreachable_on: dict[str, set[tuple[str, str]]] = {}
         self.completed_frameworks: OrderedDict[str, Framework] = OrderedDict()
-        self.offers: dict[str, Offer] = {}
         # Why recent offers ended, for error messages on late use.
         self.ended_offers: OrderedDict[str, str] = OrderedDict()
         self.callers: dict[int, Caller] = {}
@@ -347,19 +349,20 @@ class Cluster:
         self.recheck_earmarks(agent.agent_id, now)
         self.request_allocation(now)
 
-    def publish_framework(self, framework: Framework, now: Now) -> None:
-        """Publish the framework's current state to the allocator and the observer."""
+    def framework_row(self, framework: Framework) -> FrameworkRow:
+        """Describe a framework for the allocator."""
         gpu = pb.FrameworkInfo.Capability.GPU_RESOURCES
+        gpu_capable = any(each.type == gpu for each in framework.info.capabilities)
         # Tasks that start before their owner is durable could change hands in a failover.
         is_owned = not self.owners.is_pending(framework.framework_id)
-        row = FrameworkRow(
+        return FrameworkRow(
             framework_id=framework.framework_id,
             name=framework.info.name,
             roles=framework.allowed_roles,
             suppressed=framework.suppressed - framework.withdrawn_roles,
             active=framework.connected and not framework.silent and is_owned,
             silent=framework.silent,
-            gpu_capable=any(c.type == gpu for c in framework.info.capabilities),
+            gpu_capable=gpu_capable or not self.options.filter_gpu_resources,
             min_free=framework.min_free,
             constraints=framework.constraints,
             priority=framework.info.priority,
@@ -367,6 +370,10 @@ class Cluster:
             refines=framework.refines,
             watching=framework.framework_id in self.transactions.watchers,
         )
+
+    def publish_framework(self, framework: Framework, now: Now) -> None:
+        """Publish the framework's current state to the allocator and the observer."""
+        row = self.framework_row(framework)
         self.allocator.tell(alloc.FrameworkChanged(row))
         watcher = self.transactions.watchers.get(framework.framework_id)
         if watcher is not None:

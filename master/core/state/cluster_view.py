@@ -5,20 +5,30 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from master.core.state.ledger import Ledger
-from master.core.state.records import Framework
+from master.core.state.records import Framework, Offer
 from mesos_py.allocation import Tenant
 from mesos_py.model.task_states import is_terminal
 
 
 class TenantLedger(Ledger):
-    """A ledger that implements `ClusterView`, using a live reference to the frameworks.
+    """A ledger that implements `ClusterView`, using live references to frameworks and offers.
 
     Tenants exclude reserved resources, which cannot be revoked.
     """
 
-    def __init__(self, frameworks: Mapping[str, Framework]) -> None:
+    def __init__(self, frameworks: Mapping[str, Framework], offers: Mapping[str, Offer]) -> None:
         super().__init__()
         self._frameworks = frameworks
+        self._offers = offers
+
+    def offered_to(self, framework_id: str, role: str) -> dict[str, int]:
+        found: dict[str, int] = {}
+        framework = self._frameworks.get(framework_id)
+        for offer_id in framework.offers if framework is not None else ():
+            offer = self._offers[offer_id]
+            for name, milli in offer.resources.plain.scalars.items() if offer.role == role else ():
+                found[name] = found.get(name, 0) + milli
+        return found
 
     def tenants(self, agent_id: str) -> list[Tenant]:
         """Return the agent's non-terminal tasks that are not already being killed."""
@@ -41,6 +51,7 @@ class TenantLedger(Ledger):
                     holder.short,
                     task.precedence,
                     agent_id,
+                    task.until_s,
                 )
             )
         return found
@@ -54,6 +65,7 @@ class TenantLedger(Ledger):
                 one.resources.unreserved,
                 one.since_s,
                 short=one.short,
+                reserved=one.resources - one.resources.unreserved,
             )
             for one in self.offers(agent_id)
         ]

@@ -30,7 +30,10 @@ from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.maintenance_pb2 import InverseOfferStatus
 
-_EXTRA_FIELDS: Final = ("labels", "discovery", "container", "health_check", "kill_policy")
+_EXTRA_FIELDS: Final = (
+    *("labels", "discovery", "container", "health_check", "kill_policy"),
+    "max_completion_time",
+)
 ExecutorKey: TypeAlias = tuple[str, str]  # (agent_id, executor_id)
 
 
@@ -87,12 +90,26 @@ class Task:
         return 0 if self.extras is None else precedence_of(self.extras.labels)
 
     @property
+    def until_s(self) -> float:
+        """The monotonic time at which the task reaches its time limit, or infinity."""
+        if self.extras is None or self.launched_s == -math.inf:
+            return math.inf
+        return self.launched_s + time_limit_s(self.extras)
+
+    @property
     def reported_state(self) -> TaskState.ValueType:
         """The state to report out of band: the last one forwarded, otherwise the latest.
 
         This keeps reconciliation from overtaking updates that are still queued.
         """
         return self.update_state if self.update_state is not None else self.state
+
+
+def time_limit_s(info: pb.TaskInfo | pb.Task) -> float:
+    """Return the task's `max_completion_time`, or infinity."""
+    if not info.HasField("max_completion_time"):
+        return math.inf
+    return info.max_completion_time.nanoseconds / 1e9
 
 
 def cost_of(info: pb.TaskInfo | pb.Task) -> float | None:
@@ -180,11 +197,12 @@ class Offer:
     role: str
     agent_id: str
     resources: Resources
-    # Maximum task duration, for offers of the short-task share.
+    # Maximum task duration, for offers of the short-task share and for backfill.
     max_task_s: float | None = None
     # Monotonic creation time, and the timeout (0 means none).
     made_s: float = 0.0
     timeout_s: float = 0.0
+    backfill: bool = False
 
 
 @dataclass(slots=True)

@@ -15,13 +15,13 @@ from master.core.offers import offer_lifecycle, revocation
 from master.core.offers.launch_plan import LaunchPlan, launch
 from master.core.state.cluster import Cluster
 from master.core.state.ledger import Holder
-from master.core.state.records import Framework, Offer
+from master.core.state.records import Framework, Offer, time_limit_s
 from master.core.state.revocations import AccountKey
 from master.core.state.transactions import Earmark, PendingCommit
 from master.core.tasks import master_updates
 from master.core.transactions import results
 from master.core.transactions.results import Why
-from mesos_py.allocation import Tenant
+from mesos_py.allocation import ClaimGate, Tenant
 from mesos_py.base.clock import Now
 from mesos_py.errors import InsufficientResources, MesosPyError, shortened
 from mesos_py.model.task_states import TASK_KILLED
@@ -46,6 +46,13 @@ def launch_claims(c: Cluster, plan: LaunchPlan, now: Now) -> Resources:
         c.inverse.agents.add(agent.agent_id)
     c.request_allocation(now)
     return taken
+
+
+def limit_duration(gate: ClaimGate, tasks: Iterable[pb.TaskInfo]) -> None:
+    """Tell a gate how long the claimed tasks may run, so that they can backfill a hold."""
+    # Gates written for earlier releases lack this method.
+    if (limit := getattr(gate, "limit_duration", None)) is not None:
+        limit(max(map(time_limit_s, tasks)))
 
 
 def _account(c: Cluster, key: AccountKey, amounts: Mapping[str, int], sign: int = 1) -> None:
@@ -215,6 +222,7 @@ def _collect(c: Cluster, earmark: Earmark, now: Now) -> Why | None:
     if gate is None:
         return Why(Rejection.NOT_ALLOWED, f"the framework is no longer in role {pending.role!r}")
     held = _held(c, earmark)
+    limit_duration(gate, (info for info, _ in earmark.tasks.values()))
     # Ask for the whole, because a role at its CPU limit is not granted more memory.
     tenant = Tenant(pending.framework_id, pending.role, "", held.unreserved, now.monotonic_s)
     gate.release(agent_id, tenant)

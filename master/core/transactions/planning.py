@@ -133,6 +133,7 @@ class Planner:
         plan, needed, agent_id = claims.plan, valid.needed, valid.task.agent_id
         if self._allowance and (why := self._check_allowance(needed)):
             return why
+        earmarks.limit_duration(self.gate, (valid.info,))
         if plan.remaining.contains(needed):
             why = self._check_rules(agent_id, needed, plan.remaining)
         else:

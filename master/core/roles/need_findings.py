@@ -1,0 +1,148 @@
+"""Explain a framework's unmet needs by the rules that the allocator places them with."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+
+from master.allocator.placement import exclusion, usable_by
+from master.allocator.reservations import Reservations
+from master.allocator.revocation.needs import bundle_of
+from master.allocator.revocation.quantities import count_fitting
+from master.allocator.roles import Contender
+from master.core.roles.needs import need_of
+from master.core.state.cluster import Cluster
+from master.core.state.records import Framework
+from mesos_py.allocation import AgentRow, Need
+from mesos_py.resources import Resources
+from mesos_py.resources.vector import milli_text, total
+
+
+def uncovered(c: Cluster, framework: Framework) -> list[Need]:
+    """Return the parts of the requests that the framework's tasks and executors do not cover."""
+    framework_id = framework.framework_id
+    pools = {role: Counter(c.ledger.held(framework_id, role)) for role in framework.roles}
+    for role, pool in pools.items():
+        pool.subtract(c.ledger.offered_to(framework_id, role))
+    found = []
+    for request in sorted(framework.requests, key=lambda each: not each.mandatory):
+        need = need_of(request, request.role or next(iter(framework.roles), ""))
+        pool, wanted = pools.get(need.role, Counter()), need.resources
+        fitting = min((pool[name] // milli for name, milli in wanted.scalars.items()), default=0)
+        # The totals say nothing about particular ports or set items.
+        covered = 0 if request.waiting or wanted.ranges or wanted.sets else min(need.count, fitting)
+        pool.subtract({name: covered * milli for name, milli in wanted.scalars.items()})
+        if covered < need.count:
+            found.append(replace(need, count=need.count - covered))
+    return found
+
+
+def unmet(c: Cluster, framework: Framework, need: Need) -> list[str]:
+    """Explain why a need does not fit; return [] if it does."""
+    wanted = need.resources
+    what = f"{need.name!r} needs" if need.name else "it needs"
+    agents = [
+        AgentRow(
+            agent.agent_id, agent.host, agent.total, not agent.why_inactive, agent.why_inactive
+        )
+        for agent in c.agents.values()
+        if agent.connected
+    ]
+    if not agents:
+        return [f"{what} {wanted}, and no agent is connected"]
+    contender, bundle = Contender(framework.framework_id, need.role), bundle_of(need)
+    contender.update(c.framework_row(framework), ())
+    reservations = Reservations(c.policies)
+    codes = {agent.agent_id: exclusion(contender, agent, reservations) for agent in agents}
+    matching = [a for a in agents if bundle.allows(a) and contender.allows(a.agent_id, a.host)]
+    if not matching:
+        rules = (f"the ID {need.agent_id}" * bool(need.agent_id), need.where, contender.constraint)
+        rule = " and ".join(str(each) for each in rules if each)
+        return [f"{what} an agent with {rule}, and none of the {_agents(len(agents))} matches"]
+    totals = {agent.agent_id: usable_by(contender, agent.total) for agent in matching}
+    large = [agent for agent in matching if totals[agent.agent_id].contains(wanted)]
+    if not large:
+        reserved = any(agent.total.plain.contains(wanted) for agent in matching)
+        note = "; more is reserved for other roles (reserved)" if reserved else ""
+        return [f"{what} {_too_large(wanted, list(totals.values()))}{note}"]
+    allowed = [agent for agent in large if agent.active and not codes[agent.agent_id]]
+    closed = _closed([a for a in large if not a.active or codes[a.agent_id]], codes, reservations)
+    if not allowed:
+        return [f"{what} {wanted}, and every agent with that much is closed to it: {closed}"]
+    note = f"; closed to it: {closed}" if closed else ""
+    count = need.count if need.gang else 1
+    gang = f"{what} room for a gang of {count} x {wanted}"
+    gang += f", at most {need.per_agent} per agent" if need.per_agent else ""
+    if (room := _room(need, (totals[agent.agent_id] for agent in allowed))) < count:
+        return [f"{gang}, and the agents that it can use fit only {room}{note}"]
+    free = [usable_by(contender, _free_for(c, framework, agent.agent_id)) for agent in allowed]
+    if (room := _room(need, free)) >= count:
+        return []
+    if count > 1:
+        return [f"{gang}, and there is room for {room} now{note}"]
+    return [f"{what} {_not_free(wanted, free)}{note}"]
+
+
+def _free_for(c: Cluster, framework: Framework, agent_id: str) -> Resources:
+    if framework.framework_id in c.transactions.watchers:
+        return c.ledger.unallocated(agent_id)
+    own = (
+        each for each in c.ledger.offers(agent_id) if each.framework_id == framework.framework_id
+    )
+    return c.ledger.free(agent_id) + total(each.resources for each in own)
+
+
+def _room(need: Need, amounts: Iterable[Resources]) -> int:
+    if not need.resources:
+        return need.count
+    fitting = (count_fitting(each, need.resources) for each in amounts)
+    return sum(min(count, need.per_agent or count) for count in fitting)
+
+
+def _closed(agents: Sequence[AgentRow], codes: dict[str, str], reservations: Reservations) -> str:
+    """Summarize why a framework may not use some agents."""
+    reasons: Counter[str] = Counter()
+    for agent in agents:
+        if codes[agent.agent_id] == "reserved":
+            reasons[f"dedicated to role {min(reservations.owners(agent))!r} (reserved)"] += 1
+        elif codes[agent.agent_id] == "gpu-only":
+            reasons["with GPUs, which only GPU-capable frameworks may use (gpu-only)"] += 1
+        else:
+            reasons[f"inactive: {agent.why_inactive} (inactive)"] += 1
+    return ", ".join(f"{_agents(count)} {why}" for why, count in reasons.most_common(3))
+
+
+def _agents(count: int) -> str:
+    return "1 agent" if count == 1 else f"{count} agents"
+
+
+def _too_large(wanted: Resources, totals: list[Resources]) -> str:
+    """Describe resources that exceed every agent, as in `100 cpus, largest agent has 2`."""
+    parts: list[str] = []
+    for name, milli in wanted.scalars.items():
+        largest = max(amount.scalars.get(name, 0) for amount in totals)
+        if largest < milli:
+            parts.append(f"{milli_text(milli)} {name}, largest agent has {milli_text(largest)}")
+    for name in [*wanted.ranges, *wanted.sets]:
+        part = Resources(
+            ranges={name: wanted.ranges[name]} if name in wanted.ranges else {},
+            sets={name: wanted.sets[name]} if name in wanted.sets else {},
+        )
+        if not any(amount.contains(part) for amount in totals):
+            parts.append(f"{part}, no agent has it")
+    if parts:
+        return "; ".join(parts)
+    return f"{wanted}: no single agent has all of these"
+
+
+def _not_free(wanted: Resources, free: list[Resources]) -> str:
+    """Describe resources that are in use, as in `4 cpus, at most 1.5 are free on one agent`."""
+    parts: list[str] = []
+    for name, milli in wanted.scalars.items():
+        maximum = max(amount.scalars.get(name, 0) for amount in free)
+        if maximum < milli:
+            parts.append(
+                f"{milli_text(milli)} {name}, at most {milli_text(maximum)} are free on one agent"
+            )
+    return "; ".join(parts) or f"{wanted}: not free together on one agent now"
