@@ -6,11 +6,15 @@ import math
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Final, TypeAlias
 
+from mesos_py.cell.demand import Demand
+from mesos_py.cell.refusals import Refusals
 from mesos_py.cell.transaction import CONFLICTS, ConflictCheck, Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import InvalidValue
+from mesos_py.resources import Resources
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.types_pb2 import TaskInfo
 
@@ -62,6 +66,9 @@ class _Entry:
     # The revision of the view that had no room for the job.
     full_at: int | None = None
     cancelled: bool = False
+    refusals: Refusals = field(default_factory=Refusals)
+    # The order of submission.
+    number: int = 0
 
 
 @dataclass
@@ -78,6 +85,8 @@ class JobLoop:
         on_failed: Called with a job that can never be committed, and the reason.
         commits: The number of final results.
         conflicts: The number of final results with a conflict.
+        demand: The needs of the waiting and launched tasks, or None if they are not tracked.
+        selective: Whether `place` has ever left a job waiting although one of its tasks fit.
     """
 
     place: Place
@@ -90,24 +99,36 @@ class JobLoop:
     _open: dict[str, tuple[_Entry, Transaction]] = field(default_factory=dict)
     _in_flight: str = ""
     _count: int = 0
+    _submitted: int = 0
+    demand: Demand | None = None
+    selective: bool = False
 
     @property
     def idle(self) -> bool:
         """Whether every job has been launched, cancelled or has failed."""
         return not self._queue and not self._open
 
+    @property
+    def jobs(self) -> list[Job]:
+        """The jobs that have tasks left to launch, in order of submission."""
+        entries = [*self._queue, *(entry for entry, _ in self._open.values())]
+        return [e.job for e in sorted(entries, key=lambda e: e.number) if not e.cancelled]
+
     def submit(self, job: Job) -> None:
         """Queue a job. Raises InvalidValue if it has no tasks or repeats a task ID."""
         ids = {task.task_id.value for task in job.tasks}
         if not ids or len(ids) < len(job.tasks):
             raise InvalidValue("tasks", job.name, "must be one or more tasks with distinct IDs")
-        self._queue.append(_Entry(job))
+        self._submitted += 1
+        self._queue.append(_Entry(job, number=self._submitted))
+        self._demand_changed()
 
     def cancel(self, job: Job) -> None:
         """Stop placing a job. Tasks that are already committed must be killed separately."""
         self._queue = deque(entry for entry in self._queue if entry.job is not job)
         for entry, _ in self._open.values():
             entry.cancelled |= entry.job is job
+        self._demand_changed()
 
     def next_s(self, now_s: float) -> float | None:
         """Return the time at which a backoff ends, or None."""
@@ -129,6 +150,7 @@ class JobLoop:
                 try:
                     transaction = self._decide(entry, view)
                 except InvalidValue as error:
+                    self._demand_changed()
                     self.on_failed(entry.job, error.message)
                     continue
                 if transaction is None:
@@ -143,7 +165,17 @@ class JobLoop:
         if job.gang and len(job.tasks) > view.max_claims:
             reason = f"a gang may have at most {view.max_claims} (--max-commit-claims)"
             raise InvalidValue("tasks", len(job.tasks), reason)
-        transaction_id = f"{self.id_prefix}-{self._count}"
+        transaction = entry.refusals.place(view, partial(self._place, job))
+        if transaction is not None:
+            self._count += 1
+            job.attempts += 1
+            self._in_flight = transaction.message.transaction_id
+            self._open[self._in_flight] = entry, transaction
+            if self.demand is not None:
+                self.demand.on_commit(transaction)
+        return transaction
+
+    def _place(self, job: Job, view: CellView) -> Transaction | None:
         transaction = Transaction(
             view,
             gang=job.gang,
@@ -152,16 +184,18 @@ class JobLoop:
             preempt=job.preempt,
             role=job.role,
             job=job.name,
-            transaction_id=transaction_id,
+            transaction_id=f"{self.id_prefix}-{self._count}",
         )
         self.place(transaction, job.tasks[: view.max_claims])
-        if len(transaction) < (len(job.tasks) if job.gang else 1):
-            return None
-        self._count += 1
-        job.attempts += 1
-        self._open[transaction_id] = entry, transaction
-        self._in_flight = transaction_id
-        return transaction
+        if len(transaction) >= (len(job.tasks) if job.gang else 1):
+            return transaction
+        if self.demand is not None and not self.selective and _has_room(transaction, job):
+            self.selective = self.demand.changed = True
+        return None
+
+    def _demand_changed(self) -> None:
+        if self.demand is not None:
+            self.demand.changed = True
 
     def on_result(self, result: CommitResult, now_s: float) -> None:
         """Apply the result of a commit. Results of other transactions are ignored."""
@@ -171,6 +205,9 @@ class JobLoop:
             return
         entry, transaction = self._open.pop(result.transaction_id)
         job = entry.job
+        entry.refusals.record(transaction.message, result)
+        if self.demand is not None:
+            self.demand.on_result(job, transaction, result)
         self.commits += 1
         self.conflicts += any(each.reason in CONFLICTS for each in result.rejections)
         rejected = {each.task_id for each in result.rejections}
@@ -190,5 +227,20 @@ class JobLoop:
             self.on_failed(job, f"task {min(withdrawn)!r} of the gang was killed")
         else:
             entry.failures = 0 if result.launched else entry.failures + 1
-            entry.not_before_s = now_s + backoff_s(entry.failures, self.jitter())
+            entry.not_before_s = now_s + entry.refusals.shorten(
+                backoff_s(entry.failures, self.jitter())
+            )
             self._queue.append(entry)
+
+
+def _has_room(transaction: Transaction, job: Job) -> bool:
+    """Return whether the first task that `place` left out fits, as often as a gang requires."""
+    task = next(each for each in job.tasks if each.task_id.value not in transaction)
+    size, agent_id = Resources.from_proto("resources", task.resources), task.agent_id.value
+    missing = len(job.tasks) - len(transaction) if job.gang else 1
+    for agent in transaction.agents():
+        if agent_id in ("", agent.id):
+            free = transaction.free(agent)
+            while missing and free.contains(size):
+                free, missing = free - size, missing - 1
+    return not missing

@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import math
 import random
 import secrets
 import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
+from typing import Final
 
+from mesos_py.cell.demand import Demand, default_need
 from mesos_py.cell.loop import Job, JobLoop
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import MesosPyError, TooLarge
 from mesos_py.scheduler.driver import Scheduler, SchedulerDriver
+from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
-from mesos_py.v1.types_pb2 import MasterInfo, Offer, TaskInfo
+from mesos_py.v1.scheduler_pb2 import Call
+from mesos_py.v1.types_pb2 import MasterInfo, Offer, Request, TaskInfo, TaskStatus
+
+# Each change of needs costs the master an allocation, so changes are coalesced.
+RESTATE_S: Final = 0.25
 
 
 class SharedStateScheduler(Scheduler, ABC):
@@ -24,6 +32,9 @@ class SharedStateScheduler(Scheduler, ABC):
     Implement `place` and call `submit`. Rejected tasks are placed again, and launched tasks are
     reported through `status_update`. An override of another callback of this class must call the
     inherited one.
+
+    Waiting and running tasks are declared as needs, unless the scheduler calls `request_resources`
+    itself. If `place` does not use every agent, override `need_for`.
 
     Attributes:
         loop: The job queue, with its counts of commits and conflicts.
@@ -35,6 +46,12 @@ class SharedStateScheduler(Scheduler, ABC):
         self._watch_tasks = watch_tasks
         self._lock = threading.RLock()
         self._driver: SchedulerDriver | None = None
+        self.loop.demand = Demand(self.need_for)
+        self.__declared: list[Request] = []
+        self.__restate_s = -math.inf
+        # Subclasses override `status_update` without calling the inherited method.
+        self.__status_update = self.status_update
+        self.status_update = self.__on_status  # type: ignore[method-assign]
 
     @abstractmethod
     def place(self, transaction: Transaction, tasks: Sequence[TaskInfo]) -> None:
@@ -42,6 +59,15 @@ class SharedStateScheduler(Scheduler, ABC):
 
         Runs on the driver's callback thread, and again for tasks that are left or rejected.
         """
+
+    def need_for(self, job: Job, task: TaskInfo) -> Need | None:
+        """Describe the size of a task and where `place` would launch it, or return None.
+
+        Other frameworks' tasks may be killed for a declared task, so return None for one that
+        `place` might leave waiting although it fits. Called once per task. The name, count, role
+        and `gang` of the result are taken from the job.
+        """
+        return default_need(job, task)
 
     def job_failed(self, job: Job, message: str) -> None:
         """Handle a job whose remaining tasks can never be launched, for example invalid ones.
@@ -62,6 +88,9 @@ class SharedStateScheduler(Scheduler, ABC):
         """Stop placing a job, from any thread. This does not kill its tasks."""
         with self._lock:
             self.loop.cancel(job)
+            driver = self._driver
+        if driver is not None:
+            driver.recheck_cell()
 
     def registered(
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
@@ -81,6 +110,7 @@ class SharedStateScheduler(Scheduler, ABC):
         with self._lock:
             now_s = time.monotonic()
             transaction = self.loop.step(view, now_s)
+            self.__declare(driver, view, now_s)
             if transaction is None:
                 if (next_s := self.loop.next_s(now_s)) is not None:
                     driver.recheck_cell(next_s - now_s)
@@ -101,3 +131,32 @@ class SharedStateScheduler(Scheduler, ABC):
         with self._lock:
             self.loop.on_result(result, time.monotonic())
         driver.recheck_cell()
+
+    def __on_status(self, driver: SchedulerDriver, status: TaskStatus) -> None:
+        with self._lock:
+            if (demand := self.loop.demand) is not None:
+                demand.on_status(status)
+        if demand is not None and demand.changed and self._driver is not None:
+            self._driver.recheck_cell(RESTATE_S)
+        self.__status_update(driver, status)
+
+    def __declare(self, driver: SchedulerDriver, view: CellView, now_s: float) -> None:
+        demand, wants = self.loop.demand, driver._shared.session.wants
+        if demand is None or not demand.is_outdated(view):
+            return
+        if wants.needs != self.__declared:
+            # The subclass declares its own needs.
+            self.loop.demand = None
+        elif self.loop.selective and type(self).need_for is SharedStateScheduler.need_for:
+            # `place` follows rules that the needs do not describe.
+            self.loop.demand = None
+            driver.request_resources([])
+        elif now_s < self.__restate_s:
+            driver.recheck_cell(self.__restate_s - now_s)
+        else:
+            self.__restate_s = now_s + RESTATE_S
+            # Work reported through `state_waiting` counts towards the same limits.
+            count = MAX_NEEDS - len(wants.waiting)
+            size = MAX_BYTES - Call.Request(requests=wants.waiting).ByteSize()
+            driver.request_resources(demand.needs(self.loop.jobs, view, count, size))
+            self.__declared = wants.needs

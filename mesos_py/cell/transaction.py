@@ -12,6 +12,7 @@ from mesos_py.model.precedence import MIN_PRECEDENCE
 from mesos_py.resources import Resources
 from mesos_py.resources.overlap import without
 from mesos_py.resources.reservation_keys import is_for
+from mesos_py.resources.usable import take_any
 from mesos_py.resources.vector import EMPTY, total
 from mesos_py.v1.cell_pb2 import Commit, Rejection
 from mesos_py.v1.types_pb2 import TaskInfo
@@ -22,6 +23,15 @@ ConflictCheck: TypeAlias = Literal["resources", "version"]
 CONFLICTS: Final = frozenset(
     {Rejection.VERSION, Rejection.RESOURCES, Rejection.AGENT_GONE, Rejection.AGENT_INACTIVE}
 )
+
+
+def with_resources(task: TaskInfo, resources: Resources) -> TaskInfo:
+    """Return a copy of a task with other resources."""
+    changed = TaskInfo()
+    changed.CopyFrom(task)
+    del changed.resources[:]
+    changed.resources.extend(resources.to_proto())
+    return changed
 
 
 class Transaction:
@@ -114,6 +124,17 @@ class Transaction:
         lower = (task.resources for task in agent.tasks if task.precedence < precedence)
         everything = self._usable(agent.free) + Resources(total(lower).scalars)
         return without(everything, self._used.get(agent.id, EMPTY))
+
+    def fit(self, task: TaskInfo, agent: CellAgent) -> TaskInfo | None:
+        """Return the task as it can be launched on an agent, or None if it does not fit.
+
+        A task of an unreserved size gets the role's reservations first; the result is then a copy.
+        """
+        wanted, available = Resources.from_proto("resources", task.resources), self.available(agent)
+        if wanted.has_reserved or not available.has_reserved:
+            return task if available.contains(wanted) else None
+        exact = take_any(available, wanted)
+        return None if exact is None else with_resources(task, exact)
 
     def launch(self, task: TaskInfo, agent: CellAgent | None = None) -> None:
         """Add a copy of a task, to run on `agent` or on the agent that the task names.

@@ -1,0 +1,168 @@
+"""Build the needs of a scheduler that places its own tasks, within the master's limits."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping
+from dataclasses import replace
+from itertools import chain
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+
+from mesos_py.cell.transaction import Transaction
+from mesos_py.cell.view import CellView
+from mesos_py.model.task_states import TASK_UNKNOWN, TASK_UNREACHABLE, TERMINAL
+from mesos_py.resources import Resources
+from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need, requests_of
+from mesos_py.v1.cell_pb2 import CommitResult
+from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
+
+if TYPE_CHECKING:
+    from mesos_py.cell.loop import Job
+
+# An upper bound on the tag and length that precede each need in a call.
+_FRAMING_BYTES: Final = 4
+
+NeedFor: TypeAlias = Callable[["Job", TaskInfo], Need | None]
+
+
+class Running(NamedTuple):
+    """The size and role of a launched task, and its agent if it cannot run on every agent."""
+
+    resources: Resources
+    role: str = ""
+    agent_id: str = ""
+
+
+def total_needs(
+    running: Mapping[Running, int],
+    waiting: Iterable[Need],
+    max_needs: int = MAX_NEEDS,
+    max_bytes: int = MAX_BYTES,
+) -> list[Need]:
+    """Return the needs of running and then of waiting tasks, leaving out the last if necessary.
+
+    The master matches holdings to needs in order. Tasks that are tied to an agent come first, or
+    another need could take their holdings and leave theirs unmet.
+    """
+    if len(running) > max_needs // 2:
+        merged: Counter[Running] = Counter()
+        for key, count in running.items():
+            merged[key._replace(agent_id="")] += count
+        running = merged
+    keys = sorted(running, key=lambda key: (not key.agent_id, key.agent_id, str(key.resources)))
+    launched = [Need("running", k.resources, running[k], k.role, k.agent_id) for k in keys]
+    needs: list[Need] = []
+    for need in chain(launched, waiting):
+        max_bytes -= requests_of([need])[0].ByteSize() + _FRAMING_BYTES
+        if max_bytes < 0 or len(needs) >= max_needs:
+            break
+        needs.append(need)
+    return needs
+
+
+def default_need(job: Job, task: TaskInfo) -> Need | None:
+    """Describe a task by its scalar resources, its time limit and its agent, if it names one.
+
+    Returns None for a task that names reserved resources, which are never revoked.
+    """
+    resources = Resources.from_proto("resources", task.resources)
+    if resources.has_reserved or not resources.scalars:
+        return None
+    return Need(
+        job.name,
+        Resources(resources.scalars),
+        role=job.role,
+        agent_id=task.agent_id.value,
+        max_task_s=max(0, task.max_completion_time.nanoseconds) / 1e9 or None,
+    )
+
+
+class Demand:
+    """The needs of the jobs in a `JobLoop` and of the tasks that it has launched.
+
+    Attributes:
+        changed: Whether tasks have come or gone since the last call of `needs`.
+    """
+
+    def __init__(self, need_for: NeedFor) -> None:
+        self._need_for = need_for
+        self.changed = False
+        self._agents = 0
+        # The need of one unit by job and task ID. Equal needs share one object.
+        self._units: dict[Job, dict[str, Need | None]] = {}
+        self._running: dict[str, tuple[str, Running]] = {}
+        # Tasks of a pending transaction can end before its final result arrives.
+        self._committing: set[str] = set()
+
+    def on_commit(self, transaction: Transaction) -> None:
+        """Record a transaction that is about to be sent."""
+        self._committing.update(claim.task.task_id.value for claim in transaction.message.claims)
+
+    def on_result(self, job: Job, transaction: Transaction, result: CommitResult) -> None:
+        """Apply a final result. Call this before the launched tasks leave `job.tasks`."""
+        rejected, units = {each.task_id for each in result.rejections}, self._units_of(job)
+        for task in (claim.task for claim in transaction.message.claims):
+            task_id, agent_id = task.task_id.value, task.agent_id.value
+            alive = task_id in self._committing and task_id not in rejected
+            self._committing.discard(task_id)
+            if not alive or (unit := units.get(task_id)) is None:
+                continue
+            # `place` may have changed the task's size.
+            size = Resources(Resources.from_proto("resources", task.resources).plain.scalars)
+            tied = unit.agent_id or unit.hosts or unit.attributes or unit.avoid
+            if size:
+                key = Running(size, transaction.role, agent_id if tied else "")
+                self._running[task_id] = agent_id, key
+        self.changed = True
+
+    def on_status(self, status: TaskStatus) -> None:
+        """Drop a task that no longer holds resources."""
+        if status.state in TERMINAL or status.state in (TASK_UNREACHABLE, TASK_UNKNOWN):
+            self._committing.discard(status.task_id.value)
+            self.changed |= self._running.pop(status.task_id.value, None) is not None
+
+    def is_outdated(self, view: CellView) -> bool:
+        """Return whether tasks have changed, or agents have come or gone, since `needs`."""
+        return self.changed or len(view.agents) != self._agents
+
+    def needs(
+        self, jobs: Iterable[Job], view: CellView, max_needs: int, max_bytes: int
+    ) -> list[Need]:
+        """Return the needs of the running tasks and of the remaining tasks of `jobs`."""
+        self.changed, self._agents = False, len(view.agents)
+        self._units = {job: self._units_of(job) for job in jobs}
+        # A new master never reports the tasks of an agent that it does not know.
+        running = Counter(key for agent, key in self._running.values() if agent in view.agents)
+        ordered = sorted(self._units, key=lambda job: -job.precedence)
+        waiting = (need for job in ordered for need in self._waiting(job))
+        return total_needs(running, waiting, max_needs, max_bytes)
+
+    def _waiting(self, job: Job) -> list[Need]:
+        units = [self._units[job].get(task.task_id.value) for task in job.tasks]
+        counts = Counter(map(id, units))
+        if job.gang and len(counts) > 1:
+            # A need has one size, and revoking for a part of a gang would kill tasks in vain.
+            return []
+        distinct = {id(unit): unit for unit in units if unit is not None}
+        return [
+            replace(unit, count=counts[key], gang=job.gang, per_agent=unit.per_agent * job.gang)
+            for key, unit in distinct.items()
+        ]
+
+    def _units_of(self, job: Job) -> dict[str, Need | None]:
+        if job not in self._units:
+            shared: dict[Need, Need] = {}
+            units: dict[str, Need | None] = {}
+            for task in job.tasks:
+                if (unit := self._need_for(job, task)) is not None:
+                    hosts, avoid = _names(unit.hosts), _names(unit.avoid)
+                    unit = replace(unit, name=job.name, role=job.role, hosts=hosts, avoid=avoid)
+                    unit = shared.setdefault(unit, unit)
+                units[task.task_id.value] = unit
+            self._units[job] = units
+        return self._units[job]
+
+
+def _names(given: Collection[str]) -> Collection[str]:
+    """Make names hashable. A bare string is left for `requests_of` to reject."""
+    return given if isinstance(given, str) else frozenset(given)

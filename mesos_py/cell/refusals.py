@@ -1,0 +1,66 @@
+"""Steer retries around free resources that the master will not give to this framework.
+
+The cell state shows resources that are held for another framework, or set aside for a guarantee, as
+free. Only a rejected claim reveals them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final, TypeVar
+
+from mesos_py.cell.view import CellView
+from mesos_py.resources import Resources
+from mesos_py.resources.overlap import overlap
+from mesos_py.resources.vector import EMPTY
+from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection
+
+T = TypeVar("T")
+
+# Rejections that depend on the agent, so that another agent may do.
+REFUSALS: Final = frozenset({Rejection.GUARANTEE, Rejection.NOT_ALLOWED})
+# The longest pause before other agents are tried.
+ELSEWHERE_S: Final = 0.05
+# The longest pause between passes. A refused agent may be held for this framework by then.
+AGAIN_S: Final = 1.0
+
+
+class Refusals:
+    """The agents that have refused claims, and how much may still be claimed on each."""
+
+    def __init__(self) -> None:
+        self.allowed: dict[str, Resources] = {}
+        self._max_pause_s: float | None = None
+
+    def record(self, commit: Commit, result: CommitResult) -> None:
+        """Learn from a final result. A gang may keep the claims that preceded a refusal."""
+        refused = {each.task_id for each in result.rejections if each.reason in REFUSALS}
+        # The longer pause comes once per pass over the agents.
+        self._max_pause_s = None if not refused else ELSEWHERE_S if self.allowed else AGAIN_S
+        agents = {each.agent_id for each in result.rejections if each.task_id in refused}
+        self.allowed.update(dict.fromkeys(agents, EMPTY))
+        for claim in commit.claims if commit.gang and refused else ():
+            task, agent_id = claim.task, claim.task.agent_id.value
+            if task.task_id.value in refused:
+                agents.discard(agent_id)
+            elif agent_id in agents:
+                self.allowed[agent_id] += Resources.from_proto("resources", task.resources)
+
+    def shorten(self, pause_s: float) -> float:
+        """Return the pause to make after the latest result, given the usual backoff."""
+        return pause_s if self._max_pause_s is None else min(pause_s, self._max_pause_s)
+
+    def place(self, view: CellView, attempt: Callable[[CellView], T | None]) -> T | None:
+        """Try a placement without the refused resources. If it fails, forget them and try again."""
+        narrowed = {
+            agent_id: agent._replace(free=overlap(agent.free, allowed), tasks=())
+            for agent_id, allowed in self.allowed.items()
+            if (agent := view.agents.get(agent_id)) is not None
+        }
+        if narrowed:
+            found = attempt(replace(view, agents={**view.agents, **narrowed}))
+            if found is not None:
+                return found
+        self.allowed.clear()
+        return attempt(view)

@@ -1,0 +1,170 @@
+"""The needs that `SharedStateScheduler` declares, on a driver that is never started."""
+
+from dataclasses import replace
+
+import pytest
+
+from mesos_py import (
+    TASK_FINISHED,
+    CommitResult,
+    FrameworkInfo,
+    Job,
+    Need,
+    Rejection,
+    Resources,
+    SchedulerDriver,
+    SharedStateScheduler,
+    TaskID,
+    TaskStatus,
+)
+from mesos_py.cell import scheduler as scheduler_module
+from mesos_py.cell.demand import Running, total_needs
+from mesos_py.cell.transaction import Transaction
+from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, requests_of
+from mesos_py.v1.scheduler_pb2 import Call
+from tests.kit.sdk.cell import agent, task, view
+
+CPU = Resources.of(cpus=1)
+FULL = view(agent("a", "mem:1"))
+
+
+class FirstFit(SharedStateScheduler):
+    def __init__(self, *jobs):
+        super().__init__()
+        self.updates, self.sent = [], []
+        self.driver = SchedulerDriver(self, FrameworkInfo(name="test"), "127.0.0.1:1")
+        self.driver.commit = self.sent.append
+        for job in jobs:
+            self.submit(job)
+
+    def place(self, transaction, tasks):
+        for each in tasks:
+            for candidate in transaction.agents():
+                if (fitted := transaction.fit(each, candidate)) is not None:
+                    transaction.launch(fitted, candidate)
+                    break
+
+    def status_update(self, driver, status):
+        self.updates.append(status.task_id.value)
+
+    def declared(self, cell=FULL):
+        self.cell_changed(self.driver, cell)
+        return self.driver._shared.session.wants.needs
+
+    def counts(self, cell=FULL):
+        return [(need.name, need.count) for need in self.declared(cell)]
+
+    def answer(self, reason=None):
+        commit = self.sent[-1].message
+        result = CommitResult(transaction_id=commit.transaction_id)
+        for each in (claim.task for claim in commit.claims if reason):
+            ids = {"task_id": each.task_id.value, "agent_id": each.agent_id.value}
+            result.rejections.add(reason=reason, **ids)
+        self.commit_result(self.driver, result)
+
+    def finish(self, task_id):
+        status = TaskStatus(task_id=TaskID(value=task_id), state=TASK_FINISHED)
+        self.status_update(self.driver, status)
+
+
+class OnlyOnB(FirstFit):
+    def place(self, transaction, tasks):
+        if (b := transaction.view.agents.get("b")) and transaction.fit(tasks[0], b):
+            transaction.launch(tasks[0], b)
+
+
+class DescribedOnlyOnB(OnlyOnB):
+    def need_for(self, job, task):
+        return replace(super().need_for(job, task), hosts=["b"])
+
+
+@pytest.fixture(autouse=True)
+def _no_coalescing(monkeypatch):
+    monkeypatch.setattr(scheduler_module, "RESTATE_S", 0.0)
+
+
+def job(names, **options):
+    return Job(names, [task(name) for name in names], **options)
+
+
+def test_needs_follow_tasks_although_status_update_is_overridden():
+    scheduler = FirstFit(job("xyz"))
+    assert scheduler.counts(view(agent("a", "cpus:2"))) == [("xyz", 3)]
+    scheduler.answer()
+    assert scheduler.counts() == [("running", 2), ("xyz", 1)]
+    scheduler.finish("x")
+    assert (scheduler.counts(), scheduler.updates) == ([("running", 1), ("xyz", 1)], ["x"])
+
+
+def test_task_that_ends_before_its_commit_result_is_not_declared():
+    scheduler = FirstFit(job("x"))
+    scheduler.declared(view(agent("a")))
+    scheduler.finish("x")
+    scheduler.answer()
+    assert scheduler.counts() == []
+
+
+def test_cancelled_job_and_tasks_of_an_unknown_agent_are_withdrawn():
+    scheduler = FirstFit(work := job("xy"))
+    scheduler.declared(view(agent("gone", "cpus:1")))
+    scheduler.answer()
+    scheduler.cancel(work)
+    assert scheduler.counts() == []
+
+
+def test_gang_is_declared_whole_or_not_at_all():
+    mixed = Job("mixed", [task("p"), task("q", cpus=2)], gang=True)
+    needs = FirstFit(job("xy", gang=True), mixed).declared()
+    assert [(need.name, need.count, need.gang) for need in needs] == [("xy", 2, True)]
+
+
+def test_needs_of_a_subclass_are_left_alone():
+    scheduler = FirstFit(job("xy"))
+    scheduler.declared()
+    scheduler.driver.request_resources([("own", CPU, 7)])
+    scheduler.submit(job("z"))
+    assert scheduler.counts() == [("own", 7)]
+
+
+def test_needs_are_withdrawn_if_place_skips_an_agent_without_saying_so():
+    scheduler = OnlyOnB(job("x"))
+    assert scheduler.counts() == [("x", 1)]
+    assert scheduler.counts(view(agent("a"), revision=2)) == []
+
+
+def test_need_for_gives_the_placement_of_waiting_and_running_tasks():
+    scheduler = DescribedOnlyOnB(job("xy"))
+    assert [need.hosts for need in scheduler.declared(view(agent("a")))] == [["b"]]
+    scheduler.declared(view(agent("b"), revision=2))
+    scheduler.answer()
+    running, waiting = scheduler.declared(view(agent("b", "mem:1"), revision=3))
+    assert (running.agent_id.value, waiting.hosts) == ("b", ["b"])
+
+
+def test_refused_job_is_placed_on_another_agent_and_then_starts_over():
+    scheduler, tried = FirstFit(job("x")), []
+    scheduler.loop.jitter = lambda: 0.0
+    for _ in range(3):
+        scheduler.declared(view(agent("a"), agent("b")))
+        tried.append(scheduler.sent[-1].message.claims[0].task.agent_id.value)
+        scheduler.answer(Rejection.GUARANTEE)
+    assert tried == ["a", "b", "a"]
+
+
+def test_fit_takes_only_the_reservations_of_the_role():
+    mixed = agent("a", "cpus:1;cpus(edge):1;cpus(other):4")
+    transaction = Transaction(replace(view(mixed), max_precedence={"edge": 0}))
+    exact = Resources.parse_reserved("cpus:1;cpus(edge):1")
+    fitted = transaction.fit(task("x", cpus=2), mixed)
+    assert Resources.from_proto("resources", fitted.resources) == exact
+    assert transaction.fit(task("x", cpus=3), mixed) is None
+
+
+@pytest.mark.parametrize("hosts", [1, 1000])
+def test_total_needs_stay_within_the_limits_of_the_master(hosts):
+    running = {Running(CPU, "", f"agent-{number}"): 1 for number in range(2000)}
+    waiting = Need("waiting", CPU, hosts=[f"host-{number}" for number in range(hosts)])
+    needs = total_needs(running, [waiting] * 2000)
+    assert needs[:2] == [Need("running", CPU, 2000), waiting]
+    assert len(needs) <= MAX_NEEDS
+    assert Call.Request(requests=requests_of(needs)).ByteSize() <= MAX_BYTES
