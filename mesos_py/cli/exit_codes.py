@@ -38,7 +38,7 @@ MEANING: Final = {
     Exit.NOT_RUN: "run: a task never ran, or was lost",
     Exit.INCOMPLETE: "run, logs: output is missing; security apply: an agent is behind",
     Exit.INTERNAL: "internal error (set MESOS_PY_DEBUG=1 for a traceback)",
-    Exit.TIMED_OUT: "run: --timeout expired",
+    Exit.TIMED_OUT: "run: --timeout or --time-limit expired",
     Exit.INTERRUPTED: "interrupted (Ctrl-C)",
     Exit.NO_READER: "output pipe closed by its reader",
 }

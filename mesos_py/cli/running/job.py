@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import math
 from collections import Counter, deque
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Final
 
 from mesos_py.cli.exit_codes import Exit, of_signal
+from mesos_py.config.types import duration_text
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_states import (
     NOT_ON_AGENT,
@@ -28,7 +29,9 @@ from mesos_py.model.task_states import (
     is_preempted,
     short_name,
 )
-from mesos_py.resources import Resources
+from mesos_py.resources import Resources, ranges
+from mesos_py.resources.usable import take_any, usable
+from mesos_py.scheduler.needs import Need
 from mesos_py.v1.types_pb2 import (
     CommandInfo,
     ContainerInfo,
@@ -41,6 +44,9 @@ from mesos_py.v1.types_pb2 import (
 
 _SIGTERM: Final = 15
 MAX_RETRY_DELAY_S: Final = 60.0
+MIN_TIME_LIMIT_S: Final = 0.001
+# A time limit comes back from the master through two conversions between seconds and nanoseconds.
+_ROUNDING_S: Final = 1e-6
 
 # Reasons that mean the offer became invalid before the task reached its agent.
 _STALE_OFFER_REASONS: Final = frozenset(
@@ -57,7 +63,7 @@ class Spec:
     """The command, resources and retry policy of a job.
 
     `each` holds the resources of one instance, excluding ports. `ids` is a task id prefix unique to
-    this run. `retry_delay_s` doubles with each retry.
+    this run. `retry_delay_s` doubles with each retry. `time_limit_s` applies to each attempt.
     """
 
     name: str
@@ -71,6 +77,15 @@ class Spec:
     health: HealthCheck | None = None
     retry_delay_s: float = 0.0
     piped: bool = False
+    time_limit_s: float | None = None
+
+    def slots_in(self, resources: Resources) -> int:
+        """Return how many instances fit into resources that may be reserved."""
+        plain = usable(resources)
+        slots = min(plain.scalars.get(name, 0) // m for name, m in self.each.scalars.items())
+        if self.ports:
+            slots = min(slots, ranges.count(plain.ranges.get("ports", ())) // self.ports)
+        return slots
 
 
 class Stage(Enum):
@@ -191,10 +206,17 @@ class Job:
         count = len(self._queue)
         return [(self.spec.name, self.spec.each, count)] if count else []
 
-    def needs(self) -> list[tuple[str, Resources, int]]:
+    def needs(self, *, gang: bool = False, avoid: Collection[str] = ()) -> list[Need]:
         """Return the total demand of live and queued instances, for `request_resources`."""
         count = len(self._queue) + self._counts[Stage.LAUNCHED] + self._counts[Stage.RUNNING]
-        return [(self.spec.name, self.spec.each, count)] if count else []
+        if not count:
+            return []
+        spec, limit_s = self.spec, self.spec.time_limit_s
+        need = Need(spec.name, spec.each, count, gang=gang, max_task_s=limit_s)
+        if not avoid or not self._queue:
+            return [need]
+        live = [replace(need, count=count - self.queued)] if count > self.queued else []
+        return [*live, replace(need, count=self.queued, avoid=avoid)]
 
     def agent_of(self, task_id: str) -> str:
         """Return the id of the agent on which a task was launched."""
@@ -214,23 +236,17 @@ class Job:
     def on_offers(self, offers: Iterable[Offer], limit: float = math.inf) -> list[Answer]:
         """Assign queued instances to offers round-robin and return a decision for each offer.
 
-        At most `limit` instances are assigned. Offers with a maximum task duration are declined
-        because the run time is unknown.
+        At most `limit` instances are assigned. Machines that are due for maintenance get only what
+        fits nowhere else. An offer with a maximum task duration requires a time limit within it.
         """
         capacities = [_OfferCapacity(offer) for offer in offers]
         waiting = self._queue
-        usable = [
-            capacity
-            for capacity in capacities
-            if not capacity.time_limited and capacity.fits(self.spec)
-        ]
         stay = max(0, len(waiting) - limit)
-        while len(waiting) > stay and usable:
-            for capacity in usable:
-                if len(waiting) <= stay:
-                    break
-                capacity.tasks.append(self._launch(waiting.popleft(), capacity))
-            usable = [capacity for capacity in usable if capacity.fits(self.spec)]
+        for due in (False, True):
+            left = [each for each in capacities if each.offer.HasField("unavailability") == due]
+            while len(waiting) > stay and (left := [c for c in left if c.fits(self.spec)]):
+                for capacity in left[: int(len(waiting) - stay)]:
+                    capacity.tasks.append(self._launch(waiting.popleft(), capacity))
         return [Answer(capacity.offer, capacity.tasks) for capacity in capacities]
 
     def on_rejected(self, task_id: str) -> None:
@@ -257,6 +273,8 @@ class Job:
         )
         if self.spec.container is not None:
             task.container.CopyFrom(self.spec.container)
+        if self.spec.time_limit_s is not None:
+            task.max_completion_time.nanoseconds = int(self.spec.time_limit_s * 1e9)
         task.labels.labels.add(key=FOLLOWED_LABEL)
         if self.spec.piped:
             task.labels.labels.add(key=PIPED_LABEL)
@@ -319,7 +337,7 @@ class Job:
         elif not delay_s:
             self.release(instance)
         own = status.state in (TASK_FINISHED, TASK_FAILED) and (
-            status.exit_status.HasField("exit_code")
+            status.exit_status.HasField("exit_code") and not is_overdue(status)
         )
         return Heard(
             instance,
@@ -359,6 +377,8 @@ class Job:
         return True
 
     def _describe_status(self, status: TaskStatus) -> str:
+        if is_overdue(status) and self.spec.time_limit_s is not None:
+            return f"killed at its --time-limit of {duration_text(self.spec.time_limit_s)}"
         parts = [short_name(status.state)]
         if status.message:
             parts.append(status.message)
@@ -403,23 +423,25 @@ class _OfferCapacity:
     def __init__(self, offer: Offer) -> None:
         self.offer = offer
         self.remaining = Resources.from_proto("offer", offer.resources)
-        self.time_limited = offer.HasField("max_task_duration")
         self.tasks: list[TaskInfo] = []
 
     def fits(self, spec: Spec) -> bool:
-        if not self.remaining.contains(spec.each):
-            return False
-        ports = self.remaining.ranges.get("ports", ())
-        return sum(end - begin + 1 for begin, end in ports) >= spec.ports
+        if self.offer.HasField("max_task_duration"):
+            allowed_s = self.offer.max_task_duration.nanoseconds / 1e9
+            if spec.time_limit_s is None or spec.time_limit_s > allowed_s + _ROUNDING_S:
+                return False
+        return spec.slots_in(self.remaining) > 0
 
     def take(self, spec: Spec) -> tuple[Resources, Sequence[int]]:
         wanted = spec.each
         ports: Sequence[int] = ()
         if spec.ports:
-            ports = self.remaining.pick("ports", spec.ports)
+            ports = usable(self.remaining).pick("ports", spec.ports)
             wanted = wanted + Resources.of(ports=[(port, port) for port in ports])
-        self.remaining = self.remaining - wanted
-        return wanted, ports
+        taken = take_any(self.remaining, wanted)
+        assert taken is not None
+        self.remaining = self.remaining - taken
+        return taken, ports
 
 
 def never_arrived(status: TaskStatus, *, ran: bool) -> bool:
@@ -430,6 +452,11 @@ def never_arrived(status: TaskStatus, *, ran: bool) -> bool:
         # A restart dropped the launch: an agent checkpoints a task before starting it.
         return status.source == TaskStatus.SOURCE_AGENT or status.message.endswith(NOT_ON_AGENT)
     return status.source == TaskStatus.SOURCE_MASTER and status.reason in _STALE_OFFER_REASONS
+
+
+def is_overdue(status: TaskStatus) -> bool:
+    """Return whether a task was killed at its time limit."""
+    return status.reason == TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
 
 
 def is_retryable(status: TaskStatus) -> bool:
@@ -443,8 +470,11 @@ def code_of(status: TaskStatus, *, ran: bool) -> int:
     """Convert a terminal task status to an exit code.
 
     Use the process's exit code or 128 plus its signal. If neither is known, return 1 for a task
-    that ran and failed, and NOT_RUN for one that never ran or was lost.
+    that ran and failed, and NOT_RUN for one that never ran or was lost. A task that reached its
+    time limit has TIMED_OUT.
     """
+    if is_overdue(status):
+        return Exit.TIMED_OUT
     ended = status.exit_status
     if ended.HasField("signal"):
         return of_signal(ended.signal)

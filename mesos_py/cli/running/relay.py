@@ -60,6 +60,21 @@ class Relay:
             return []
         return [text for each in response.explain.frameworks for text in each.findings]
 
+    async def awaits_agents(self) -> bool:
+        """Return whether agents may have yet to re-register after a failover."""
+        address = await self._detector.leader()
+        try:
+            response = await self._stub(address).Execute(
+                pb.Call(type=pb.Call.GET_AGENTS), timeout=ANSWER_S, metadata=self._metadata
+            )
+        except grpc.aio.AioRpcError as raw:
+            error = rpc.from_rpc_error(raw, address)
+            if not isinstance(error, (Unavailable, NotLeader)):
+                return False
+            self._update_leader(address, error)
+            return True
+        return any(row.state == "expected" for row in response.get_agents.agents)
+
     async def read_output(self, request: agent_pb2.OutputRequest) -> agent_pb2.OutputResponse:
         """Make one ReadOutput call to the leader.  Raises MesosPyError."""
         try:

@@ -46,6 +46,10 @@ REFUSE_S: Final = 3600.0
 # Each change of needs costs the master an allocation, so changes are coalesced.
 RESTATE_S: Final = 0.25
 RECONCILE_S: Final = 2.0
+# How long new work waits for other offers before it uses a machine that is due for maintenance.
+LAST_RESORT_S: Final = 1.0
+# How often to check whether a gang is too large. Agents that start together join within this time.
+TOO_LARGE_S: Final = 1.0
 # Reconnect well within FAILOVER_S, even if several addresses have to be tried.
 _TIMEOUTS: Final = LinkTimeouts(backoff_cap_s=1.0)
 
@@ -99,6 +103,9 @@ class Runner:
         # Live tasks that the current master has not confirmed, with their agents.
         self._unconfirmed: dict[str, str] = {}
         self._needs_timer: asyncio.TimerHandle | None = None
+        # Offers of machines that are due for maintenance, kept until the timer fires.
+        self._last_resort: dict[str, Offer] = {}
+        self._last_resort_timer: asyncio.TimerHandle | None = None
 
     async def run(self) -> int:
         """Run the job and return its exit code. Raises MesosPyError if it cannot subscribe."""
@@ -115,6 +122,8 @@ class Runner:
                 async with self._client:
                     helpers.append(asyncio.create_task(self._explain()))
                     helpers.append(asyncio.create_task(self._reconcile()))
+                    if self._settings.shared is not None and self._settings.shared.gang:
+                        helpers.append(asyncio.create_task(self._reject_oversized_gang()))
                     if self._settings.timeout_s is not None:
                         helpers.append(
                             asyncio.create_task(self._enforce_timeout(self._settings.timeout_s))
@@ -155,8 +164,12 @@ class Runner:
                 match event.type:
                     case Event.SUBSCRIBED:
                         self._unconfirmed = {each.task_id: each.agent_id for each in self._job.live}
+                        self._last_resort.clear()
+                        self._await_better_offers()
                     case Event.OFFERS:
                         self._on_offers(event.offers.offers)
+                    case Event.RESCIND:
+                        self._last_resort.pop(event.rescind.offer_id.value, None)
                     case Event.UPDATE:
                         self._on_update(event.update.status)
                     case Event.CELL:
@@ -169,6 +182,9 @@ class Runner:
                     self._bar.update()
 
     def _on_offers(self, offers: Sequence[Offer]) -> None:
+        if self._last_resort_timer is not None:
+            self._last_resort |= {o.id.value: o for o in offers if o.HasField("unavailability")}
+            offers = [each for each in offers if each.id.value not in self._last_resort]
         for response in self._job.on_offers(offers):
             if response.tasks:
                 self._launched_at = asyncio.get_running_loop().time()
@@ -176,6 +192,16 @@ class Runner:
             else:
                 self._client.decline_offers(response.offer, REFUSE_S)
         self._update_demand()
+
+    def _await_better_offers(self) -> None:
+        if self._last_resort_timer is None:
+            loop = asyncio.get_running_loop()
+            self._last_resort_timer = loop.call_later(LAST_RESORT_S, self._use_last_resort)
+
+    def _use_last_resort(self) -> None:
+        offers, self._last_resort, self._last_resort_timer = self._last_resort, {}, None
+        if offers and self._client.connected:
+            self._on_offers(list(offers.values()))
 
     def _on_cell(self) -> None:
         assert self._placement is not None
@@ -189,6 +215,7 @@ class Runner:
                 self._client.commit(transaction)
             elif self._job.queued and self._placement.poll_s:
                 self._client.recheck_cell(self._placement.poll_s)
+                self._update_demand()
         except (InvalidValue, TooLarge) as error:
             self._placement.abandon()
             self._fail(error.message, Exit.USAGE)
@@ -223,18 +250,13 @@ class Runner:
 
     def _send_needs(self) -> None:
         self._needs_timer = None
-        if self._settings.shared is not None and self._settings.shared.gang and self._job.queued:
-            # Needs would make the master revoke tasks for a part of the gang.
-            self._client.request_resources([])
-            self._client.state_waiting(self._job.wants())
-            return
-        self._client.state_waiting([])
-        self._client.request_resources(self._job.needs())
+        self._client.request_resources((self._placement or self._job).needs())
 
     def _revive(self) -> None:
         if self._placement is not None:
             self._client.recheck_cell()
         elif self._job.wants():
+            self._await_better_offers()
             self._client.set_needs_offers(True)
         self._update_demand()
 
@@ -327,6 +349,16 @@ class Runner:
             self._warn("the remaining output was not read")
         self._copies.cancel()
         self._finished.set()
+
+    async def _reject_oversized_gang(self) -> None:
+        """Fail if the gang can never fit, unless agents have yet to return after a failover."""
+        assert self._placement is not None
+        while self._job.given_up is None:
+            before = self._placement.too_large
+            await asyncio.sleep(TOO_LARGE_S)
+            settled = before and self._client.connected and not await self._relay.awaits_agents()
+            if settled and self._placement.too_large == before and self._job.given_up is None:
+                self._fail(before, Exit.NOT_RUN)
 
     async def _enforce_timeout(self, timeout_s: float) -> None:
         await asyncio.sleep(timeout_s)

@@ -8,12 +8,16 @@ from dataclasses import dataclass
 from typing import Final
 
 from mesos_py.cell.loop import backoff_s
-from mesos_py.cell.transaction import CONFLICTS, Transaction
+from mesos_py.cell.refusals import Refusals
+from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.cli.running.job import Job
 from mesos_py.errors import InvalidValue
-from mesos_py.resources import Resources, ranges
-from mesos_py.v1.cell_pb2 import CommitResult, Rejection
+from mesos_py.resources import Resources
+from mesos_py.resources.usable import for_role
+from mesos_py.resources.vector import EMPTY
+from mesos_py.scheduler.needs import Need
+from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection
 from mesos_py.v1.types_pb2 import AgentID, Offer
 
 # Instances per transaction, except for a gang. Larger ones delay the master's other work.
@@ -35,6 +39,7 @@ class SharedPlacement:
     Attributes:
         not_before_s: The end of the backoff after rejected transactions.
         wait_reason: Why a gang does not fit, if the master cannot know.
+        too_large: Why a gang that has not started would not fit even if its agents were idle.
         preempting: Whether the open transaction counts on the resources of running tasks.
         poll_s: If positive, the interval at which to decide again although nothing has changed.
     """
@@ -46,11 +51,16 @@ class SharedPlacement:
         self._options = options
         self._open: list[str] = []
         self._failures = 0
-        # Agents on which a rule that the view does not show has rejected claims.
-        self._avoided: set[str] = set()
+        self._started = False
+        self._refusals = Refusals()
+        self._commit = Commit()
         self.not_before_s = -math.inf
-        self.wait_reason = ""
+        self.wait_reason = self.too_large = ""
         self.preempting = False
+
+    def needs(self) -> list[Need]:
+        """Return the job's demand, for `request_resources`."""
+        return self._job.needs(gang=self._options.gang)
 
     def decide(self, view: CellView) -> Transaction | None:
         """Assign queued instances to agents. Raises InvalidValue beyond the master's limits."""
@@ -60,6 +70,13 @@ class SharedPlacement:
         if options.gang and job.queued > view.max_claims:
             reason = f"a gang may have at most {view.max_claims} (the master's --max-commit-claims)"
             raise InvalidValue("--instances", job.queued, reason)
+        transaction = self._refusals.place(view, self._place)
+        if transaction is not None:
+            self._commit = transaction.message
+        return transaction
+
+    def _place(self, view: CellView) -> Transaction | None:
+        job, options = self._job, self._options
         try:
             transaction = Transaction(
                 view,
@@ -72,7 +89,10 @@ class SharedPlacement:
             raise InvalidValue(f"--{error.field}", error.value, error.reason) from None
         limit = job.queued if options.gang else min(job.queued, MAX_BATCH, view.max_claims)
         agents = self._candidates(transaction, limit if options.gang else 1)
+        self.too_large = ""
         if not agents:
+            if options.gang and not self._started:
+                self.too_large = self._never_fits(view, transaction.role)
             return None
         self._assign(transaction, agents, transaction.free, limit)
         on_free = len(transaction)
@@ -82,25 +102,26 @@ class SharedPlacement:
 
     def _candidates(self, transaction: Transaction, minimum: int) -> list[CellAgent]:
         """Return the agents with room, or none if they fit fewer than `minimum` instances."""
-        slots = {
-            a.id: n for a in transaction.agents() if (n := self._slots(transaction.available(a)))
-        }
-        if sum(count for each, count in slots.items() if each not in self._avoided) < minimum:
-            self._avoided.clear()
+        slots_in = self._job.spec.slots_in
+        slots = {a.id: n for a in transaction.agents() if (n := slots_in(transaction.available(a)))}
         room = sum(slots.values())
         self.wait_reason = ""
         if room < minimum:
             if room:
                 self.wait_reason = f"the gang has {minimum} instances, and there is room for {room}"
             return []
-        return [transaction.view.agents[each] for each in slots if each not in self._avoided]
+        return [transaction.view.agents[each] for each in slots]
 
-    def _slots(self, resources: Resources) -> int:
-        spec = self._job.spec
-        slots = min(resources.scalars.get(name, 0) // m for name, m in spec.each.scalars.items())
-        if spec.ports:
-            slots = min(slots, ranges.count(resources.ranges.get("ports", ())) // spec.ports)
-        return slots
+    def _never_fits(self, view: CellView, role: str) -> str:
+        # Inactive agents count, because they may return.
+        spec, agents = self._job.spec, [agent for agent in view if role in agent.roles]
+        room = sum(spec.slots_in(for_role(agent.total, role, refines=True)) for agent in agents)
+        if room >= spec.instances or not view.agents:
+            return ""
+        ports = f" and {spec.ports} ports" if spec.ports else ""
+        where = f"the agents that it may use ({len(agents)} of {len(view.agents)})"
+        size = f"{spec.instances} x ({spec.each}{ports})"
+        return f"the gang needs {size}; {where} have room for {room} when empty"
 
     def _assign(
         self,
@@ -112,10 +133,17 @@ class SharedPlacement:
         if not limit:
             return
         # The emptiest agents first, to spread the instances as offers do.
-        rooms = sorted(((a, room_on(a)) for a in agents), key=lambda pair: -self._slots(pair[1]))
+        slots_in = self._job.spec.slots_in
+        rooms = [(a, room, n) for a in agents if (n := slots_in(room := room_on(a)))]
+        rooms.sort(key=lambda row: (row[0].unavailability is not None, -row[2]))
         offers = [
-            Offer(agent_id=AgentID(value=a.id), hostname=a.hostname, resources=room.to_proto())
-            for a, room in rooms[:limit]
+            Offer(
+                agent_id=AgentID(value=agent.id),
+                hostname=agent.hostname,
+                resources=room.to_proto(),
+                unavailability=agent.unavailability,
+            )
+            for agent, room, _ in rooms[:limit]
         ]
         for answer in self._job.on_offers(offers, limit):
             for task in answer.tasks:
@@ -134,15 +162,17 @@ class SharedPlacement:
             return ""
         self._open = []
         self._failures = self._failures + 1 if result.rejections and not result.launched else 0
-        self.not_before_s = now_s + backoff_s(self._failures, jitter)
+        self._started |= result.launched > 0
+        self._refusals.record(self._commit, result)
+        self.not_before_s = now_s + self._refusals.shorten(backoff_s(self._failures, jitter))
         invalid = ""
         for rejection in reversed(result.rejections):
             self._job.on_rejected(rejection.task_id)
             if rejection.reason == Rejection.INVALID:
                 invalid = rejection.message
-            elif rejection.reason not in CONFLICTS and rejection.reason != Rejection.GANG:
-                self._avoided.add(rejection.agent_id)
-            elif self.preempting and rejection.reason == Rejection.RESOURCES:
+            elif rejection.reason == Rejection.TIMEOUT or (
                 # A guarantee may protect the tasks there.
-                self._avoided.add(rejection.agent_id)
+                self.preempting and rejection.reason == Rejection.RESOURCES
+            ):
+                self._refusals.allowed[rejection.agent_id] = EMPTY
         return invalid

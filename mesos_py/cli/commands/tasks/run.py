@@ -168,6 +168,13 @@ RETRY_DELAY_S: Final = 0.5
     help="Kill all instances and exit with code 124 after this time.",
 )
 @click.option(
+    "--time-limit",
+    "time_limit_s",
+    type=DURATION,
+    help="Kill an instance that has run this long, with code 124. Instances with a limit can use "
+    "resources that are held for larger work.",
+)
+@click.option(
     "--health-cmd",
     metavar="COMMAND",
     help="Health check command. An instance is killed if it repeatedly exits non-zero.",
@@ -221,7 +228,7 @@ def command(master: str | None, **options: Any) -> int:
 
     Exits with the command's exit code, or 128+N if signal N terminated it. With several instances,
     the lowest-numbered one that failed sets the code. Code 4 means that a task never ran or was
-    lost, and 5 that output is missing.
+    lost, 5 that output is missing, and 124 that --timeout or --time-limit expired.
 
     Ctrl-C kills the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
@@ -258,7 +265,7 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
 def spec_of(options: dict[str, Any]) -> Spec:
     """Build the job specification from the options. Raises InvalidValue naming the option."""
     from mesos_py.builders.containers import fit
-    from mesos_py.cli.running.job import Spec
+    from mesos_py.cli.running.job import MIN_TIME_LIMIT_S, Spec
     from mesos_py.resources import Resources
 
     words: Sequence[str] = options["command"]
@@ -288,6 +295,9 @@ def spec_of(options: dict[str, Any]) -> Spec:
     delay_s = options.get("retry_delay_s")
     if delay_s is not None and not options["retry"]:
         raise InvalidValue("--retry-delay", delay_s, "requires --retry")
+    limit_s = options.get("time_limit_s")
+    if limit_s is not None and limit_s < MIN_TIME_LIMIT_S:
+        raise InvalidValue("--time-limit", limit_s, "must be at least 1ms")
     piped = options.get("pipe")
     return Spec(
         name=name,
@@ -301,6 +311,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         retry_delay_s=RETRY_DELAY_S if delay_s is None else delay_s,
         piped=needs_pipes(words) if piped is None else piped,
         health=health_of(options),
+        time_limit_s=limit_s,
     )
 
 
@@ -393,6 +404,7 @@ def settings_of(master: str, job: Job, options: dict[str, Any]) -> Settings:
         role=check_role("--role", options["role"]),
         failover_timeout=FAILOVER_S,
     )
+    framework.capabilities.add(type=FrameworkInfo.Capability.RESERVATION_REFINEMENT)
     if options["gpus"]:
         framework.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
     for host in options["hosts"]:

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from mesos_py.cli.running.job import Heard, Job, Spec, Stage
 from mesos_py.resources import Resources
+from mesos_py.scheduler.needs import Need
 from mesos_py.v1.types_pb2 import (
     TASK_DROPPED,
     TASK_ERROR,
@@ -387,9 +388,9 @@ def test_a_backoff_that_ends_after_an_interrupt_launches_nothing():
 def test_needs_count_live_and_waiting_instances():
     work = job(instances=6)
     first, *_ = launch(work, offer(0))
-    assert work.needs() == [("work", work.spec.each, 6)]
+    assert work.needs() == [Need("work", work.spec.each, 6)]
     hear(work, status(first, TASK_FINISHED))
-    assert work.needs() == [("work", work.spec.each, 5)]
+    assert work.needs() == [Need("work", work.spec.each, 5)]
 
 
 def test_an_out_of_memory_kill_is_named_when_the_shell_survives_it():
@@ -419,3 +420,48 @@ def test_only_a_launch_that_never_arrived_is_repeated_without_retry(source, mess
     lost = status(task_id, TASK_LOST, reason=TaskStatus.REASON_RECONCILIATION, message=message)
     lost.source = source
     assert hear(work, lost).again == (dropped and not ran)
+
+
+def test_reserved_resources_and_ports_are_used_before_unreserved_ones():
+    mixed = offer(0)
+    reserved = "cpus(edge):1;mem(edge):100;ports(edge):[1-1]"
+    mixed.resources.extend(Resources.parse_reserved(reserved).to_proto())
+    del mixed.resources[2]
+    mixed.resources.extend(Resources.parse("ports:[2-2]").to_proto())
+    (answer,) = job(instances=3, ports=1).on_offers([mixed])
+    assert [Resources.from_proto("task", task.resources) for task in answer.tasks] == [
+        Resources.parse_reserved(reserved),
+        Resources.parse("cpus:1;mem:100;ports:[2-2]"),
+    ]
+
+
+def test_machine_due_for_maintenance_gets_only_what_fits_nowhere_else():
+    due = offer(0)
+    due.unavailability.start.nanoseconds = 1
+    answers = job(instances=5).on_offers([due, offer(1)])
+    assert [len(answer.tasks) for answer in answers] == [1, 4]
+
+
+@pytest.mark.parametrize(("limit_s", "launched"), [(None, 0), (10.5, 0), (10, 1), (2, 1)])
+def test_time_limited_offer_is_used_only_by_a_time_limit_within_it(limit_s, launched):
+    short = offer(0)
+    short.max_task_duration.nanoseconds = 10 * 10**9
+    (answer,) = job(time_limit_s=limit_s).on_offers([short])
+    limits = [task.max_completion_time.nanoseconds / 1e9 for task in answer.tasks]
+    assert limits == [limit_s] * launched
+
+
+def test_task_at_its_time_limit_is_reported_and_exits_with_124():
+    work = job(time_limit_s=90.0)
+    assert work.needs()[0].max_task_s == 90
+    (task_id,) = launch(work)
+    reason = TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
+    heard = hear(work, status(task_id, TASK_FAILED, reason=reason, exit_status={"exit_code": 137}))
+    assert (heard.text, heard.own_code) == ("killed at its --time-limit of 90s", False)
+    assert work.exit_code == 124
+
+
+def test_avoided_agents_apply_only_to_the_need_of_waiting_instances():
+    work = job(instances=6)
+    launch(work, offer(0))
+    assert [(need.count, need.avoid) for need in work.needs(avoid=["a"])] == [(4, ()), (2, ["a"])]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from mesos_py import FrameworkInfo
 from mesos_py.cli.commands.tasks.run import command, default_name, settings_of, spec_of
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.sink import MAX_LINE, Prefixed
@@ -144,8 +145,14 @@ def test_lines_are_prefixed_if_there_are_several():
 
 
 def test_gpus_bring_the_capability_without_which_none_are_offered():
-    assert len(settings("--gpus", "1", "true").framework.capabilities) == 1
-    assert len(settings("true").framework.capabilities) == 0
+    gpus = FrameworkInfo.Capability(type=FrameworkInfo.Capability.GPU_RESOURCES)
+    assert gpus in settings("--gpus", "1", "true").framework.capabilities
+    assert gpus not in settings("true").framework.capabilities
+
+
+def test_time_limit_must_be_positive():
+    with pytest.raises(InvalidValue, match=r"--time-limit.*at least 1ms"):
+        settings("--time-limit", "0s", "true")
 
 
 def test_an_image_makes_a_container():

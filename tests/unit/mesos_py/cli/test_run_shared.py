@@ -3,9 +3,11 @@
 import pytest
 
 from mesos_py import CommandInfo, CommitResult, InvalidValue, Rejection, Resources
+from mesos_py.cell.refusals import ELSEWHERE_S
 from mesos_py.cli.commands.tasks.run import shared_options_of
 from mesos_py.cli.running.job import Job, Spec
 from mesos_py.cli.running.shared import SharedOptions, SharedPlacement
+from mesos_py.v1.types_pb2 import Unavailability
 from tests.kit.sdk.cell import agent, view
 
 
@@ -80,3 +82,48 @@ def test_options():
         shared_options_of({"scheduling": "offers", "gang": True})
     with pytest.raises(InvalidValue, match="--instances: 2"):
         placement(2, gang=True)[1].decide(view(agent("a"), max_claims=1))
+
+
+def test_waiting_gang_is_declared_as_one_gang_need():
+    _, shared = placement(3, gang=True)
+    assert [(need.count, need.gang) for need in shared.needs()] == [(3, True)]
+
+
+def test_gang_finds_its_own_resources_beside_those_held_for_another_framework():
+    _, shared = placement(3, gang=True)
+    cell, ours = view(agent("a"), agent("b"), agent("c", "cpus:2")), {"a": 1, "b": 0, "c": 2}
+    for _ in range(4):
+        transaction = shared.decide(cell)
+        if agents_of(transaction) == "acc":
+            return
+        result, left = CommitResult(outcome=CommitResult.REJECTED), dict(ours)
+        for task in (claim.task for claim in transaction.message.claims):
+            left[task.agent_id.value] -= 1
+            reason = Rejection.GUARANTEE if left[task.agent_id.value] < 0 else Rejection.GANG
+            ids = {"task_id": task.task_id.value, "agent_id": task.agent_id.value}
+            result.rejections.add(reason=reason, **ids)
+        shared.on_result(result, 0, 0.99)
+        assert shared.not_before_s <= ELSEWHERE_S
+    pytest.fail("the gang never claimed its own resources")
+
+
+@pytest.mark.parametrize(
+    ("agents", "message"),
+    [
+        ([], ""),
+        ([agent("a", "mem:1"), agent("b", inactive="draining")], ""),
+        ([agent("a"), agent("b", roles=())], "(1 of 2) have room for 4 when empty"),
+        ([agent("a", "cpus:1", total="cpus:1;cpus(other):9")], "have room for 1 when empty"),
+    ],
+)
+def test_gang_is_too_large_only_if_idle_agents_would_not_fit_it(agents, message):
+    _, shared = placement(5, gang=True)
+    assert shared.decide(view(*agents)) is None
+    assert shared.too_large.endswith(message)
+    assert bool(shared.too_large) == bool(message)
+
+
+def test_transaction_uses_a_machine_due_for_maintenance_last():
+    due = agent("a")._replace(unavailability=Unavailability())
+    assert agents_of(placement(1)[1].decide(view(due, agent("b", "cpus:2")))) == "b"
+    assert agents_of(placement(3)[1].decide(view(due, agent("b", "cpus:2")))) == "abb"
