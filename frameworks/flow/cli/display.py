@@ -29,7 +29,7 @@ def show_status(status: dict[str, Any], *, as_json: bool) -> None:
     click.echo("; ".join(parts))
     if status["error"]:
         click.echo(f"the last round failed: {printable(status['error'])}")
-    counts = "priority", "waiting", "running", "finished", "failed", "exit_code"
+    counts = "priority", "waiting", "running", "finished", "failed", "killed", "exit_code"
     columns = [
         *(_column(key) for key in ("job", "state")),
         *(_column(key, right=True) for key in counts),
@@ -79,7 +79,7 @@ def _slot(option: Row) -> str:
 
 def _column(key: str, *, right: bool = False) -> Column:
     title = key.upper().replace("_", " ")
-    return Column(title, lambda row: "" if row[key] is None else str(row[key]), right=right)
+    return Column(title, lambda row: "" if row.get(key) is None else str(row[key]), right=right)
 
 
 def _show_json(content: dict[str, Any]) -> None:

@@ -155,6 +155,11 @@ def serve(master: str | None, **options: Any) -> None:
 @click.option("--host", "hosts", multiple=True, help="Run only on this host. Repeatable.")
 @click.option("--retry", "retries", type=int, metavar="N", help="Retries for each failed task.")
 @click.option(
+    "--time-limit",
+    metavar="DURATION",
+    help="Kill a task that has run this long. Such tasks can use resources held for larger ones.",
+)
+@click.option(
     "--priority", type=int, metavar="N", help="From 0 (the default) to 20, highest first."
 )
 @click.option(

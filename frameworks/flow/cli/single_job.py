@@ -13,14 +13,16 @@ import numpy as np
 
 from frameworks.flow.cli.loading import load_policy
 from frameworks.flow.cli.submitting import input_of, with_flag
+from frameworks.flow.core.demand import open_nodes
 from frameworks.flow.core.jobs import JobSpec, check_input_total, parse_bandwidth, parse_input
 from frameworks.flow.core.machines import BANDWIDTH_COLUMN
 from frameworks.flow.core.network import Solve
 from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.slots import fitting
-from frameworks.flow.core.tasks import STARTING, WAITING
+from frameworks.flow.core.tasks import STARTING, UNUSED, WAITING
 from frameworks.flow.core.views import warnings_for
 from frameworks.flow.solvers.race import Solver, SolverFailed
+from mesos_py.cell.demand import total_needs
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.cli.commands.tasks.run import execute, settings_of, spec_of
@@ -30,6 +32,7 @@ from mesos_py.errors import InvalidValue
 from mesos_py.operator import DEFAULT_MASTER
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import MILLI
+from mesos_py.scheduler.needs import Need
 from mesos_py.v1.types_pb2 import AgentID, Offer
 
 PROGRAM = "mesos-py flow run"
@@ -92,8 +95,8 @@ class FlowPlacement(SharedPlacement):
         table.add(self._spec, range(min(job.queued, MAX_BATCH, view.max_claims)), now_s)
         for _, error in planner.update(view, now_s):
             raise InvalidValue("--policy", type(planner.policy).__name__, error)
-        while self._avoided:
-            planner.avoid(self._avoided.pop(), now_s)
+        while self._refusals.allowed:
+            planner.avoid(self._refusals.allowed.popitem()[0], now_s)
         self._check()
         try:
             planner.plan(now_s, self._solve)
@@ -120,6 +123,15 @@ class FlowPlacement(SharedPlacement):
                 self._open.append(task.task_id.value)
                 transaction.launch(task)
         return transaction
+
+    def needs(self) -> list[Need]:
+        """Return the job's demand, without the agents that bandwidth or the policy rules out."""
+        planner, machines = self._planner, self._planner.machines
+        if not len(rows := np.flatnonzero(planner.tasks.state != UNUSED)):
+            return []
+        closed = machines.usable & ~open_nodes(planner, int(rows[0]), time.monotonic())
+        avoid = [machines.agents[node].id for node in np.flatnonzero(closed).tolist()]
+        return total_needs({}, self._job.needs(avoid=avoid))
 
     def _check(self) -> None:
         machines = self._planner.machines

@@ -23,6 +23,7 @@ _FLAGS: Final = {
     "hosts": "--host",
     "inputs": "--input",
     "retries": "--retry",
+    "time_limit": "--time-limit",
     "uris": "--uri",
 }
 
@@ -116,7 +117,9 @@ def _wait(client: QueueClient, job_id: str) -> int:
                 break
         time.sleep(POLL_S)
     if job["exit_code"]:
-        counts = f"{job['failed']} of {job['instances']} tasks did not finish"
+        counts = (
+            f"{job['failed'] + job.get('killed', 0)} of {job['instances']} tasks did not finish"
+        )
         hint = f"see `mesos-py flow status {job_id}`"
         click.echo(f"mesos-py flow submit: {job['state']}: {counts}; {hint}", err=True)
     return int(job["exit_code"])

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import TypeAlias
 
 from frameworks.flow.core.jobs import JobSpec
 from mesos_py.builders.containers import docker_container, fit
 from mesos_py.builders.tasks import uri
+from mesos_py.cell.transaction import Transaction
 from mesos_py.model.task_output import PIPED_LABEL, needs_pipes
+from mesos_py.resources import Resources
+from mesos_py.resources.overlap import without
+from mesos_py.resources.usable import take_any
+from mesos_py.resources.vector import EMPTY
 from mesos_py.v1.cell_pb2 import Claim, Commit
 from mesos_py.v1.types_pb2 import Environment, TaskInfo
 
@@ -30,6 +35,8 @@ def template_of(job: JobSpec) -> bytes:
         task.labels.labels.add(key=PIPED_LABEL)
     for key, value in job.labels.items():
         task.labels.labels.add(key=key, value=value)
+    if job.time_limit_s is not None:
+        task.max_completion_time.nanoseconds = int(job.time_limit_s * 1e9)
     command.uris.extend(map(uri, job.uris))
     if job.image:
         task.container.CopyFrom(docker_container(job.image))
@@ -59,3 +66,30 @@ def add_claims(commit: Commit, template: bytes, job: JobSpec, launches: Iterable
                 variable.value = env.pop(variable.name, variable.value)
             for name, value in env.items():
                 variables.add(name=name, type=Environment.Variable.VALUE, value=value)
+
+
+def use_reservations(
+    transaction: Transaction, agent_ids: Iterable[str], others: Iterable[Mapping[str, Resources]]
+) -> dict[str, Resources]:
+    """Make the claims take their role's reservations first, and return what they take by agent.
+
+    `others` has the results for the open commits, which the cell state may not show yet.
+    """
+    agents = transaction.view.agents
+    taken = {each: EMPTY for each in agent_ids if agents[each].free.has_reserved}
+    if not taken:
+        return taken
+    free = {each: transaction.free(agents[each]) for each in taken}
+    for other in others:
+        for agent_id in other.keys() & free.keys():
+            free[agent_id] = without(free[agent_id], other[agent_id])
+    for task in (claim.task for claim in transaction.message.claims):
+        if (agent_id := task.agent_id.value) not in free:
+            continue
+        # If nothing is left, the master rejects the unchanged claim as a conflict.
+        if exact := take_any(free[agent_id], Resources.from_proto("resources", task.resources)):
+            del task.resources[:]
+            task.resources.extend(exact.to_proto())
+            free[agent_id] -= exact
+            taken[agent_id] += exact
+    return taken

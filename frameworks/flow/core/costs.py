@@ -27,9 +27,14 @@ def waited_s(tasks: TaskTable, rows: Ints, now_s: float) -> Floats:
     return total
 
 
+def age_costs(policy: Policy, tasks: TaskTable, rows: Ints, now_s: float) -> Ints:
+    """Return the part of `wait_costs` that grows with the time waited."""
+    return _bounded(policy.waiting_costs(np.minimum(waited_s(tasks, rows, now_s), MAX_AGE_S)))
+
+
 def wait_costs(policy: Policy, tasks: TaskTable, rows: Ints, now_s: float) -> Ints:
     """Return the cost of leaving tasks unscheduled."""
-    aged = _bounded(policy.waiting_costs(np.minimum(waited_s(tasks, rows, now_s), MAX_AGE_S)))
+    aged = age_costs(policy, tasks, rows, now_s)
     return tasks.worst_cost[rows] + aged + tasks.priority[rows] * PRIORITY_COST + BASE_WAIT_COST
 
 

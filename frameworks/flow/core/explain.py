@@ -13,9 +13,10 @@ from frameworks.flow.core.machines import BANDWIDTH
 from frameworks.flow.core.network import CLUSTER, MAX_COST
 from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.policies.base import MAX_SLOT_COST, PRIORITY_COST, Load
+from frameworks.flow.core.preferences import reachable
 from frameworks.flow.core.records import Task
 from frameworks.flow.core.slots import fitting
-from frameworks.flow.core.tasks import STALE, STOPPING
+from frameworks.flow.core.tasks import STALE, STOPPING, WAITING
 from frameworks.flow.core.views import describe_needs, task_view
 
 MAX_OPTIONS: Final = 20
@@ -53,11 +54,24 @@ class _Case:
         self._shape = table.shapes[table.shape[task.row]]
         self._needs = table.needs()[table.shape[task.row]]
         self._room = planner.room(now_s)
+        self._hold = hold = planner.holds.current
+        self._kept_out = False
+        if (
+            hold is not None
+            and table.state[task.row] == WAITING
+            and reachable(machines, table, task.row)[hold.node]
+            and not planner.holds.admits(hold, self._rows, now_s)[0]
+        ):
+            self._kept_out = True
+            held = table.needs()[table.shape[hold.row]]
+            self._room[hold.node] = (self._room[hold.node] - held).clip(0)
         first = table.first_arc[task.row]
         arcs = slice(first, first + table.arc_count[task.row])
         self._arcs = list(zip(table.heads[arcs].tolist(), table.costs[arcs].tolist(), strict=True))
         self._free = fitting(self._room, self._needs) * machines.usable
+        self._discount = int(table.share_discount[task.row])
         self.wait_cost = int(costs.wait_costs(planner.policy, table, self._rows, now_s)[0])
+        self.wait_cost -= self._discount
         slot_costs = planner.policy.slot_costs(Load.of(machines, self._room, self._shape))
         free_cost = 0 if slot_costs is None else slot_costs[0]
         self._slot_cost = np.where(self._free > 0, free_cost, self._preemption_costs())
@@ -89,8 +103,10 @@ class _Case:
         waited = costs.waited_s(table, self._rows, now_s)[0]
         breakdown = (
             f"waiting costs {self.wait_cost}: base {base} + priority {priority} + "
-            f"{self.wait_cost - base - priority} for {waited:.0f} s waited"
+            f"{self.wait_cost + self._discount - base - priority} for {waited:.0f} s waited"
         )
+        if self._discount:
+            breakdown += f" - {self._discount} for its job's share"
         if table.target[row]:
             host = self._machines.labels[table.target[row]]
             return [
@@ -99,7 +115,21 @@ class _Case:
             ]
         if (left_s := table.not_before_s[row] - now_s) > 0:
             return [f"it is backing off for another {left_s:.1f} s", breakdown]
-        return [*self._obstacles(), breakdown]
+        return [*self._hold_reasons(), *self._obstacles(), breakdown]
+
+    def _hold_reasons(self) -> list[str]:
+        if (hold := self._hold) is None or not (hold.row == self._task.row or self._kept_out):
+            return []
+        host, left_s = self._machines.labels[hold.node], max(0.0, hold.start_s - self._now_s)
+        known = left_s < np.inf
+        when = f"within {left_s:.0f} s" if known else "once enough tasks there have ended"
+        if hold.row == self._task.row:
+            return [f"freed resources on {host} are held for it, and it starts {when}"]
+        demand = self._table.demands[hold.row]
+        assert demand is not None
+        job = f"job {demand.job.name!r} (priority {demand.job.priority}, {demand.job.needs})"
+        backfill = "; a task whose time_limit ends sooner may use them" if known else ""
+        return [f"freed resources on {host} are held for {job}, which starts {when}{backfill}"]
 
     def why_there(self) -> list[str]:
         table, task, reasons = self._table, self._task, []

@@ -10,7 +10,8 @@ from difflib import get_close_matches
 from typing import Any, Final, NamedTuple, TypeVar
 
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.config.types import megabytes
+from mesos_py.cli.running.job import MIN_TIME_LIMIT_S
+from mesos_py.config.types import duration_s, megabytes
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import NAME, to_milli
@@ -38,6 +39,7 @@ _AMOUNTS: Final = {"cpus": 1, "mem": 128, "disk": 0, "gpus": 0}
 _FIELDS: Final = (
     *("name", "command", "instances", *_AMOUNTS, "resources", "env", "uris", "image", "hosts"),
     *("retries", "priority", "restartable", "inputs", "bandwidth", "labels", "tasks"),
+    "time_limit",
 )
 
 
@@ -80,6 +82,7 @@ class JobSpec:
     bandwidth_mbps: float = 0.0
     labels: Mapping[str, str] = field(default_factory=dict)
     tasks: tuple[TaskSpec, ...] = ()
+    time_limit_s: float | None = None
 
 
 def parse_job(document: object) -> JobSpec:
@@ -114,6 +117,7 @@ def parse_job(document: object) -> JobSpec:
         bandwidth_mbps=parse_bandwidth("bandwidth", job.get("bandwidth", 0)),
         labels=_texts("labels", job.get("labels", {})),
         tasks=tasks,
+        time_limit_s=_time_limit(job["time_limit"]) if "time_limit" in job else None,
     )
     _check_totals(spec)
     return spec
@@ -247,6 +251,16 @@ def _megabytes(where: str, value: object) -> float:
         return megabytes.read(value)
     except ValueError as error:
         raise InvalidValue(where, value, f"{error}; allowed: {megabytes.allowed}") from None
+
+
+def _time_limit(value: object) -> float:
+    try:
+        limit_s = float(duration_s.read(value))
+    except ValueError as error:
+        raise InvalidValue("time_limit", value, f"{error}; allowed: {duration_s.allowed}") from None
+    if limit_s < MIN_TIME_LIMIT_S:
+        raise InvalidValue("time_limit", value, "must be at least 1ms")
+    return limit_s
 
 
 def _integer(where: str, value: object, low: int, high: int) -> int:

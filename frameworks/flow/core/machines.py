@@ -15,6 +15,7 @@ from mesos_py.base.local_hosts import agent_name
 from mesos_py.cell.view import CellAgent, CellView
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.scalars import MILLI
+from mesos_py.resources.usable import for_role, usable
 from mesos_py.v1.types_pb2 import AgentInfo, Value
 
 # The measured link, in kbit/s. The name is not valid for a resource, so it cannot collide.
@@ -23,16 +24,17 @@ BANDWIDTH_COLUMN: Final = 0
 # The capacity of a link whose speed is unknown.
 UNLIMITED: Final = 10**15
 _MIN_REMOVED: Final = 1000
-_description: Final = attrgetter("total", "roles", "inactive", "network")
+_description: Final = attrgetter("total", "roles", "inactive", "network", "unavailability")
 
 
 class Machines:
     """The machines and racks. Arrays are indexed by node, and amounts are in thousandths.
 
     Attributes:
-        names: The resource in each column of `total` and `free`. Reserved resources are left out.
+        names: The resource in each column of `total` and `free`, with the role's reservations.
         parent: As in `Network`.
         usable: Whether the node is a machine that accepts tasks.
+        due: Whether the machine has a maintenance window.
         agents: The latest state of each machine, even if its agent has been removed.
         labels: The name of each node for messages. A machine's is its host name.
         node_of: The node of each agent ID.
@@ -50,6 +52,7 @@ class Machines:
     def _clear(self) -> None:
         self.parent = ints([SINK, SINK])
         self.usable: Bools = np.zeros(2, bool)
+        self.due: Bools = np.zeros(2, bool)
         self.total: Ints = np.zeros((2, len(self.names)), np.int64)
         self.free: Ints = self.total.copy()
         self.agents: dict[int, CellAgent] = {}
@@ -117,7 +120,7 @@ class Machines:
             self.node_of[agent.id] = self._host_node[host] = len(parents)
             parents.append(self._rack_nodes[rack])
         self.parent, self._same_host = ints(parents), ints(same_host)
-        self.usable = grown(self.usable, len(parents))
+        self.usable, self.due = grown(self.usable, len(parents)), grown(self.due, len(parents))
         self.total, self.free = grown(self.total, len(parents)), grown(self.free, len(parents))
         self.layout += 1
 
@@ -138,6 +141,7 @@ class Machines:
         self.agents.update(zip(nodes, agents, strict=True))
         rows = ints(nodes)
         self.usable[rows] = [not agent.inactive and self._role in agent.roles for agent in agents]
+        self.due[rows] = [agent.unavailability is not None for agent in agents]
         self.total[rows, 1:] = self._amounts([agent.total for agent in agents])
         self.free[rows, 1:] = self._amounts([agent.free for agent in agents])
         links = [(0.0, 0.0, 0.0) if agent.network is None else agent.network for agent in agents]
@@ -150,7 +154,8 @@ class Machines:
         keys = list(map(id, rows))
         distinct = dict(zip(keys, rows, strict=True))
         position = {key: number for number, key in enumerate(distinct)}
-        table = [[_amount(each, name) for name in self.names[1:]] for each in distinct.values()]
+        own = (usable(for_role(each, self._role, refines=True)) for each in distinct.values())
+        table = [[_amount(each, name) for name in self.names[1:]] for each in own]
         return ints(table)[[position[key] for key in keys]]
 
 

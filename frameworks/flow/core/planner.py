@@ -1,4 +1,4 @@
-"""Run scheduling rounds, and hold resources for tasks until their predecessors have exited."""
+"""Run scheduling rounds, and keep resources for tasks until their predecessors have exited."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ import numpy as np
 
 from frameworks.flow.core.arrays import Bools, Floats, Ints, grown, ints, sum_by, sums_before
 from frameworks.flow.core.costs import fix_launch_costs, restart_costs
+from frameworks.flow.core.holds import Holds
 from frameworks.flow.core.machines import BANDWIDTH_COLUMN, Machines
 from frameworks.flow.core.network import Solve
 from frameworks.flow.core.policies.base import Policy
 from frameworks.flow.core.preferences import compute_arcs
 from frameworks.flow.core.rounds import Decisions, Round
+from frameworks.flow.core.shares import update_shares
 from frameworks.flow.core.tasks import (
     COMMITTING,
     RUNNING,
@@ -31,6 +33,7 @@ HOLD_S: Final = 3.0
 REFRESH_S: Final = 30.0
 # How long to avoid an agent on which the master has refused a task that seemed to fit.
 AVOID_S: Final = 5.0
+_NOTHING: Final = Decisions(ints(), ints(), ints(), ints())
 
 
 class Planner:
@@ -40,7 +43,10 @@ class Planner:
         self.policy = policy
         self.machines = Machines(role, rack_attribute)
         self.tasks = TaskTable(self.machines)
+        self.holds = Holds(policy, self.machines, self.tasks)
         self._avoided_until_s: Floats = np.zeros(0)
+        # The shortest time limit that the master has refused on each avoided node.
+        self._refused_s: dict[int, float] = {}
         self._traffic = Traffic()
         # Whether the latest round had slots to spare, so that the next probably has too.
         self._roomy = False
@@ -57,6 +63,8 @@ class Planner:
         if renumbered := machines.numbering != self._numbering:
             self._numbering, self._avoided_until_s = machines.numbering, np.zeros(0)
             self._traffic, tasks.target[:] = Traffic(), 0
+            self._refused_s.clear()
+            self.holds.clear()
         if machines.layout != self._waiting_layout:
             self._waiting_layout = machines.layout
             self._avoided_until_s = grown(self._avoided_until_s, len(machines.parent))
@@ -79,17 +87,54 @@ class Planner:
         tasks = self.tasks
         self._expire_holds(now_s)
         chosen = self.decide(now_s, solve, pinned=pinned)
+        if len(tasks.shapes) > 1:
+            chosen = self._protect_hold(chosen, now_s, solve, pinned=pinned)
+        if self._refused_s:
+            chosen = self._backfill_avoided(chosen, now_s, solve)
         tasks.target[chosen.rows], tasks.held_until_s[chosen.rows] = chosen.machine, now_s + HOLD_S
         return chosen
 
     def decide(
-        self, now_s: float, solve: Solve, *, pinned: bool = False, reduce: bool = True
+        self,
+        now_s: float,
+        solve: Solve,
+        *,
+        pinned: bool = False,
+        reduce: bool = True,
+        closed: int = 0,
     ) -> Decisions:
-        """Run a round without acting on it. `reduce` leaves out tasks that provably stay."""
-        tasks = self.tasks
-        ready = (tasks.state == WAITING) & (tasks.target == 0) & (tasks.not_before_s <= now_s)
-        movable = self.movable() & (not pinned)
+        """Run a round without acting on it.
+
+        `reduce` leaves out tasks that provably stay. Nothing changes on the node `closed`.
+        """
+        tasks, machines = self.tasks, self.machines
+        ready, movable = self._ready(now_s), self.movable() & (not pinned)
         room, waiting = self.room(now_s), np.flatnonzero(ready)
+        if closed:
+            room[closed], movable[tasks.machine == closed] = 0, False
+        update_shares(self.policy, machines, tasks, room, waiting, now_s)
+        if not machines.due.any():
+            return self._round(room, ready, movable, now_s, solve, reduce=reduce)
+        # Machines that are due for maintenance get only the tasks that fit nowhere else.
+        last_resort, room = room * machines.due[:, None], room * ~machines.due[:, None]
+        overflow = _NOTHING
+        if last_resort[:, BANDWIDTH_COLUMN + 1 :].any():
+            left = _without(waiting, self._place(waiting, room.copy(), now_s, solve))
+            overflow = self._place(left, last_resort, now_s, solve)
+            ready[overflow.rows] = False
+        return self._round(room, ready, movable, now_s, solve, reduce=reduce).plus(overflow)
+
+    def _ready(self, now_s: float) -> Bools:
+        tasks = self.tasks
+        ready: Bools = (
+            (tasks.state == WAITING) & (tasks.target == 0) & (tasks.not_before_s <= now_s)
+        )
+        return ready
+
+    def _round(
+        self, room: Ints, ready: Bools, movable: Bools, now_s: float, solve: Solve, *, reduce: bool
+    ) -> Decisions:
+        tasks, waiting = self.tasks, np.flatnonzero(ready)
         if reduce and self._roomy and movable.any():
             loose = self._loose(ready, movable, now_s)
             attempt = Round(self.policy, self.machines, tasks, room.copy(), waiting, loose, now_s)
@@ -102,6 +147,68 @@ class Planner:
         chosen = full.decide(solve)
         self._roomy = full.roomy
         return chosen
+
+    def _place(self, rows: Ints, room: Ints, now_s: float, solve: Solve) -> Decisions:
+        """Place waiting tasks in `room`, which is used up, without moving running ones."""
+        if not len(rows):
+            return _NOTHING
+        extra = Round(self.policy, self.machines, self.tasks, room, rows, ints(), now_s)
+        # Without a key, the solver keeps the prices of the main round.
+        return extra.decide(lambda network, _: solve(network, None))
+
+    def _after(self, room: Ints, chosen: Decisions) -> Ints:
+        """Return what is left of `room`. Resources of tasks that have yet to exit do not count."""
+        sizes = self.tasks.needs()[self.tasks.shape[chosen.rows]]
+        return ints((room - sum_by(chosen.machine, sizes, len(room))).clip(0))
+
+    def _protect_hold(
+        self, chosen: Decisions, now_s: float, solve: Solve, *, pinned: bool
+    ) -> Decisions:
+        """Choose the hold, and redo the placements that would take its resources."""
+        tasks, holds, waiting = self.tasks, self.holds, np.flatnonzero(self._ready(now_s))
+        if not len(left := _without(waiting, chosen)):
+            holds.clear()
+            return chosen
+        room = self.room(now_s)
+        if (hold := holds.choose(left, chosen, room, now_s)) is None:
+            return chosen
+        node, needs = hold.node, tasks.needs()[tasks.shape[hold.row]]
+        running, arrives = tasks.state[chosen.rows] != WAITING, chosen.machine == node
+        intrudes = arrives & (running | ~holds.admits(hold, chosen.rows, now_s))
+        kept = chosen.only(~intrudes)
+        held = np.minimum(self._after(room, kept)[node], needs)
+        wanted = bool((self._after(room, chosen)[node] < held).any())
+        if not holds.keeps(hold, left, room, now_s, wanted=wanted) or not wanted:
+            return chosen
+        if (running & (arrives | (tasks.machine[chosen.rows] == node))).any():
+            # Preemptions and migrations depend on each other, so they cannot be undone singly.
+            if (arrives & (tasks.priority[chosen.rows] > tasks.priority[hold.row])).any():
+                return chosen
+            kept = self.decide(now_s, solve, pinned=pinned, closed=node)
+        left, room = _without(waiting, kept), self._after(room, kept)
+        there = np.zeros_like(room)
+        there[node] = room[node]
+        kept = kept.plus(self._place(left[holds.admits(hold, left, now_s)], there, now_s, solve))
+        # The tasks that were turned away may fit elsewhere, or beside the held resources.
+        room[node] = there[node] if hold.row in kept.rows else (there[node] - needs).clip(0)
+        for among in (~self.machines.due, self.machines.due):
+            if among.any():
+                left = _without(left, kept)
+                kept = kept.plus(self._place(left, room * among[:, None], now_s, solve))
+        return kept
+
+    def _backfill_avoided(self, chosen: Decisions, now_s: float, solve: Solve) -> Decisions:
+        """Try shorter tasks where the master may be holding resources for another framework."""
+        until_s = self._avoided_until_s
+        self._refused_s = {n: s for n, s in self._refused_s.items() if until_s[n] > now_s}
+        short = self.tasks.limit_s < min(self._refused_s.values(), default=0.0)
+        rows = _without(np.flatnonzero(self._ready(now_s) & short), chosen)
+        if not len(rows):
+            return chosen
+        room = self.room(now_s, avoided=True) * (until_s > now_s)[:, None]
+        if (hold := self.holds.current) is not None:
+            room[hold.node] = 0
+        return chosen.plus(self._place(rows, self._after(room, chosen), now_s, solve))
 
     def movable(self) -> Bools:
         """Return for each task whether it may be preempted or migrated."""
@@ -160,19 +267,25 @@ class Planner:
         if self._running_layout != self._waiting_layout:
             tasks.arc_count[row] = STALE
 
-    def avoid(self, agent_id: str, now_s: float) -> None:
-        """Leave an agent's free resources unused for a while."""
-        if agent_id in self.machines.node_of:
-            self._avoided_until_s[self.machines.node_of[agent_id]] = now_s + AVOID_S
+    def avoid(self, agent_id: str, now_s: float, limit_s: float = np.inf) -> None:
+        """Leave an agent's free resources for a while to tasks with a limit below `limit_s`."""
+        if (node := self.machines.node_of.get(agent_id)) is not None:
+            self._avoided_until_s[node] = now_s + AVOID_S
+            self._refused_s[node] = min(limit_s, self._refused_s.get(node, np.inf))
 
-    def room(self, now_s: float) -> Ints:
-        """Return the resources of each node that are neither in use nor held."""
-        tasks, machines = self.tasks, self.machines
+    def link_room(self, now_s: float) -> Ints:
+        """Return the bandwidth that is left on each node."""
+        return ints(self.machines.total[:, BANDWIDTH_COLUMN] - self._link_use(now_s))
+
+    def room(self, now_s: float, *, avoided: bool = False) -> Ints:
+        """Return the resources of each node that are neither in use, assigned nor avoided."""
+        tasks = self.tasks
         room = self._unclaimed()
-        room[:, BANDWIDTH_COLUMN] = machines.total[:, BANDWIDTH_COLUMN] - self._link_use(now_s)
+        room[:, BANDWIDTH_COLUMN] = self.link_room(now_s)
         held = np.flatnonzero(tasks.target != 0)
         room -= sum_by(tasks.target[held], tasks.needs()[tasks.shape[held]], len(room))
-        room[np.flatnonzero(self._avoided_until_s > now_s)] = 0
+        if not avoided:
+            room[np.flatnonzero(self._avoided_until_s > now_s)] = 0
         return ints(room.clip(0))
 
     def _unclaimed(self) -> Ints:
@@ -202,3 +315,7 @@ class Planner:
         tasks.held_until_s[held[renewed]] = now_s + HOLD_S
         expired = (tasks.held_until_s[held] <= now_s) | ~self.machines.usable[tasks.target[held]]
         tasks.target[held[expired]] = 0
+
+
+def _without(rows: Ints, chosen: Decisions) -> Ints:
+    return rows[~np.isin(rows, chosen.rows)]

@@ -6,7 +6,7 @@ import contextlib
 
 import numpy as np
 
-from frameworks.flow.core.arrays import Ints, ints, sort_order
+from frameworks.flow.core.arrays import Bools, Ints, ints, sort_order
 from frameworks.flow.core.costs import fix_launch_costs
 from frameworks.flow.core.machines import Machines
 from frameworks.flow.core.network import CLUSTER, MAX_COST
@@ -35,6 +35,14 @@ def compute_arcs(
             tasks.least_cost[own] = MAX_COST
             failures.append((own, f"the policy failed: {type(error).__name__}: {error}"))
     return failures
+
+
+def reachable(machines: Machines, tasks: TaskTable, row: int) -> Bools:
+    """Return the usable machines to which a task's arcs lead."""
+    first, heads = tasks.first_arc[row], np.zeros(len(machines.parent), bool)
+    heads[tasks.heads[first : first + max(0, tasks.arc_count[row])]] = True
+    nodes: Bools = machines.usable & (heads | heads[machines.parent] | heads[CLUSTER])
+    return nodes
 
 
 def _compute(policy: Policy, machines: Machines, tasks: TaskTable, rows: Ints) -> None:

@@ -15,17 +15,18 @@ import numpy as np
 
 from frameworks.common.task_outcomes import describe_status, is_fault
 from frameworks.flow.core.arrays import Ints
-from frameworks.flow.core.claims import Launch, add_claims, template_of
+from frameworks.flow.core.claims import Launch, add_claims, template_of, use_reservations
 from frameworks.flow.core.jobs import JobSpec
 from frameworks.flow.core.network import Solve
 from frameworks.flow.core.planner import Planner
-from frameworks.flow.core.records import SAVED_FIELDS, Job, SavedTask, Task
+from frameworks.flow.core.records import KILLED, SAVED_FIELDS, Job, SavedTask, Task
 from frameworks.flow.core.rounds import Decisions
 from frameworks.flow.core.tasks import COMMITTING, RUNNING, STARTING, STOPPING, WAITING
 from mesos_py.cell.transaction import CONFLICTS, Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.cli.exit_codes import Exit
-from mesos_py.cli.running.job import code_of, is_retryable, never_arrived
+from mesos_py.cli.running.job import code_of, is_overdue, is_retryable, never_arrived
+from mesos_py.config.types import duration_text
 from mesos_py.model.task_states import (
     TASK_FINISHED,
     TASK_KILLING,
@@ -33,6 +34,7 @@ from mesos_py.model.task_states import (
     TERMINAL,
     is_preempted,
 )
+from mesos_py.resources import Resources
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.types_pb2 import TaskStatus
 
@@ -71,6 +73,8 @@ class Queue:
         self._prefix = prefix
         self._commits = 0
         self._open: dict[str, list[str]] = {}
+        # By open commit: what it claims on agents that have reservations.
+        self._reserved: dict[str, dict[str, Resources]] = {}
         self._changed: dict[Task, None] = {}
         self._finished: list[Job] = []
         self._kills: list[tuple[str, str]] = []
@@ -142,6 +146,7 @@ class Queue:
                 self._on_rejected(task, rejection, now_s)
         launched, state = self.launched, self._table.state
         task_ids = self._open.pop(result.transaction_id)
+        del self._reserved[result.transaction_id]
         rows = np.array([launched[each].row for each in task_ids if each in launched], np.int64)
         state[rows[state[rows] == COMMITTING]] = STARTING
 
@@ -211,6 +216,9 @@ class Queue:
             task_ids.append(task_id)
         for job, own in launches.items():
             add_claims(transaction.message, job.template, job.spec, own)
+        agent_ids = {table.agent_ids[row] for row in columns[0]}
+        taken = use_reservations(transaction, agent_ids, self._reserved.values())
+        self._reserved[transaction_id] = taken
         return transaction
 
     def _stop(self, task: Task) -> None:
@@ -232,7 +240,7 @@ class Queue:
             self._requeue(task, now_s, task.note)
         else:
             if rejection.reason in (Rejection.NOT_ALLOWED, Rejection.GUARANTEE):
-                self.planner.avoid(rejection.agent_id, now_s)
+                self.planner.avoid(rejection.agent_id, now_s, self._table.limit_s[task.row])
             note = f"refused by the master on {task.hostname}: {rejection.message}"
             self._requeue(task, now_s, note, REJECTED_S)
 
@@ -242,7 +250,11 @@ class Queue:
             return
         spec, ran = task.job.spec, task.ran or status.HasField("exit_status")
         note = f"{describe_status(status)} (on {task.hostname})"
+        if is_overdue(status) and spec.time_limit_s is not None:
+            limit = duration_text(spec.time_limit_s)
+            note = f"reached its time_limit of {limit} (on {task.hostname})"
         if task.job.killed:
+            note = note if note.startswith(KILLED) else f"{KILLED}; {note}"
             self._finish(task, code_of(status, ran=ran), note)
         elif task.evicted:
             self._requeue(task, now_s, task.note)
@@ -300,4 +312,5 @@ def _env_bytes(env: Iterable[tuple[str, str]]) -> int:
 
 def _may_restart(spec: JobSpec, status: TaskStatus) -> bool:
     """Return whether a launch that ended through no fault of its own is repeated for free."""
-    return is_preempted(status) or (spec.restartable and not is_fault(status))
+    blameless = not is_fault(status) and not is_overdue(status)
+    return is_preempted(status) or (spec.restartable and blameless)

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from frameworks.flow.core.jobs import JobSpec
+
+# The start of the note of a task that ended because its job was killed.
+KILLED: Final = "killed"
 
 
 @dataclass(eq=False, slots=True)

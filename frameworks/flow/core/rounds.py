@@ -40,6 +40,14 @@ class Decisions(NamedTuple):
     slot_cost: Ints
     wait_cost: Ints
 
+    def only(self, mask: Bools) -> Decisions:
+        """Return some of the decisions."""
+        return Decisions(*(column[mask] for column in self))
+
+    def plus(self, other: Decisions) -> Decisions:
+        """Return the decisions of both."""
+        return Decisions(*map(np.concatenate, zip(self, other, strict=True)))
+
 
 class _Members(NamedTuple):
     """The tasks behind the rows of a network: runs of waiting tasks, then the running ones."""
@@ -85,8 +93,11 @@ class Round:
         }
         self._rows = np.concatenate([waiting, movable])
         wait_cost = costs.wait_costs(policy, tasks, waiting, now_s)
+        wait_cost += tasks.share_offset - tasks.share_discount.take(waiting)
         staying = tasks.arc_cost.take(movable) - costs.restart_costs(policy, tasks, movable, now_s)
-        self._wait_cost = np.concatenate([wait_cost, tasks.wait_cost.take(movable)])
+        self._wait_cost = np.concatenate(
+            [wait_cost, tasks.wait_cost.take(movable) + tasks.share_offset]
+        )
         self._home_cost = np.concatenate([wait_cost, staying])
         self._home = tasks.machine.take(self._rows)
         self._waiting = len(waiting)

@@ -25,6 +25,9 @@ class TaskTable:
     Attributes:
         shape: The position of the task's resource needs in `shapes`.
         serial: The order of submission.
+        job: A number that only the tasks of one job share.
+        pinned: Whether its job names `hosts`.
+        limit_s: Its time limit, or infinity.
         machine: The node on which the task has been launched, or 0.
         target: The node on which resources are held for its next launch, or 0.
         held_until_s: When that hold expires.
@@ -38,6 +41,8 @@ class TaskTable:
         inertia: A lower bound on what it loses by leaving `machine`.
         arc_cost: The cost of the arc to `machine`.
         wait_cost: The cost of leaving it unscheduled, as of its launch.
+        share_discount: How much its job's share lowered the cost of waiting in the latest round.
+        share_offset: What that round added to all costs of waiting, to keep them above any slot's.
         agent_ids: The agent on which the task has been launched, or "".
     """
 
@@ -45,7 +50,10 @@ class TaskTable:
         self._machines = machines
         self.state: Ints = np.zeros(0, np.int8)
         self.restartable: Bools = np.zeros(0, bool)
+        self.pinned: Bools = np.zeros(0, bool)
         self.serial = ints()
+        self.job, self.share_discount = compact(), compact()
+        self.limit_s: Floats = np.zeros(0)
         self.shape, self.priority = compact(), compact()
         self.machine, self.target = compact(), compact()
         self.first_arc, self.arc_count = compact(), compact()
@@ -65,7 +73,7 @@ class TaskTable:
         self._shape_numbers: dict[frozenset[tuple[str, int]], int] = {}
         self._needs: Ints = np.zeros((0, 0), np.int64)
         self._unused: list[int] = []
-        self._added = 0
+        self._added = self._jobs = self.share_offset = 0
 
     def __len__(self) -> int:
         return len(self.state) - len(self._unused)
@@ -77,6 +85,8 @@ class TaskTable:
             self._grow(len(self.state) + max(count, len(self.state) // 4))
         numbers = [self._unused.pop() for _ in indexes]
         rows = ints(numbers)
+        self.job[rows], self.share_discount[rows] = self._next_job(), 0
+        self.pinned[rows], self.limit_s[rows] = bool(job.hosts), job.time_limit_s or np.inf
         self.state[rows], self.arc_count[rows], self.since_s[rows] = WAITING, STALE, now_s
         self.machine[rows] = self.target[rows] = self.waited_s[rows] = self.not_before_s[rows] = 0
         self.shape[rows], self.priority[rows] = self._shape_of(job), job.priority
@@ -128,6 +138,15 @@ class TaskTable:
         cost = self.worst_cost[rows]
         np.minimum.at(cost, owner[leads], self.costs[arcs[leads]])
         return cost
+
+    def _next_job(self) -> int:
+        # Job numbers index arrays, so they must stay small.
+        if self._jobs > 1000 + 2 * len(self.state):
+            live = np.flatnonzero(self.state != UNUSED)
+            used, self.job[live] = np.unique(self.job[live], return_inverse=True)
+            self._jobs = len(used)
+        self._jobs += 1
+        return self._jobs - 1
 
     def _shape_of(self, job: JobSpec) -> int:
         shape = dict(job.needs.scalars)

@@ -8,7 +8,7 @@ from typing import Any
 
 from frameworks.flow.core.jobs import JobSpec
 from frameworks.flow.core.machines import BANDWIDTH, BANDWIDTH_COLUMN, Machines
-from frameworks.flow.core.records import Job, Task
+from frameworks.flow.core.records import KILLED, Job, Task
 from frameworks.flow.core.tasks import COMMITTING, RUNNING, STARTING, STOPPING, WAITING, TaskTable
 from mesos_py.resources import Resources
 
@@ -26,7 +26,8 @@ def task_state(table: TaskTable, task: Task) -> str:
     """Return the state of a task as users see it."""
     if task.code is None:
         return _STATES[table.state.item(task.row)]
-    return "finished" if not task.code else "killed" if task.job.killed else "failed"
+    killed = task.job.killed and task.note.startswith(KILLED)
+    return "finished" if not task.code else "killed" if killed else "failed"
 
 
 def task_view(table: TaskTable, task: Task) -> dict[str, Any]:
@@ -60,7 +61,8 @@ def job_view(table: TaskTable, job: Job) -> dict[str, Any]:
         "waiting": counts["waiting"],
         "running": running,
         "finished": counts["finished"],
-        "failed": counts["failed"] + counts["killed"],
+        "failed": counts["failed"],
+        "killed": counts["killed"],
         "exit_code": job.exit_code,
     }
 

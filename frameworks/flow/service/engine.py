@@ -14,19 +14,18 @@ import numpy as np
 
 from frameworks.flow.core import views
 from frameworks.flow.core.claims import template_of
+from frameworks.flow.core.demand import needs_of
 from frameworks.flow.core.explain import explain
 from frameworks.flow.core.jobs import JobSpec, parse_job
 from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.queue import Queue
 from frameworks.flow.core.records import Job, Task
-from frameworks.flow.core.tasks import UNUSED
 from frameworks.flow.service.store import Store
 from frameworks.flow.solvers.race import Solver, SolverFailed
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import InvalidValue, NotFound, Unavailable
-from mesos_py.resources import Resources
-from mesos_py.scheduler.needs import MAX_NEEDS
+from mesos_py.scheduler.needs import Need
 from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
 
@@ -140,13 +139,9 @@ class Engine:
         """Return the task and agent IDs to reconcile."""
         return [(task_id, self.queue.agent_of(task_id)) for task_id in self.queue.unconfirmed]
 
-    def needs(self) -> list[tuple[str, Resources, int]]:
-        """Return the demand of all unfinished tasks, for `request_resources`."""
-        table = self._planner.tasks
-        rows = np.flatnonzero(table.state != UNUSED)
-        _, first, counts = np.unique(table.shape[rows], return_index=True, return_counts=True)
-        pairs = zip(rows[first].tolist()[:MAX_NEEDS], counts.tolist(), strict=False)
-        return [("tasks", each.job.needs, n) for row, n in pairs if (each := table.demands[row])]
+    def needs(self) -> list[Need]:
+        """Return the demand of the running and waiting tasks, for `request_resources`."""
+        return needs_of(self._planner, self._now())
 
     def _now(self) -> float:
         return time.monotonic() + self._clock_offset_s

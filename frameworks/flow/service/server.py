@@ -137,6 +137,7 @@ class _Server:
         )
         info.id.value = framework_id
         info.capabilities.add(type=FrameworkInfo.Capability.GPU_RESOURCES)
+        info.capabilities.add(type=FrameworkInfo.Capability.RESERVATION_REFINEMENT)
         client = self._client = SchedulerClient(
             info,
             settings.master,

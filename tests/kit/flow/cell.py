@@ -29,7 +29,7 @@ class Cell(SimulatedCell):
         self.networks.append(network)
         return self._solve(network, key)
 
-    def submit(self, name, **fields):
+    def submit(self, name, /, **fields):
         return self.queue.submit(name, parse_job({"command": "true", **fields}), self.now_s)
 
     def round(self):

@@ -15,6 +15,7 @@ from frameworks.flow.core.policies.spread import Spread
 from frameworks.flow.core.slots import rising_slots
 from frameworks.flow.solvers import from_scratch, incremental
 from mesos_py import TASK_FAILED, TASK_FINISHED
+from mesos_py.resources.overlap import without
 from tests.kit.flow.cell import Cell
 from tests.kit.flow.networks import RandomCell, lower_bound
 
@@ -67,8 +68,9 @@ def change(cell, rng, shapes):
 
 
 def assert_stable(cell):
-    """No waiting task fits anywhere, even after preempting tasks of lower priority."""
-    queue = cell.queue
+    """No waiting task fits anywhere, even after preempting, except in held resources."""
+    queue, planner = cell.queue, cell.queue.planner
+    hold = planner.holds.current
     for job in queue.jobs.values():
         if not cell.state(job)["waiting"]:
             continue
@@ -79,6 +81,11 @@ def assert_stable(cell):
                 lower = other.restartable and other.priority < job.spec.priority
                 if where == host and lower and queue.planner.policy.preempts:
                     room += resources
+            if hold is not None and planner.machines.labels[hold.node] == host:
+                holder = planner.tasks.demands[hold.row].job
+                assert holder is not job.spec or not room.contains(holder.needs)
+                if holder.priority >= job.spec.priority:
+                    room = without(agent.free, holder.needs)
             if host in (job.spec.hosts or HOSTS):
                 assert not room.contains(job.spec.needs), (job.id, host)
 

@@ -79,8 +79,9 @@ def test_a_restart_keeps_every_task_as_it_was(service):
     )
     assert service.engine.explain(f"{job}.1")["reasons"][0] == reason
     assert service.engine.explain(job)["task"] == f"{job}.3"
-    assert [(str(each), count) for _, each, count in service.engine.needs()] == [
-        ("cpus:1;mem:128", 3)
+    assert [(each.name, each.count) for each in service.engine.needs()] == [
+        ("running", 2),
+        ("my job!", 1),
     ]
 
 

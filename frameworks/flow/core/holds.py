@@ -1,0 +1,206 @@
+"""Hold one machine's freed resources for the most entitled task that a round has left waiting.
+
+Without a hold, smaller tasks take each freed piece, and a large task never fits. Tasks whose time
+limit ends before the large one can start may backfill the hold.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+
+from frameworks.flow.core import costs
+from frameworks.flow.core.arrays import Bools, Floats, Ints, grown, ints, sum_by
+from frameworks.flow.core.machines import Machines
+from frameworks.flow.core.network import MAX_COST
+from frameworks.flow.core.policies.base import Policy
+from frameworks.flow.core.preferences import reachable
+from frameworks.flow.core.rounds import Decisions
+from frameworks.flow.core.tasks import WAITING, TaskTable
+from mesos_py.backfill import Machine, plan_hold
+
+# How long resources idle on a machine while nothing more is freed there. If the same machine is
+# held again, the limit is the time that the task has waited, so that it outlasts long tasks.
+PATIENCE_S: Final = 30.0
+# The number of the most promising machines that are compared task by task.
+_CANDIDATES: Final = 8
+
+
+@dataclass
+class Hold:
+    """The resources of one machine that are kept for one waiting task.
+
+    Attributes:
+        start_s: When the task will fit, or infinity if that depends on a task without a time limit.
+        filled: The largest fraction of the task's needs that has been free.
+        idle_since_s: Since when the hold has kept other tasks out without `filled` growing.
+        new: Whether the task got the hold in this round, in which tasks of its priority still pass.
+    """
+
+    row: int
+    serial: int
+    node: int = 0
+    start_s: float = math.inf
+    filled: float = 0.0
+    idle_since_s: float = math.inf
+    patience_s: float = PATIENCE_S
+    new: bool = True
+
+
+class Holds:
+    """The current hold, and the machines on which holding was futile."""
+
+    def __init__(self, policy: Policy, machines: Machines, tasks: TaskTable) -> None:
+        self._policy, self._machines, self._tasks = policy, machines, tasks
+        self.clear()
+
+    def clear(self) -> None:
+        """Forget everything, because no task waits or the nodes have been numbered again."""
+        self._hold: Hold | None = None
+        # When a hold on each node was given up, or 0, and what other frameworks held there then.
+        self._stalled_s: Floats = np.zeros(0)
+        self._foreign: Ints = np.zeros((0, 0), np.int64)
+
+    @property
+    def current(self) -> Hold | None:
+        """The hold, unless its task has stopped waiting."""
+        hold, tasks = self._hold, self._tasks
+        if hold is None or tasks.serial[hold.row] != hold.serial:
+            return None
+        return hold if tasks.state[hold.row] == WAITING and not tasks.target[hold.row] else None
+
+    def choose(self, left: Ints, chosen: Decisions, room: Ints, now_s: float) -> Hold | None:
+        """Choose the task among those `left` waiting, and its machine. `room` precedes `chosen`."""
+        tasks, previous = self._tasks, self.current
+        if previous is not None and self._is_served(previous, chosen):
+            previous = None
+        self._hold = None
+        left = left[tasks.arc_count[left] > 0]
+        rank = costs.wait_costs(self._policy, tasks, left, now_s) - tasks.worst_cost[left]
+        rank = ints(rank - tasks.share_discount[left])
+        if previous is not None:
+            # As the machine empties, the jobs that ran there would overtake the task.
+            peers = tasks.priority[left] == tasks.priority[previous.row]
+            rank[left == previous.row] = rank[peers].max(initial=0) + 1
+        while len(left):
+            best = np.flatnonzero(rank == rank.max())
+            row = int(left[best[tasks.serial[left[best]].argmin()]])
+            hold = Hold(row, int(tasks.serial[row]))
+            if previous is not None and previous.row == row:
+                hold, hold.new = previous, False
+            if self._locate(hold, chosen, room, now_s):
+                self._hold = hold
+                break
+            # Tasks like this one have no machine either.
+            column = tasks.shape if tasks.max_saving[row] < MAX_COST else tasks.job
+            other = column[left] != column[row]
+            left, rank = left[other], rank[other]
+        return self._hold
+
+    def admits(self, hold: Hold, rows: Ints, now_s: float) -> Bools:
+        """Return which waiting tasks may use the held resources."""
+        ends_s = now_s + self._tasks.limit_s[rows]
+        backfills = (ends_s <= hold.start_s) & (ends_s < math.inf)
+        admitted: Bools = self._outranks(hold, rows) | backfills
+        return admitted
+
+    def keeps(self, hold: Hold, left: Ints, room: Ints, now_s: float, *, wanted: bool) -> bool:
+        """Record whether other tasks `wanted` the held resources, and give up a futile hold."""
+        tasks, total = self._tasks, self._machines.total[hold.node]
+        own = self._used(tasks.machine == hold.node)[hold.node]
+        foreign = (total - room[hold.node] - own).clip(0)
+        # The master may refuse to revoke for this task, but not for those that it keeps out.
+        if (total - foreign < tasks.needs()[tasks.shape[hold.row]]).any():
+            wanted = wanted or not self.admits(hold, left, now_s).all()
+        hold.idle_since_s = min(hold.idle_since_s, now_s) if wanted else math.inf
+        if hold.start_s < math.inf or now_s < hold.idle_since_s + hold.patience_s:
+            return True
+        self._stalled_s[hold.node], self._foreign[hold.node], self._hold = now_s, foreign, None
+        return False
+
+    def _outranks(self, hold: Hold, rows: Ints) -> Bools:
+        # Among tasks of one shape, the round has already chosen the most entitled.
+        tasks = self._tasks
+        least = tasks.priority[hold.row] + (not hold.new)
+        found: Bools = (tasks.priority[rows] >= least) | (
+            tasks.shape[rows] == tasks.shape[hold.row]
+        )
+        return found
+
+    def _is_served(self, hold: Hold, chosen: Decisions) -> bool:
+        tasks = self._tasks
+        same = (tasks.shape[chosen.rows] == tasks.shape[hold.row]) & (chosen.machine == hold.node)
+        sibling = (tasks.job[chosen.rows] == tasks.job[hold.row]) & (chosen.machine != 0)
+        return bool((same | sibling).any())
+
+    def _locate(self, hold: Hold, chosen: Decisions, room: Ints, now_s: float) -> bool:
+        """Move the hold to the machine where its task fits soonest. Return False if none will."""
+        machines, tasks = self._machines, self._tasks
+        needs = tasks.needs()[tasks.shape[hold.row]]
+        columns = np.flatnonzero(needs)
+        capacity = self._capacity(room)
+        eligible = reachable(machines, tasks, hold.row) & (capacity >= needs).all(axis=1)
+        if not eligible.any():
+            return False
+        kept = self._outranks(hold, chosen.rows)
+        sizes = tasks.needs()[tasks.shape[chosen.rows[kept]]]
+        free = (room - sum_by(chosen.machine[kept], sizes, len(room))).clip(0)
+        filled = (free[:, columns] / needs[columns]).min(axis=1)
+        if (eligible & ~machines.due).any():
+            eligible &= ~machines.due
+        limited = np.flatnonzero((tasks.limit_s < math.inf) & (tasks.state > WAITING))
+        ends_s = tasks.since_s[limited] + tasks.limit_s[limited]
+        released = tasks.needs()[tasks.shape[limited]]
+        last_s = np.zeros(len(room))
+        np.maximum.at(last_s, tasks.machine[limited], ends_s)
+        known = (free + sum_by(tasks.machine[limited], released, len(room)) >= needs).all(axis=1)
+        nodes = [hold.node] * bool(eligible[hold.node])
+        nodes += _smallest(-filled, eligible) + _smallest(last_s, eligible & known)
+
+        def named(amounts: Ints) -> dict[str, int]:
+            return {machines.names[column]: int(amounts[column]) for column in columns}
+
+        def machine(node: int) -> Machine:
+            own = np.flatnonzero(tasks.machine[limited] == node).tolist()
+            releases = [(float(ends_s[each]), named(released[each])) for each in own]
+            return Machine(str(node), named(free[node]), [*releases, (math.inf, named(needs))])
+
+        plan = plan_hold(map(machine, dict.fromkeys(nodes)), named(needs), 1)
+        assert plan is not None
+        node, hold.start_s = int(next(iter(plan.counts))), plan.start_s
+        if node != hold.node:
+            waited_s = float(costs.waited_s(tasks, ints([hold.row]), now_s)[0])
+            hold.patience_s = max(PATIENCE_S, waited_s if self._stalled_s[node] else 0)
+        if node != hold.node or filled[node] > hold.filled:
+            hold.node, hold.filled, hold.idle_since_s = node, float(filled[node]), math.inf
+        return True
+
+    def _capacity(self, room: Ints) -> Ints:
+        """Return each node's resources, less those of the tasks that outlasted a hold there."""
+        tasks, total = self._tasks, self._machines.total
+        if self._foreign.shape != total.shape:
+            self._stalled_s = grown(self._stalled_s, len(total))
+            missing = total.shape[1] - self._foreign.shape[1]
+            self._foreign = grown(np.pad(self._foreign, ((0, 0), (0, missing))), len(total))
+        if not self._stalled_s.any():
+            return total
+        stalled_s = self._stalled_s.take(tasks.machine)
+        stuck = (stalled_s > 0) & (tasks.since_s < stalled_s) & (tasks.limit_s == math.inf)
+        foreign = (total - room - self._used(stalled_s > 0)).clip(0)
+        return ints(total - self._used(stuck) - np.minimum(foreign, self._foreign))
+
+    def _used(self, among: Bools) -> Ints:
+        tasks = self._tasks
+        rows = np.flatnonzero(among & (tasks.state > WAITING))
+        sizes = tasks.needs()[tasks.shape[rows]]
+        return sum_by(tasks.machine[rows], sizes, len(self._machines.parent))
+
+
+def _smallest(values: Floats, among: Bools) -> list[int]:
+    nodes = np.flatnonzero(among)
+    if len(nodes) > _CANDIDATES:
+        nodes = np.sort(nodes[np.argpartition(values[nodes], _CANDIDATES)[:_CANDIDATES]])
+    return list(nodes.tolist())

@@ -1,0 +1,78 @@
+"""Fair sharing between jobs of equal priority, as a discount on the cost of waiting.
+
+Leaving a task waiting costs less the more its job would hold before it. Shares are rounded to
+levels that are 9% apart, so that the equal tasks of a large job still merge into few rows.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import numpy as np
+
+from frameworks.flow.core import costs
+from frameworks.flow.core.arrays import Floats, Ints, ints, ranges, sums_before
+from frameworks.flow.core.machines import BANDWIDTH_COLUMN, Machines
+from frameworks.flow.core.network import CLUSTER, MAX_COST
+from frameworks.flow.core.policies.base import Policy
+from frameworks.flow.core.slots import fitting
+from frameworks.flow.core.tasks import WAITING, TaskTable
+
+LEVEL_COST: Final = 20_000
+MAX_LEVEL: Final = 128
+_LEVELS_PER_DOUBLING: Final = 8
+
+
+def update_shares(
+    policy: Policy, machines: Machines, tasks: TaskTable, room: Ints, waiting: Ints, now_s: float
+) -> None:
+    """Set `share_discount` for the waiting tasks, and `share_offset`."""
+    tasks.share_discount[waiting], tasks.share_offset = 0, 0
+    job, shape = tasks.job.take(waiting), tasks.shape.take(waiting)
+    if not len(job) or job.min() == job.max():
+        return
+    shapes = np.flatnonzero(np.bincount(shape)).tolist()
+    slots = {each: fitting(room, tasks.needs()[each]) * machines.usable for each in shapes}
+    anywhere = tasks.max_saving.take(waiting).max() < MAX_COST
+    if anywhere and all(free.sum() >= len(waiting) for free in slots.values()):
+        return
+    saving = _savings(machines, tasks, waiting, slots)
+    order = np.lexsort((tasks.serial.take(waiting), -saving, job))
+    rows, job, shape = waiting[order], job[order], shape[order]
+    launched = np.bincount(tasks.job[tasks.state > WAITING], minlength=job[-1] + 1)
+    size = _dominant_shares(machines, tasks)
+    held = (launched[job] + sums_before(job, np.ones_like(job))) * size[shape] / size[shapes].min()
+    level = ints(np.minimum(np.ceil(_LEVELS_PER_DOUBLING * np.log2(1 + held)), MAX_LEVEL))
+    # Once a job holds something, its age only breaks ties within a level.
+    excess = np.maximum(costs.age_costs(policy, tasks, rows, now_s) - (LEVEL_COST - 1), 0)
+    tasks.share_discount[rows] = level * LEVEL_COST + excess * (level > 0)
+    tasks.share_offset = MAX_LEVEL * LEVEL_COST
+
+
+def _dominant_shares(machines: Machines, tasks: TaskTable) -> Floats:
+    """Return the largest fraction of any resource of the cell that a task of each shape needs."""
+    fractions = tasks.needs() / np.maximum(machines.usable @ machines.total.astype(float), 1)
+    fractions[:, BANDWIDTH_COLUMN] = 0
+    shares: Floats = fractions.max(axis=1)
+    return shares
+
+
+def _savings(machines: Machines, tasks: TaskTable, waiting: Ints, slots: dict[int, Ints]) -> Ints:
+    """Return what each task saves on its best free slot, so that a job's turn goes to that task."""
+    saving = np.zeros(len(waiting), np.int64)
+    choosy = np.flatnonzero(tasks.arc_count.take(waiting) > 1)
+    shape = tasks.shape.take(waiting[choosy])
+    for number, free in slots.items():
+        members = choosy[shape == number]
+        if not len(members) or not free.any():
+            continue
+        leads = free > 0
+        leads[machines.parent[leads]] = leads[CLUSTER] = True
+        rows = waiting[members]
+        first, owner, block = np.unique(tasks.first_arc[rows], True, True)
+        count = tasks.arc_count[rows[owner]]
+        arcs = ranges(first, count)
+        cost = np.where(leads[tasks.heads[arcs]], tasks.costs[arcs], MAX_COST)
+        least = np.minimum.reduceat(cost, np.cumsum(count) - count)
+        saving[members] = tasks.worst_cost[rows] - least[block]
+    return saving
