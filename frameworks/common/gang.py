@@ -6,13 +6,15 @@ gangs cannot deadlock. The caller must randomize that timeout for each attempt.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from enum import Enum
 
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
-from mesos_py.resources.vector import EMPTY, milli_text
+from mesos_py.resources.usable import usable
+from mesos_py.resources.vector import EMPTY, milli_text, total
+from mesos_py.scheduler.needs import Need
 
 
 class Placement(Enum):
@@ -58,19 +60,31 @@ class GangRequest:
         """The combined resources of all slots."""
         return scale_resources(self.each, self.slots)
 
+    def need(self, name: str) -> Need:
+        """Return the request as a mandatory gang need."""
+        limit = self.max_per_agent if self.max_per_agent < self.slots else 0
+        return Need(name, self.each, self.slots, mandatory=True, gang=True, per_agent=limit)
+
     def slots_in(self, resources: Resources) -> int:
         """Return the number of slots to place at most on an agent with these resources."""
-        fit = min(
-            resources.scalars.get(name, 0) // milli for name, milli in self.each.scalars.items()
-        )
+        amounts = usable(resources).scalars
+        fit = min(amounts.get(name, 0) // milli for name, milli in self.each.scalars.items())
         return min(fit, self.max_per_agent)
 
-    def place(self, free: Mapping[str, Resources]) -> dict[str, int] | None:
-        """Return the slots to place on each agent, or None if the gang does not fit."""
+    def place(
+        self, free: Mapping[str, Resources], last_resort: Collection[str] = ()
+    ) -> dict[str, int] | None:
+        """Return the slots to place on each agent, or None if the gang does not fit.
+
+        The agents in `last_resort` get only the slots that fit nowhere else.
+        """
         fits = {agent: count for agent, each in free.items() if (count := self.slots_in(each))}
         if sum(fits.values()) < self.slots:
             return None
-        return (packed if self.placement is Placement.PACK else spread)(fits, self.slots)
+        assign = packed if self.placement is Placement.PACK else spread
+        placed = assign({a: n for a, n in fits.items() if a not in last_resort}, self.slots)
+        rest = {a: n for a, n in fits.items() if a in last_resort}
+        return placed | assign(rest, self.slots - sum(placed.values()))
 
 
 @dataclass(frozen=True)
@@ -80,6 +94,8 @@ class GangOffer:
     offer_id: str
     agent_id: str
     resources: Resources
+    # Whether the machine is due for maintenance.
+    last_resort: bool = False
 
 
 @dataclass(frozen=True)
@@ -147,14 +163,20 @@ class Gang:
         held, self._held, self._until_s = list(self._held), {}, None
         return held
 
-    def complete(self) -> tuple[AgentSlots, ...] | None:
+    def resources_of(self, offer_ids: Iterable[str]) -> Resources:
+        """Return the sum of those of the offers that are still held."""
+        return total(self._held[each].resources for each in offer_ids if each in self._held)
+
+    def complete(self, *, last_resort: bool = True) -> tuple[AgentSlots, ...] | None:
         """Return the slots to place on each agent, or None if the gang does not fit yet.
 
         `pack` uses as few of the offered agents as possible and `spread` as many. The caller
-        declines held offers that the result does not use.
+        declines held offers that the result does not use. Without `last_resort`, a gang that needs
+        a machine that is due for maintenance does not fit.
         """
-        placed = self.ask.place(self._held_by_agent())
-        if placed is None:
+        due = {offer.agent_id for offer in self._held.values() if offer.last_resort}
+        placed = self.ask.place(self._held_by_agent(), due)
+        if placed is None or not (last_resort or due.isdisjoint(placed)):
             return None
         return tuple(
             AgentSlots(
@@ -215,11 +237,11 @@ def exceeds_limit(ask: GangRequest, limit: Resources, limit_label: str) -> str:
 
     Resources that are absent from `limit` are unlimited.
     """
-    total = ask.total.scalars
+    needed = ask.total.scalars
     for name, milli in limit.scalars.items():
-        if total.get(name, 0) > milli:
+        if needed.get(name, 0) > milli:
             return (
-                f"needs {milli_text(total[name])} {name} in all; {limit_label} {milli_text(milli)}"
+                f"needs {milli_text(needed[name])} {name} in all; {limit_label} {milli_text(milli)}"
             )
     return ""
 

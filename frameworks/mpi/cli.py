@@ -74,7 +74,7 @@ def command() -> None:
     "--beyond-guarantee",
     "beyond",
     is_flag=True,
-    help="Allow the job to exceed its guaranteed share. It fails if the excess is revoked.",
+    help="Start the job even if it exceeds its guaranteed share, which makes revocation likelier.",
 )
 @click.option(
     "--start-timeout",
@@ -162,9 +162,9 @@ def run(master: str | None, **options: Any) -> None:
     all with --scheduling shared. If a rank, proxy, agent or the launcher fails, the whole job is
     terminated.
 
-    Exits with the code of the first failed rank (128+N for signal N), 4 if a proxy or agent was
-    lost, 5 if the job exceeds the cluster, role limit or guarantee, 124 after --timeout, or 130
-    after Ctrl-C.
+    Exits with the code of the first failed rank (128+N for signal N), 4 if the job was revoked or
+    lost a proxy or agent, 5 if it exceeds the cluster, role limit or guarantee, 124 after
+    --timeout, or 130 after Ctrl-C.
     """
     import asyncio
 

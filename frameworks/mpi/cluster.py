@@ -11,11 +11,15 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from frameworks.common.gang import GangRequest, exceeds_limit, never_fits
+from frameworks.mpi.core.contention import with_reserved
 from frameworks.runtime import failover
 from frameworks.runtime.addresses import address_of
 from mesos_py import MesosPyError, Resources
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
+from mesos_py.resources.reservation_keys import is_reserved
+from mesos_py.resources.usable import for_role, usable
+from mesos_py.resources.vector import total
 from mesos_py.v1.types_pb2 import Value
 
 T = TypeVar("T")
@@ -32,6 +36,10 @@ class Agent:
     address: str
     port: int
     size: Resources
+
+    def size_for(self, role: str) -> Resources:
+        """Return the agent's resources without those that are reserved for other roles."""
+        return for_role(self.size, role, refines=True)
 
 
 @dataclass(frozen=True)
@@ -126,15 +134,25 @@ def rejection_reason(
     limits: Sequence[RoleLimits],
     *,
     beyond_guarantee: bool,
+    role: str = "*",
 ) -> str:
     """Explain why the job cannot fit the cluster or its role, or return "" if it can."""
-    found = never_fits(request, [agent.size for agent in agents.values()])
+    found = never_fits(request, [agent.size_for(role) for agent in agents.values()])
+    reserved = reserved_for(role, agents)
     for each in limits:
         found = found or exceeds_limit(request, each.limit, f"role {each.role!r} is limited to")
         if not beyond_guarantee:
             message = f"without --beyond-guarantee, role {each.role!r} is guaranteed"
-            found = found or exceeds_limit(request, each.guarantee, message)
+            found = found or exceeds_limit(
+                request, with_reserved(each.guarantee, reserved), message
+            )
     return found
+
+
+def reserved_for(role: str, agents: Mapping[str, Agent]) -> Resources:
+    """Return the total of the scalar resources that are reserved for a role."""
+    sizes = (agent.size_for(role).only(is_reserved) for agent in agents.values())
+    return total(Resources(usable(size).scalars) for size in sizes if size)
 
 
 def _to_resources(found: Mapping[str, Value.Scalar]) -> Resources:

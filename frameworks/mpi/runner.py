@@ -13,7 +13,7 @@ from typing import Final, cast
 
 from frameworks.common.gang import AgentSlots, Gang, GangOffer
 from frameworks.mpi.attempt import Attempt
-from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason
+from frameworks.mpi.cluster import Agent, MasterClient, rejection_reason, reserved_for
 from frameworks.mpi.core.contention import ContentionBackoff, Transition
 from frameworks.mpi.core.job import LOST, JobResult
 from frameworks.mpi.core.shared import SharedGang
@@ -32,10 +32,12 @@ from mesos_py import (
     TaskInfo,
 )
 from mesos_py.base.local_hosts import agent_name
+from mesos_py.cell.transaction import with_resources
 from mesos_py.cli.exit_codes import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.resources.usable import take_any
 from mesos_py.v1.scheduler_pb2 import Event
 
 # The exit code of a job that exceeds the cluster, role limit or guarantee.
@@ -52,6 +54,7 @@ KILL_TIMEOUT_S: Final = 8.0
 EXIT_TIMEOUT_S: Final = 3.0
 RECONCILE_EVERY_S: Final = 3.0
 MAX_ATTEMPTS: Final = 10
+_REFINES: Final = FrameworkInfo.Capability(type=FrameworkInfo.Capability.RESERVATION_REFINEMENT)
 
 
 class Runner:
@@ -66,6 +69,7 @@ class Runner:
                 user=settings.user,
                 role=settings.role,
                 failover_timeout=FAILOVER_S,
+                capabilities=[_REFINES],
             ),
             settings.master,
             connect_timeout_s=CONNECT_S,
@@ -85,6 +89,7 @@ class Runner:
         self._wake = asyncio.Event()
         self._last_wait_reason = ""
         self._not_admitted = ""
+        self._wants_offers = True
         # Agents by task, for tasks that the master has not confirmed since we resubscribed.
         self._unconfirmed: dict[str, str] = {}
 
@@ -105,8 +110,8 @@ class Runner:
         self._backoff = ContentionBackoff(
             settings.request, beyond_guarantee=settings.beyond_guarantee
         )
+        self._backoff.reserved = reserved_for(settings.role, self._agents)
         if self._shared is not None:
-            self._client.set_needs_offers(False)
             self._client.watch_cell()
         with on_ending_signals(self._on_signal):
             async with self._client:
@@ -139,7 +144,11 @@ class Runner:
         while True:
             self._agents = await self._master.agents()
             why = rejection_reason(
-                settings.request, self._agents, limits, beyond_guarantee=settings.beyond_guarantee
+                settings.request,
+                self._agents,
+                limits,
+                beyond_guarantee=settings.beyond_guarantee,
+                role=settings.role,
             )
             if not why or not recovering or self._now_s() >= deadline_s:
                 return why
@@ -198,18 +207,28 @@ class Runner:
         now_s = self._now_s()
         if any(offer.agent_id.value not in self._agents for offer in offers):
             self._agents = await self._master.agents()
+        gathering = self._shared is None and self._gathering
         for offer in offers:
-            if not self._gathering:
-                self._client.decline_offers(offer, REFUSE_S)
+            if not gathering:
+                # A lasting refusal would tell the master that the ranks cannot run there.
+                waits = self._attempt is None and bool(self._needs())
+                self._client.decline_offers(offer, 0.0 if waits else REFUSE_S)
                 continue
             piece = GangOffer(
-                offer.id.value, offer.agent_id.value, Resources.from_proto("offer", offer.resources)
+                offer.id.value,
+                offer.agent_id.value,
+                Resources.from_proto("offer", offer.resources),
+                offer.HasField("unavailability"),
             )
             hold_s = self._settings.hold_s * (1 + random.random())
             known = offer.agent_id.value in self._agents
             short = offer.HasField("max_task_duration")
             if short or not known or not self._gang.offered(piece, now_s, hold_s):
                 self._client.decline_offers(offer, REFUSE_S)
+        if gathering and not self._backoff.contending:
+            self._backoff.glanced(now_s, complete=self._gang.complete() is not None)
+            if not self._backoff.contending:
+                self._withdraw()
 
     async def _on_cell(self) -> None:
         assert self._shared is not None
@@ -229,18 +248,19 @@ class Runner:
         elif result.reason == Rejection.INVALID:
             self._finish(JobResult(LOST, result.message))
         else:
-            self._claim_again(attempt)
+            self._claim_again(attempt, result)
 
-    def _claim_again(self, attempt: Attempt) -> None:
+    def _claim_again(self, attempt: Attempt, result: CommitResult | None = None) -> None:
         """Keep the launcher for the next transaction. A conflict does not count as a launch."""
         assert self._shared is not None
-        self._shared.back_off(self._now_s(), random.random())
+        self._shared.back_off(self._now_s(), random.random(), result)
         self._attempts -= 1
         self._prepared, self._attempt = attempt, None
 
     @property
     def _gathering(self) -> bool:
-        return self._result is None and self._attempt is None and self._backoff.contending
+        waiting = self._result is None and self._attempt is None
+        return waiting and self._backoff.wants_offers(self._now_s())
 
     def _rescinded(self, offer_id: str) -> None:
         self._gang.gone(offer_id)
@@ -253,33 +273,51 @@ class Runner:
     def _on_needs(self, response: Event.Needs) -> None:
         self._not_admitted = "" if response.admitted else response.message
         granted = sum(each.count for each in response.accepted)
-        if (
-            self._backoff.contending
-            and self._attempt is None
-            and granted < self._settings.request.slots
-        ):
+        # An answer without a message concerns needs that the job itself has reduced.
+        trimmed = response.message and granted < self._settings.request.slots
+        if trimmed and self._attempt is None:
             self._finish(JobResult(TOO_LARGE, response.message))
 
     # --- Collecting offers -----------------------------------------------------------------------
 
     def _needs(self) -> list[Need]:
-        request = self._settings.request
-        return [Need("rank", request.each, request.slots, mandatory=True)]
+        """Return the running ranks, or all ranks if the job would start once they fit."""
+        need = self._settings.request.need("rank")
+        if self._result is not None:
+            return []
+        if self._attempt is None:
+            return [] if self._backoff.shortfall(self._client.guaranteed_share()) else [need]
+        job = self._attempt.job
+        if job is None or (job.result is not None and job.result.retryable):
+            return [need]
+        live = sum(host.slots for host in job.live_tasks)
+        return [replace(need, count=live)] if live else []
+
+    def _declare(self) -> None:
+        """Bring the job's needs and its interest in offers up to date."""
+        needs = self._needs()
+        self._client.request_resources(needs)
+        launched = self._attempt is not None and self._attempt.job is not None
+        # Without needs, only a framework that asks for offers is given a share.
+        wanted = self._result is None and not launched and self._backoff.wants_offers(self._now_s())
+        wanted = wanted and (self._shared is None or not needs)
+        if wanted != self._wants_offers:
+            self._wants_offers = wanted
+            self._client.set_needs_offers(wanted)
 
     def _contend(self) -> None:
-        request = self._settings.request
-        self._client.request_resources(self._needs())
-        self._client.state_waiting([("rank", request.each, request.slots)])
-        if self._shared is None:
-            self._client.set_needs_offers(True)
-        else:
+        self._client.state_waiting([replace(self._settings.request.need("rank"), mandatory=False)])
+        self._declare()
+        if self._shared is not None:
             self._client.recheck_cell()
+        elif self._wants_offers:
+            # This also clears the refusals of the previous attempt.
+            self._client.set_needs_offers(True)
 
     def _withdraw(self) -> None:
+        self._declare()
         if held := self._gang.release():
             self._client.decline_offers(held, 0.0)
-        self._client.set_needs_offers(False)
-        self._client.request_resources([])
 
     def _poll(self) -> bool:
         """Advance the job and return whether it has finished."""
@@ -294,6 +332,7 @@ class Runner:
             self._poll_attempt(now_s)
         else:
             self._poll_offers(now_s)
+        self._declare()
         return self._result is not None
 
     def _poll_offers(self, now_s: float) -> None:
@@ -306,7 +345,7 @@ class Runner:
         if not self._gathering:
             return
         if self._shared is None:
-            shares = self._gang.complete()
+            shares = self._gang.complete(last_resort=self._gang.due(now_s))
         else:
             shares = self._shared.place(self._client.cell(), self._agents, now_s)
         if shares is not None and not self._backoff.shortfall(share):
@@ -344,6 +383,7 @@ class Runner:
             return
         # Launch only if every offer is still valid.
         wanted = [offer for share in attempt.shares for offer in share.offer_ids]
+        offered = [self._gang.resources_of(share.offer_ids) for share in attempt.shares]
         held = set(self._gang.release())
         if not held.issuperset(wanted):
             if held:
@@ -356,10 +396,12 @@ class Runner:
         if rest := held - set(wanted):
             self._client.decline_offers(sorted(rest), REFUSE_S)
         attempt.begin(tasks)
-        for share, task in zip(attempt.shares, tasks, strict=True):
-            self._client.launch_tasks(list(share.offer_ids), task, REFUSE_S)
+        for share, task, available in zip(attempt.shares, tasks, offered, strict=True):
+            exact = take_any(available, Resources.from_proto("resources", task.resources))
+            assert exact is not None
+            self._client.launch_tasks(list(share.offer_ids), with_resources(task, exact), REFUSE_S)
         self._client.state_waiting([])
-        self._client.set_needs_offers(False)
+        self._declare()
         self._wake.set()
 
     def _commit(self, attempt: Attempt, tasks: Sequence[TaskInfo]) -> None:
@@ -412,7 +454,6 @@ class Runner:
         if self._starting is not None:
             self._starting.cancel()
             await asyncio.gather(self._starting, return_exceptions=True)
-        self._client.set_needs_offers(False)
         if self._prepared is not None:
             await self._prepared.close()
         if self._attempt is not None:

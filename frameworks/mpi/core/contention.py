@@ -1,15 +1,18 @@
 """Randomized backoff that prevents waiting MPI jobs from blocking each other.
 
 A framework's guaranteed share depends on its competitors. Two jobs that each need the whole cluster
-would each be guaranteed half of it forever. A job with too small a share therefore withdraws its
-demand for random periods, until one job competes alone and starts.
+would each be guaranteed half of it forever. A job with too small a share therefore stops competing
+for random periods, until one job competes alone and starts. It declares no need in the meantime,
+because it would not use resources that were freed for it.
 
 Jobs can also block each other by each holding some of the offers. A job that releases an incomplete
-set backs off exponentially, as in Ethernet.
+set backs off exponentially, as in Ethernet. It keeps its need declared, and still glances at offers
+without holding them, because the master may have collected its resources.
 """
 
 from __future__ import annotations
 
+import math
 from enum import Enum
 from typing import Final
 
@@ -21,6 +24,8 @@ CONTEND_S: Final = 2.5
 WITHDRAW_S: Final = 1.0
 # Caps a 0.7 s backoff at about 22 s, which is enough for dozens of jobs.
 MAX_DOUBLINGS: Final = 5
+# How often a job that backs off checks whether the master has a complete set of offers for it.
+GLANCE_S: Final = 2.0
 
 
 class Transition(Enum):
@@ -30,23 +35,35 @@ class Transition(Enum):
     WITHDRAW = "rest"
 
 
+def with_reserved(share: Resources, reserved: Resources) -> Resources:
+    """Add reservations to the resources that a share names. Tasks on them are never revoked."""
+    return share + reserved.only(lambda name: name in share.scalars)
+
+
 class ContentionBackoff:
-    """The backoff state of one job, which starts out competing."""
+    """The backoff state of one job, which starts out competing.
+
+    Attributes:
+        reserved: The resources that are reserved for the job's role, which add to its share.
+    """
 
     def __init__(self, request: GangRequest, *, beyond_guarantee: bool) -> None:
         """Create the state. `beyond_guarantee` disables the guaranteed share check."""
         self._request = request
         self._beyond_guarantee = beyond_guarantee
         self.contending = True
+        self.reserved = Resources()
         self._until_s: float | None = None
         self._collisions = 0
+        self._glance_s = math.inf
 
     def shortfall(self, share: Resources) -> str:
         """Explain why the guaranteed `share` is too small for the job, or return ""."""
-        if self._beyond_guarantee:
+        if self._beyond_guarantee or self.reserved.contains(self._request.total):
             return ""
         if not share:
             return f"needs {self._request.total}; is guaranteed nothing at the moment"
+        share = with_reserved(share, self.reserved)
         return exceeds_limit(self._request, share, "is guaranteed at the moment")
 
     def back_off(self, now_s: float, hold_s: float, jitter: float) -> None:
@@ -57,6 +74,17 @@ class ContentionBackoff:
         pause_s = hold_s * (0.5 + jitter) * 2 ** min(self._collisions, MAX_DOUBLINGS)
         self._collisions += 1
         self.contending, self._until_s = False, now_s + pause_s
+        self._glance_s = now_s + GLANCE_S
+
+    def wants_offers(self, now_s: float) -> bool:
+        """Return whether the job competes, or a glance at offers is due."""
+        return self.contending or now_s >= self._glance_s
+
+    def glanced(self, now_s: float, *, complete: bool) -> None:
+        """End the backoff if the offers were a complete set. Otherwise, release them at once."""
+        self._glance_s = now_s + GLANCE_S
+        if complete:
+            self.contending, self._until_s = True, None
 
     def poll(self, share: Resources, now_s: float, jitter: float) -> Transition | None:
         """Return the state change that is due, if any. `jitter` is random in [0, 1)."""
@@ -73,4 +101,5 @@ class ContentionBackoff:
         if now_s < self._until_s:
             return None
         self.contending, self._until_s = False, now_s + WITHDRAW_S * (0.5 + 3 * jitter)
+        self._glance_s = math.inf
         return Transition.WITHDRAW

@@ -92,7 +92,7 @@ class JobResult:
     """The result of a job.
 
     `why` is the error message, empty on success. `retryable` means that nothing ran, because an
-    offer was lost or a proxy failed to start.
+    offer was lost, or a proxy failed to start or was revoked before any was running.
     """
 
     code: int
@@ -305,6 +305,9 @@ class Job:
         retryable = not task.running and status.state in (TASK_DROPPED, TASK_LOST)
         if status.exit_status.exit_code in self._start_failure_codes:
             retryable = not any(rank.started for rank in self._ranks)
+        if is_preempted(status):
+            retryable = not any(each.running for each in self._tasks.values())
+            message += "; to protect the job, give its role a guarantee or a reservation"
         cause = _Cause.KILLED if _was_killed(status) else _Cause.PROXY
         self._record_failure(JobResult(LOST, message, retryable=retryable), now_s, cause, task)
 

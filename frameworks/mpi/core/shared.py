@@ -7,9 +7,13 @@ from collections.abc import Container, Sequence
 
 from frameworks.common.gang import AgentSlots, GangRequest
 from mesos_py.cell.loop import backoff_s
+from mesos_py.cell.refusals import REFUSALS, Refusals
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
-from mesos_py.errors import InsufficientResources, NotFound
+from mesos_py.resources import Resources
+from mesos_py.resources.overlap import without
+from mesos_py.resources.vector import EMPTY
+from mesos_py.v1.cell_pb2 import Commit, CommitResult
 from mesos_py.v1.types_pb2 import TaskInfo
 
 
@@ -20,6 +24,8 @@ class SharedGang:
         self._request = request
         self._failures = 0
         self._not_before_s = -math.inf
+        self._refusals = Refusals()
+        self._commit = Commit()
         self.committed: Sequence[TaskInfo] = ()
 
     def place(
@@ -28,26 +34,37 @@ class SharedGang:
         """Choose slots on the `known` agents, or return None if the job must wait."""
         if view is None or now_s < self._not_before_s:
             return None
-        empty = Transaction(view)
-        placed = self._request.place({a.id: empty.free(a) for a in empty.agents() if a.id in known})
+        placed = self._refusals.place(view, lambda narrowed: self._place(narrowed, known))
         if placed is None:
             return None
         return tuple(AgentSlots(agent_id, (), slots) for agent_id, slots in placed.items())
+
+    def _place(self, view: CellView, known: Container[str]) -> dict[str, int] | None:
+        empty = Transaction(view)
+        free = {agent.id: empty.free(agent) for agent in empty.agents() if agent.id in known}
+        return self._request.place(free, {a.id for a in view if a.unavailability is not None})
 
     def transaction(self, view: CellView | None, tasks: Sequence[TaskInfo]) -> Transaction | None:
         """Build the transaction, or return None if the slots were taken since `place`."""
         if view is None:
             return None
         transaction = Transaction(view, gang=True)
-        try:
-            for task in tasks:
-                transaction.launch(task)
-        except (InsufficientResources, NotFound):
-            return None
-        self.committed = tasks
+        for task in tasks:
+            agent = view.agents.get(task.agent_id.value)
+            if agent is None or (fitted := transaction.fit(task, agent)) is None:
+                return None
+            transaction.launch(fitted)
+        self.committed, self._commit = tasks, transaction.message
         return transaction
 
-    def back_off(self, now_s: float, jitter: float) -> None:
-        """Record a failed transaction. `jitter` is random in [0, 1)."""
+    def back_off(self, now_s: float, jitter: float, result: CommitResult | None = None) -> None:
+        """Record a transaction that failed or was never sent. `jitter` is random in [0, 1)."""
         self._failures += 1
-        self._not_before_s = now_s + backoff_s(self._failures, jitter)
+        self._refusals.record(self._commit, result or CommitResult())
+        self._not_before_s = now_s + self._refusals.shorten(backoff_s(self._failures, jitter))
+        refused = {e.task_id for e in result.rejections if e.reason in REFUSALS} if result else ()
+        for task in (c.task for c in self._commit.claims if c.task.task_id.value in refused):
+            # All ranks on an agent are one task, and fewer of them may be allowed.
+            size = Resources.from_proto("resources", task.resources)
+            fewer = without(size, self._request.each)
+            self._refusals.allowed[task.agent_id.value] = fewer if fewer != size else EMPTY

@@ -156,3 +156,17 @@ def test_an_ask_for_nothing_is_refused(wrong):
 def test_an_ask_for_ports_is_refused():
     with pytest.raises(InvalidValue, match="each"):
         GangRequest(1, Resources.of(cpus=1, ports=[(1, 2)]))
+
+
+@pytest.mark.parametrize(("per_agent", "declared"), [(None, 0), (2, 2), (9, 0)])
+def test_need_is_a_gang_with_the_limit_per_agent(per_agent, declared):
+    need = GangRequest(4, Resources.of(cpus=1), per_agent).need("rank")
+    assert (need.count, need.gang, need.per_agent) == (4, True, declared)
+
+
+def test_gang_uses_reservations_and_a_machine_due_for_maintenance_last():
+    gang = Gang(GangRequest(3, Resources.of(cpus=1)))
+    gang.offered(GangOffer("o1", "due", Resources.of(cpus=8), last_resort=True), 0.0, 1.0)
+    gang.offered(GangOffer("o2", "a", Resources.parse_reserved("cpus(edge):2")), 0.0, 1.0)
+    assert gang.complete(last_resort=False) is None
+    assert {share.agent_id: share.slots for share in gang.complete()} == {"a": 2, "due": 1}

@@ -3,7 +3,13 @@
 import pytest
 
 from frameworks.common.gang import GangRequest
-from frameworks.mpi.core.contention import CONTEND_S, MAX_DOUBLINGS, ContentionBackoff, Transition
+from frameworks.mpi.core.contention import (
+    CONTEND_S,
+    GLANCE_S,
+    MAX_DOUBLINGS,
+    ContentionBackoff,
+    Transition,
+)
 from mesos_py import Resources
 
 ASK = GangRequest(4, Resources.of(cpus=1))
@@ -49,3 +55,20 @@ def test_what_was_not_enough_keeps_it_away_for_twice_as_long_each_time():
             now_s += 0.125
         pauses.append(now_s - began_s)
     assert pauses == [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 32.0]
+
+
+def test_job_in_backoff_glances_at_offers_and_resumes_for_a_complete_set():
+    contest = ContentionBackoff(ASK, beyond_guarantee=True)
+    contest.back_off(0.0, 100.0, 0.5)
+    assert [contest.wants_offers(now_s) for now_s in (1.0, GLANCE_S)] == [False, True]
+    contest.glanced(GLANCE_S, complete=False)
+    assert not contest.wants_offers(GLANCE_S + 1)
+    contest.glanced(2 * GLANCE_S, complete=True)
+    assert contest.contending
+
+
+@pytest.mark.parametrize(("reserved", "share"), [(ENOUGH, Resources()), (HALF, HALF)])
+def test_reservations_count_towards_the_share(reserved, share):
+    contest = ContentionBackoff(ASK, beyond_guarantee=False)
+    contest.reserved = reserved
+    assert contest.shortfall(share) == ""

@@ -9,6 +9,7 @@ from mesos_py import (
     TASK_FINISHED,
     TASK_KILLED,
     TASK_LOST,
+    TASK_RUNNING,
     TASK_UNREACHABLE,
     TaskID,
     TaskState,
@@ -247,3 +248,15 @@ def test_a_wrapper_that_an_aborting_launcher_kills_is_not_the_root_cause():
     status.exit_status.exit_code = WRAPPER_KILLED
     made.status(status, 2.2)
     assert verdict_at(made, 5.0) == (137, "rank 1 on b was terminated by SIGKILL")
+
+
+@pytest.mark.parametrize("started", [False, True])
+def test_revoked_job_is_retried_only_if_no_proxy_was_running(started):
+    made = Job([Host("A", "a", "t0", 1), Host("B", "b", "t1", 1)], start_timeout_s=30.0, now_s=0.0)
+    if started:
+        made.status(TaskStatus(task_id=TaskID(value="t1"), state=TASK_RUNNING), 1.0)
+    reason = TaskStatus.REASON_CONTAINER_PREEMPTED
+    made.status(TaskStatus(task_id=TaskID(value="t0"), state=TASK_KILLED, reason=reason), 2.0)
+    made.poll(10.0)
+    assert (made.result.code, made.result.retryable) == (4, not started)
+    assert "revoked for another framework; to protect the job" in made.result.why
