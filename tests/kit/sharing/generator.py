@@ -58,11 +58,10 @@ class _Generator:
             self.agents[index] = replace(
                 self.agents[index], reserved=(2, 4, 0), reserved_for=self.pick(*roles)
             )
-        slow = self.plan is not None and self.plan.grace_s > 10
         return Scenario(
             seed=self.seed,
             allocator=self.allocator,
-            length_s=110 if self.has_streams else 200 if slow or self.theme == "holds" else 150,
+            length_s=self._length_s(),
             agents=tuple(self.agents),
             frameworks=frameworks,
             policies=self._policies(roles),
@@ -70,6 +69,14 @@ class _Generator:
             plan=self.plan,
             exit_s=self.pick(0.0, 0.0, 0.5, 3.0),
         )
+
+    def _length_s(self):
+        if self.has_streams:
+            return 110 if self.theme == "overtaking" else 70
+        if self.theme == "holds":
+            # The short runs end during a hold, so that check 4 can remove it.
+            return self.pick(50, 180)
+        return 160 if self.plan and self.plan.grace_s > 10 else 120
 
     def _agents(self):
         count = self.random.randint(2, 3) if self.has_streams else self.pick(2, 2, 3, 3, 4, 5, 6)
@@ -130,6 +137,7 @@ class _Generator:
             rack=self.pick(*_RACKS) if self.chance(0.07) else "",
             split_needs=kind != "old" and self.chance(0.3),
             suppresses=kind == "commits" or self.chance(0.8),
+            refuse_scraps_s=5.0 if kind == "commits" or self.chance(0.2) else 120.0,
             keep_s=self.pick(0.0, 3.0) if kind == "offers" and jobs[0].gang else 0.0,
             leave_s=float(self.random.randint(40, 70)) if self.chance(0.06) else math.inf,
         )

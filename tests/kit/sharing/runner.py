@@ -9,6 +9,7 @@ from tests.kit.sharing.checks.base import SAMPLE_S, Failure, Result
 from tests.kit.sharing.checks.causes import CausesAreTrue
 from tests.kit.sharing.checks.idle import NothingIdles
 from tests.kit.sharing.checks.kills import KillsAreUsed, KillsEnd, VictimsExceedShare
+from tests.kit.sharing.checks.limits import LimitsHold
 from tests.kit.sharing.checks.starts import LargeWorkStarts, StartsWithinShare
 from tests.kit.sharing.cluster import Cluster
 from tests.kit.sharing.schedulers import KINDS
@@ -21,6 +22,7 @@ _CHECKS = (
     VictimsExceedShare,
     KillsEnd,
     NothingIdles,
+    LimitsHold,
 )
 # Samples fall shortly after the whole seconds at which most events happen.
 _FIRST_SAMPLE_S = 0.005

@@ -85,6 +85,7 @@ class Framework:
         rack: The rack that its offer constraints require.
         split_needs: Whether running and waiting tasks are separate needs even for one job.
         suppresses: Whether it suppresses offers while all of its tasks run.
+        refuse_scraps_s: Its decline filter for offers that are too small for any of its tasks.
         keep_s: How long it keeps offers that are too small for its gang.
     """
 
@@ -96,6 +97,7 @@ class Framework:
     rack: str = ""
     split_needs: bool = False
     suppresses: bool = True
+    refuse_scraps_s: float = 5.0
     keep_s: float = 0.0
     leave_s: float = math.inf
 

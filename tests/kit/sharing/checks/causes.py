@@ -13,6 +13,18 @@ from tests.kit.sharing.sizes import NOTHING, UNLIMITED
 STUCK_S = 16
 EFFECT_S = 12
 _MAX_REMOVALS = 8
+_RAREST_FIRST = ("held", "limit", "reserved", "guarantee", "plan", "no-agent", "full")
+
+
+def _persists(cause, before, after):
+    """Return whether an answer still gives a cause that was removed."""
+    if cause == "plan":
+        # A consumer's target is reported in any case, and may be low for lack of agents.
+        return False
+    if cause in ("held", "reserved"):
+        # Another framework's hold or a static reservation may remain.
+        return after == before
+    return cause in after
 
 
 class CausesAreTrue(Check):
@@ -23,7 +35,8 @@ class CausesAreTrue(Check):
         stuck = [work for work in self.books.works if self._is_stuck(work)]
         if not stuck:
             return
-        work = random.Random(self.books.scenario.seed).choice(stuck)
+        random.Random(self.books.scenario.seed).shuffle(stuck)
+        work = min(stuck, key=self._commonness)
         name, began_s = work.framework.name, self.books.now_s
         named = answers.causes(self.cluster, work)
         for _ in range(_MAX_REMOVALS):
@@ -31,7 +44,8 @@ class CausesAreTrue(Check):
                 if not self._starts(work, began_s) and not answers.causes(self.cluster, work):
                     self.fail("4 no-cause", name, f"explain names no cause for {work.name}")
                 return
-            removed = next((each for each in named if self._remove(each, work, named[each])), None)
+            causes = (each for each in _RAREST_FIRST if each in named)
+            removed = next((each for each in causes if self._remove(each, work, named[each])), None)
             if removed is None:
                 return
             self.applied[f"4 {removed}"] += 1
@@ -39,11 +53,14 @@ class CausesAreTrue(Check):
             if self._starts(work, began_s):
                 return
             before, named = named, answers.causes(self.cluster, work)
-            # Other consumers are not the only thing that can keep a plan's target low.
-            if named == before and removed != "plan":
+            if _persists(removed, before, named):
                 message = f"{work.name} still waits for the same reason after removing '{removed}'"
                 self.fail(f"4 false-{removed}", name, message)
                 return
+
+    def _commonness(self, work):
+        named = answers.causes(self.cluster, work)
+        return min((rank for rank, each in enumerate(_RAREST_FIRST) if each in named), default=-1)
 
     def _is_stuck(self, work):
         waiting = [each for each in self.books.works if each.waiting]

@@ -1,16 +1,16 @@
 """Check 2: no task is killed in vain, within its share, or again and again."""
 
-import math
-from collections import defaultdict
 from dataclasses import dataclass, field
 
 from tests.kit.sharing import answers, sizes
-from tests.kit.sharing.checks.base import SAMPLE_S, Check
+from tests.kit.sharing.checks.base import Check
 from tests.kit.sharing.shares import path_of
 
 # The time for the beneficiary to launch after its victims have exited. It allows for a gang's
 # other victims, and for one decline filter or retry.
 USE_S = 16
+# A kill may still happen this long after its reason has gone: one round of revocation.
+CANCEL_S = 1.1
 MAX_REPEATED_KILLS = 3
 
 
@@ -20,8 +20,8 @@ class _Eviction:
 
     host: str
     at_s: float
-    # The jobs of the beneficiaries that waited and could run on the host.
-    works: list
+    # The beneficiaries' jobs that waited and could run on the host, and their running tasks.
+    works: dict
     victims: list = field(default_factory=list)
     launched: list = field(default_factory=list)
     met_otherwise: bool = False
@@ -33,7 +33,10 @@ class KillsAreUsed(Check):
     def __init__(self, *args):
         super().__init__(*args)
         self._open = {}
-        self._waited_s = defaultdict(lambda: -math.inf)
+        self._running_at_notice = {}
+
+    def on_notice(self, task):
+        self._running_at_notice[task] = {work: work.running for work in self.books.works}
 
     def on_kill(self, task, reason):
         books, victim = self.books, task.work.framework.name
@@ -50,30 +53,34 @@ class KillsAreUsed(Check):
         self.applied["2 kill"] += 1
         able = [work for work in works if task.host in books.hosts(work)]
         able = [work for work in able if work.declared and books.is_placeable(work)]
-        waiting = [work for work in able if work.waiting]
+        waiting = {work: work.running for work in able if work.waiting}
         self.applied["2 kill-for-gang"] += any(work.job.gang for work in waiting)
+        if self._too_late_to_cancel(task, able):
+            return
         if waiting:
             key = task.host, books.now_s, *names
             eviction = self._open.setdefault(key, _Eviction(task.host, books.now_s, waiting))
             eviction.victims.append(task)
-        elif not self._overtaken_by_events(able):
+        elif books.now_s - books.changed_s > CANCEL_S:
             message = f"{task.task_id} was killed on {task.host}, where no beneficiary can start"
             self.fail("2 kill-for-nobody", (names or [victim])[0], f"{message}: {reason}")
 
-    def _overtaken_by_events(self, works):
-        """Return whether the demand or an agent went away too recently to cancel the kill."""
-        latest_s = max([self.books.changed_s, *(self._waited_s[work] for work in works)])
-        return self.books.now_s - latest_s <= SAMPLE_S
+    def _too_late_to_cancel(self, task, works):
+        """Return whether a beneficiary got resources elsewhere just before the kill."""
+        before = self._running_at_notice.pop(task, {})
+        return any(
+            self.books.now_s - work.launched_s <= CANCEL_S and work.running > before.get(work, 0)
+            for work in works
+        )
 
     def on_launch(self, task):
         work = task.work
-        self._waited_s[work] = self.books.now_s
         evictions = [each for each in self._open.values() if work in each.works]
         on_freed_host = any(each.host == task.host for each in evictions)
         for each in evictions:
             if each.host == task.host:
                 each.launched.append(task.size)
-            elif not on_freed_host or not work.waiting:
+            elif not work.waiting or (not on_freed_host and work.running > each.works[work]):
                 each.met_otherwise = True
 
     def sample(self):
@@ -94,7 +101,7 @@ class KillsAreUsed(Check):
     def _judge(self, eviction):
         if eviction.met_otherwise:
             return
-        work, victims = eviction.works[0], eviction.victims
+        work, victims = next(iter(eviction.works)), eviction.victims
         killed = ", ".join(task.task_id for task in victims)
         message = f"{killed} died on {eviction.host} at {eviction.at_s:.1f} s for {work.name}"
         if not eviction.launched:

@@ -6,11 +6,12 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import total
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.scheduler_pb2 import Call, Event
+from tests.kit.sharing import sizes
 from tests.kit.sharing.schedulers.base import ModelScheduler, Room
 
 
 class OfferScheduler(ModelScheduler):
-    """A scheduler that declares needs, and declines what it cannot use with the default filter."""
+    """A scheduler that declares needs, and declines what it cannot use."""
 
     def subscribed(self):
         # The offers and the times until which they may be kept, by ID.
@@ -39,7 +40,7 @@ class OfferScheduler(ModelScheduler):
         for room in sorted(rooms, key=lambda room: not launches[room]):
             keep_s = min(self._offers[each.value][1] for each in rooms[room])
             if launches[room] or not waiting or keep_s <= self.books.now_s:
-                self._answer(rooms[room], launches[room])
+                self._answer(room, rooms[room], launches[room])
         has_work = any(work.wanted for work in self.works)
         suppress = not waiting and (self.framework.suppresses or not has_work)
         if suppress and not self._suppressed:
@@ -61,15 +62,18 @@ class OfferScheduler(ModelScheduler):
             rooms[Room(host, resources, max_s)] = [each.id for each in offers]
         return rooms
 
-    def _answer(self, offer_ids, tasks):
+    def _answer(self, room, offer_ids, tasks):
         for each in offer_ids:
             del self._offers[each.value]
+        filters, left = pb.Filters(), sizes.plus(room.unreserved, room.reserved)
+        if not any(sizes.covers(left, work.job.size) for work in self.works):
+            filters.refuse_seconds = self.framework.refuse_scraps_s
         if tasks:
-            accept = Call.Accept(offer_ids=offer_ids)
+            accept = Call.Accept(offer_ids=offer_ids, filters=filters)
             accept.operations.add(type=pb.Offer.Operation.LAUNCH).launch.task_infos.extend(tasks)
             self.send(Call.ACCEPT, accept=accept)
         else:
-            self.send(Call.DECLINE, decline=Call.Decline(offer_ids=offer_ids))
+            self.send(Call.DECLINE, decline=Call.Decline(offer_ids=offer_ids, filters=filters))
 
 
 class OldScheduler(OfferScheduler):
