@@ -61,7 +61,7 @@ _MAX_FORMER_ROLES: Final = 32
 # Maximum claims served per round; the rest wait for the next.
 _MAX_CLAIMS: Final = 20
 # In a cluster larger than the window, the index of agents may lag by this time per agent.
-_REACH_LAG_S: Final = 0.0001
+_REACH_LAG_S: Final = 0.0002
 _NOTHING: Quantities = {}
 
 

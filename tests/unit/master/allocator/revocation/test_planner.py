@@ -444,19 +444,32 @@ def test_the_first_lines_are_covered_by_what_it_holds_and_mandatory_ones_before(
     assert h.held_by("f") == 3
 
 
-def test_many_agents_are_looked_at_in_turns():
+def test_a_constrained_need_finds_its_agent_in_the_first_round_of_a_large_cluster():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(1100):
         h.agent(f"a{number}", "cpus:1")
         h.task("greedy", f"a{number}", "cpus:1", 1.0, "g")
-    # Only the last one would do: it is found in the third round.
     h.change_agent("a1099", host=Host("last", {}))
     h.framework("f", constraints={"*": only_hosts("last")}, needs=(need("cpus:1"),))
-    for _ in range(2):
-        assert h.round() == []
-        h.advance(1.0)
     assert {one.agent_id for one in h.round()} == {"a1099"}
+
+
+def test_rounds_rotate_through_a_large_cluster_until_they_find_a_victim():
+    h = RevocableHarness()
+    h.framework("greedy", "g", suppressed=frozenset({"g"}))
+    h.framework("modest", "m", suppressed=frozenset({"m"}))
+    h.policy("m", guarantee={"cpus": 1_000_000})
+    for number in range(1100):
+        h.agent(f"a{number}", "cpus:1")
+        owner = "modest" if number < 1000 else "greedy"
+        h.task(owner, f"a{number}", "cpus:1", 1.0, owner[0])
+    h.framework("f", needs=(need("cpus:1"),))
+    found = []
+    for _ in range(4):
+        found += h.round()
+        h.advance(1.0)
+    assert [one.framework_id for one in found] == ["greedy"]
 
 
 @pytest.mark.long

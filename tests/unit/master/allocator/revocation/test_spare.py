@@ -4,7 +4,7 @@ from master.allocator.drf import DrfAllocator
 from tests.kit.master.revocable import RevocableHarness, need
 
 
-def test_what_its_victim_could_have_of_what_is_free_is_not_used_for_the_next_bundle():
+def test_one_victim_makes_room_for_both_bundles_of_an_entitled_need():
     h = RevocableHarness()
     h.agent("a", "cpus:4;mem:300")
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
@@ -17,4 +17,4 @@ def test_what_its_victim_could_have_of_what_is_free_is_not_used_for_the_next_bun
     (found,) = h.round()
     assert found.framework_id == "low"
     assert isinstance(h.allocator, DrfAllocator)
-    assert h.allocator.revoker.progress.holds.total_held("a")["cpus"] == 500
+    assert h.allocator.revoker.progress.holds.total_held("a")["cpus"] == 1000

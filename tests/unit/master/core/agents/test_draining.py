@@ -48,7 +48,7 @@ def test_a_deactivated_agent_is_not_offered_and_its_tasks_go_on(scene):
     assert scene.framework.offers() == []
     assert scene.agent.orders() == []
     scene.world.advance(60)
-    assert scene.framework.kinds() == []
+    assert scene.framework.kinds() == ["GUARANTEE"]
     text = " ".join(
         explain.findings(
             scene.world.cluster,

@@ -69,8 +69,8 @@ def test_an_agent_that_is_not_back_in_time_is_unreachable_and_its_tasks_too(worl
     agent.disconnect()
     framework.take()
     world.advance(75)
-    failure, *updates = framework.take()
-    assert failure.type == sched.Event.FAILURE
+    guarantee, failure, *updates = framework.take()
+    assert (guarantee.type, failure.type) == (sched.Event.GUARANTEE, sched.Event.FAILURE)
     assert failure.failure.agent_id.value == agent.id
     assert not failure.failure.HasField("executor_id")
     for event, task_id in zip(updates, ["t1", "t2"], strict=True):

@@ -406,7 +406,7 @@ def test_an_agent_that_is_gone_is_not_marked_unreachable_as_well(world, lost_fir
     if lost_first:
         mark_gone(world, agent.id, 1.0)
     world.stored()
-    assert framework.kinds() == []
+    assert framework.kinds() == ["GUARANTEE"]
     assert world.cluster.unreachable == {}
 
 
