@@ -40,6 +40,10 @@ class ExclusionList:
         until_s = self._until_s.get(agent_id)
         return until_s is not None and now_s < until_s
 
+    def current(self, now_s: float) -> list[str]:
+        """Return the agents that are excluded now."""
+        return [agent_id for agent_id, until_s in self._until_s.items() if now_s < until_s]
+
     def __bool__(self) -> bool:
         """Return whether any exclusion is recorded, including expired ones not yet removed."""
         return bool(self._until_s)

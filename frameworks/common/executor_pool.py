@@ -11,16 +11,19 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
 
-from frameworks.common.pool import Member, Phase, Pool, PoolRules
+from frameworks.common.demand import WAITING
+from frameworks.common.pool import Member, Phase, Pool, PoolRules, held_needs
 from frameworks.common.task_outcomes import AGENT_LOST, describe_status, has_ended, is_fault
 from mesos_py import (
     AskedBack,
     InvalidResources,
+    Need,
     Offer,
     Resources,
     TaskStatus,
     resources_of,
 )
+from mesos_py.resources.usable import take_any
 
 # Refusal period for declined offers. New demand revives them sooner.
 REFUSE_S: Final = 5.0
@@ -49,10 +52,11 @@ class ExecutorSize:
 
 @dataclass(frozen=True, slots=True)
 class LaunchExecutor:
-    """A command to launch an executor on an offer."""
+    """A command to launch an executor on part of an offer, which may include reservations."""
 
     executor_id: str
     offer: Offer
+    resources: Resources
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +107,6 @@ class ExecutorPool:
         self._failures_at_launch: dict[str, int] = {}
         self._joined = False
         self._last_failure = ""
-        self._leaving: set[str] = set()
         # Executor id -> agent id, for those that the current master has not reported yet.
         self._unconfirmed: dict[str, str] = {}
         self._reconcile_at_s = 0.0
@@ -156,7 +159,6 @@ class ExecutorPool:
         member = self._pool.ended(task_id, now_s, fault=fault)
         if member is None:
             return commands
-        self._leaving.discard(task_id)
         asked = member.phase == Phase.ENDING
         reason = f"{task_id} on {member.hostname}: {describe_status(status)}"
         if asked:
@@ -171,13 +173,12 @@ class ExecutorPool:
         return commands
 
     def asked_back(self, asked: AskedBack) -> PoolCommands:
-        """Handle a revocation by draining the selected executors until the deadline kills them."""
-        commands = PoolCommands()
-        for task_id in asked.task_ids:
-            if task_id in self._pool and task_id not in self._leaving:
-                self._leaving.add(task_id)
-                commands.leaving.append(task_id)
-        return commands
+        """Handle a revocation by draining the selected executors."""
+        return PoolCommands(leaving=[name for name in asked.task_ids if name in self._pool])
+
+    def avoid(self, agent_id: str, until_s: float) -> None:
+        """Keep an agent out of the declared needs, because its offers would be declined."""
+        self._pool.avoid(agent_id, until_s)
 
     def drop(self, executor_id: str, now_s: float) -> PoolCommands:
         """Kill an executor that is no longer needed or has disconnected."""
@@ -203,11 +204,13 @@ class ExecutorPool:
                 )
                 commands.fatal_error = self._failed_start(member, reason, now_s)
                 commands.kills.append((member.task_id, member.agent_id))
-        missing = self._pool.missing(self._wanted, now_s)
+        missing = self._pool.missing(self._launch_target(now_s), now_s)
         available = {name: _usable_resources(offer) for name, offer in self._offers.items()}
         while missing > 0 and (offer := self._choose_offer(available, now_s)) is not None:
-            available[offer.id.value] -= self.shape.resources
-            commands.starts.append(self._start(offer, now_s))
+            taken = take_any(available[offer.id.value], self.shape.resources)
+            assert taken is not None
+            available[offer.id.value] -= taken
+            commands.starts.append(self._start(offer, taken, now_s))
             missing -= 1
         used = {start.offer.id.value for start in commands.starts}
         commands.declined = [name for name in self._offers if name not in used]
@@ -215,6 +218,17 @@ class ExecutorPool:
         if (missing > 0) != self._needs_offers:
             self._needs_offers = commands.needs_offers = missing > 0
         return commands
+
+    def needs(self, now_s: float) -> list[Need]:
+        """Return the demand to declare: the executors in use, then those that could start now."""
+        pool, needed = self._pool, self._needed(now_s)
+        if not (missing := pool.missing(needed, now_s)):
+            active = [member for member in pool if member.phase <= Phase.SERVING]
+            return held_needs(self.PLURAL, active[: pool.wanted(needed)])
+        # The master would count unlisted executors that are stopping towards the missing ones.
+        name = f"{WAITING} {self.PLURAL}"
+        more = Need(name, self.shape.resources, missing, avoid=pool.avoided(now_s))
+        return [*held_needs(self.PLURAL, pool), more]
 
     def wake_s(self, now_s: float) -> float | None:
         """Return the time at which `schedule` must next be called, or None."""
@@ -244,14 +258,16 @@ class ExecutorPool:
         """Whether the pool currently needs offers."""
         return bool(self._needs_offers)
 
-    @property
-    def missing_executors(self) -> int:
-        """The number of needed executors that are neither starting nor running."""
-        existing = self._pool.count(Phase.STARTING, Phase.SERVING)
-        return max(0, self._pool.wanted(self._wanted) - existing)
-
     def __contains__(self, executor_id: object) -> bool:
         return executor_id in self._pool
+
+    def _needed(self, now_s: float) -> int:
+        """Return the number of executors that justify revoking other frameworks' resources."""
+        return self._wanted
+
+    def _launch_target(self, now_s: float) -> int:
+        """Return the number of executors up to which offers are accepted."""
+        return self._wanted
 
     def _choose_offer(self, available: dict[str, Resources], now_s: float) -> Offer | None:
         """Choose a large enough offer from the agent with the fewest executors."""
@@ -259,7 +275,7 @@ class ExecutorPool:
         fitting = [
             offer
             for name, offer in self._offers.items()
-            if available[name].contains(self.shape.resources)
+            if take_any(available[name], self.shape.resources) is not None
             and self._pool.allows(offer.agent_id.value, now_s)
         ]
         return min(fitting, key=lambda offer: existing[offer.agent_id.value], default=None)
@@ -277,13 +293,13 @@ class ExecutorPool:
             f"(`mesos-py logs {member.task_id}` shows its output)"
         )
 
-    def _start(self, offer: Offer, now_s: float) -> LaunchExecutor:
+    def _start(self, offer: Offer, resources: Resources, now_s: float) -> LaunchExecutor:
         self._last += 1
         executor_id = f"{self._name}-{self._last}"
         self._failures_at_launch[executor_id] = self._failed_starts
         size = self.shape.resources
         self._pool.begin(executor_id, offer.agent_id.value, offer.hostname, size, now_s)
-        return LaunchExecutor(executor_id, offer)
+        return LaunchExecutor(executor_id, offer, resources)
 
 
 def _usable_resources(offer: Offer) -> Resources:

@@ -7,11 +7,12 @@ can resume serving. Late and duplicate events are ignored.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
 
-from mesos_py import InvalidValue, Resources
+from mesos_py import InvalidValue, Need, Resources
 
 
 class Phase(IntEnum):
@@ -111,6 +112,7 @@ class Pool:
         self.rules = rules
         self._members: dict[str, Member] = {}
         self._agent_backoffs: dict[str, Backoff] = {}
+        self._avoided_until_s: dict[str, float] = {}
         self._pool_backoff = Backoff(rules.backoff_first_s, rules.backoff_cap_s)
 
     # --- Membership ------------------------------------------------------------------------------
@@ -267,6 +269,19 @@ class Pool:
             return True
         return all(member.agent_id != agent_id for member in self._members.values())
 
+    def avoid(self, agent_id: str, until_s: float) -> None:
+        """List an agent whose offers the caller declines in `avoided` until the given time."""
+        self._avoided_until_s[agent_id] = until_s
+
+    def avoided(self, now_s: float) -> frozenset[str]:
+        """Return the agents on which no resources should be freed for a new member."""
+        marked = self._avoided_until_s.items()
+        self._avoided_until_s = {agent_id: at_s for agent_id, at_s in marked if now_s < at_s}
+        found = {agent_id for agent_id, one in self._agent_backoffs.items() if now_s < one.until_s}
+        if self.rules.one_per_agent:
+            found.update(member.agent_id for member in self._members.values())
+        return frozenset(found.union(self._avoided_until_s))
+
     def paused_until_s(self, now_s: float) -> float:
         """Return the end of the pool-wide launch backoff, or `now_s` if there is none.
 
@@ -289,6 +304,7 @@ class Pool:
         rules = self.rules
         times = [
             self._pool_backoff.until_s,
+            *self._avoided_until_s.values(),
             *(each.until_s for each in self._agent_backoffs.values()),
         ]
         for member in self._members.values():
@@ -332,6 +348,12 @@ class Pool:
         ]
         for agent_id in expired:
             del self._agent_backoffs[agent_id]
+
+
+def held_needs(name: str, members: Iterable[Member]) -> list[Need]:
+    """Return the needs that running members meet. Declare them before any waiting work."""
+    sizes = Counter(member.size for member in members)
+    return [Need(name, size, count) for size, count in sizes.items()]
 
 
 def _removal_order(member: Member) -> tuple[int, float]:

@@ -11,13 +11,18 @@ from dataclasses import dataclass
 from typing import Final
 
 from frameworks.common.executor_pool import ExecutorPool, ExecutorSize, PoolCommands
-from frameworks.common.pool import Phase, PoolRules
+from frameworks.common.pool import Backoff, Phase, PoolRules
 from mesos_py import TASK_FINISHED, TASK_KILLING, AskedBack, TaskStatus
 
 MAX_WORKERS: Final = 2000
 # Long enough for an engine to restart a worker's process within its task.
 ABSENT_S: Final = 15.0
 START_S: Final = 120.0
+# An engine counts as working for this long after its last task, which bridges short pauses.
+LINGER_S: Final = 10.0
+# Replacing a revoked idle worker at once would only get it revoked again.
+REGROW_FIRST_S: Final = 15.0
+REGROW_CAP_S: Final = 300.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,21 +46,37 @@ class WorkerPool(ExecutorPool):
         )
         super().__init__(name, shape, rules)
         self._absent_since_s: dict[str, float] = {}
+        self._stated_need: int | None = None
+        # Whether the target was raised and has not been reached since.
+        self._growing = False
+        self._working_until_s = 0.0
+        self._regrow = Backoff(REGROW_FIRST_S, REGROW_CAP_S)
 
     @property
     def target(self) -> int:
         """The number of workers that should be starting or serving."""
         return self._wanted
 
-    def scale(self, count: int) -> None:
-        """Set the target. `schedule` retires starting workers first, then idle ones."""
-        self._wanted = min(count, MAX_WORKERS)
+    def scale(self, count: int, needed: int | None = None) -> None:
+        """Set the target. `schedule` retires starting workers first, then idle ones.
+
+        `needed` is the number to declare as needs. By default, that is the target while it is
+        being reached or the engine has work, and otherwise the number of busy workers.
+        """
+        count = min(count, MAX_WORKERS)
+        self._growing = self._growing or count > self._wanted
+        self._wanted, self._stated_need = count, needed
+
+    def working(self, now_s: float) -> None:
+        """Record that the engine has running or queued tasks."""
+        self._working_until_s = now_s + LINGER_S
 
     def observe(self, busy: Mapping[str, bool], now_s: float) -> PoolCommands:
         """Record the workers that the engine lists, and replace those that it has lost."""
         for name, is_busy in busy.items():
             self.joined(name, now_s)
             self._pool.set_busy(name, is_busy, now_s)
+        self._growing = self._growing and self._pool.count(Phase.SERVING) < self._wanted
         self._absent_since_s = {
             member.task_id: self._absent_since_s.get(member.task_id, now_s)
             for member in self._pool
@@ -70,6 +91,9 @@ class WorkerPool(ExecutorPool):
 
     def revoked(self, revocation: AskedBack, now_s: float) -> PoolCommands:
         """Retire the victims at once, which leaves them the notice period for the handover."""
+        self._growing = False
+        if now_s >= self._regrow.until_s:
+            self._regrow.failed(now_s)
         return self.retire(revocation.task_ids, now_s)
 
     def evacuate(self, agent_id: str, now_s: float) -> PoolCommands:
@@ -90,6 +114,22 @@ class WorkerPool(ExecutorPool):
         commands = super().schedule(now_s)
         commands.kills += surplus.kills
         return commands
+
+    def wake_s(self, now_s: float) -> float | None:
+        own = [at_s for at_s in (self._regrow.until_s, self._working_until_s) if at_s > now_s]
+        wake_s = super().wake_s(now_s)
+        return min(own if wake_s is None else [*own, wake_s], default=None)
+
+    def _needed(self, now_s: float) -> int:
+        if self._stated_need is not None:
+            return min(self._stated_need, self._wanted)
+        if self._growing or now_s < self._working_until_s:
+            return self._wanted
+        busy = sum(m.served_s is not None and m.idle_since_s is None for m in self._pool)
+        return min(busy, self._wanted)
+
+    def _launch_target(self, now_s: float) -> int:
+        return self._needed(now_s) if now_s < self._regrow.until_s else self._wanted
 
     def workers(self) -> tuple[WorkerView, ...]:
         """List the workers in launch order."""

@@ -297,6 +297,9 @@ class MesosCluster(SpecCluster):
     def _observe(self) -> None:
         workers = self.scheduler.workers.values()
         self._pool.observe({str(ws.name): bool(ws.processing or ws.has_what) for ws in workers})
+        waiting = self.scheduler.queued or self.scheduler.unrunnable
+        if waiting or any(ws.processing for ws in workers):
+            self._pool.working()
 
     def _command(self, name: str, host: str, size: ExecutorSize) -> WorkerCommand:
         address = self.scheduler.contact_address or self.scheduler.address

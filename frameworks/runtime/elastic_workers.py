@@ -10,7 +10,8 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from frameworks.common.executor_pool import REFUSE_S, ExecutorSize, PoolCommands
+from frameworks.common.demand import DemandReporter
+from frameworks.common.executor_pool import REFUSE_S, ExecutorSize, LaunchExecutor, PoolCommands
 from frameworks.common.worker_pool import WorkerPool, WorkerView
 from frameworks.runtime.core_thread import CoreThread
 from mesos_py import (
@@ -19,7 +20,6 @@ from mesos_py import (
     InverseOffer,
     MasterInfo,
     MesosPyError,
-    Need,
     Offer,
     Scheduler,
     SchedulerDriver,
@@ -128,7 +128,7 @@ class ElasticWorkers(Scheduler):
         self._master_host: str | None = None
         self._started = False
         self._stopping = False
-        self._needed = 0
+        self._demand = DemandReporter(self._driver.request_resources)
         self._last_failed = ""
         self._warn_at_s: float | None = None
 
@@ -159,16 +159,15 @@ class ElasticWorkers(Scheduler):
 
         Args:
             count: Workers to keep running.
-            needed: How many of them to declare as needs, if not all. The master revokes other
-                frameworks' resources for these, and takes the rest back first.
+            needed: How many of them to declare as needs; see `WorkerPool.scale` for the default.
+                The master revokes other frameworks' resources for these.
             retire: Workers to stop now.
             size: Size of the workers that start from now on.
         """
 
         def apply() -> None:
             self._pool.shape = size or self._pool.shape
-            self._pool.scale(count)
-            self._needed = min(self._pool.target, count if needed is None else needed)
+            self._pool.scale(count, needed)
             self._execute(self._pool.retire(retire, time.monotonic()))
 
         self._core.post(apply)
@@ -176,6 +175,10 @@ class ElasticWorkers(Scheduler):
     def observe(self, busy: Mapping[str, bool]) -> None:
         """Report the workers that the engine lists, and whether each has work or data."""
         self._core.post(lambda: self._execute(self._pool.observe(busy, time.monotonic())))
+
+    def working(self) -> None:
+        """Report that the engine has running or queued tasks."""
+        self._core.post(lambda: self._pool.working(time.monotonic()))
 
     def stop(self) -> None:
         """Tear down the framework, which kills the workers."""
@@ -208,6 +211,8 @@ class ElasticWorkers(Scheduler):
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         if closing := [offer for offer in offers if _maintenance_is_due(offer)]:
             driver.decline_offers(closing, REFUSE_S)
+        for offer in closing:
+            self._avoid(offer.agent_id.value)
         usable = [offer for offer in offers if offer not in closing]
         self._core.post(lambda: self._pool.offered(usable))
 
@@ -219,6 +224,7 @@ class ElasticWorkers(Scheduler):
             if (revocation := asked_back(offer)) is not None:
                 self._post(functools.partial(self._pool.revoked, revocation))
             elif _maintenance_is_due(offer):
+                self._avoid(offer.agent_id.value)
                 self._post(functools.partial(self._pool.evacuate, offer.agent_id.value))
             driver.accept_inverse_offers(offer)
 
@@ -237,19 +243,21 @@ class ElasticWorkers(Scheduler):
     def _post(self, event: Callable[[float], PoolCommands]) -> None:
         self._core.post(lambda: self._execute(event(time.monotonic())))
 
+    def _avoid(self, agent_id: str) -> None:
+        self._core.post(lambda: self._pool.avoid(agent_id, time.monotonic() + _MAINTENANCE_LEAD_S))
+
     def _settle(self) -> float | None:
         if self._stopping:
             return None
         now_s = time.monotonic()
         pool = self._pool
         self._execute(pool.schedule(now_s))
+        wakes = [pool.wake_s(now_s)]
         if not self._stopping:
-            needs = [Need("worker", pool.shape.resources, self._needed)] if self._needed else []
-            self._driver.request_resources(needs)
+            wakes.append(self._demand.update(lambda: pool.needs(now_s), now_s))
         self.view = PoolView(pool.workers(), pool.waiting(now_s))
         self._warn_if_starved(now_s)
-        wake_s = pool.wake_s(now_s)
-        return None if wake_s is None else wake_s - now_s
+        return min((at_s - now_s for at_s in wakes if at_s is not None), default=None)
 
     def _execute(self, commands: PoolCommands) -> None:
         if self._stopping:
@@ -259,9 +267,10 @@ class ElasticWorkers(Scheduler):
             report = log.warning if gone.blame or gone.outputs_lost else log.info
             report("worker ended", worker=gone.executor_id, reason=gone.reason)
         for offer in {start.offer.id.value: start.offer for start in commands.starts}.values():
-            names = [start.executor_id for start in commands.starts if start.offer is offer]
-            driver.launch_tasks(offer, [self._task(name, offer) for name in names])
-            log.info("launching workers", workers=",".join(names), host=offer.hostname)
+            starts = [start for start in commands.starts if start.offer is offer]
+            driver.launch_tasks(offer, [self._task(start) for start in starts])
+            names = ",".join(start.executor_id for start in starts)
+            log.info("launching workers", workers=names, host=offer.hostname)
         if commands.declined:
             driver.decline_offers(commands.declined, REFUSE_S)
         for name, agent_id in commands.kills:
@@ -274,15 +283,15 @@ class ElasticWorkers(Scheduler):
         if commands.fatal_error:
             self._fail(commands.fatal_error + self._last_output())
 
-    def _task(self, name: str, offer: Offer) -> TaskInfo:
-        size = self._pool.shape
-        command = self._command(name, offer.hostname, size)
+    def _task(self, start: LaunchExecutor) -> TaskInfo:
+        name, offer = start.executor_id, start.offer
+        command = self._command(name, offer.hostname, self._pool.shape)
         return command_task(
             name,
             name,
             offer,
             list(command.argv),
-            resources=size.resources,
+            resources=start.resources,
             env=command.env,
             secret_env=command.secret_env,
             uris=command.uris,

@@ -14,6 +14,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from frameworks.common.demand import DemandReporter
 from frameworks.common.executor_pool import (
     REFUSE_S,
     ExecutorPool,
@@ -46,7 +47,6 @@ from mesos_py import (
     InverseOffer,
     MasterInfo,
     MesosPyError,
-    Need,
     Offer,
     Scheduler,
     SchedulerDriver,
@@ -207,7 +207,7 @@ class MesosBackend:
         self._joined: dict[str, float | None] = {}
         self._disconnect_reasons: dict[str, str] = {}
         self._master_host = ""
-        self._missing = 0
+        self._demand = DemandReporter(self._driver.request_resources)
         self._wait_reason = ""
         self._explanation = ""
         self._explain_at_s = 0.0
@@ -335,8 +335,9 @@ class MesosBackend:
                 # No status update arrived; the executor may still be running.
                 self.execute(self.pool.drop(executor_id, now_s))
                 self._report_lost(executor_id, self._disconnect_reasons[executor_id], False, False)
-        self._report_demand(now_s)
+        self._report_waiting(now_s)
         wakes = [self.pool.wake_s(now_s)]
+        wakes.append(self._demand.update(lambda: self.pool.needs(now_s), now_s))
         wakes += [
             since_s + _STATUS_TIMEOUT_S for since_s in self._joined.values() if since_s is not None
         ]
@@ -381,12 +382,7 @@ class MesosBackend:
 
     # --- Unmet demand ----------------------------------------------------------------------------
 
-    def _report_demand(self, now_s: float) -> None:
-        missing = self.pool.missing_executors
-        if missing != self._missing:
-            self._missing = missing
-            needs = [Need("executor", self._size.resources, count=missing)] if missing else []
-            self._driver.state_waiting(needs)
+    def _report_waiting(self, now_s: float) -> None:
         text = self.pool.waiting(now_s)
         if not self.pool.needs_offers:
             self._explanation = ""
@@ -447,7 +443,7 @@ class MesosBackend:
             start.executor_id,
             offer,
             _MODULE if self._image else [self._python, *_MODULE],
-            resources=shape.resources,
+            resources=start.resources,
             env={name: value for name, value in env.items() if name not in self._secret_env},
             uris=self._uris,
             # Override the image's entry point.

@@ -10,7 +10,8 @@ from collections.abc import Iterable, Sequence
 
 from frameworks.rdd.compute.lineage import ShuffleDependency
 from frameworks.rdd.core.block_locations import BlockLocations
-from frameworks.rdd.core.effects import DropExecutor, Effect, Failure, RequestSlots
+from frameworks.rdd.core.effects import Effect, Failure, RequestSlots
+from frameworks.rdd.core.hand_back import hand_back
 from frameworks.rdd.core.jobs import DagScheduler
 from frameworks.rdd.core.options import SchedulerOptions
 from frameworks.rdd.core.placement import TaskPlacer
@@ -220,11 +221,10 @@ class Core:
             self._results.outputs_lost(changed, now_s)
 
     def executor_leaving(self, executor_id: str) -> None:
-        """Stop assigning tasks to an executor."""
+        """Stop assigning tasks to an executor, and release it when its tasks have ended."""
         executor = self.state.executors.get(executor_id)
         if executor is not None:
-            executor.leaving = True
-            self.state.refresh(executor)
+            self.state.set_leaving(executor, True)
 
     def refuse(self, failure: Failure, now_s: float) -> None:
         """Fail all current and future jobs with `failure`."""
@@ -237,6 +237,8 @@ class Core:
     def settle(self, now_s: float) -> tuple[Sequence[Effect], float | None]:
         """Schedule tasks; return the pending effects and the next wake-up time, or None."""
         self._results.fetch()
+        if self._elastic:
+            hand_back(self.state)
         wakes = [self._placer.place(now_s)]
         if (speculation_s := self._speculator.schedule(now_s)) is not None:
             wakes.append(speculation_s)
@@ -283,9 +285,7 @@ class Core:
             assert executor.idle_since_s is not None
             until_s = executor.idle_since_s + limit_s
             if until_s <= now_s:
-                executor.dropped = True
-                state.refresh(executor)
-                state.effects.append(DropExecutor(executor.id, f"idle for {limit_s:g} s"))
+                state.drop(executor, f"idle for {limit_s:g} s")
             elif until_s != float("inf"):
                 wake_s = until_s if wake_s is None else min(wake_s, until_s)
         return wake_s

@@ -12,7 +12,7 @@ from frameworks.common.exclusion import ExclusionList
 from frameworks.common.fairness import JobQueue
 from frameworks.rdd.compute.lineage import ShuffleDependency
 from frameworks.rdd.core.cache_locations import CacheLocations
-from frameworks.rdd.core.effects import Effect, Failure, Send
+from frameworks.rdd.core.effects import DropExecutor, Effect, Failure, Send
 from frameworks.rdd.core.options import DEFAULT_POOL_OPTIONS, SchedulerOptions
 from frameworks.rdd.core.outputs import MapOutputTracker
 from frameworks.rdd.core.pending import PendingTasks
@@ -200,6 +200,8 @@ class State:
         self.executors: dict[str, Executor] = {}
         # Executors with a free slot, least recently used first.
         self.free: dict[str, Executor] = {}
+        # Executors that were asked back and have not been dropped yet.
+        self.leaving: dict[str, Executor] = {}
         self.slots = 0
         self.hosts: dict[str, int] = {}
         self.outputs = MapOutputTracker()
@@ -239,10 +241,26 @@ class State:
     def remove_executor(self, executor: Executor) -> None:
         del self.executors[executor.id]
         self.free.pop(executor.id, None)
+        self.leaving.pop(executor.id, None)
         self.slots -= executor.slots
         self.hosts[executor.host] -= 1
         if not self.hosts[executor.host]:
             del self.hosts[executor.host]
+
+    def set_leaving(self, executor: Executor, leaving: bool) -> None:
+        executor.leaving = leaving
+        if leaving and not executor.dropped:
+            self.leaving[executor.id] = executor
+        else:
+            self.leaving.pop(executor.id, None)
+        self.refresh(executor)
+
+    def drop(self, executor: Executor, reason: str) -> None:
+        """Ask the backend to stop an idle executor."""
+        executor.dropped = True
+        self.leaving.pop(executor.id, None)
+        self.refresh(executor)
+        self.effects.append(DropExecutor(executor.id, reason))
 
     def refresh(self, executor: Executor) -> None:
         """Update the free list after an executor's available slots changed."""

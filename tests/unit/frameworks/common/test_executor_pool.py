@@ -17,6 +17,7 @@ from mesos_py import (
     TASK_RUNNING,
     TASK_UNREACHABLE,
     AskedBack,
+    Need,
     Offer,
     Resources,
     TaskState,
@@ -79,12 +80,14 @@ def test_as_many_are_started_as_the_tasks_need_and_room_allows(scene):
     scene.pool.request_slots(5)
     assert scene.schedule().needs_offers is True
     assert scene.started(cpus=4, mem=2999) == ["job-1", "job-2"]
-    assert scene.pool.missing_executors == 1
+    assert scene.pool.needs(scene.now_s)[-1] == Need(
+        "waiting executors", SHAPE.resources, avoid=set()
+    )
     scene.offer(cpus=1, mem=5000)
     scene.offer(cpus=5, mem=999)
     assert scene.schedule().starts == []
     assert scene.started() == ["job-3"]
-    assert scene.pool.missing_executors == 0
+    assert scene.pool.needs(scene.now_s) == [Need("executors", SHAPE.resources, 3)]
 
 
 def test_they_are_spread_over_agents(scene):
@@ -225,7 +228,6 @@ def test_room_that_is_wanted_back_is_left(scene):
     first, _ = scene.started(cpus=4, mem=2000)
     asked = AskedBack("o", "a", SHAPE.resources, (first, "other"), 5.0, "for others", "*")
     assert scene.pool.asked_back(asked).leaving == [first]
-    assert scene.pool.asked_back(asked) == PoolCommands()
 
 
 def test_executors_are_reconciled_until_a_new_master_reports_them(scene):
@@ -240,3 +242,44 @@ def test_executors_are_reconciled_until_a_new_master_reports_them(scene):
     ]
     assert scene.status(executor, TASK_LOST).gone
     assert scene.schedule(60).reconcile == []
+
+
+def declared(scene):
+    return [(need.count, set(need.avoid)) for need in scene.pool.needs(scene.now_s)]
+
+
+def test_needs_list_running_executors_first_and_exclude_idle_ones(scene):
+    scene.pool.request_slots(6)
+    assert declared(scene) == [(3, set())]
+    scene.started(cpus=4, mem=2000)
+    assert declared(scene) == [(2, set()), (1, set())]
+    scene.pool.request_slots(1)
+    assert declared(scene) == [(1, set())]
+    scene.pool.request_slots(0)
+    assert declared(scene) == []
+
+
+def test_needs_respect_the_size_limit_and_the_launch_backoff():
+    scene = Scene(max_size=2, backoff_first_s=5, settled_s=10)
+    scene.pool.request_slots(100)
+    assert declared(scene) == [(2, set())]
+    scene.status(*scene.started("a"), TASK_FAILED)
+    assert declared(scene) == []
+    scene.now_s += 5
+    scene.join(*scene.started("a"))
+    scene.now_s += 10
+    scene.status(*scene.started("b"), TASK_FAILED)
+    scene.pool.avoid("c", scene.now_s + 60)
+    assert declared(scene) == [(1, set()), (1, {"b", "c"})]
+    scene.now_s += 60
+    assert declared(scene) == [(1, set()), (1, set())]
+
+
+def test_executors_use_reserved_resources_first(scene):
+    scene.pool.request_slots(100)
+    offered = Resources.parse_reserved("cpus(edge):3;cpus:2;mem(edge):2500")
+    scene.pool.offered([Offer(resources=offered.to_proto())])
+    assert [start.resources for start in scene.schedule().starts] == [
+        Resources.parse_reserved("cpus(edge):2;mem(edge):1000"),
+        Resources.parse_reserved("cpus(edge):1;cpus:1;mem(edge):1000"),
+    ]

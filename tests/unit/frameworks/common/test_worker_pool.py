@@ -3,7 +3,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from frameworks.common.executor_pool import ExecutorSize
-from frameworks.common.worker_pool import ABSENT_S, MAX_WORKERS, WorkerPool
+from frameworks.common.worker_pool import (
+    ABSENT_S,
+    LINGER_S,
+    MAX_WORKERS,
+    REGROW_FIRST_S,
+    WorkerPool,
+)
 from mesos_py import (
     TASK_FAILED,
     TASK_FINISHED,
@@ -40,6 +46,13 @@ class Scene:
         status = TaskStatus(state=state)
         status.task_id.value = name
         return self.pool.status(status, self.now_s)
+
+    def needed(self):
+        return sum(need.count for need in self.pool.needs(self.now_s))
+
+    def revoke(self, name):
+        self.pool.revoked(AskedBack("o", "a", Resources(), (name,), 0.0, ""), self.now_s)
+        self.status(name, TASK_KILLED)
 
     def states(self):
         return {each.name: each.state for each in self.pool.workers()}
@@ -95,6 +108,7 @@ def test_revocation_and_maintenance_retire_each_worker_once():
     scene = Scene(3)
     scene.offer("a", 1)
     scene.offer("b", 2)
+    scene.pool.working(scene.now_s)
     revocation = AskedBack("o", "b", Resources(), ("w-2", "unknown"), 0.0, "")
     assert killed(scene.pool.revoked(revocation, scene.now_s)) == ["w-2"]
     assert killed(scene.pool.evacuate("b", scene.now_s)) == ["w-3"]
@@ -102,6 +116,42 @@ def test_revocation_and_maintenance_retire_each_worker_once():
     scene.observe({"w-1": True, "w-2": True, "w-3": True})
     assert scene.states() == {"w-1": "busy", "w-2": "retiring", "w-3": "retiring"}
     assert scene.offer("c") == (["w-4", "w-5"], [])
+
+
+def test_idle_workers_are_needed_only_until_they_have_started():
+    scene = Scene(3)
+    assert scene.needed() == 3
+    scene.offer()
+    scene.observe({"w-1": False, "w-2": False})
+    assert scene.needed() == 3
+    scene.observe({"w-1": False, "w-2": False, "w-3": True})
+    assert scene.needed() == 1
+    scene.pool.working(scene.now_s)
+    assert scene.needed() == 3
+    scene.observe({"w-1": False, "w-2": False, "w-3": False}, LINGER_S)
+    assert scene.needed() == 0
+
+
+def test_a_stated_need_replaces_the_estimate():
+    scene = Scene()
+    scene.pool.scale(3, needed=2)
+    scene.offer()
+    assert scene.needed() == 2
+
+
+def test_a_revoked_idle_worker_is_replaced_after_a_growing_pause_or_for_new_work():
+    scene = Scene(1)
+    scene.offer()
+    for number, pause_s in enumerate((REGROW_FIRST_S, 2 * REGROW_FIRST_S), start=1):
+        scene.observe({f"w-{number}": False})
+        scene.revoke(f"w-{number}")
+        assert (scene.needed(), scene.offer()) == (0, ([], []))
+        assert scene.pool.wake_s(scene.now_s) == scene.now_s + pause_s
+        scene.now_s += pause_s
+        assert scene.offer() == ([f"w-{number + 1}"], [])
+    scene.revoke("w-3")
+    scene.pool.working(scene.now_s)
+    assert (scene.needed(), scene.offer()) == (1, (["w-4"], []))
 
 
 def test_the_target_is_bounded():

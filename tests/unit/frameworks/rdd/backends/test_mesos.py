@@ -10,7 +10,7 @@ import pytest
 from frameworks.common.executor_pool import LaunchExecutor
 from frameworks.rdd.backends.mesos import MesosBackend, pool_options
 from frameworks.rdd.protocol.messages import Hello
-from mesos_py import AgentID, Offer, PortInUse
+from mesos_py import AgentID, Offer, PortInUse, Resources
 
 
 def test_who_joins_and_is_not_wanted_is_not_waited_for_at_the_end():
@@ -32,7 +32,9 @@ def test_the_python_that_runs_executors(image):
         "spark.driver.host": "127.0.0.1",
     }
     offer = Offer(agent_id=AgentID(value="a"), hostname="h")
-    task = MesosBackend("127.0.0.1:1", conf)._task(LaunchExecutor("rdd-1", offer))
+    task = MesosBackend("127.0.0.1:1", conf)._task(
+        LaunchExecutor("rdd-1", offer, Resources.of(cpus=1))
+    )
     command, docker = task.command, task.container.docker
     # As agents put them together; without a container the value is the program, too.
     words = [command.value, *list(command.arguments)[0 if image else 1 :]]

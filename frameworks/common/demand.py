@@ -1,0 +1,58 @@
+"""Rate-limited declaration of a framework's demand.
+
+Each change makes the master clear the framework's filters and look for victims again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from typing import Final
+
+from mesos_py import Need
+
+# Below the master's revocation patience, so that outdated needs cause no revocation.
+DECLARE_EVERY_S: Final = 0.5
+# For changes that are small beside the backlog, and so do not affect what the master does.
+REFRESH_EVERY_S: Final = 10.0
+_SMALL_FRACTION: Final = 0.25
+# The names of the needs that make up the backlog start with this.
+WAITING: Final = "waiting"
+
+
+class DemandReporter:
+    """Passes changed needs to `send`, such as `request_resources`, at a limited rate."""
+
+    def __init__(self, send: Callable[[Sequence[Need]], None]) -> None:
+        self._send = send
+        # None until the first update, which also replaces the needs of an earlier reporter.
+        self._sent: Sequence[Need] | None = None
+        self._next_s = self._refresh_s = 0.0
+
+    def update(self, needs: Callable[[], Sequence[Need]], now_s: float) -> float | None:
+        """Send the current needs if they changed, or return when to call again if it is early."""
+        if now_s < self._next_s:
+            return self._next_s
+        if (current := needs()) == self._sent:
+            return None
+        if now_s < self._refresh_s and _is_small_change(self._sent or (), current):
+            return self._refresh_s
+        if current or self._sent:
+            self._next_s, self._refresh_s = now_s + DECLARE_EVERY_S, now_s + REFRESH_EVERY_S
+        self._sent = current
+        self._send(current)
+        return None
+
+
+def _is_small_change(before: Sequence[Need], after: Sequence[Need]) -> bool:
+    if len(before) != len(after):
+        return False
+    change = 0
+    for old, new in zip(before, after, strict=True):
+        moved = abs(old.count - new.count)
+        if replace(old, count=new.count) != new:
+            return False
+        if new.name.startswith(WAITING) and moved > _SMALL_FRACTION * new.count:
+            return False
+        change += moved
+    return change <= _SMALL_FRACTION * sum(n.count for n in after if n.name.startswith(WAITING))
