@@ -92,8 +92,8 @@ class TrackerFlags(SecurityFlags):
         kind=config.integer,
         check=at_least(0),
         help=(
-            "Number of tasks for which the master may revoke resources from frameworks that exceed "
-            "their guarantee; cannot be used with --max-workers"
+            "Number of tasks for which the master may revoke resources from other frameworks; "
+            "0 means all running and waiting tasks"
         ),
     )
     idle_s: float = flag(

@@ -96,7 +96,8 @@ class Launch:
     """Effect that accepts offers from one agent and launches one or more attempts.
 
     `worker_id` is the executor id; the call is the same whether or not the executor is running.
-    `refuse_s` is the filter duration for unused resources.
+    `refuse_s` is the filter duration for unused resources. `offered` is the sum of the offers,
+    with their reservations, and `starts_worker` says whether it must also cover the worker.
     """
 
     offer_ids: tuple[str, ...]
@@ -104,6 +105,8 @@ class Launch:
     worker_id: str
     starts: tuple[Start, ...]
     refuse_s: float
+    offered: Resources
+    starts_worker: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,37 +1,112 @@
-"""The minimum demand that a tracker declares to the master."""
+"""The demand that a tracker declares to the master.
+
+The master kills other frameworks' tasks for it, so it lists only work that `placement` would
+launch on the freed resources.
+"""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
 
+from frameworks.common.demand import WAITING
+from frameworks.common.fairness import JobQueue
+from frameworks.mapreduce.core.jobs import Job, Phase
+from frameworks.mapreduce.core.placement import RETRY_AVOID_S
 from frameworks.mapreduce.core.state import State
-from mesos_py.resources import Resources
+from mesos_py.scheduler.needs import Need
+
+# These keep a request far below the master's size limit.
+MAX_NEEDS: Final = 200
+MAX_HOSTS: Final = 100
+# How long a tracker may launch nothing before its jobs' locality waits start without an offer.
+STALLED_S: Final = 3.0
 
 
-def minimum_demand(state: State) -> list[tuple[Resources, int]]:
-    """Return the sizes and counts of up to `min_slots` tasks, running ones first."""
-    left = state.options.min_slots
-    found: Counter[Resources] = Counter()
-    for size, count in _tasks(state):
-        if not left:
-            break
-        if taken := min(count, left):
-            found[size] += taken
-            left -= taken
-    return list(found.items())
-
-
-def _tasks(state: State) -> Iterator[tuple[Resources, int]]:
+def declared(state: State) -> list[Need]:
+    """Return the running tasks, the workers, and then the waiting tasks in scheduling order."""
     jobs = [job for job in state.current.values() if job.active]
+    running = [
+        Need("running tasks", phase.rules.needs, len(phase.live))
+        for job in jobs
+        for phase in job.phases()
+    ]
+    left = state.options.min_slots or 2**31
+    found: Counter[Need] = Counter()
+    for need in (*running, *_waiting(state, jobs)):
+        if count := min(need.count, left):
+            found[replace(need, count=1)] += count
+            left -= count
+    needs = [replace(need, count=count) for need, count in found.items()][:MAX_NEEDS]
+    # Workers cannot be revoked, but the master would count their resources towards the tasks.
+    workers = sum(worker.confirmed for worker in state.cluster.workers())
+    if needs and workers and state.options.worker_needs:
+        needs.insert(0, Need("workers", state.options.worker_needs, workers))
+    return needs
+
+
+def start_locality_wait(state: State, job: Job) -> None:
+    """Start the locality wait of a job that has no offer to skip, because the cluster is full.
+
+    Otherwise it would ask forever for input hosts on which nothing can be revoked.
+    """
+    if job.maps.waiting.count and state.now_s - max(state.launched_s, job.submitted_s) >= STALLED_S:
+        job.delay.skipped(state.now_s)
+
+
+def _waiting(state: State, jobs: list[Job]) -> Iterator[Need]:
+    queue = JobQueue(state.options.order)
     for job in jobs:
-        for phase in job.phases():
-            yield phase.rules.needs, len(phase.live)
-    for job in jobs:
+        queue.add(job.number, job.rules.priority, job.held_milli)
+    maximum = state.options.max_workers
+    new_workers = 2**31 if maximum is None else max(0, maximum - state.cluster.worker_count())
+    for number in queue:
+        job = state.current[number]
         # Early reduces would only wait for maps, which does not justify killing other tasks.
         phase = job.reduces if job.maps.settled else job.maps
-        count = phase.waiting.count
-        if job.slots:
-            count = min(count, max(0, job.slots - len(job.maps.live) - len(job.reduces.live)))
-        # The master may free the resources on an agent that has no worker yet.
-        yield phase.rules.needs + state.options.worker_needs, count
+        if not (count := _launchable(job, phase)):
+            continue
+        hosts, avoid = _input_hosts(state, job, phase), _avoided(state, job, phase)
+        need = Need(f"{WAITING} tasks", phase.rules.needs, count, hosts=hosts, avoid=avoid)
+        # The master may free the resources of each task on an agent that has no worker yet.
+        anywhere = min(count, new_workers)
+        new_workers -= anywhere
+        yield replace(need, resources=need.resources + state.options.worker_needs, count=anywhere)
+        if count > anywhere:
+            yield from _on_workers(state, replace(need, count=count - anywhere))
+
+
+def _launchable(job: Job, phase: Phase) -> int:
+    """Count the waiting tasks within the requested slots. Opportunistic ones take idle room."""
+    if not (slots := job.rules.slots.requested):
+        return phase.waiting.count
+    return min(phase.waiting.count, max(0, slots - len(job.maps.live) - len(job.reduces.live)))
+
+
+def _input_hosts(state: State, job: Job, phase: Phase) -> frozenset[str]:
+    """Return the hosts that the job insists on for now, or none if it accepts any."""
+    if phase.waiting.all_prefer_locality and job.delay.allowed(state.now_s) != "any":
+        return frozenset(phase.waiting.input_hosts(MAX_HOSTS))
+    return frozenset()
+
+
+def _avoided(state: State, job: Job, phase: Phase) -> frozenset[str]:
+    found = {*job.blame.current(state.now_s), *state.blame.current(state.now_s)}
+    for number in phase.waiting.retries() if phase.waiting.only_retries() else ():
+        task = phase.tasks[number]
+        if state.now_s - task.failed_s < RETRY_AVOID_S:
+            found.update(task.attempts.failed_on)
+    return frozenset(found)
+
+
+def _on_workers(state: State, need: Need) -> Iterator[Need]:
+    """Restrict a need to the agents that have a worker, if any of them suits it."""
+    agents = state.cluster.agents.values()
+    suitable = (one for one in agents if not need.hosts or set(one.names) & set(need.hosts))
+    hosts = sorted({one.hostname for one in suitable if one.worker is not None})[:MAX_HOSTS]
+    # Several agents can share a host.
+    others = {one.agent_id for one in agents if one.worker is None and one.hostname in hosts}
+    if hosts:
+        yield replace(need, hosts=frozenset(hosts), avoid=frozenset(others.union(need.avoid)))

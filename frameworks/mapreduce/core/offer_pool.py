@@ -11,6 +11,7 @@ from frameworks.mapreduce.core.effects import AgentOffer, Decline, Launch, Start
 from frameworks.mapreduce.core.jobs import Phase
 from frameworks.mapreduce.core.state import State
 from mesos_py.resources import Resources
+from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY
 
 _MIN_REFUSE_S: Final = 0.05
@@ -23,12 +24,15 @@ _SAFETY_FACTOR: Final = 1.5
 class OfferPool:
     """The combined offers of one agent.
 
-    `available` is the amount left for tasks, after subtracting a new worker's resources if one is
-    needed. `refuse_s` is the filter duration for the unused remainder.
+    `available` is the amount of `offered` that is left for tasks, whether reserved or not, after
+    subtracting a new worker's resources if `starts_worker`. `refuse_s` is the filter duration for
+    the unused remainder.
     """
 
     agent: Agent
     offer_ids: tuple[str, ...]
+    offered: Resources
+    starts_worker: bool
     available: Resources
     max_task_s: float | None
     refuse_s: float
@@ -69,13 +73,14 @@ def _make_pool(state: State, offers: Sequence[AgentOffer]) -> OfferPool:
     offered = first.resources
     for offer in offers[1:]:
         offered += offer.resources
-    agent = state.cluster.seen(first.agent_id, first.hostname, first.rack, offered, state.now_s)
+    available = usable(offered)
+    agent = state.cluster.seen(first.agent_id, first.hostname, first.rack, available, state.now_s)
     ids = tuple(offer.offer_id for offer in offers)
-    pool = OfferPool(agent, ids, offered, first.max_task_s, state.options.refuse_s)
-    if agent.worker is None or not agent.worker.confirmed:
+    if starts_worker := agent.worker is None or not agent.worker.confirmed:
         needs = state.options.worker_needs
-        pool.available = offered - needs if offered.contains(needs) else EMPTY
-    return pool
+        available = available - needs if available.contains(needs) else EMPTY
+    refuse_s = state.options.refuse_s
+    return OfferPool(agent, ids, offered, starts_worker, available, first.max_task_s, refuse_s)
 
 
 def may_have_worker(state: State, pool: OfferPool) -> bool:
@@ -103,6 +108,14 @@ def accept_or_decline(state: State, pool: OfferPool) -> None:
             state.emit(Decline(offer_id, pool.refuse_s))
         return
     assert pool.agent.worker is not None
-    worker_id = pool.agent.worker.worker_id
-    starts = tuple(pool.starts)
-    state.emit(Launch(pool.offer_ids, pool.agent.agent_id, worker_id, starts, pool.refuse_s))
+    state.emit(
+        Launch(
+            pool.offer_ids,
+            pool.agent.agent_id,
+            pool.agent.worker.worker_id,
+            tuple(pool.starts),
+            pool.refuse_s,
+            pool.offered,
+            pool.starts_worker,
+        )
+    )

@@ -21,7 +21,7 @@ class Options:
         extension: Maps job properties to the part file extension, such as ".gz".
         worker_prefix: Prefix of worker ids.
         max_workers: Maximum number of agents used at once.
-        min_slots: Number of tasks that the master may revoke other frameworks' resources for.
+        min_slots: Maximum number of tasks to declare as needs, or 0 for all.
         idle_s: Time before releasing a worker that has no tasks or needed outputs.
         refuse_s: Maximum offer filter duration.
         exclude_s: How long an agent is excluded after too many failures.

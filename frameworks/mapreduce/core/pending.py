@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
+from itertools import islice
 from typing import Final
 
 from frameworks.common.delay import LEVELS, Level
@@ -74,10 +75,11 @@ class PendingTasks:
 
     def find_retry(self, fits: Callable[[int], bool]) -> int | None:
         """Return a task awaiting retry that `fits` accepts, or None."""
-        for task in list(self._retries)[:_MAX_RETRIES_CHECKED]:
-            if fits(task):
-                return task
-        return None
+        return next(filter(fits, self.retries()), None)
+
+    def retries(self) -> list[int]:
+        """Return the first tasks that await a retry."""
+        return list(islice(self._retries, _MAX_RETRIES_CHECKED))
 
     def only_retries(self) -> bool:
         """Return whether tasks are pending and all of them are retries."""
@@ -87,6 +89,11 @@ class PendingTasks:
     def all_prefer_locality(self) -> bool:
         """Whether every pending task has a locality preference. Retries have none."""
         return not self._retries and self._head(self._anywhere) is None
+
+    def input_hosts(self, limit: int) -> list[str]:
+        """Return up to `limit` hosts that hold the input of a pending task."""
+        found = (host for host, queue in self._by_host.items() if self._head(queue) is not None)
+        return list(islice(found, limit))
 
     def hosts_among(self, agent_of: Mapping[str, str]) -> set[str]:
         """Return the agents that hold task input, given a map from host name to agent id."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from frameworks.common import speculation
-from frameworks.mapreduce.core import job_completion, worker_loss
+from frameworks.mapreduce.core import job_completion, needs, worker_loss
 from frameworks.mapreduce.core.cluster import RECENT_S, Worker
 from frameworks.mapreduce.core.effects import ReleaseWorker, Send
 from frameworks.mapreduce.core.jobs import Job, Phase
@@ -29,6 +29,7 @@ def tick(state: State) -> float | None:
         job_completion.finish(state, job)
         if job.active:
             _preempt_reduces(state, job)
+            needs.start_locality_wait(state, job)
     if state.connected and state.now_s - state.speculated_s >= state.options.speculate_s:
         state.speculated_s = state.now_s
         for job in state.current.values():
@@ -112,8 +113,8 @@ def _preempt_reduces(state: State, job: Job) -> None:
 def _choose_victims(state: State, job: Job, reduces: list[Attempt]) -> list[Attempt]:
     """Choose the newest reduces on one agent that free enough resources for a map."""
     useful = [one for one in reduces if not is_excluded(state, job, one.agent_id)] or reduces
-    needs, freed = job.rules.maps.needs.scalars, job.rules.reduces.needs.scalars
-    count = max(-(-needs[name] // freed[name]) for name in needs)
+    wanted, freed = job.rules.maps.needs.scalars, job.rules.reduces.needs.scalars
+    count = max(-(-wanted[name] // freed[name]) for name in wanted)
     by_agent: dict[str, list[Attempt]] = {}
     for attempt in sorted(useful, key=lambda one: (-one.launched_s, one.name)):
         by_agent.setdefault(attempt.agent_id, []).append(attempt)

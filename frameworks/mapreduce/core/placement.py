@@ -213,6 +213,7 @@ class Round:
     ) -> None:
         state, agent, rules = self.state, pool.agent, phase.rules
         pool.available -= rules.needs
+        state.launched_s = state.now_s
         agent_hold.started(state, job, phase)
         worker = agent.worker
         if worker is None:

@@ -41,6 +41,7 @@ from frameworks.mapreduce.model.messages import FromWorker
 from mesos_py.errors import AlreadyExists, Conflict, InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
+from mesos_py.scheduler.needs import Need
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,9 +220,9 @@ class SchedulerCore:
             if phase.waiting.count and (phase.kind == "map" or job.reduces_may_start())
         ]
 
-    def minimum_demand(self) -> list[tuple[Resources, int]]:
-        """Return the task sizes and counts to declare with `request_resources`."""
-        return needs.minimum_demand(self._state)
+    def needs(self) -> list[Need]:
+        """Return the total demand, for `request_resources`."""
+        return needs.declared(self._state)
 
     def attempts(self) -> list[tuple[str, str]]:
         """Return (attempt id, agent id) of all live attempts, for reconciliation."""

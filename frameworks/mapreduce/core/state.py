@@ -31,6 +31,7 @@ class State(apply_records.JournaledState):
     Attributes:
         revive: New work may fit offers that were declined earlier.
         restored_s: When the journal was replayed, or 0.0.
+        launched_s: When the latest attempt was launched.
         offers_wanted: Offers are not suppressed.
         connected: The tracker is subscribed to the master.
         task_history: Mean task durations of opportunistic jobs, by job name and task kind.
@@ -42,6 +43,7 @@ class State(apply_records.JournaledState):
         )
         self.now_s = 0.0
         self.restored_s = 0.0
+        self.launched_s = 0.0
         self._effects: list[Effect] = []
         self._records: list[Record] = []
         self.revive = False

@@ -24,7 +24,7 @@ from frameworks.mapreduce.tracker.cleanup import sweep
 from frameworks.mapreduce.tracker.cleanup.plan import CleanupPlan, WorkerKey
 from frameworks.mapreduce.tracker.state.job_index import JobIndex
 from frameworks.mapreduce.tracker.workers import Workers
-from mesos_py import Offer, Resources, SchedulerDriver, command_task, resources_of
+from mesos_py import Offer, Resources, Room, SchedulerDriver, command_task
 from mesos_py.errors import InvalidResources, InvalidValue, MesosPyError, TooLarge
 from mesos_py.telemetry import logs
 
@@ -95,16 +95,17 @@ class EffectRunner:
         agent_id = offer.agent_id.value
         if agent_id not in self._cleanup_agents:
             return False
-        commands = self._cleanup.commands(agent_id, _cleanup_slots(offer))
+        slots = _cleanup_slots(offer)
+        commands = self._cleanup.commands(agent_id, len(slots))
         tasks = [
             command_task(
                 one.task_id,
                 one.task_id,
                 offer,
                 sweep.command(one.task_id, one.worker_id, one.job_id),
-                resources=CLEANUP_RESOURCES,
+                resources=resources,
             )
-            for one in commands
+            for one, resources in zip(commands, slots, strict=False)
         ]
         if tasks:
             self._driver.launch_tasks(offer, tasks, 0.0)
@@ -158,12 +159,13 @@ class EffectRunner:
             self._last_sent = wanted
 
 
-def _cleanup_slots(offer: Offer) -> int:
-    """Return the number of cleanup tasks that fit the offer, up to 100."""
+def _cleanup_slots(offer: Offer) -> list[Resources]:
+    """Return the resources of each cleanup task that fits the offer, up to 100."""
     try:
-        left, count = resources_of(offer), 0
+        room = Room(offer)
     except InvalidResources:
-        return 0
-    while count < 100 and left.contains(CLEANUP_RESOURCES):
-        left, count = left - CLEANUP_RESOURCES, count + 1
-    return count
+        return []
+    slots: list[Resources] = []
+    while len(slots) < 100 and (taken := room.take_any(CLEANUP_RESOURCES)) is not None:
+        slots.append(taken)
+    return slots

@@ -74,9 +74,6 @@ class TrackerOptions:
                 raise InvalidValue(name, getattr(self, name), "must be zero or more seconds")
         if not 0 <= self.min_slots <= MAX_MIN_SLOTS:
             raise InvalidValue("min_slots", self.min_slots, f"must be 0 to {MAX_MIN_SLOTS}")
-        if self.min_slots and self.max_workers is not None:
-            # The master would kill tasks on agents that the tracker may not use.
-            raise InvalidValue("min_slots", self.min_slots, "cannot be used with a worker limit")
         if os.sep in self.worker_python and not self.worker_python.startswith(os.sep):
             reason = "must be an absolute path or a command name in PATH"
             raise InvalidValue("worker_python", self.worker_python, reason)

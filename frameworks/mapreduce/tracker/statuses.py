@@ -26,13 +26,10 @@ from mesos_py import (
 )
 
 
-def attempt_outcome(
-    name: AttemptName, status: TaskStatus, asked_back: bool
-) -> AttemptOutcome | None:
+def attempt_outcome(name: AttemptName, status: TaskStatus) -> AttemptOutcome | None:
     """Return the attempt's outcome, or None if the status is not terminal.
 
-    `asked_back` means that the tracker killed it for an inverse offer. An unreachable attempt
-    counts as lost, and is killed if it reappears.
+    An unreachable attempt counts as lost, and is killed if it reappears.
     """
     state = status.state
     if state == TASK_FINISHED:
@@ -40,7 +37,7 @@ def attempt_outcome(
     if is_preempted(status):
         return Preempted(_describe(status))
     if state == TASK_KILLED:
-        return Preempted(_describe(status)) if asked_back else Killed(_describe(status))
+        return Killed(_describe(status))
     if state == TASK_ERROR:
         # Usually the worker just exited, and the offer was too small to start another.
         return Failed(Failure(blame="place", message=f"launch failed: {_describe(status)}"))

@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from frameworks.common.demand import DemandReporter
 from frameworks.mapreduce.core.effects import AttemptOutcome, Effect, Failed, Journal, Launch, Lost
 from frameworks.mapreduce.core.journal import JobEnded, Record, WorkerGone
 from frameworks.mapreduce.core.options import Options
@@ -43,7 +44,6 @@ from frameworks.mapreduce.tracker.state.store import (
     Cleaned,
     Store,
     TrackerRecord,
-    WorkerConfig,
     WorkerKept,
     decode_entries,
     encode_entries,
@@ -135,9 +135,10 @@ class LeaderTerm:
             self._later,
             self._on_finalized,
         )
+        self._workers = Workers(start, self.epoch, store, token)
         self._runner = EffectRunner(
             driver,
-            Workers(start, self.epoch, self._start_of_epoch, token),
+            self._workers,
             self._index,
             self._cleanup,
             commit=self._outputs.commit,
@@ -148,7 +149,6 @@ class LeaderTerm:
         self._shutdowns = WorkerShutdowns()
         self._finalized: list[str] = []
         self._acknowledged: list[TaskStatus] = []
-        self._asked_back: set[str] = set()
         # Exited worker -> (deadline for its final status updates, exit reason).
         self._exited_workers: dict[WorkerKey, tuple[float, str]] = {}
         # Offers from those workers' agents, deferred until then.
@@ -157,7 +157,8 @@ class LeaderTerm:
         # result.
         self._awaiting_result: dict[str, float] = {}
         self._reconciliation = Reconciliation()
-        self._report_demand_s = 0.0
+        self._report_waiting_s = 0.0
+        self._demand = DemandReporter(driver.request_resources)
         self._capacity = CapacityWatch(driver, self._core)
         self._begin()
 
@@ -189,6 +190,7 @@ class LeaderTerm:
         for worker_key in (self._index.workers - known) | self._released_workers:
             self._shutdowns.request(worker_key, self._now(), sent=False)
         self._index.workers &= known
+        self._workers.keep_only({worker_id for _, worker_id in known})
         self.connected()
 
     @property
@@ -241,20 +243,16 @@ class LeaderTerm:
             self._core.offers(usable, now_s)
 
     def asked_back(self, offers: Sequence[InverseOffer]) -> None:
-        """Satisfy inverse offers by killing the newest attempts, which lose the least work."""
+        """Accept revocations, and decline requests to leave for maintenance.
+
+        Each attempt that finishes on the agent frees its resources. The master kills attempts only
+        for what is still missing at the deadline.
+        """
         for offer in offers:
-            asked = asked_back(offer)
-            chosen = self._index.newest_attempts(asked.agent_id, asked.resources) if asked else []
-            for attempt in chosen:
-                self._asked_back.add(attempt)
-                self._driver.kill_task(attempt, asked.agent_id if asked else None)
-            if chosen:
-                log.info(
-                    "killing attempts for inverse offer", offer=offer.id.value, attempts=chosen
-                )
-                self._driver.accept_inverse_offers(offer)
-            else:
+            if asked_back(offer) is None:
                 self._driver.decline_inverse_offers(offer)
+            else:
+                self._driver.accept_inverse_offers(offer)
 
     def status(self, status: TaskStatus) -> None:
         task_id = status.task_id.value
@@ -269,9 +267,8 @@ class LeaderTerm:
             self._awaiting_result.setdefault(task_id, self._result_deadline_s(task_id))
             return
         self._awaiting_result.pop(task_id, None)
-        end = attempt_outcome(name, status, task_id in self._asked_back)
+        end = attempt_outcome(name, status)
         if end is not None:
-            self._asked_back.discard(task_id)
             self._ended(task_id, end)
         elif status.state == TASK_RUNNING:
             self._core.started(task_id, self._now())
@@ -356,16 +353,17 @@ class LeaderTerm:
         unreconciled = self._reconciliation.due(self._index.live, now_s)
         if unreconciled:
             self._driver.reconcile_tasks(unreconciled)
-        self._report_demand(now_s)
+        self._report_waiting(now_s)
+        declare_s = self._demand.update(self._core.needs, now_s)
         if self._journal.needs_compaction:
             owners = {NO_JOB, *self._index.specs}
             self._journal.compact(lambda owner: owner in owners)
-        times = [next_s, self._cleanup.next_s(), self._shutdowns.next_s()]
+        times = [next_s, declare_s, self._cleanup.next_s(), self._shutdowns.next_s()]
         times += [
             *self._awaiting_result.values(),
             *(at_s for at_s, _ in self._exited_workers.values()),
         ]
-        times += [self._reconciliation.next_s(), self._report_demand_s, self._capacity.next_s]
+        times += [self._reconciliation.next_s(), self._report_waiting_s, self._capacity.next_s]
         return max(0.0, min(at_s for at_s in times if at_s is not None) - self._now())
 
     def _write(self, effects: Sequence[Effect]) -> None:
@@ -387,6 +385,7 @@ class LeaderTerm:
                 self._settled(worker_key)
                 self._core.worker_lost(*worker_key, why, now_s)
                 self._index.workers.discard(worker_key)
+                self._workers.gone(worker_key[1])
 
     def _settled(self, worker_key: WorkerKey) -> None:
         del self._exited_workers[worker_key]
@@ -422,13 +421,9 @@ class LeaderTerm:
                 functools.partial(self._ended, attempt, Lost("its result was not received"))
             )
 
-    def _report_demand(self, now_s: float) -> None:
-        if self._options.min_slots:
-            # In every round, because stale needs would get other frameworks' tasks killed.
-            needed = self._core.minimum_demand()[:MAX_DEMANDS]
-            self._driver.request_resources(("tasks", size, count) for size, count in needed)
-        if now_s >= self._report_demand_s:
-            self._report_demand_s = now_s + DEMAND_REPORT_S
+    def _report_waiting(self, now_s: float) -> None:
+        if now_s >= self._report_waiting_s:
+            self._report_waiting_s = now_s + DEMAND_REPORT_S
             waiting = self._core.waiting()[:MAX_DEMANDS]
             self._driver.state_waiting(
                 (f"{one.job_id} {one.kind}", one.resources, one.count) for one in waiting
@@ -466,10 +461,6 @@ class LeaderTerm:
 
     def _is_running(self, worker_key: WorkerKey) -> bool:
         return worker_key in self._index.workers
-
-    def _start_of_epoch(self, epoch: int) -> WorkerConfig | None:
-        found = self._store.tracker(epoch)
-        return None if found is None else found.worker
 
     def _now(self) -> float:
         return self._clock.now_s()

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Collection
 from typing import Final
 
 from frameworks.mapreduce.core.effects import Launch
 from frameworks.mapreduce.model.codec import encode
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.state.store import WorkerConfig
+from frameworks.mapreduce.tracker.state.store import Store, WorkerConfig
 from frameworks.runtime.sandbox_access import CA_VARIABLE, TOKEN_VARIABLE, authorities_of
 from frameworks.runtime.task_secrets import add_secrets, is_secure
 from mesos_py import ExecutorInfo, Resources, TaskInfo, custom_executor, executor_task
+from mesos_py.resources.usable import take_any
 
 MODULE: Final = "frameworks.mapreduce.worker"
 # Grace period for a worker to kill its attempts and report them.
@@ -48,69 +49,74 @@ def worker_config(options: TrackerOptions) -> WorkerConfig:
 class Workers:
     """A builder of tasks that caches each worker's ExecutorInfo.
 
-    `earlier` returns the worker settings of a previous epoch, or None if they are unknown.
     `token` is the shuffle token of a secure cluster.
     """
 
-    def __init__(
-        self,
-        start: WorkerConfig,
-        epoch: int,
-        earlier: Callable[[int], WorkerConfig | None],
-        token: str = "",
-    ) -> None:
+    def __init__(self, start: WorkerConfig, epoch: int, store: Store, token: str = "") -> None:
         self._token = token
         self._start = start
         self._epoch = epoch
-        self._earlier = earlier
+        self._store = store
         self._known: dict[str, ExecutorInfo] = {}
+        # The resources of the workers that run on reservations.
+        self._reserved = store.worker_resources()
 
     def tasks(self, launch: Launch) -> list[TaskInfo]:
         """Build a TaskInfo for each attempt in a launch. Raises InvalidValue or TooLarge."""
-        executor = self.executor(launch.worker_id)
-        return [
-            executor_task(
-                start.attempt,
-                start.attempt,
-                launch.agent_id,
-                executor,
-                data=encode(start.work),
-                resources=start.resources,
+        left = launch.offered
+        executor = self._executor(launch.worker_id, left)
+        if launch.starts_worker:
+            own = Resources.from_proto("executor.resources", executor.resources)
+            # If the offer lacks them, an unconfirmed worker is probably still running.
+            left = left - own if left.contains(own) else left
+        tasks = []
+        for start in launch.starts:
+            resources = take_any(left, start.resources)
+            assert resources is not None, "the core placed more than was offered"
+            left -= resources
+            data = encode(start.work)
+            name = start.attempt
+            tasks.append(
+                executor_task(name, name, launch.agent_id, executor, data=data, resources=resources)
             )
-            for start in launch.starts
-        ]
-
-    def executor(self, worker_id: str) -> ExecutorInfo:
-        found = self._known.get(worker_id)
-        if found is None:
-            found = self._known[worker_id] = self._build(worker_id)
-        return found
+        return tasks
 
     def gone(self, worker_id: str) -> None:
         self._known.pop(worker_id, None)
+        if self._reserved.pop(worker_id, None) is not None:
+            self._store.remove_worker_resources(worker_id)
 
-    def _build(self, worker_id: str) -> ExecutorInfo:
-        start = self._start_of(worker_id)
-        executor = _executor(worker_id, start)
+    def keep_only(self, worker_ids: Collection[str]) -> None:
+        """Forget the stored resources of all other workers."""
+        for worker_id in [each for each in self._reserved if each not in worker_ids]:
+            self.gone(worker_id)
+
+    def _executor(self, worker_id: str, offered: Resources) -> ExecutorInfo:
+        if (found := self._known.get(worker_id)) is not None:
+            return found
+        epoch = epoch_of(worker_id)
+        is_new = epoch is None or epoch == self._epoch
+        record = None if epoch is None or is_new else self._store.tracker(epoch)
+        start = self._start if record is None else record.worker
+        amounts = {"cpus": start.cpus, "mem": start.mem_mb}
+        size = Resources.of(None, **{name: n for name, n in amounts.items() if n})
+        if is_new and (taken := take_any(offered, size)) is not None and taken.has_reserved:
+            self._store.put_worker_resources(worker_id, taken)
+            self._reserved[worker_id] = taken
+        executor = _executor(worker_id, start, self._reserved.get(worker_id, size))
         if CA_VARIABLE in start.env:
             add_secrets(executor.command, {TOKEN_VARIABLE: self._token})
+        self._known[worker_id] = executor
         return executor
 
-    def _start_of(self, worker_id: str) -> WorkerConfig:
-        epoch = epoch_of(worker_id)
-        if epoch is None or epoch == self._epoch:
-            return self._start
-        return self._earlier(epoch) or self._start
 
-
-def _executor(worker_id: str, start: WorkerConfig) -> ExecutorInfo:
-    amounts = {"cpus": start.cpus, "mem": start.mem_mb}
+def _executor(worker_id: str, start: WorkerConfig, resources: Resources) -> ExecutorInfo:
     return custom_executor(
         worker_id,
         list(start.command),
         cpus=None,
         mem=None,
-        resources=Resources.of(None, **{name: n for name, n in amounts.items() if n}),
+        resources=resources,
         env=start.env,
         user=start.user or None,
         shutdown_grace_s=SHUTDOWN_S,

@@ -4,17 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Final
 
-from frameworks.mapreduce import conf as properties
 from frameworks.mapreduce.core import journal as records
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.tracker.cleanup.plan import WorkerKey
 from frameworks.mapreduce.tracker.state.store import JournalRecord, WorkerKept
-from mesos_py import Resources
-
-_NOTHING: Final = Resources.of()
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,7 +20,6 @@ class LiveAttempt:
     agent_id: str
     worker_id: str
     launched_s: float
-    needs: Resources
 
     @property
     def worker_key(self) -> WorkerKey:
@@ -63,20 +57,6 @@ class JobIndex:
         """Return the ids of the live attempts on a worker."""
         return [one.attempt for one in self.live.values() if one.worker_key == worker_key]
 
-    def newest_attempts(self, agent_id: str, wanted: Resources) -> list[str]:
-        """Return the newest attempts on an agent that together free `wanted`, or all of them."""
-        # Reverse first, so that ties go to the later launch.
-        there = [one for one in reversed(self.live.values()) if one.agent_id == agent_id]
-        there.sort(key=lambda one: one.launched_s, reverse=True)
-        chosen: list[str] = []
-        held = _NOTHING
-        for one in there:
-            if held.contains(wanted):
-                break
-            chosen.append(one.attempt)
-            held = held + one.needs
-        return chosen
-
     def agent_lost(self, agent_id: str) -> set[WorkerKey]:
         """Remove and return the workers of a lost agent."""
         gone = {worker_key for worker_key in self.workers if worker_key[0] == agent_id}
@@ -94,11 +74,9 @@ class JobIndex:
 
     def _launched(self, record: records.Launched) -> None:
         name = parse_attempt(record.attempt)
-        spec = self.specs.get(name.job_id) if name else None
-        if name is None or spec is None:
+        if name is None or name.job_id not in self.specs:
             return
-        needs = _needs(spec, name.kind == "map")
-        one = LiveAttempt(record.attempt, record.agent_id, record.worker_id, record.at_s, needs)
+        one = LiveAttempt(record.attempt, record.agent_id, record.worker_id, record.at_s)
         self.live[record.attempt] = one
         self.workers.add(one.worker_key)
         self._job_workers.setdefault(name.job_id, {}).setdefault(one.worker_key, record.hostname)
@@ -107,15 +85,6 @@ class JobIndex:
 def _job_id(attempt: str) -> str:
     name = parse_attempt(attempt)
     return name.job_id if name else ""
-
-
-def _needs(spec: JobSpec, is_map: bool) -> Resources:
-    cpus, mem = (
-        (properties.MAP_CPUS, properties.MAP_MEMORY_MB)
-        if is_map
-        else (properties.REDUCE_CPUS, properties.REDUCE_MEMORY_MB)
-    )
-    return Resources.of(cpus=cpus.of(spec.conf), mem=mem.of(spec.conf))
 
 
 def build_index(found: Iterable[JournalRecord]) -> JobIndex:

@@ -3,6 +3,7 @@
     framework.json            framework id, shared by all trackers of this state
     shuffle-token.json        the token for map outputs, only on a secure cluster
     trackers/000003.json      the tracker of epoch 3 and its worker command
+    trackers/worker-3-7.json  the resources of a running worker, if any of them are reserved
     journal/                  see `journal`
     jobs/JOB/job.json         job specification
     jobs/JOB/files/           shipped files, uploaded by the client
@@ -20,6 +21,7 @@ from contextlib import suppress
 from typing import Final, TypeAlias
 
 import msgspec
+from google.protobuf.message import DecodeError
 
 from frameworks.mapreduce.core.journal import Launched, Record, WorkerGone, job_of
 from frameworks.mapreduce.core.views import JobView, TaskView
@@ -29,6 +31,7 @@ from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.tracker.state import privacy
 from frameworks.mapreduce.tracker.state.directory import StateDirectory
 from frameworks.mapreduce.tracker.state.journal import Entry
+from mesos_py import ExecutorInfo, Resources
 from mesos_py.errors import AlreadyExists, InvalidValue, NotFound
 from mesos_py.security.tokens import new_token
 from mesos_py.telemetry import logs
@@ -83,6 +86,12 @@ class Summary(msgspec.Struct, frozen=True, kw_only=True):
 
 class _Framework(msgspec.Struct, frozen=True):
     id: str
+
+
+class _WorkerResources(msgspec.Struct, frozen=True):
+    """A serialized ExecutorInfo that has only its resources."""
+
+    executor: bytes
 
 
 class _ShuffleToken(msgspec.Struct, frozen=True):
@@ -146,6 +155,29 @@ class Store:
             return decode(TrackerRecord, self.directory.read(name), self.directory.url_of(name))
         except NotFound:
             return None
+
+    def put_worker_resources(self, worker_id: str, resources: Resources) -> None:
+        """Store a worker's exact resources, which a successor must repeat in its launches."""
+        data = ExecutorInfo(resources=resources.to_proto()).SerializePartialToString()
+        record = encode_versioned(_WorkerResources(data))
+        self.directory.replace(f"trackers/{worker_id}.json", record)
+
+    def worker_resources(self) -> dict[str, Resources]:
+        """Return the stored resources by worker id. Raises InvalidValue for a damaged file."""
+        found = {}
+        for name in self.directory.names("trackers"):
+            if name.startswith("worker-"):
+                url = self.directory.url_of(f"trackers/{name}")
+                data = decode(_WorkerResources, self.directory.read(f"trackers/{name}"), url)
+                try:
+                    resources = ExecutorInfo.FromString(data.executor).resources
+                except DecodeError:
+                    raise InvalidValue("state", url, "is damaged; remove it") from None
+                found[name.removesuffix(".json")] = Resources.from_proto(url, resources)
+        return found
+
+    def remove_worker_resources(self, worker_id: str) -> None:
+        self.directory.remove(f"trackers/{worker_id}.json")
 
     # --- Jobs ------------------------------------------------------------------------------------
 

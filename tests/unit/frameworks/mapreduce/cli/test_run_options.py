@@ -108,13 +108,10 @@ def test_bad_flags_are_refused_by_their_names(given):
     assert caught.value.field == next(iter(given)).replace("_", "-")
 
 
-@pytest.mark.parametrize(
-    "given", [{"min_slots": "1000001"}, {"min_slots": "4", "max_workers": "2"}]
-)
-def test_unusable_min_slots_are_rejected(given):
+def test_too_many_min_slots_are_rejected():
     with pytest.raises(InvalidValue) as caught:
-        options_of(flags(**given))
-    assert (caught.value.field, caught.value.value) == ("--min-slots", int(given["min_slots"]))
+        options_of(flags(min_slots="1000001"))
+    assert (caught.value.field, caught.value.value) == ("--min-slots", 1000001)
 
 
 def test_a_python_by_a_relative_path_is_refused():

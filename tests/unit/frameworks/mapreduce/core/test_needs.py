@@ -1,48 +1,104 @@
-"""The needs that a tracker declares with --min-slots."""
+"""The demand that a tracker declares."""
 
+from frameworks.mapreduce.core.effects import AgentOffer
+from frameworks.mapreduce.core.needs import STALLED_S
+from frameworks.mapreduce.core.placement import RETRY_AVOID_S
 from mesos_py.resources import Resources
 from tests.kit.mapreduce.core import WORKER_NEEDS, Shell, job_id, options, spec, splits
 
 TASK = Resources.of(cpus=1, mem=256)
 WAITING = TASK + WORKER_NEEDS
+WORKER = (WORKER_NEEDS, 1)
 
 
-def test_nothing_is_needed_by_default():
+def sizes(shell):
+    return [(need.resources, need.count) for need in shell.core.needs()]
+
+
+def test_all_tasks_are_declared_with_the_running_ones_first():
     shell = Shell()
-    shell.submit(spec(), splits(3))
-    assert shell.core.minimum_demand() == []
-
-
-def test_running_tasks_come_first_and_the_total_is_limited():
-    shell = Shell(options(min_slots=5))
     shell.submit(spec(), splits(4))
     shell.submit(spec(2), splits(4))
-    assert shell.core.minimum_demand() == [(WAITING, 5)]
+    assert sizes(shell) == [(WAITING, 8)]
     shell.agent("a0", cpus=2.1)
     shell.offer()
-    assert shell.core.minimum_demand() == [(TASK, 2), (WAITING, 3)]
+    assert sizes(shell) == [WORKER, (TASK, 2), (WAITING, 6)]
+
+
+def test_min_slots_limits_the_declared_tasks():
+    shell = Shell(options(min_slots=5))
+    shell.submit(spec(), splits(8))
+    shell.agent("a0", cpus=2.1)
+    shell.offer()
+    assert sizes(shell) == [WORKER, (TASK, 2), (WAITING, 3)]
+
+
+def test_waiting_tasks_are_declared_in_scheduling_order():
+    shell = Shell(options(order="priority"))
+    shell.submit(spec(), splits(1))
+    urgent = spec(2, mapreduce__job__priority="HIGH", mapreduce__map__memory__mb="512")
+    shell.submit(urgent, splits(2))
+    assert sizes(shell) == [(WAITING + Resources.of(mem=256), 2), (WAITING, 1)]
 
 
 def test_the_slot_limit_of_a_job_limits_its_needs():
-    shell = Shell(options(min_slots=10))
+    shell = Shell()
     shell.submit(spec(mesos__slots="3"), splits(8))
     shell.agent("a0", cpus=1.1)
     shell.offer()
-    assert shell.core.minimum_demand() == [(TASK, 1), (WAITING, 2)]
+    assert sizes(shell) == [WORKER, (TASK, 1), (WAITING, 2)]
 
 
 def test_reduces_are_needed_once_the_maps_are_done():
-    shell = Shell(options(min_slots=10))
+    shell = Shell()
     shell.submit(spec(reduces=3), splits(1))
     shell.agent("a0", cpus=1.1)
     shell.offer()
-    assert shell.core.minimum_demand() == [(TASK, 1)]
+    assert sizes(shell) == [WORKER, (TASK, 1)]
     shell.finish(*shell.running())
-    assert shell.core.minimum_demand() == [(WAITING, 3)]
+    assert sizes(shell) == [WORKER, (WAITING, 3)]
 
 
 def test_a_killed_job_needs_nothing():
-    shell = Shell(options(min_slots=10))
+    shell = Shell()
     shell.submit(spec(), splits(3))
     shell.core.kill(job_id(), "no longer wanted", shell.now_s)
-    assert shell.core.minimum_demand() == []
+    assert sizes(shell) == []
+
+
+def test_max_workers_ties_further_tasks_to_the_hosts_of_workers():
+    shell = Shell(options(max_workers=2))
+    shell.submit(spec(), splits(5))
+    assert sizes(shell) == [(WAITING, 2)]
+    shell.agent("a0", cpus=1.1)
+    shell.offer()
+    assert sizes(shell) == [WORKER, (TASK, 1), (WAITING, 1), (TASK, 3)]
+    assert [len(need.hosts) for need in shell.core.needs()] == [0, 0, 0, 1]
+
+
+def test_a_retry_avoids_the_agent_on_which_it_failed_for_a_while():
+    shell = Shell()
+    shell.submit(spec(), splits(1))
+    shell.agent("a0")
+    shell.offer()
+    shell.fail(*shell.running())
+    assert shell.core.needs()[-1].avoid == {"a0"}
+    shell.tick(RETRY_AVOID_S)
+    assert not shell.core.needs()[-1].avoid
+
+
+def test_a_job_asks_for_its_input_hosts_until_its_locality_wait_ends_without_offers():
+    shell = Shell()
+    shell.submit(spec(), splits(2, [("h1",), ("h2",)]))
+    shell.tick(STALLED_S)
+    assert [need.hosts for need in shell.core.needs()] == [{"h1", "h2"}]
+    shell.tick(60)
+    assert [need.hosts for need in shell.core.needs()] == [set()]
+
+
+def test_tasks_are_placed_on_reserved_and_unreserved_resources():
+    shell = Shell()
+    shell.submit(spec(), splits(3))
+    offered = Resources.parse_reserved("cpus(edge):1.1;cpus:1;mem(edge):4096")
+    shell.core.offers([AgentOffer("o", "a0", "h0", "", offered)], shell.now_s)
+    assert sizes(shell) == [WORKER, (TASK, 2), (WAITING, 1)]

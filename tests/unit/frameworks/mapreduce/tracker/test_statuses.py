@@ -24,7 +24,7 @@ def status(state: str, message: str = "", data: bytes = b"", reason: str = "") -
 
 @pytest.mark.parametrize("state", ["STAGING", "STARTING", "RUNNING", "KILLING"])
 def test_an_attempt_that_runs_has_no_end(state):
-    assert attempt_outcome(MAP, status(state), False) is None
+    assert attempt_outcome(MAP, status(state)) is None
 
 
 @pytest.mark.parametrize(
@@ -32,17 +32,17 @@ def test_an_attempt_that_runs_has_no_end(state):
     ["LOST", "DROPPED", "GONE", "GONE_BY_OPERATOR", "UNREACHABLE", "UNKNOWN"],
 )
 def test_what_is_gone_is_lost(state):
-    assert attempt_outcome(MAP, status(state, "agent\nis gone"), False) == Lost("agent is gone")
+    assert attempt_outcome(MAP, status(state, "agent\nis gone")) == Lost("agent is gone")
 
 
 def test_results_are_those_of_its_kind():
-    assert attempt_outcome(
-        MAP, status("FINISHED", data=encode(MapDone(part=3))), False
-    ) == Finished(MapDone(part=3))
-    assert attempt_outcome(
-        REDUCE, status("FINISHED", data=encode(ReduceDone(part=3))), False
-    ) == Finished(ReduceDone(part=3))
-    broken = attempt_outcome(MAP, status("FINISHED", data=b"{"), False)
+    assert attempt_outcome(MAP, status("FINISHED", data=encode(MapDone(part=3)))) == Finished(
+        MapDone(part=3)
+    )
+    assert attempt_outcome(REDUCE, status("FINISHED", data=encode(ReduceDone(part=3)))) == Finished(
+        ReduceDone(part=3)
+    )
+    broken = attempt_outcome(MAP, status("FINISHED", data=b"{"))
     assert isinstance(broken, Failed)
     assert broken.failure.blame == "place"
     assert str(MAP) in broken.failure.message
@@ -50,31 +50,30 @@ def test_results_are_those_of_its_kind():
 
 def test_a_failure_is_the_worker_s_own_word_or_else_the_agent_s():
     own = Failure(blame="program", message="ValueError")
-    assert attempt_outcome(MAP, status("FAILED", data=encode(own)), False) == Failed(own)
+    assert attempt_outcome(MAP, status("FAILED", data=encode(own))) == Failed(own)
     found = attempt_outcome(
-        MAP, status("FAILED", "used 300 MB", reason="CONTAINER_LIMITATION_MEMORY"), False
+        MAP, status("FAILED", "used 300 MB", reason="CONTAINER_LIMITATION_MEMORY")
     )
     assert found == Failed(
         Failure(blame="place", message="used 300 MB: container limitation memory")
     )
-    broken = attempt_outcome(MAP, status("FAILED", data=b"[]"), False)
+    broken = attempt_outcome(MAP, status("FAILED", data=b"[]"))
     assert isinstance(broken, Failed)
     assert broken.failure.blame == "place"
 
 
 def test_what_is_nobody_s_fault_is_no_failure():
     late = status("FAILED", "time is over", reason="MAX_COMPLETION_TIME_REACHED")
-    assert attempt_outcome(MAP, late, False) == Lost("time is over: max completion time reached")
+    assert attempt_outcome(MAP, late) == Lost("time is over: max completion time reached")
     taken = status("KILLED", "taken back", reason="CONTAINER_PREEMPTED")
-    assert attempt_outcome(MAP, taken, False) == Preempted("taken back: container preempted")
-    assert attempt_outcome(MAP, status("KILLED", "by us"), True) == Preempted("by us")
-    assert attempt_outcome(MAP, status("KILLED"), False) == Killed("task killed")
+    assert attempt_outcome(MAP, taken) == Preempted("taken back: container preempted")
+    assert attempt_outcome(MAP, status("KILLED")) == Killed("task killed")
 
 
 def test_a_launch_that_is_refused_is_a_failure_that_may_be_tried_again():
     """As when the worker has just ended, and there was no room for another one."""
     short = "resources.cpus: 1 wanted, the offers have 0.9 left"
-    assert attempt_outcome(MAP, status("ERROR", short), False) == Failed(
+    assert attempt_outcome(MAP, status("ERROR", short)) == Failed(
         Failure(blame="place", message=f"launch failed: {short}")
     )
 

@@ -250,22 +250,13 @@ def test_a_lost_worker_fails_what_ran_in_it_and_its_files_are_removed_by_a_comma
         assert [sweep.command(commands[0][4], worker, JOB)] == commands
 
 
-def test_what_is_asked_back_is_given_and_costs_no_failure(tmp_path):
-    taken = threading.Event()
-
-    def does(work: Work) -> Result | None:
-        return succeed(work) if taken.is_set() else None
-
-    with FakeWorkers(AGENTS, does) as cluster, running(cluster, tmp_path) as tracker:
+def test_a_revocation_is_accepted_and_leaves_the_attempts_time_to_finish(tmp_path):
+    with FakeWorkers(AGENTS, lambda work: None) as cluster, running(cluster, tmp_path) as tracker:
         tracker.submit(job(tmp_path, maps=3))
         until(lambda: len(cluster.works) == 3)
-        taken.set()
         cluster.ask_back("a1", Resources.of(cpus=1.5))
-        until(lambda: tracker.view(JOB).maps.done == 2)
-        assert tracker.view(JOB).maps.attempts_failed == 0
-        states = {a.attempt: a.state for t in tracker.tasks(JOB, "map") for a in t.attempts}
-        first = [states[attempt] for attempt, _ in cluster.launched[:3]]
-        assert first == ["running", "preempted", "preempted"]
+        until(lambda: any(call.type == Call.ACCEPT_INVERSE_OFFERS for call in cluster.calls))
+        assert Call.KILL not in [call.type for call in cluster.calls]
         tracker.kill(JOB, "seen enough")
         ended(tracker)
 

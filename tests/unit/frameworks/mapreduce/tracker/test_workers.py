@@ -8,7 +8,7 @@ import pytest
 from frameworks.mapreduce.core.effects import Launch, Start
 from frameworks.mapreduce.model.work import Work
 from frameworks.mapreduce.tracker.options import TrackerOptions
-from frameworks.mapreduce.tracker.state.store import WorkerConfig
+from frameworks.mapreduce.tracker.state.store import Store, TrackerRecord, WorkerConfig
 from frameworks.mapreduce.tracker.workers import Workers, epoch_of, prefix, worker_config
 from mesos_py import Resources
 from mesos_py.errors import InvalidValue
@@ -17,15 +17,47 @@ OWN = WorkerConfig(("python3", "-m", "w"), {"A": "new"}, 0.1, 64.0)
 OLD = WorkerConfig(("python2", "-m", "w"), {"A": "old"}, 0.2, 32.0, "somebody")
 
 
+WORK = Work(attempt="attempt_1_0001_m_000000_0", job_url="file:///j/job.json", mem_mb=100)
+START = Start(WORK.attempt, WORK, Resources.of(cpus=1, mem=100))
+
+
 @pytest.fixture
-def workers() -> Workers:
-    return Workers(OWN, 7, lambda epoch: OLD if epoch == 3 else None)
+def store(tmp_path) -> Store:
+    made = Store(str(tmp_path))
+    made.add_tracker(TrackerRecord(3, "writer", "host", 0.0, OLD))
+    return made
+
+
+@pytest.fixture
+def workers(store) -> Workers:
+    return Workers(OWN, 7, store)
+
+
+def launch(workers, worker_id, offered="cpus:4;mem:1000", starts_worker=True):
+    made = Launch(
+        ("o1",), "a1", worker_id, (START,), 5.0, Resources.parse_reserved(offered), starts_worker
+    )
+    [task] = workers.tasks(made)
+    return task
+
+
+def test_a_worker_and_its_tasks_use_reservations_and_a_successor_repeats_them(workers, store):
+    first = launch(workers, "worker-7-1", "cpus(edge):0.5;cpus:0.6;mem(edge):164")
+    own = Resources.from_proto("executor", first.executor.resources)
+    assert own == Resources.parse_reserved("cpus(edge):0.1;mem(edge):64")
+    taken = Resources.from_proto("task", first.resources)
+    assert taken == Resources.parse_reserved("cpus(edge):0.4;cpus:0.6;mem(edge):100")
+    successor = Workers(OWN, 8, store)
+    assert launch(successor, "worker-7-1").executor == first.executor
+    successor.keep_only({"worker-7-1"})
+    assert store.worker_resources() == {"worker-7-1": own}
+    successor.keep_only(())
+    assert store.worker_resources() == {}
 
 
 def test_a_launch_becomes_a_task_for_its_worker(workers):
-    work = Work(attempt="attempt_1_0001_m_000000_0", job_url="file:///j/job.json", mem_mb=100)
-    start = Start(work.attempt, work, Resources.of(cpus=1, mem=100))
-    [task] = workers.tasks(Launch(("o1",), "a1", "worker-7-1", (start,), 5.0))
+    work, start = WORK, START
+    task = launch(workers, "worker-7-1")
     assert task.task_id.value == work.attempt
     assert task.agent_id.value == "a1"
     assert msgspec.json.decode(task.data, type=Work) == work
@@ -38,12 +70,12 @@ def test_a_launch_becomes_a_task_for_its_worker(workers):
 
 
 def test_a_worker_of_a_predecessor_is_described_in_its_words(workers):
-    executor = workers.executor("worker-3-12")
+    executor = launch(workers, "worker-3-12").executor
     assert executor.command.value == "python2"
     assert executor.command.user == "somebody"
     # Of this one nothing is known any more.
-    assert workers.executor("worker-2-1").command.value == "python3"
-    assert workers.executor("strange").command.value == "python3"
+    assert launch(workers, "worker-2-1").executor.command.value == "python3"
+    assert launch(workers, "strange").executor.command.value == "python3"
 
 
 def test_the_names_of_workers_tell_whose_they_are():

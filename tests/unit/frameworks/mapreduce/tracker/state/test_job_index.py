@@ -15,7 +15,6 @@ from frameworks.mapreduce.model.job import JobSpec, Program
 from frameworks.mapreduce.model.work import MapDone
 from frameworks.mapreduce.tracker.state.job_index import JobIndex, build_index
 from frameworks.mapreduce.tracker.state.store import WorkerKept
-from mesos_py import Resources
 
 JOB = "job_1_0001"
 
@@ -52,14 +51,6 @@ def test_attempts_live_from_their_launch_to_their_end(roster):
     assert roster.workers_of(JOB) == {("a", "w"): "host-a"}
     roster.drop(JOB)
     assert (roster.live, roster.workers_of(JOB), roster.specs) == ({}, {}, {})
-
-
-def test_the_youngest_are_given_up_and_no_more_than_it_takes(roster):
-    roster.note(launched(9, "b"))
-    assert roster.newest_attempts("a", Resources.of(cpus=1)) == [attempt(3)]
-    assert roster.newest_attempts("a", Resources.of(mem=150)) == [attempt(3), attempt(2)]
-    assert len(roster.newest_attempts("a", Resources.of(cpus=9))) == 4
-    assert roster.newest_attempts("c", Resources.of(cpus=1)) == []
 
 
 def test_workers_are_there_until_they_are_gone(roster):
