@@ -14,12 +14,14 @@ from mesos_py import (
     Need,
     Offer,
     Resources,
+    Room,
     TaskInfo,
     command_task,
     resources_of,
 )
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.errors import InvalidResources
+from mesos_py.resources.usable import usable
 from mesos_py.v1.types_pb2 import Role
 
 _KILL_GRACE_S: Final = 5.0
@@ -40,6 +42,8 @@ class Cluster(Protocol):
     def kill_task(self, task: str, agent: str | None = None) -> None: ...
 
     def set_needs_offers(self, needs: bool) -> None: ...
+
+    def request_resources(self, needs: Iterable[Need]) -> None: ...
 
     def state_waiting(self, waiting: Iterable[Need]) -> None: ...
 
@@ -63,11 +67,17 @@ def offer_capacity(offer: Offer, now_s: float) -> Capacity | None:
         limits.append(offer.max_task_duration.nanoseconds / 1e9)
     if offer.HasField("unavailability"):
         limits.append(max(0.0, offer.unavailability.start.nanoseconds / 1e9 - now_s))
-    size = to_size(resources)
+    size = to_size(usable(resources))
     if size.cpus < 1:
         return None
     max_lifetime_s = max(0.0, min(limits) - LIFETIME_MARGIN_S) if limits else None
-    return Capacity(offer.id.value, offer.agent_id.value, offer.hostname, size, max_lifetime_s)
+    ids = offer.id.value, offer.agent_id.value
+    return Capacity(*ids, offer.hostname, size, max_lifetime_s, reserved_size(resources))
+
+
+def reserved_size(resources: Resources) -> Size:
+    """Return what reservations add to the usable size of the resources."""
+    return to_size(usable(resources)) - to_size(resources.unreserved)
 
 
 def to_size(resources: Resources) -> Size:
@@ -101,17 +111,17 @@ def node_name(hostname: str, number: int) -> str:
     return f"{word}-n{number}"
 
 
-def build_task(entry: NodeEntry, offer: Offer, daemon: Daemon, overhead_mb: int) -> TaskInfo:
-    needs = resources_for(entry.size, overhead_mb)
+def build_task(entry: NodeEntry, room: Room, daemon: Daemon, overhead_mb: int) -> TaskInfo:
+    """Build a node's task from what is left of an offer, using reservations first."""
+    needs = room.take_any(resources_for(entry.size, overhead_mb))
+    assert needs is not None, "the plan exceeds the offer"
     if daemon.port is not None:
-        port = Resources.of(ports=[(daemon.port, daemon.port)])
         # Claim the port if the agent offers it, so that no other task gets it.
-        if resources_of(offer).contains(port):
-            needs += port
+        needs += room.take_any(Resources.of(ports=[(daemon.port, daemon.port)])) or Resources()
     return command_task(
         f"node {entry.name}",
         entry.name,
-        offer,
+        room.offer,
         daemon.command,
         resources=needs,
         env=daemon.environment,

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
-from frameworks.common.pool import Backoff, Member, Phase, Pool
+from frameworks.common.demand import DemandReporter
+from frameworks.common.pool import Backoff, Member, Phase, Pool, held_needs
 from frameworks.common.task_outcomes import describe_status, has_ended, is_fault
 from frameworks.torque.backend import Backend, BatchError
 from frameworks.torque.cluster import (
@@ -23,13 +24,14 @@ from frameworks.torque.cluster import (
     resources_for,
     to_size,
 )
+from frameworks.torque.core.demand import shortfalls
 from frameworks.torque.core.feasibility import Bounds, infeasibility_reason
-from frameworks.torque.core.planning import Capacity, Limits, Plan, PlannedNode, plan
-from frameworks.torque.core.records import Job, Node, Size, size_of
+from frameworks.torque.core.planning import Capacity, Limits, Plan, PlannedNode, ends_within, plan
+from frameworks.torque.core.records import NOTHING, Job, Node, Size, size_of
 from frameworks.torque.options import TorqueOptions
 from frameworks.torque.state_file import NodeEntry, WrapperState
 from frameworks.torque.views import NodeView, View
-from mesos_py import Need, Offer, Resources, TaskStatus
+from mesos_py import Need, Offer, Resources, Room, TaskStatus
 from mesos_py.telemetry import logs
 
 log = logs.get("torque")
@@ -54,11 +56,13 @@ class ClusterInfo:
         agents: The total size of each agent, or None if unknown.
         limit: The role's limit, or None if unknown or unlimited.
         findings: The master's explanation of the current allocation.
+        reserved: The total that is reserved for the role.
     """
 
     agents: Sequence[Size] | None = None
     limit: Size | None = None
     findings: Sequence[str] = ()
+    reserved: Size = NOTHING
 
 
 class Engine:
@@ -89,6 +93,7 @@ class Engine:
         self._down_since_s: dict[str, float] = {}
         self._restart_backoff = Backoff(first_s=1.0, cap_s=60.0)
         self._connected = False
+        self._demand = DemandReporter(cluster.request_resources)
         self.cluster_info = ClusterInfo()
         self.view = View()
         for entry in state.nodes.values():
@@ -189,8 +194,10 @@ class Engine:
             self._sync_nodes(nodes, now_s)
             self._reconcile(now_s)
             node_plan, infeasible = self._plan(jobs, nodes, now_s, wall_s)
-            self._update_drains(nodes, node_plan, now_s)
-            self._start(node_plan.starts, now_s)
+            self._update_drains(nodes, node_plan, now_s, wall_s)
+            self._start(node_plan.starts, now_s, wall_s)
+            # A deferred update is sent in the next round.
+            self._demand.update(lambda: self._needs(node_plan, now_s, wall_s), now_s)
             self._update_comments(jobs, infeasible)
             self._update_demand(node_plan, now_s)
             self._update_view(jobs, infeasible, node_plan, now_s)
@@ -285,14 +292,22 @@ class Engine:
         missing = self._options.min_nodes - self._pool.count(Phase.STARTING, Phase.SERVING)
         if missing > 0:
             wanted.append(self._min_nodes_job(missing))
-        free = self._free(nodes)
-        limits = Limits(
+        capacities, limits = self._capacities(now_s, wall_s), self._limits(now_s)
+        found = plan(wanted, self._free(nodes), capacities, limits, self._lifetimes_s(wall_s))
+        return found, infeasible
+
+    def _limits(self, now_s: float) -> Limits:
+        return Limits(
             nodes=self._pool.missing(self._options.max_nodes, now_s),
             size=self._remaining(),
             overhead=Size(0, self._backend.overhead_mb),
             one_per_agent=self._backend.one_per_agent,
         )
-        return plan(wanted, free, self._capacities(now_s, wall_s), limits), infeasible
+
+    def _lifetimes_s(self, wall_s: float) -> dict[str, float]:
+        """Return the time that is left to each node that has a deadline."""
+        nodes = self._state.nodes.values()
+        return {one.name: one.deadline_s - wall_s for one in nodes if one.deadline_s is not None}
 
     def _min_nodes_job(self, count: int) -> Job:
         mem_mb = self._options.job_mem_mb * _MIN_NODE_CPUS
@@ -322,7 +337,7 @@ class Engine:
                 continue
             if capacity.max_lifetime_s is None or self._backend.keeps_time:
                 capacities.append(capacity)
-        return capacities
+        return sorted(capacities, key=lambda capacity: not capacity.reserved.cpus)
 
     def _share(self) -> Size | None:
         """Return the guaranteed share, or None with --beyond-guarantee."""
@@ -336,7 +351,7 @@ class Engine:
             return _NO_LIMIT
         taken = Size(0, 0)
         for member in self._pool:
-            taken += to_size(member.size)
+            taken += to_size(member.size) - self._state.nodes[member.task_id].reserved
         return share - taken
 
     def _bounds(self) -> Bounds:
@@ -346,7 +361,7 @@ class Engine:
         # The share is zero until subscribed, so treat zero as unknown.
         return Bounds(
             max_nodes=self._options.max_nodes,
-            share=share if share is not None and share.cpus else None,
+            share=share + self.cluster_info.reserved if share is not None and share.cpus else None,
             limit=self.cluster_info.limit,
             agents=None if agents is None else [size - overhead for size in agents],
             one_per_agent=self._backend.one_per_agent,
@@ -354,7 +369,10 @@ class Engine:
 
     # --- Starting and releasing nodes ------------------------------------------------------------
 
-    def _update_drains(self, nodes: Sequence[Node], node_plan: Plan, now_s: float) -> None:
+    def _update_drains(
+        self, nodes: Sequence[Node], node_plan: Plan, now_s: float, wall_s: float
+    ) -> None:
+        lifetimes_s = self._lifetimes_s(wall_s)
         idle = {node.name for node in nodes if node.state == "up" and not node.busy}
         draining = {node.name for node in nodes if node.state == "draining"}
         for member in self._pool.unneeded(now_s):
@@ -366,33 +384,45 @@ class Engine:
             # A node that is still draining has a job; otherwise it would have been killed.
             resumable = member.phase == Phase.DRAINING and member.task_id in draining
             size = self._state.nodes[member.task_id].size
-            if resumable and any(size.contains(size_of(job)) for job in node_plan.unplaced):
+            if resumable and any(
+                size.contains(size_of(job)) and ends_within(job, lifetimes_s.get(member.task_id))
+                for job in node_plan.unplaced
+            ):
                 self._backend.resume(member.task_id)
                 self._pool.resume(member.task_id, now_s)
 
-    def _start(self, starts: Sequence[PlannedNode], now_s: float) -> None:
+    def _start(self, starts: Sequence[PlannedNode], now_s: float, wall_s: float) -> None:
         by_offer: dict[str, list[PlannedNode]] = {}
         for start in starts:
             by_offer.setdefault(start.capacity.offer_id, []).append(start)
         for offer_id, planned in by_offer.items():
             offer, _ = self._offers.pop(offer_id)
-            started = [self._register_node(start, now_s) for start in planned]
-            entries = [entry for entry in started if entry is not None]
+            entries: list[NodeEntry] = []
+            room, reserved = Room(offer), planned[0].capacity.reserved
+            for start in planned:
+                left = reserved.above(to_size(self._resources(start.size)))
+                if entry := self._register_node(start, reserved - left, now_s, wall_s):
+                    entries.append(entry)
+                    reserved = left
             daemons = [self._backend.daemon(e.name, e.size, e.address) for e in entries]
             tasks = [
-                build_task(entry, offer, daemon, self._backend.overhead_mb)
+                build_task(entry, room, daemon, self._backend.overhead_mb)
                 for entry, daemon in zip(entries, daemons, strict=True)
             ]
             # An empty task list declines the offer.
             self._cluster.launch_tasks(offer, tasks)
 
-    def _register_node(self, start: PlannedNode, now_s: float) -> NodeEntry | None:
+    def _register_node(
+        self, start: PlannedNode, reserved: Size, now_s: float, wall_s: float
+    ) -> NodeEntry | None:
         """Persist a new node, then register it with the server. Return None if it is rejected."""
         self._state.last += 1
         capacity, number = start.capacity, self._state.last
         name = node_name(capacity.hostname, number)
         address = self._backend.place(number, capacity.hostname)
-        entry = NodeEntry(name, capacity.agent_id, capacity.hostname, start.size, address)
+        entry = NodeEntry(name, capacity.agent_id, capacity.hostname, start.size, address, reserved)
+        if capacity.max_lifetime_s is not None:
+            entry = replace(entry, deadline_s=wall_s + capacity.max_lifetime_s)
         self._state.nodes[name] = entry
         self._state.save()
         try:
@@ -413,6 +443,34 @@ class Engine:
 
     def _resources(self, size: Size) -> Resources:
         return resources_for(size, self._backend.overhead_mb)
+
+    def _needs(self, node_plan: Plan, now_s: float, wall_s: float) -> list[Need]:
+        """Return the demand to declare: the nodes in use, then those that waiting jobs lack."""
+        missing = shortfalls(node_plan, self._limits(now_s), self._lifetimes_s(wall_s))
+        # The master would count unlisted idle nodes towards the missing ones.
+        members = list(self._pool) if missing else self._in_use(node_plan)
+        avoid, per_agent = self._pool.avoided(now_s), int(self._backend.one_per_agent)
+        return held_needs("batch nodes", members) + [
+            Need(
+                f"job {one.job_id}" if one.gang else "batch jobs",
+                Resources.of(cpus=one.size.cpus, mem=one.size.mem_mb),
+                one.count,
+                avoid=avoid,
+                gang=one.gang,
+                per_agent=per_agent if one.gang else 0,
+            )
+            for one in missing
+        ]
+
+    def _in_use(self, node_plan: Plan) -> list[Member]:
+        """Return the nodes that have or expect a job, and idle ones up to --min-nodes."""
+        used: list[Member] = []
+        idle: list[Member] = []
+        for member in self._pool:
+            if member.phase != Phase.ENDING:
+                is_used = member.idle_since_s is None or member.task_id in node_plan.used
+                (used if is_used else idle).append(member)
+        return used + idle[: max(0, self._options.min_nodes - len(used))]
 
     def _update_demand(self, node_plan: Plan, now_s: float) -> None:
         """Report unmet demand, suppress or revive offers, and decline offers held for too long."""
@@ -492,12 +550,14 @@ class Engine:
     def _share_shortfall(self, job: Job) -> str:
         """Explain why a node for this job would exceed the guaranteed share, or return ""."""
         share, left, role = self._share(), self._remaining(), self._options.role
-        if share == Size(0, 0):
+        if share == NOTHING == self.cluster_info.reserved:
             return (
                 f"a guaranteed share: role {role} has none, so no node can start "
                 "(--beyond-guarantee: start nodes that may be revoked with their jobs)"
             )
-        if left.contains(size_of(job) + Size(0, self._backend.overhead_mb)):
+        if (left + self.cluster_info.reserved).contains(
+            size_of(job) + Size(0, self._backend.overhead_mb)
+        ):
             return ""
         return (
             f"{max(0, left.cpus)} cpus and {max(0, left.mem_mb)} MB of the guaranteed share "

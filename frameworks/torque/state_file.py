@@ -5,23 +5,33 @@ from __future__ import annotations
 import json
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
-from frameworks.torque.core.records import Size
+from frameworks.torque.core.records import NOTHING, Size
 from mesos_py import MesosPyError
 from mesos_py.base.atomic_files import write_atomically
 from mesos_py.formats import FORMAT_KEY, pop_format
 
+# Version 2 adds `reserved` and `deadline_s` to nodes. It is written only while a node has them.
+FORMAT: Final = 2
+
 
 @dataclass(frozen=True, slots=True)
 class NodeEntry:
-    """A node whose task was launched or was about to be. Its name is the task id."""
+    """A node whose task was launched or was about to be. Its name is the task id.
+
+    Attributes:
+        reserved: The part of the task's resources that is reserved for the role.
+        deadline_s: The Unix time by which its jobs must end, or None.
+    """
 
     name: str
     agent_id: str
     hostname: str
     size: Size
     address: str
+    reserved: Size = NOTHING
+    deadline_s: float | None = None
 
 
 @dataclass(slots=True)
@@ -40,11 +50,15 @@ class WrapperState:
 
     def save(self) -> None:
         """Write the state atomically. On OSError, the previous file is left intact."""
+        nodes = [asdict(entry) for entry in self.nodes.values()]
+        plain = all(e.reserved == NOTHING and e.deadline_s is None for e in self.nodes.values())
+        for node in nodes if plain else ():
+            del node["reserved"], node["deadline_s"]
         content = {
-            FORMAT_KEY: 1,
+            FORMAT_KEY: 1 if plain else FORMAT,
             "framework_id": self.framework_id,
             "last": self.last,
-            "nodes": [asdict(entry) for entry in self.nodes.values()],
+            "nodes": nodes,
         }
         write_atomically(self.path, json.dumps(content, indent=1) + "\n")
 
@@ -57,17 +71,18 @@ def read(path: Path) -> WrapperState:
     state = WrapperState(path)
     try:
         content: Any = json.loads(path.read_text())
-        pop_format(path, content)
+        pop_format(path, content, FORMAT)
         state.framework_id = str(content["framework_id"])
         state.last = int(content["last"])
         for each in content["nodes"]:
-            size = Size(int(each["size"]["cpus"]), int(each["size"]["mem_mb"]))
             entry = NodeEntry(
                 str(each["name"]),
                 str(each["agent_id"]),
                 str(each["hostname"]),
-                size,
+                _size(each["size"]),
                 str(each["address"]),
+                _size(each["reserved"]) if "reserved" in each else NOTHING,
+                None if each.get("deadline_s") is None else float(each["deadline_s"]),
             )
             state.nodes[entry.name] = entry
     except FileNotFoundError:
@@ -75,3 +90,7 @@ def read(path: Path) -> WrapperState:
     except (ValueError, KeyError, TypeError) as error:
         raise MesosPyError(f"{path} is damaged ({error!r}): repair or remove it") from error
     return state
+
+
+def _size(stored: Any) -> Size:
+    return Size(int(stored["cpus"]), int(stored["mem_mb"]))

@@ -12,7 +12,8 @@ from typing import Final
 from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.torque import state_file
 from frameworks.torque.backend import Backend
-from frameworks.torque.cluster import role_limit, to_size
+from frameworks.torque.cluster import reserved_size, role_limit, to_size
+from frameworks.torque.core.records import NOTHING
 from frameworks.torque.engine import ClusterInfo, Engine
 from frameworks.torque.options import TorqueOptions
 from mesos_py import (
@@ -27,6 +28,7 @@ from mesos_py import (
     TaskStatus,
 )
 from mesos_py.operator import OperatorClient
+from mesos_py.resources.usable import for_role, usable
 from mesos_py.telemetry import logs
 
 log = logs.get("torque")
@@ -171,8 +173,8 @@ class Wrapper:
         """Fetch agent sizes, the role limit and explain findings, and queue them for the engine."""
         try:
             with OperatorClient(self._options.master, timeout_s=_QUERY_TIMEOUT_S) as master:
-                sizes = [
-                    to_size(Resources.from_proto("agent", row.total_resources))
+                totals = [
+                    for_role(Resources.from_proto("agent", row.total_resources), self._options.role)
                     for row in master.agents()
                     if row.state not in _UNAVAILABLE_STATES
                 ]
@@ -182,7 +184,8 @@ class Wrapper:
             log.debug("failed to fetch cluster information", why=error.message)
             return
         findings = [text for each in explanations for text in each.findings]
-        found = ClusterInfo(sizes, limit, findings)
+        sizes = [to_size(usable(total)) for total in totals]
+        found = ClusterInfo(sizes, limit, findings, sum(map(reserved_size, totals), NOTHING))
 
         def store(engine: Engine, now_s: float) -> None:
             engine.cluster_info = found

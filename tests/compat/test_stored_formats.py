@@ -346,7 +346,7 @@ def test_a_newer_format_is_refused_and_left_unchanged(stored, name):
         return {path: path.read_bytes() for path in stored.rglob("*") if path.is_file()}
 
     path = stored / name
-    path.write_text('{"format": 2, ' + path.read_text().replace('"format": 1, ', "")[1:])
+    path.write_text('{"format": 99, ' + path.read_text().replace('"format": 1, ', "")[1:])
     before = contents()
     with pytest.raises(UnsupportedFormat, match=rf"{path.name}.*newer.*upgrade mesos-py"):
         _READERS[name](path)

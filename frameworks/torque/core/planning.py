@@ -8,10 +8,10 @@ offers.
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from frameworks.torque.core.records import Job, Size, size_of
+from frameworks.torque.core.records import NOTHING, Job, Size, size_of
 
 # Maximum number of jobs of one array to plan per round.
 MAX_ARRAY_JOBS = 1000
@@ -19,13 +19,19 @@ MAX_ARRAY_JOBS = 1000
 
 @dataclass(frozen=True, slots=True)
 class Capacity:
-    """The capacity offered on one agent. `max_lifetime_s` is None if there is no time limit."""
+    """The capacity offered on one agent.
+
+    Attributes:
+        max_lifetime_s: The time limit of a node, or None if there is none.
+        reserved: The part of `size` that is reserved for the role. Nodes use it first.
+    """
 
     offer_id: str
     agent_id: str
     hostname: str
     size: Size
     max_lifetime_s: float | None = None
+    reserved: Size = NOTHING
 
 
 @dataclass(slots=True)
@@ -42,7 +48,7 @@ class Limits:
 
     Attributes:
         nodes: The maximum number of new nodes.
-        size: Their maximum total size, including overhead.
+        size: Their maximum total size, including overhead but not reserved resources.
         overhead: The resources that each node daemon needs for itself.
         one_per_agent: An agent can run only one node, so that node takes the whole offer.
     """
@@ -61,15 +67,23 @@ class Plan:
         starts: The nodes to start.
         used: The existing nodes that queued jobs are expected to use.
         unplaced: The jobs that did not fit.
+        placed: By job id, how many jobs of an unplaced array did fit.
+        free: The capacity of the existing nodes that is left.
     """
 
     starts: list[PlannedNode] = field(default_factory=list)
     used: set[str] = field(default_factory=set)
     unplaced: list[Job] = field(default_factory=list)
+    placed: dict[str, int] = field(default_factory=dict)
+    free: dict[str, Size] = field(default_factory=dict)
 
 
 def plan(
-    jobs: Iterable[Job], nodes: dict[str, Size], capacities: Sequence[Capacity], limits: Limits
+    jobs: Iterable[Job],
+    nodes: dict[str, Size],
+    capacities: Sequence[Capacity],
+    limits: Limits,
+    lifetimes_s: Mapping[str, float] | None = None,
 ) -> Plan:
     """Decide which nodes to start.
 
@@ -77,16 +91,18 @@ def plan(
         jobs: The waiting jobs in scheduling order.
         nodes: The free capacity of running and starting nodes, by name.
         capacities: The offered capacity, at most one entry per agent.
+        lifetimes_s: The time that is left to the nodes that have a deadline, by name.
     """
-    planner = _Planner(nodes, capacities, limits)
+    planner = _Planner(nodes, capacities, limits, lifetimes_s or {})
     # Capacity only shrinks during a round, so a shape that failed once can be skipped.
     failed_shapes: set[tuple[int, Size, float | None, bool]] = set()
     for job in jobs:
         shape = (job.nodes, size_of(job), job.walltime_s, job.packable)
-        for _ in range(min(job.count, MAX_ARRAY_JOBS)):
+        for placed in range(min(job.count, MAX_ARRAY_JOBS)):
             if shape in failed_shapes or not planner.place(job):
                 failed_shapes.add(shape)
                 planner.result.unplaced.append(job)
+                planner.result.placed[job.job_id] = placed
                 break
     if limits.one_per_agent:
         planner.fill_offers()
@@ -95,13 +111,17 @@ def plan(
 
 class _Planner:
     def __init__(
-        self, nodes: dict[str, Size], capacities: Sequence[Capacity], limits: Limits
+        self,
+        nodes: dict[str, Size],
+        capacities: Sequence[Capacity],
+        limits: Limits,
+        lifetimes_s: Mapping[str, float],
     ) -> None:
-        self.result = Plan()
-        self._free = dict(nodes)
+        self.result = Plan(free=dict(nodes))
+        self._lifetimes_s = lifetimes_s
         self._capacities = {capacity.offer_id: capacity for capacity in capacities}
         self._remaining = {capacity.offer_id: capacity.size for capacity in capacities}
-        self._share = limits.size
+        self._share = limits.size.above(NOTHING)
         self._limits = limits
 
     def place(self, job: Job) -> bool:
@@ -109,7 +129,11 @@ class _Planner:
         if job.packable:
             return self._place_slots(job)
         need = size_of(job)
-        names = [name for name, free in self._free.items() if free.contains(need)][: job.nodes]
+        names = [
+            name
+            for name, free in self.result.free.items()
+            if free.contains(need) and ends_within(job, self._lifetimes_s.get(name))
+        ][: job.nodes]
         missing = job.nodes - len(names)
         grown: list[int] = []
         share = self._share
@@ -117,13 +141,10 @@ class _Planner:
         for index, start in enumerate(self.result.starts):
             if len(grown) == missing:
                 break
-            if _fits_lifetime(start.capacity, job) and _take(left, start.capacity, share, need):
-                share -= need
+            if (cost := _take(left, start.capacity, share, need, job)) is not None:
+                share -= cost
                 grown.append(index)
-        opened: list[Capacity] = []
-        for capacity in self._choose_offers(missing - len(grown), need, job, left, share):
-            opened.append(capacity)
-            share -= need + self._limits.overhead
+        opened, share = self._choose_offers(missing - len(grown), need, job, left, share)
         if len(grown) + len(opened) < missing:
             return False
         self._commit(need, names, grown, opened)
@@ -131,17 +152,17 @@ class _Planner:
         return True
 
     def _place_slots(self, job: Job) -> bool:
-        before = copy.deepcopy((self.result, self._free, self._remaining, self._share))
+        before = copy.deepcopy((self.result, self._remaining, self._share))
         slot = replace(job, nodes=1, packable=False)
         if all(self.place(slot) for _ in range(job.nodes)):
             return True
-        self.result, self._free, self._remaining, self._share = before
+        self.result, self._remaining, self._share = before
         return False
 
     def _choose_offers(
         self, count: int, need: Size, job: Job, left: dict[str, Size], share: Size
-    ) -> list[Capacity]:
-        """Choose offers for up to `count` new nodes, round-robin across agents."""
+    ) -> tuple[list[Capacity], Size]:
+        """Choose offers for up to `count` new nodes, round-robin, and return the share left."""
         taken: list[Capacity] = []
         allowed = min(count, self._limits.nodes - len(self.result.starts))
         started = {start.capacity.offer_id for start in self.result.starts}
@@ -153,19 +174,19 @@ class _Planner:
                 if self._limits.one_per_agent and capacity.offer_id in started:
                     continue
                 whole = need + self._limits.overhead
-                if _fits_lifetime(capacity, job) and _take(left, capacity, share, whole):
-                    share -= whole
+                if (cost := _take(left, capacity, share, whole, job)) is not None:
+                    share -= cost
                     started.add(capacity.offer_id)
                     taken.append(capacity)
             if len(taken) == before:
                 break
-        return taken
+        return taken, share
 
     def _commit(
         self, need: Size, names: list[str], grown: list[int], opened: list[Capacity]
     ) -> None:
         for name in names:
-            self._free[name] -= need
+            self.result.free[name] -= need
             self.result.used.add(name)
         for index in grown:
             self.result.starts[index].size += need
@@ -175,24 +196,30 @@ class _Planner:
         """Grow each planned node to fill its offer, as far as the share allows."""
         for start in self.result.starts:
             left = self._remaining[start.capacity.offer_id]
-            rest = Size(
-                max(0, min(left.cpus, self._share.cpus)),
-                max(0, min(left.mem_mb, self._share.mem_mb)),
-            )
+            reserved = _reserved_left(start.capacity, left)
+            rest = left - left.above(self._share + reserved)
             start.size += rest
-            self._share -= rest
+            self._share -= rest.above(reserved)
             self._remaining[start.capacity.offer_id] -= rest
 
 
-def _take(left: dict[str, Size], capacity: Capacity, share: Size, need: Size) -> bool:
-    if not left[capacity.offer_id].contains(need) or not share.contains(need):
-        return False
+def _take(
+    left: dict[str, Size], capacity: Capacity, share: Size, need: Size, job: Job
+) -> Size | None:
+    """Deduct `need` from an offer and return its unreserved part, or None if it does not fit."""
+    available = left[capacity.offer_id]
+    cost = need.above(_reserved_left(capacity, available))
+    fits = available.contains(need) and share.contains(cost)
+    if not fits or not ends_within(job, capacity.max_lifetime_s):
+        return None
     left[capacity.offer_id] -= need
-    return True
+    return cost
 
 
-def _fits_lifetime(capacity: Capacity, job: Job) -> bool:
-    """Return whether the job's walltime fits within the offer's time limit."""
-    if capacity.max_lifetime_s is None:
-        return True
-    return job.walltime_s is not None and job.walltime_s <= capacity.max_lifetime_s
+def _reserved_left(capacity: Capacity, left: Size) -> Size:
+    return capacity.reserved.above(capacity.size - left)
+
+
+def ends_within(job: Job, lifetime_s: float | None) -> bool:
+    """Return whether the job's walltime fits within a node's time limit, if it has one."""
+    return lifetime_s is None or (job.walltime_s is not None and job.walltime_s <= lifetime_s)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Literal
+from typing import Final, Literal
 
 # A "waiting" job needs only nodes. A "held" job is blocked for another reason.
 JobState = Literal["waiting", "held", "running", "ended"]
@@ -67,6 +67,16 @@ class Size:
 
     def __sub__(self, other: Size) -> Size:
         return Size(self.cpus - other.cpus, self.mem_mb - other.mem_mb)
+
+    def __mul__(self, count: int) -> Size:
+        return Size(self.cpus * count, self.mem_mb * count)
+
+    def above(self, other: Size) -> Size:
+        """Return the excess over `other` in each resource, or 0 where there is none."""
+        return Size(max(0, self.cpus - other.cpus), max(0, self.mem_mb - other.mem_mb))
+
+
+NOTHING: Final = Size(0, 0)
 
 
 def size_of(job: Job) -> Size:

@@ -119,6 +119,7 @@ class FakeCluster:
         self.killed: list[str] = []
         self.asked: list[list[tuple[str, str]]] = []
         self.waiting: list[Need] = []
+        self.needs: list[Need] = []
 
     def launch_tasks(self, offers: Offer, tasks: Sequence[TaskInfo]) -> None:
         self.launched += tasks
@@ -134,6 +135,9 @@ class FakeCluster:
     def set_needs_offers(self, needs: bool) -> None:
         self.wants = needs
         self.revived += needs
+
+    def request_resources(self, needs: Iterable[Need]) -> None:
+        self.needs = list(needs)
 
     def state_waiting(self, waiting: Iterable[Need]) -> None:
         self.waiting = list(waiting)

@@ -1,5 +1,6 @@
 """A real Slurm, with real jobs through qsub, whose nodes come from real agents."""
 
+import contextlib
 import os
 import signal
 import tempfile
@@ -11,9 +12,10 @@ import pytest
 
 from frameworks.torque.slurm.version import parse_version
 from tests.kit.cluster import Cluster
+from tests.kit.engines import filled
 from tests.kit.listeners import assert_only_loopback
 from tests.kit.local import LIMIT_S
-from tests.kit.torque.cluster import Batch
+from tests.kit.torque.cluster import QUICK, Batch
 from tests.kit.waiting import until
 
 pytestmark = pytest.mark.needs(
@@ -217,3 +219,25 @@ def test_up_registers_again_after_the_framework_was_removed(batch):
     batch.cluster.operator.teardown(before)
     batch.up()
     until(lambda: batch.framework_id not in ("", before), LIMIT_S)
+
+
+@pytest.mark.parametrize(
+    ("resources", "taken"),
+    [
+        ("cpus:4;mem:4096", 4),
+        pytest.param("cpus(batch):2;mem(batch):4096", 0, marks=pytest.mark.extended),
+    ],
+    ids=["full", "reserved"],
+)
+def test_a_two_node_job_runs_on_a_full_or_reserved_cluster(resources, taken):
+    with (
+        tempfile.TemporaryDirectory(prefix="mesos-py-torque-") as directory,
+        Cluster(Path(directory), revocation_grace="1s") as cluster,
+    ):
+        cluster.start_agent("one", f"{resources};disk:0")
+        with (
+            filled(cluster, taken) if taken else contextlib.nullcontext(),
+            Batch(cluster, *QUICK, "--role", "batch") as batch,
+        ):
+            job_id = batch.submit("#!/bin/sh\n", *NO_OUTPUT, "-l", "nodes=2:ppn=1")
+            batch.wait_for_job(job_id, "COMPLETED")

@@ -114,4 +114,5 @@ def test_slots_share_nodes_and_are_placed_all_or_none():
     fits, too_large = job(nodes=6, packable=True), job(nodes=9, packable=True)
     made = planned([too_large, fits], rooms=rooms, one_per_agent=True)
     assert (starts(made), made.unplaced) == ([("a", 4, 1000), ("b", 4, 1000)], [too_large])
-    assert planned([too_large], {"n": Size(0, 0)}, rooms) == Plan(unplaced=[too_large])
+    made = planned([too_large], {"n": Size(0, 0)}, rooms)
+    assert (made.starts, made.used, made.unplaced) == ([], set(), [too_large])
