@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, cast
 
+from frameworks.common.demand import DemandReporter
 from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.webfarm.cluster_queries import ClusterQueries
 from frameworks.webfarm.core.balancer import Balancer, Reading
@@ -24,7 +25,6 @@ from frameworks.webfarm.state import Record, Request, StateDirectory
 from frameworks.webfarm.supervisor import supervise_balancer
 from mesos_py import (
     InverseOffer,
-    Need,
     Offer,
     Resources,
     Room,
@@ -46,6 +46,7 @@ from mesos_py.model.task_states import (
     TASK_KILLING,
     TASK_RUNNING,
 )
+from mesos_py.resources.usable import usable
 from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkID, FrameworkInfo
@@ -64,6 +65,8 @@ KILL_GRACE_S: Final = 20.0
 # Filter duration for maintenance inverse offers, long enough to vacate the machine.
 MAINTENANCE_FILTER_S: Final = 600.0
 _MAX_PORT_CANDIDATES: Final = 256
+# How long an agent whose offer was unusable stays out of the declared needs.
+_AVOID_S: Final = 600.0
 # Periodic reconciliation recovers lost status updates.
 _RECONCILE_S: Final = 15.0
 # Agents only report failed checks: on their own they would all kill at the same time.
@@ -119,6 +122,7 @@ class Wrapper:
             record.asked = settings.site
         server.command("", 1, record.rollout.site)  # Validates the site.
         self._client = self._new_client()
+        self._reporter = DemandReporter(self._client.request_resources)
         self._was_subscribed = False
 
     def _new_client(self) -> SchedulerClient:
@@ -173,10 +177,9 @@ class Wrapper:
         self._record.framework_id = ""
         self._save()
         self._client = self._new_client()
+        self._reporter = DemandReporter(self._client.request_resources)
 
     async def _supervise(self) -> None:
-        minimum = self._settings.limits.minimum
-        self._client.request_resources([Need("web servers", self._settings.rules.each, minimum)])
         with self._signals():
             async with self._client, asyncio.TaskGroup() as group:
                 guarded = supervise_balancer(self._balancer, self._report)
@@ -251,29 +254,36 @@ class Wrapper:
 
     async def _try_launch(self, offer: Offer) -> float | None:
         """Launch an instance on the offer and return None, or return how long to decline it."""
-        now_s = self._now_s()
-        if not self._farm.to_start(now_s):
+        now_s, agent_id = self._now_s(), offer.agent_id.value
+        if not self._farm.to_start(now_s) or offer.HasField("max_task_duration"):
             return REFUSE_S
-        if offer.HasField("max_task_duration") or offer.HasField("unavailability"):
+        if offer.HasField("unavailability"):
+            self._farm.pool.avoid(agent_id, now_s + _AVOID_S)
             return REFUSE_S
-        refuse_s = self._farm.refusal_s(offer.agent_id.value, now_s)
+        refuse_s = self._farm.refusal_s(agent_id, now_s)
         if refuse_s is not None:
             return min(refuse_s, REFUSE_S)
         capacity = Room(offer)
-        if not capacity.take(self._settings.rules.each):
+        if (taken := capacity.take_any(self._settings.rules.each)) is None:
             return REFUSE_S
         try:
-            address = await self._queries.address(offer.agent_id.value, offer.hostname)
+            address = await self._queries.address(agent_id, offer.hostname)
         except Unavailable as error:
             log.warning("skipping agent", host=offer.hostname, why=str(error))
+            self._farm.pool.avoid(agent_id, now_s + self._queries.retry_s)
             return self._queries.retry_s
-        port = self._farm.pick_port(address, _ports(capacity.left))
+        port = self._farm.pick_port(address, _ports(usable(capacity.left)))
         if port is None:
+            self._farm.pool.avoid(agent_id, now_s + _AVOID_S)
             return REFUSE_S
-        self._launch(offer, address, port, now_s)
+        taken_port = capacity.take_any(Resources.of(ports=[(port, port)]))
+        assert taken_port is not None
+        self._launch(offer, taken + taken_port, address, port, now_s)
         return None
 
-    def _launch(self, offer: Offer, address: str, port: int, now_s: float) -> None:
+    def _launch(
+        self, offer: Offer, resources: Resources, address: str, port: int, now_s: float
+    ) -> None:
         rollout = self._farm.rollout
         instance = Instance(
             f"web-{rollout.version}-{secrets.token_hex(4)}",
@@ -291,7 +301,7 @@ class Wrapper:
             instance.task_id,
             offer,
             command,
-            resources=self._settings.rules.each + Resources.of(ports=[(port, port)]),
+            resources=resources,
             kill_grace_s=KILL_GRACE_S,
             labels={"webfarm.version": str(rollout.version), "webfarm.at": instance.at},
             uris=uris,
@@ -354,6 +364,7 @@ class Wrapper:
             else:
                 self._client.accept_inverse_offers(offer, MAINTENANCE_FILTER_S)
                 agent_id = offer.agent_id.value
+                self._farm.pool.avoid(agent_id, self._now_s() + _AVOID_S)
                 present = [e.task_id for e in self._farm.instances if e.agent_id == agent_id]
                 left_s = offer.unavailability.start.nanoseconds / 1e9 - time.time()
                 within_s = max(0.0, left_s - self._settings.rules.drain_s)
@@ -466,12 +477,15 @@ class Wrapper:
 
     def _update_demand(self) -> None:
         """Report the demand, reviving offers when it grows and suppressing them at zero."""
-        more = self._farm.to_start(self._now_s())
+        now_s = self._now_s()
+        more = self._farm.to_start(now_s)
         if more > self._demand:
             self._client.set_needs_offers(True)
         elif not more and self._demand:
             self._client.set_needs_offers(False)
         self._demand = more
+        # A deferred update is sent in the next round.
+        self._reporter.update(lambda: self._farm.needs(now_s), now_s)
         each = self._settings.rules.each
         self._client.state_waiting([("web servers", each, more)] if more else [])
         self._report.missing = more

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from frameworks.common.pool import Member, Phase, Pool, PoolRules
+from frameworks.common.pool import Member, Phase, Pool, PoolRules, held_needs
 from frameworks.webfarm.core.balancer import Mode, Reading, Slot
 from frameworks.webfarm.core.rollout import Rollout
-from mesos_py import Resources
+from mesos_py import Need, Resources
 
 # Stride through the free ports, so that successive launches try different ones.
 _PORT_STRIDE: Final = 7
@@ -151,6 +151,17 @@ class Farm:
         if self.pool.paused_until_s(now_s) > now_s:
             return 0
         return max(0, min(capacity, self.pool.rules.max_size - len(self.pool)))
+
+    def needs(self, now_s: float) -> list[Need]:
+        """Return the demand to declare: the instances in use, then the next one to start."""
+        if not self.to_start(now_s):
+            active = [member for member in self.pool if member.phase <= Phase.SERVING]
+            return held_needs("web servers", active)
+        version = self.rollout.version
+        used = {each.agent_id for each in self._instances.values() if each.version == version}
+        # Only one, because the master could free room for several on the same agent.
+        more = Need("next web server", self.rules.each, avoid=self.pool.avoided(now_s) | used)
+        return [*held_needs("web servers", self.pool), more]
 
     def refusal_s(self, agent_id: str, now_s: float) -> float | None:
         """Return how long to decline an agent's offers, or None if it can be used.

@@ -24,6 +24,7 @@ from mesos_py.resources import Resources
 from mesos_py.scheduler.needs import Need
 from mesos_py.v1.maintenance_pb2 import Schedule
 from tests.kit.cluster import LOOPBACK
+from tests.kit.engines import filled
 from tests.kit.framework import Framework
 from tests.kit.local import LIMIT_S
 from tests.kit.master.operators import window
@@ -314,3 +315,17 @@ def test_up_registers_again_after_removal_and_serves_odd_paths(farm, operator):
     operator.teardown(before)
     farm.up(*options).until(lambda: farm.status["framework_id"] not in ("", before))
     farm.until_serving(1)
+
+
+def test_a_farm_starts_on_a_full_cluster_and_uses_its_reserved_ports():
+    ground = Ground(0)
+    ground.cluster.master.flags["revocation_grace"] = "1s"
+    port = FIRST_PORT + AGENTS * PORTS_EACH
+    with ground:
+        ground.cluster.start_agent("a", f"cpus:2;mem:2048;disk:0;ports(web):[{port}-{port + 5}]")
+        with filled(ground.cluster, 2), ground.farm() as farm:
+            farm.up("--role", "web", "--min", "1").until_serving(1)
+            # Leaving the farm's block waits until the cluster is empty.
+            tasks = ground.cluster.operator.tasks()
+            (other,) = {t.framework_id.value for t in tasks if not t.name.startswith("webfarm")}
+            ground.cluster.operator.teardown(other)

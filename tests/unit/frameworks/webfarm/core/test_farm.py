@@ -22,6 +22,16 @@ def test_an_instance_gets_sessions_once_the_balancer_finds_it_well():
     assert world.step() == []
 
 
+def test_needs_list_the_instances_and_then_one_more_on_an_unused_agent():
+    world = World()
+    world.steps(3)
+    farm, (instance,) = world.farm, world.farm.instances
+    assert [(need.count, need.avoid) for need in farm.needs(world.now_s)] == [(1, ())]
+    farm.wanted = 3
+    found = [(need.count, set(need.avoid)) for need in farm.needs(world.now_s)]
+    assert found == [(1, set()), (1, {instance.agent_id})]
+
+
 def test_one_that_the_balancer_does_not_find_well_gets_none():
     world = World()
     world.ill = {1}
