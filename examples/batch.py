@@ -160,8 +160,9 @@ class Batch(mesos_py.Scheduler):
         return job.failures <= self.retries
 
     def _report_demand(self, driver: SchedulerDriver) -> None:
-        """Report waiting jobs for `mesos-py explain`, and suppress offers if there are none."""
-        driver.state_waiting([("batch job", self.need, len(self.waiting))] if self.waiting else [])
+        """Declare the total demand, and suppress offers if no job waits."""
+        total = len(self.running) + len(self.waiting)
+        driver.request_resources([("batch job", self.need, total)] if total else [])
         if not self.waiting:
             driver.set_needs_offers(False)
 
