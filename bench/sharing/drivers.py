@@ -43,14 +43,12 @@ class Site:
 
     Attributes:
         name: The workload, which is also the framework name and role.
-        partition_cpus: The size of a static partition, in both modes.
     """
 
     running: Processes
     master: str
     name: str
     speed: float
-    partition_cpus: int
 
     @property
     def directory(self) -> Path:
@@ -71,7 +69,6 @@ def mapreduce_jobs(site: Site) -> Iterator[Submit]:
     """Start a tracker and yield a function that submits map-only jobs to it."""
     port_file = site.directory / "port"
     argv = [*_CLI, "mapreduce", "tracker", *site.flags(), "--port-file", str(port_file)]
-    argv += ["--min-slots", str(site.partition_cpus)]
     process = site.running.start(site.name, [*argv, "--state", str(site.directory / "state")])
     tracker = f"{LOOPBACK}:{site.running.wait_for(port_file, process, site.name)}"
 

@@ -4,19 +4,41 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from bench.processes import BenchFailed
 from bench.sharing.workload import IDLE_S, TASK_MEM_MB, Job
+from frameworks.common.demand import WAITING, DemandReporter
 from frameworks.torque.engine import HOLD_S, REFUSE_S
 from master.simulator.cluster import VirtualCluster, VirtualFramework
 from master.simulator.replay.scenario import count_fitting
 from mesos_py.resources import Resources
+from mesos_py.scheduler.needs import AskedBack, Need, asked_back, requests_of
 from mesos_py.v1 import types_pb2 as pb
+from mesos_py.v1.scheduler_pb2 import Call, Event
 
 _FOREVER_S: Final = float("inf")
+# Maps end on multiples of this, so that one allocation cycle handles many of them.
+_MAP_GRID_S: Final = 0.5
+
+
+class _Framework(VirtualFramework):
+    """A virtual framework that declares needs and is told about revocations."""
+
+    def __init__(self, cluster: VirtualCluster, role: str) -> None:
+        self.on_asked_back: Callable[[AskedBack], None] = lambda _: None
+        super().__init__(cluster, role)
+
+    def request_resources(self, needs: Sequence[Need]) -> None:
+        self._send(Call(type=Call.REQUEST, request=Call.Request(requests=requests_of(needs))))
+
+    def receive(self, event: Event) -> None:
+        super().receive(event)
+        for offer in event.inverse_offers.inverse_offers:
+            if (asked := asked_back(offer)) is not None:
+                self.on_asked_back(asked)
 
 
 class Model(ABC):
@@ -25,19 +47,19 @@ class Model(ABC):
     Attributes:
         held: The tasks that are running on the cluster, by ID.
         on_end: Called with each job that has completed.
-        min_slots: The tracker's `--min-slots`. Only MapReduce models use it.
     """
 
     def __init__(self, cluster: VirtualCluster, name: str) -> None:
         self.held: dict[str, pb.TaskInfo] = {}
         self.on_end: Callable[[Job], None] = lambda _: None
-        self.min_slots = 0
         self._loop = cluster.loop
         self._slot = Resources.of(cpus=1, mem=TASK_MEM_MB[name])
-        self._framework = VirtualFramework(cluster, name)
+        self._framework = _Framework(cluster, name)
         self._framework.on_offers = self._on_offers
         self._framework.on_killed = self._on_killed
         self._revived = False
+        self._demand = DemandReporter(self._framework.request_resources)
+        self._wake_ups: set[float] = set()
 
     @abstractmethod
     def submit(self, job: Job) -> None:
@@ -50,6 +72,20 @@ class Model(ABC):
     @abstractmethod
     def _on_killed(self, task_id: str) -> None:
         """Handle the end of a task that the framework killed or the master revoked."""
+
+    @abstractmethod
+    def _needs(self) -> list[Need]:
+        """Return the demand to declare."""
+
+    def _slot_needs(self, held: int, waiting: int = 0, *, gang: bool = False) -> list[Need]:
+        needs = Need("running", self._slot, held), Need(WAITING, self._slot, waiting, gang=gang)
+        return [need for need in needs if need.count > 0]
+
+    def _declare(self, _: None = None) -> None:
+        at_s = self._demand.update(self._needs, self._loop.now_s)
+        if at_s is not None and at_s not in self._wake_ups:
+            self._wake_ups.add(at_s)
+            self._loop.at(at_s, self._declare, None)
 
     def _want_offers(self, wanted: bool) -> None:
         if wanted != self._revived:
@@ -103,7 +139,6 @@ class TaskModel(Model):
         self._framework.on_finished = self._on_finished
         self._jobs: list[_Progress] = []
         self._running: dict[str, tuple[_Progress, float]] = {}
-        self._needed = 0
 
     def submit(self, job: Job) -> None:
         self._jobs.append(_Progress(job))
@@ -113,11 +148,11 @@ class TaskModel(Model):
     def _waiting(self) -> list[_Progress]:
         return [each for each in self._jobs if each.pending]
 
+    def _needs(self) -> list[Need]:
+        return self._slot_needs(len(self.held), sum(len(each.pending) for each in self._jobs))
+
     def _update_demand(self) -> None:
-        waiting = sum(len(each.pending) for each in self._jobs)
-        if (needed := min(self.min_slots, len(self.held) + waiting)) != self._needed:
-            self._needed = needed
-            self._framework.declare_need(self._slot, needed)
+        self._declare()
         self._want_offers(bool(self._waiting()))
 
     def _on_offers(self) -> None:
@@ -126,7 +161,9 @@ class TaskModel(Model):
             slots = self._slots(offer)
             while len(tasks) < slots and (waiting := self._waiting()):
                 progress = min(waiting, key=lambda each: each.running)
-                tasks.append(self._new_task(duration_s := progress.start_task()))
+                duration_s, now_s = progress.start_task(), self._loop.now_s
+                end_s = round((now_s + duration_s) / _MAP_GRID_S) * _MAP_GRID_S
+                tasks.append(self._new_task(end_s - now_s))
                 self._running[tasks[-1].task_id.value] = progress, duration_s
             self._framework.answer(offer, tasks)
         self._update_demand()
@@ -148,7 +185,7 @@ class TaskModel(Model):
 
 
 class ExecutorModel(Model):
-    """RDD: one executor per running or pending task, kept until the job ends or it is revoked.
+    """RDD: one executor per running or pending task, kept until the job ends or it is asked back.
 
     Jobs run one at a time. Their stages are too short for an executor's idle timeout to expire.
     """
@@ -159,16 +196,45 @@ class ExecutorModel(Model):
         self._idle: dict[str, None] = {}
         # The duration of each busy executor's task.
         self._busy: dict[str, float] = {}
+        # Busy executors that were asked back, and their agents.
+        self._leaving: dict[str, str] = {}
+        self._framework.on_asked_back = self._on_asked_back
 
     def submit(self, job: Job) -> None:
         self._progress = _Progress(job)
         self._progress.advance()
         self._dispatch()
 
-    def _missing(self) -> int:
+    def _wanted(self) -> int:
         progress = self._progress
-        demand = progress.running + len(progress.pending) if progress else 0
-        return max(0, demand - len(self.held))
+        return progress.running + len(progress.pending) if progress else 0
+
+    def _missing(self) -> int:
+        return max(0, self._wanted() - len(self.held))
+
+    def _needs(self) -> list[Need]:
+        return self._slot_needs(min(len(self.held), self._wanted()), self._missing())
+
+    def _on_asked_back(self, asked: AskedBack) -> None:
+        self._leaving.update((each, asked.agent_id) for each in asked.task_ids if each in self.held)
+        self._dispatch()
+
+    def _hand_back(self) -> None:
+        """Release each leaving executor once it, or another one on its agent, is idle."""
+        for executor, agent_id in list(self._leaving.items()) if self._idle else ():
+            spare = (
+                each
+                for each in self._idle
+                if each not in self._leaving and self.held[each].agent_id.value == agent_id
+            )
+            if chosen := executor if executor in self._idle else next(spare, None):
+                self._leaving.pop(executor, None)
+                self._release(chosen)
+
+    def _release(self, executor: str) -> None:
+        del self._idle[executor]
+        # The kill is reported at once, and must not interrupt the caller.
+        self._loop.after(0, self._framework.kill, self.held.pop(executor))
 
     def _on_offers(self) -> None:
         for offer in list(self._framework.offers.values()):
@@ -179,11 +245,13 @@ class ExecutorModel(Model):
         self._dispatch()
 
     def _dispatch(self) -> None:
+        self._hand_back()
         progress = self._progress
         while progress and progress.pending and self._idle:
             executor, _ = self._idle.popitem()
             self._busy[executor] = progress.start_task()
             self._loop.after(self._busy[executor], self._on_finished, executor)
+        self._declare()
         self._want_offers(self._missing() > 0)
 
     def _on_finished(self, executor: str) -> None:
@@ -194,14 +262,16 @@ class ExecutorModel(Model):
         progress.running -= 1
         if not progress.advance():
             self._progress = None
-            for task in list(self.held.values()):
-                self._framework.kill(task)
+            self._leaving.clear()
+            for each in list(self._idle):
+                self._release(each)
             self.on_end(progress.job)
         self._dispatch()
 
     def _on_killed(self, task_id: str) -> None:
-        del self.held[task_id]
+        self.held.pop(task_id, None)
         self._idle.pop(task_id, None)
+        self._leaving.pop(task_id, None)
         if self._progress and task_id in self._busy:
             self._progress.retry(self._busy.pop(task_id))
         self._dispatch()
@@ -251,10 +321,18 @@ class GangModel(Model):
             for node in nodes:
                 del self._idle_since_s[node]
             self._loop.after(max(ranks), self._on_finished, (job, nodes))
+        self._declare()
         self._want_offers(bool(self._queue))
         if not self._queue:
             for offer in list(self._framework.offers.values()):
                 self._framework.answer(offer, [], REFUSE_S)
+
+    def _needs(self) -> list[Need]:
+        idle = len(self._idle_since_s)
+        if not self._queue:
+            return self._slot_needs(len(self.held) - idle)
+        missing = len(self._queue[0].stages[0]) - idle
+        return self._slot_needs(len(self.held), missing, gang=True)
 
     def _start_nodes(self, ranks: int) -> bool:
         """Start nodes until `ranks` are idle, or start none and return False."""
@@ -282,7 +360,7 @@ class GangModel(Model):
             self._framework.kill(self.held[node])
 
     def _on_killed(self, task_id: str) -> None:
-        if task_id not in self._released:
-            raise BenchFailed(f"Torque node {task_id} was revoked, which the model does not cover")
-        self._released.remove(task_id)
+        if task_id not in self._released and self._idle_since_s.pop(task_id, None) is None:
+            raise BenchFailed(f"busy Torque node {task_id} was revoked, which is not modelled")
+        self._released.discard(task_id)
         del self.held[task_id]

@@ -9,7 +9,7 @@ import os
 import shutil
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -23,6 +23,7 @@ from bench.sharing.workload import (
     FACEBOOK,
     LARGE,
     MPI,
+    NAMES,
     NODE_CPUS,
     NODE_MEM_MB,
     Job,
@@ -68,26 +69,43 @@ def require_programs() -> None:
 
 
 def measure(
-    workloads: Sequence[Workload], scale: Scale, *, shared: bool
-) -> tuple[Run, list[float]]:
-    """Run the workloads on one cluster or on one partition each.
+    experiments: Sequence[Sequence[Workload]], scale: Scale, *, shared: bool
+) -> tuple[list[Run], list[float]]:
+    """Run experiments side by side, each on its own cluster or on one partition per workload.
 
-    Returns the run and the host's CPU utilization in percent at each sample.
+    Returns their runs, and samples of the host's CPU utilization in percent.
     """
-    groups = [workloads] if shared else [[each] for each in workloads]
-    partition_cpus = NODE_CPUS * scale.nodes // len(workloads)
-    with processes() as running, contextlib.ExitStack() as stack:
-        masters, submit = [], {}
-        for number, group in enumerate(groups):
-            masters.append(_start_cluster(running, number, scale.nodes // len(groups)))
-            for workload in group:
-                site = drivers.Site(
-                    running, masters[-1].address, workload.name, scale.speed, partition_cpus
-                )
-                site.directory.mkdir()
-                submit[workload.name] = stack.enter_context(_DRIVERS[workload.name](site))
-        schedules = [Schedule(each) for each in workloads]
-        return _play(schedules, submit, masters, scale, "shared" if shared else "static")
+    runs, host_percent = [Run.empty() for _ in experiments], []
+    with contextlib.ExitStack() as stack:
+        players = [
+            _play(workloads, *_set_up(stack, workloads, scale, shared), scale, run)
+            for workloads, run in zip(experiments, runs, strict=True)
+        ]
+        psutil.cpu_percent()
+        sample_at_s = time.monotonic() + _SAMPLE_S
+        while players := [each for each in players if next(each, False)]:
+            time.sleep(_POLL_S)
+            if time.monotonic() >= sample_at_s:
+                sample_at_s = time.monotonic() + _SAMPLE_S
+                host_percent.append(psutil.cpu_percent())
+        host_percent.append(psutil.cpu_percent())
+    return runs, host_percent
+
+
+def _set_up(
+    stack: contextlib.ExitStack, workloads: Sequence[Workload], scale: Scale, shared: bool
+) -> tuple[dict[str, drivers.Submit], list[_Master]]:
+    """Start the clusters and frameworks of one experiment."""
+    running = stack.enter_context(processes())
+    nodes = scale.nodes if shared else scale.nodes // len(NAMES)
+    masters, submit = [], {}
+    for number, group in enumerate([workloads] if shared else [[each] for each in workloads]):
+        masters.append(_start_cluster(running, number, nodes))
+        for workload in group:
+            site = drivers.Site(running, masters[-1].address, workload.name, scale.speed)
+            site.directory.mkdir()
+            submit[workload.name] = stack.enter_context(_DRIVERS[workload.name](site))
+    return submit, masters
 
 
 def _start_cluster(running: Processes, number: int, nodes: int) -> _Master:
@@ -107,15 +125,15 @@ def _start_cluster(running: Processes, number: int, nodes: int) -> _Master:
 
 
 def _play(
-    schedules: Sequence[Schedule],
+    workloads: Sequence[Workload],
     submit: Mapping[str, drivers.Submit],
     masters: Sequence[_Master],
     scale: Scale,
-    mode: str,
-) -> tuple[Run, list[float]]:
-    run, host_percent = Run.empty(), []
+    run: Run,
+) -> Iterator[bool]:
+    """Submit the jobs and record them in `run`. Yield True after each poll until all are done."""
+    schedules = [Schedule(each) for each in workloads]
     active: list[tuple[Schedule, Job, drivers.Poll]] = []
-    psutil.cpu_percent()
     # The frameworks report completion in wall-clock time.
     began_s = time.time()
     sample_at_s, progress_at_s = _SAMPLE_S, _PROGRESS_S
@@ -136,15 +154,13 @@ def _play(
         if elapsed_s >= sample_at_s:
             sample_at_s = elapsed_s + _SAMPLE_S
             run.record(elapsed_s * scale.speed, _shares(masters, scale.nodes))
-            host_percent.append(psutil.cpu_percent())
         if elapsed_s >= progress_at_s:
             progress_at_s += _PROGRESS_S
-            print(f"{mode}, {elapsed_s:.0f} s: {_progress(schedules)}", flush=True)
+            print(f"{elapsed_s:.0f} s: {_progress(schedules)}", flush=True)
         if elapsed_s > _TIMEOUT_S:
-            raise BenchFailed(f"{mode}: timed out after {_TIMEOUT_S:g} s: {_progress(schedules)}")
-        time.sleep(_POLL_S)
+            raise BenchFailed(f"timed out after {_TIMEOUT_S:g} s: {_progress(schedules)}")
+        yield True
     run.jobs.update((each.workload.name, each.spans()) for each in schedules)
-    return run, host_percent
 
 
 def _shares(masters: Sequence[_Master], nodes: int) -> dict[str, dict[str, float]]:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from multiprocessing import get_context
 from typing import Final
 
 from bench.processes import BenchFailed
@@ -32,8 +34,6 @@ MODELS: Final[Mapping[str, type[Model]]] = {
     ALS: ExecutorModel,
     MPI: GangModel,
 }
-# Spark in the paper released its resources after every task, as MapReduce does.
-PER_TASK_MODELS: Final[Mapping[str, type[Model]]] = {**MODELS, ALS: TaskModel}
 SAMPLE_S: Final = 5.0
 LIMIT_S: Final = 20_000.0
 
@@ -46,18 +46,17 @@ def compare(workloads: Sequence[Workload], nodes: int) -> Comparison:
     )
 
 
-def simulate(
-    workloads: Sequence[Workload],
-    nodes: int,
-    *,
-    shared: bool,
-    models: Mapping[str, type[Model]] = MODELS,
-    needs: bool = True,
-) -> Run:
-    """Run the workloads on one cluster of `nodes`, or on an equal part of it each.
+def compare_all(experiments: Sequence[Sequence[Workload]], nodes: int) -> list[Comparison]:
+    """Run `compare` for several experiments in parallel."""
+    if len(experiments) == 1:
+        return [compare(experiments[0], nodes)]
+    # Forking is unsafe after gRPC has started threads.
+    with ProcessPoolExecutor(len(experiments), get_context("spawn")) as pool:
+        return list(pool.map(compare, experiments, [nodes] * len(experiments)))
 
-    With `needs`, MapReduce declares needs up to the size of such a part.
-    """
+
+def simulate(workloads: Sequence[Workload], nodes: int, *, shared: bool) -> Run:
+    """Run the workloads on one cluster of `nodes`, or on an equal part of it each."""
     loop, run = EventLoop(), Run.empty()
     frameworks: dict[str, Model] = {}
     schedules = [Schedule(workload) for workload in workloads]
@@ -68,8 +67,7 @@ def simulate(
             cluster.add_agent(Resources.of(cpus=NODE_CPUS, mem=NODE_MEM_MB))
         for schedule in group:
             name = schedule.workload.name
-            frameworks[name] = models[name](cluster, name)
-            frameworks[name].min_slots = NODE_CPUS * nodes // len(workloads) if needs else 0
+            frameworks[name] = MODELS[name](cluster, name)
             _drive(loop, schedule, frameworks[name])
     now_s = 0.0
     while not all(each.done for each in schedules):

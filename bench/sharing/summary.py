@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import bisect
 import itertools
 from dataclasses import dataclass
 from typing import Final
@@ -34,6 +35,26 @@ class Run:
         self.times_s.append(round(now_s, 1))
         for resource, name in itertools.product(RESOURCES, NAMES):
             self.shares[resource][name].append(round(shares[resource].get(name, 0.0), 4))
+
+    def with_workload(self, name: str, other: Run) -> Run:
+        """Return this static run with one workload's partition replaced by that of `other`."""
+        combined = Run.empty()
+        combined.jobs.update({**self.jobs, name: other.jobs[name]})
+        for at_s in sorted({*self.times_s, *other.times_s}):
+            shares = {
+                resource: {
+                    each: (other if each == name else self).share_at(resource, each, at_s)
+                    for each in NAMES
+                }
+                for resource in RESOURCES
+            }
+            combined.record(at_s, shares)
+        return combined
+
+    def share_at(self, resource: str, name: str, at_s: float) -> float:
+        """Return a workload's latest sample at a time, or 0 outside of the run."""
+        index = bisect.bisect_right(self.times_s, at_s)
+        return self.shares[resource][name][index - 1] if index and at_s <= self.end_s else 0.0
 
     @property
     def end_s(self) -> float:

@@ -121,13 +121,19 @@ def test_allocation_is_a_time_weighted_mean_until_the_first_run_ends():
     ]
 
 
-@pytest.mark.parametrize(
-    ("static_end_s", "shared_share", "met"),
-    [(210, 0.5, True), (190, 0.5, False), (210, 0.4, False)],
-)
-def test_the_target_needs_every_speedup_and_both_gains(static_end_s, shared_share, met):
-    found = Comparison(recorded(static_end_s, (0, 0.25)), recorded(100, (0, shared_share)))
+@pytest.mark.parametrize(("middle_end_s", "met"), [(199, True), (197, False)])
+def test_the_target_applies_to_the_median_speedup(middle_end_s, met):
+    found = [Comparison(recorded(end_s), recorded(100)) for end_s in (100, middle_end_s, 900)]
     assert sharing.meets_target(found) is met
+
+
+def test_a_static_run_can_take_one_partition_from_another_run():
+    first, other = recorded(40, (0, 0.25), (30, 0.125)), recorded(25, (5, 0.5))
+    combined = first.with_workload(LARGE, other)
+    assert combined.jobs == {**first.jobs, LARGE: other.jobs[LARGE]}
+    assert combined.times_s == [0, 5, 30]
+    assert combined.shares["cpus"][LARGE] == [0, 0.5, 0]
+    assert combined.shares["cpus"][MPI] == [0.25] * 3
 
 
 def test_a_shared_cluster_lends_idle_nodes_to_a_busy_framework():
@@ -145,14 +151,10 @@ def test_mapreduce_jobs_share_their_framework_fairly():
     assert run.jobs[FACEBOOK] == [(0, 40), (1, 20)]
 
 
-def test_rdd_executors_are_held_until_the_job_ends():
+def test_an_rdd_executor_that_is_asked_back_leaves_when_its_task_ends():
     stages = ((5, 10, 10, 10), (10, 1, 1, 1))
     workloads = [workload(ALS, (0, stages), serial=True), workload(FACEBOOK, (1, ((5,),)))]
-    run = simulated.simulate(workloads, 1, shared=True, needs=False)
-    assert run.jobs == {ALS: [(0, 20)], FACEBOOK: [(1, 25)]}
-    run = simulated.simulate(
-        workloads, 1, shared=True, models=simulated.PER_TASK_MODELS, needs=False
-    )
+    run = simulated.simulate(workloads, 1, shared=True)
     assert run.jobs == {ALS: [(0, 20)], FACEBOOK: [(1, 10)]}
 
 
@@ -169,16 +171,16 @@ def test_a_revoked_map_runs_again():
     assert run.jobs == {LARGE: [(0, 112)], FACEBOOK: [(1, 12)]}
 
 
-def test_a_gang_waits_for_all_its_slots_and_releases_them_when_idle():
+def test_a_gang_gets_all_its_slots_and_releases_them_when_idle():
     workloads = [
         workload(LARGE, (0, ((10, 20, 200, 200),))),
         workload(MPI, (1, ((30, 30),)), (54, ((5, 5),))),
     ]
     run = simulated.simulate(workloads, 1, shared=True)
-    # The second job reuses the nodes of the first.
-    assert run.jobs[MPI] == [(1, 50), (55, 60)]
+    # Its slots are revoked after 6 s. The second job reuses the nodes of the first.
+    assert run.jobs[MPI] == [(1, 37), (55, 60)]
     share = dict(zip(run.times_s, run.shares["cpus"][MPI], strict=True))
-    assert [share[at_s] for at_s in (15, 20, 115, 120)] == [0, 0.5, 0.5, 0]
+    assert [share[at_s] for at_s in (5, 10, 115, 120)] == [0, 0.5, 0.5, 0]
 
 
 def test_a_simulated_job_that_cannot_run_fails_the_benchmark(monkeypatch):
