@@ -7,6 +7,7 @@ import pytest
 from mesos_py import Resources
 from mesos_py.base.local_hosts import local_hostname
 from tests.kit.cluster import Cluster
+from tests.kit.engines import filled
 from tests.kit.listeners import assert_only_loopback
 from tests.kit.spark.commands import JOB, QUICK, finish, spark, started
 from tests.kit.waiting import until
@@ -66,3 +67,14 @@ def test_sigterm_stops_the_program_and_the_cluster(tmp_path):
             submit.process.terminate()
             assert submit.wait() == 128 + signal.SIGTERM
         until(lambda: not mesos.operator.frameworks().frameworks and not mesos.strays())
+
+
+@pytest.mark.extended
+def test_a_program_gets_a_worker_on_a_cluster_that_another_role_fills(tmp_path):
+    script = tmp_path / "job.py"
+    script.write_text("from pyspark import SparkContext\nprint(SparkContext().range(10).sum())\n")
+    with Cluster(tmp_path, revocation_grace="1s") as mesos:
+        mesos.start_agent("a", "cpus:2;mem:8192;disk:0")
+        with filled(mesos, 2), spark(mesos, "submit", *QUICK, "--role", "late", script) as submit:
+            assert submit.wait() == 0, submit.output
+            assert "45" in submit.output.split()

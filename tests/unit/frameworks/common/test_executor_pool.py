@@ -263,12 +263,12 @@ def test_needs_respect_the_size_limit_and_the_launch_backoff():
     scene = Scene(max_size=2, backoff_first_s=5, settled_s=10)
     scene.pool.request_slots(100)
     assert declared(scene) == [(2, set())]
-    scene.status(*scene.started("a"), TASK_FAILED)
+    scene.status(scene.started("a")[0], TASK_FAILED)
     assert declared(scene) == []
     scene.now_s += 5
     scene.join(*scene.started("a"))
     scene.now_s += 10
-    scene.status(*scene.started("b"), TASK_FAILED)
+    scene.status(scene.started("b")[0], TASK_FAILED)
     scene.pool.avoid("c", scene.now_s + 60)
     assert declared(scene) == [(1, set()), (1, {"b", "c"})]
     scene.now_s += 60
