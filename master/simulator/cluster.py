@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import math
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Final
 
@@ -22,6 +22,7 @@ from mesos_py.cell.view import CellView, Replica
 from mesos_py.errors import InternalError
 from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TaskState
 from mesos_py.resources import Resources
+from mesos_py.scheduler.needs import Need, requests_of
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.cell_pb2 import Commit, CommitResult, Rejection, Watch
@@ -55,7 +56,7 @@ class VirtualCluster:
 
     An agent reports one status per task: TASK_FINISHED after the time given in `durations`, or
     TASK_KILLED at once. `changed` collects the agents whose allocations have changed, for a caller
-    to clear. The wall clock starts at `start_wall_s`.
+    to clear. The wall clock starts at `start_wall_s`. `on_tick` is called after the core's timers.
     """
 
     def __init__(self, loop: EventLoop, allocator: str, options: AllocatorOptions) -> None:
@@ -74,6 +75,7 @@ class VirtualCluster:
         self._deliveries: deque[Callable[[], None]] = deque()
         self._delivering = False
         self._tick_s = math.inf
+        self.on_tick: Callable[[], None] = lambda: None
 
     def _uuid(self) -> bytes:
         return next(self._numbers).to_bytes(16, "big")
@@ -128,6 +130,7 @@ class VirtualCluster:
             self._tick_s = math.inf
             self.core.tick(self.now())
             self._deliver()
+            self.on_tick()
 
     def _finish(self, task: tuple[int, str, str]) -> None:
         if task in self._killed:
@@ -204,8 +207,13 @@ class VirtualFramework:
         info.capabilities.add(type=pb.FrameworkInfo.Capability.GPU_RESOURCES)
         subscribe = Call.Subscribe(framework_info=info, suppressed_roles=[role])
         self._send(Call(type=Call.SUBSCRIBE, subscribe=subscribe))
+        self._follows = watch
         if watch:
-            self._send(Call(type=Call.WATCH_CELL, watch_cell=Watch()))
+            self.use_transactions()
+
+    def use_transactions(self) -> None:
+        """Watch the cell, so that needs count without offers. Only with `watch` is it followed."""
+        self._send(Call(type=Call.WATCH_CELL, watch_cell=Watch()))
 
     def _send(self, call: Call) -> None:
         self._cluster.call(self._link, call)
@@ -222,23 +230,28 @@ class VirtualFramework:
             self._send(Call(type=Call.ACKNOWLEDGE, acknowledge=ack))
             ended = self.on_finished if status.state == TASK_FINISHED else self.on_killed
             ended(status.task_id.value)
-        elif event.type == Event.CELL:
+        elif event.type == Event.CELL and self._follows:
             self._replica.apply(event.cell)
             self._send(Call(type=Call.ACKNOWLEDGE_CELL))
         elif event.type == Event.COMMIT_RESULT:
             self._result = event.commit_result
-            self._replica.apply_rows(self._result.rows)
+            if self._follows:
+                self._replica.apply_rows(self._result.rows)
         elif event.type == Event.OFFERS:
             self.offers.update((offer.id.value, offer) for offer in event.offers.offers)
             self.on_offers()
         elif event.type == Event.RESCIND:
             del self.offers[event.rescind.offer_id.value]
 
-    def new_task(self, resources: Resources, duration_s: float) -> pb.TaskInfo:
-        """Build a task that will run for the given time."""
+    def new_task(
+        self, resources: Resources, duration_s: float, limit_s: float = math.inf
+    ) -> pb.TaskInfo:
+        """Build a task that will run for the given time, within its time limit."""
         task = pb.TaskInfo(name="simulated", resources=resources.to_proto())
         task.task_id.value = task_id = f"{self._link}-{next(self._numbers)}"
         task.command.value = "true"
+        if limit_s < 2**63 / 1e9:
+            task.max_completion_time.nanoseconds = int(limit_s * 1e9)
         self._cluster.durations[task_id] = duration_s
         return task
 
@@ -248,7 +261,11 @@ class VirtualFramework:
 
     def declare_need(self, resources: Resources, count: int) -> None:
         """Replace the framework's needs with `count` bundles. Inverse offers are not answered."""
-        requests = [pb.Request(resources=resources.to_proto(), count=count)] if count else []
+        self.declare([Need("", resources, count)] if count else [])
+
+    def declare(self, needs: Iterable[Need]) -> None:
+        """Replace the framework's needs."""
+        requests = requests_of(needs)
         self._send(Call(type=Call.REQUEST, request=Call.Request(requests=requests)))
 
     def answer(self, offer: pb.Offer, tasks: list[pb.TaskInfo], refuse_s: float = NEVER_S) -> None:

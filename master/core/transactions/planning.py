@@ -135,7 +135,11 @@ class Planner:
             return why
         earmarks.limit_duration(self.gate, (valid.info,))
         if plan.remaining.contains(needed):
-            why = self._check_rules(agent_id, needed, plan.remaining)
+            skip = self.gate.check(agent_id, needed, plan.remaining)
+            why = None if skip is None else results.why_skipped(skip)
+            if skip is not None and skip.code == "held" and plan.agent.offers and not claims.waits:
+                # What is free is held, but what is on offer is not.
+                why = self._make_room(claims, needed)
         else:
             why = self._make_room(claims, needed)
         if why is not None:

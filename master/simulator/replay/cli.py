@@ -65,7 +65,8 @@ def command(trace: Path, kind: str | None, *, as_json: bool, **options: Any) -> 
 
     TRACE is the output of `mesos-py tasks --all --json`, a Standard Workload Format file, or a CSV
     file with the columns submit, duration and cpus, and optionally mem, disk, gpus, role, count,
-    gang and start. The first scenario is the baseline: drf on the first size, without a policy.
+    gang, start and time_limit. The first scenario is the baseline: drf on the first size, without a
+    policy.
 
     \b
     mesos-py simulate replay tasks.json --agents 10 --agents 6
@@ -191,6 +192,7 @@ def _show(results: Sequence[Json]) -> None:
         number_column("TASKS", "tasks", "d"),
         number_column("WAIT S", "wait_mean_s", ".1f"),
         number_column("P90 S", "wait_p90_s", ".1f"),
+        number_column("MAX S", "wait_max_s", ".1f"),
         number_column("CPU USE", "cpu", ".1%"),
         number_column("MAKESPAN S", "makespan_s", ".1f"),
     ]

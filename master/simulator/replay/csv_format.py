@@ -5,6 +5,7 @@ from __future__ import annotations
 import csv
 import difflib
 import io
+import math
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -23,7 +24,7 @@ from mesos_py.config.types import duration_s, megabytes
 from mesos_py.errors import InvalidValue
 
 REQUIRED: Final = ("submit", "duration", "cpus")
-COLUMNS: Final = (*REQUIRED, "mem", "disk", "gpus", "role", "count", "gang", "start")
+COLUMNS: Final = (*REQUIRED, "mem", "disk", "gpus", "role", "count", "gang", "start", "time_limit")
 _CLOCK_TIME: Final = re.compile(r"([0-9]{1,7}):([0-5][0-9]):([0-5][0-9](?:\.[0-9]+)?)")
 _NUMBER: Final = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?")
 # In a file with decimal commas, 4.096 may have a thousands separator.
@@ -89,7 +90,7 @@ def _check_header(where: str, header: list[str], trace: Trace) -> list[str]:
         if column in COLUMNS and columns.count(column) > 1:
             raise InvalidValue(where, column, "is in the header twice")
         if column and column not in COLUMNS:
-            absent = [each for each in COLUMNS if each not in columns]
+            absent = [each for each in COLUMNS[:-1] if each not in columns]
             near = [each for each in absent if column.startswith(each)]
             if near := near or difflib.get_close_matches(column, absent, n=1, cutoff=0.8):
                 raise InvalidValue(where, column, f"is not a column; did you mean {near[0]}?")
@@ -137,9 +138,9 @@ class _Row:
         if wait_s is not None and wait_s < 0:
             raise self._invalid("start", "is before the submit time")
         role = check_role(f"{self._where}: role", self._cells.get("role") or "*")
-        return TraceJob(
-            self._where, role, submit_s, self._duration(), each, int(count), gang, wait_s
-        )
+        run_s = self._duration("duration")
+        limit_s = max(run_s, self._duration("time_limit")) if self._text("time_limit") else math.inf
+        return TraceJob(self._where, role, submit_s, run_s, each, int(count), gang, wait_s, limit_s)
 
     def _text(self, column: str) -> str:
         text = self._cells.get(column, "")
@@ -175,15 +176,15 @@ class _Row:
             return checked_seconds(f"{self._where}: {column}", float(text))
         return None
 
-    def _duration(self) -> float:
-        seconds = self._seconds("duration")
+    def _duration(self, column: str) -> float:
+        seconds = self._seconds(column)
         if seconds is not None:
             return seconds
         try:
-            seconds = duration_s.read(self._text("duration"))
+            seconds = duration_s.read(self._text(column))
         except ValueError:
-            raise self._invalid("duration", "must be seconds, H:MM:SS or such as 5m") from None
-        return checked_seconds(f"{self._where}: duration", seconds)
+            raise self._invalid(column, "must be seconds, H:MM:SS or such as 5m") from None
+        return checked_seconds(f"{self._where}: {column}", seconds)
 
     def _time(self, column: str) -> float:
         seconds = self._seconds(column)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import json
+import math
 import zlib
 from dataclasses import replace
 from pathlib import Path
@@ -12,6 +13,7 @@ from typing import Any, Final
 from master.simulator.replay.csv_format import read_csv
 from master.simulator.replay.trace import (
     MAX_COUNT,
+    MAX_SECONDS,
     Trace,
     TraceJob,
     checked_resources,
@@ -137,8 +139,8 @@ def _read_swf(name: str, text: str) -> Trace:
         where = f"{name} line {number}"
         if len(words) != _SWF_FIELDS:
             raise InvalidValue(where, line, f"has {len(words)} fields instead of {_SWF_FIELDS}")
-        submit, wait, run, allocated, requested, group = (
-            _swf_number(where, words, position) for position in (2, 3, 4, 5, 8, 13)
+        submit, wait, run, allocated, requested, limit, group = (
+            _swf_number(where, words, position) for position in (2, 3, 4, 5, 8, 9, 13)
         )
         processors = allocated if allocated > 0 else requested
         if run == -1 or processors in (-1, 0):
@@ -156,6 +158,7 @@ def _read_swf(name: str, text: str) -> Trace:
             int(processors),
             gang=True,
             wait_s=None if wait < 0 else checked_seconds(f"{where}: wait time", wait),
+            limit_s=max(limit, run) if 0 < limit <= MAX_SECONDS else math.inf,
         )
         trace.jobs.append(job)
     return trace

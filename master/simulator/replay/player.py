@@ -3,11 +3,14 @@
 When several roles can start a job, the allocator's offers decide whose turn it is. A role without
 rivals uses transactions, which obey the same policy and avoid an offer for every idle agent. Gangs
 always do, because the allocator may divide their resources among several roles.
+
+Nothing is revoked. Large jobs get holds instead, from their queue and from the master.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
 from master.simulator.cluster import VirtualCluster
@@ -19,6 +22,7 @@ from master.simulator.replay.scenario import Scenario, multiple
 from master.simulator.replay.summary import Start, summarize
 from master.simulator.replay.trace import TraceJob
 from mesos_py.errors import InvalidValue
+from mesos_py.victims import OFF
 
 
 class _Player:
@@ -26,7 +30,8 @@ class _Player:
         self, jobs: Sequence[TraceJob], scenario: Scenario, on_start: Callable[[Start], None]
     ) -> None:
         self.loop = EventLoop()
-        self._cluster = cluster = VirtualCluster(self.loop, scenario.allocator, scenario.options)
+        options = replace(scenario.options, victims=OFF)
+        self._cluster = cluster = VirtualCluster(self.loop, scenario.allocator, options)
         for _ in range(scenario.agents):
             cluster.add_agent(scenario.each)
         pool, names = FreePool(cluster), sorted({job.role for job in jobs})
@@ -40,14 +45,27 @@ class _Player:
         # The roles that have offers, in the allocator's order.
         self._turns: dict[RoleQueue, None] = {}
         self._scheduled = False
+        # Equal tasks cannot overtake each other.
+        mixed = len({(job.each, job.count if job.gang else 1) for job in jobs}) > 1
+        self._declares = self._transactions and mixed and len(names) > 1
         for role in self._roles.values():
             role.framework.on_offers = partial(self._on_offers, role)
-            role.framework.on_finished = lambda _: self._schedule()
+            role.framework.on_finished = partial(self._on_finished, role)
+            role.holds = self._transactions and mixed
+            if self._declares:
+                role.framework.use_transactions()
+        if self._declares:
+            # The master's holds also change with time.
+            cluster.on_tick = self._schedule
         for job in jobs:
             self.loop.at(job.submit_s, self._submit, job)
 
     def _submit(self, job: TraceJob) -> None:
         self._roles[job.role].submit(job)
+        self._schedule()
+
+    def _on_finished(self, role: RoleQueue, task_id: str) -> None:
+        role.finished(task_id)
         self._schedule()
 
     def _on_offers(self, role: RoleQueue) -> None:
@@ -70,6 +88,11 @@ class _Player:
     def _step(self) -> bool:
         """Answer offers or start a job. Return False if nothing more can happen now."""
         self._take_turns()
+        if self._declares:
+            for role in self._roles.values():
+                role.declare()
+            self._cluster.settle()
+            self._take_turns()
         ready = [role for role in self._roles.values() if role.can_start()]
         if len(ready) > 1 or (ready and not self._transactions):
             self._suppress_except(ready)

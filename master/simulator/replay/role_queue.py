@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections import deque
+import math
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
@@ -10,15 +11,20 @@ from typing import Final
 
 from master.simulator.cluster import VirtualCluster, VirtualFramework
 from master.simulator.replay.free_pool import FreePool
+from master.simulator.replay.queue_hold import NO_HOLD, QueueHold, hold_for
 from master.simulator.replay.scenario import count_fitting, multiple
 from master.simulator.replay.summary import Start
 from master.simulator.replay.trace import TraceJob
 from mesos_py.errors import InternalError
 from mesos_py.resources import Resources
+from mesos_py.scheduler.needs import MAX_NEEDS, Need
 from mesos_py.v1.cell_pb2 import Commit
+from mesos_py.v1.types_pb2 import TaskInfo
 
 # How far past blocked jobs a role looks for others that fit.
 LOOKAHEAD: Final = 100
+# The agents that a hold is chosen from, besides two for each task of a gang.
+_HOLD_AGENTS: Final = 200
 
 
 @dataclass(slots=True, eq=False)
@@ -26,9 +32,17 @@ class _Queued:
     job: TraceJob
     left: int
 
+    @property
+    def minimum(self) -> int:
+        """The fewest tasks that can start."""
+        return self.job.count if self.job.gang else 1
+
 
 class RoleQueue:
     """A role's jobs, which start in order of submission unless they do not fit.
+
+    With `holds`, later jobs must not delay the first one that does not fit, and `declare` tells the
+    master about that job.
 
     A job's tasks on one agent start and end together, so the master sees them as one task.
     """
@@ -41,10 +55,31 @@ class RoleQueue:
         self._pool = pool
         self._on_start = on_start
         self._queue: deque[_Queued] = deque()
+        self.holds = False
+        # The size and number of the tasks behind each task ID, and their totals.
+        self._running: dict[str, tuple[Resources, int]] = {}
+        self._sizes: Counter[Resources] = Counter()
+        self._needs: list[Need] = []
 
     def submit(self, job: TraceJob) -> None:
         """Queue a job."""
         self._queue.append(_Queued(job, job.count))
+
+    def finished(self, task_id: str) -> None:
+        """Record the end of a task."""
+        each, count = self._running.pop(task_id)
+        self._sizes -= Counter({each: count})
+
+    def declare(self) -> None:
+        """Declare the next job as a need, so that the master can hold resources for it."""
+        needs = []
+        if self._queue:
+            head, sizes = self._queue[0], islice(self._sizes.items(), MAX_NEEDS - 1)
+            needs = [Need("running", each, count) for each, count in sizes]
+            needs.append(Need(head.job.where, head.job.each, head.minimum, gang=head.job.gang))
+        if needs != self._needs:
+            self._needs = needs
+            self.framework.declare(needs)
 
     def can_start(self) -> bool:
         """Return whether the free resources and the role's policy allow any job to start."""
@@ -55,7 +90,7 @@ class RoleQueue:
         for queued, counts in self._placements(gangs_only):
             job, commit = queued.job, Commit(gang=queued.job.gang)
             for agent_id, count in counts.items():
-                task = self.framework.new_task(multiple(job.each, count), job.duration_s)
+                task = self._new_task(job, count)
                 task.agent_id.value = agent_id
                 commit.claims.add(task=task)
             if rejections := self.framework.commit(commit).rejections:
@@ -68,44 +103,68 @@ class RoleQueue:
         """Fill the outstanding offers with the jobs that are not gangs."""
         for offer in list(self.framework.offers.values()):
             free, tasks = Resources.from_proto("offer", offer.resources), []
+            blocked, hold = self._first_blocked(), NO_HOLD
             for queued in list(islice(self._queue, LOOKAHEAD)):
                 job = queued.job
-                if not job.gang and free.contains(job.each):
-                    count = min(queued.left, count_fitting(free, job.each))
-                    needed = multiple(job.each, count)
-                    tasks.append(self.framework.new_task(needed, job.duration_s))
-                    free -= needed
+                if queued is blocked:
+                    hold = self._hold_for(queued)
+                spare = hold.spare(offer.agent_id.value, free, self._loop.now_s + job.limit_s)
+                if not job.gang and spare.contains(job.each):
+                    count = min(queued.left, count_fitting(spare, job.each))
+                    tasks.append(self._new_task(job, count))
+                    free -= multiple(job.each, count)
                     self._started(queued, count)
             self.framework.answer(offer, tasks)
+
+    def _new_task(self, job: TraceJob, count: int) -> TaskInfo:
+        task = self.framework.new_task(multiple(job.each, count), job.duration_s, job.limit_s)
+        self._running[task.task_id.value] = job.each, count
+        self._sizes[job.each] += count
+        return task
+
+    def _first_blocked(self) -> _Queued | None:
+        """Return the job that resources are kept for."""
+        waiting = islice(self._queue, LOOKAHEAD if self.holds else 0)
+        return next((q for q in waiting if self._pool.room(q.job.each) < q.minimum), None)
+
+    def _hold_for(self, queued: _Queued) -> QueueHold:
+        each, count = queued.job.each, queued.minimum
+        return hold_for(self._pool.machines(each, _HOLD_AGENTS + 2 * count), each.scalars, count)
 
     def _placements(self, gangs_only: bool = False) -> Iterator[tuple[_Queued, dict[str, int]]]:
         """Yield the jobs that can start, with their numbers of tasks by agent."""
         forbidden = set()
+        blocked, hold = None, NO_HOLD
         for queued in islice(self._queue, LOOKAHEAD):
-            job = queued.job
-            minimum = job.count if job.gang else 1
-            if self._pool.room(job.each) < minimum or (gangs_only and not job.gang):
-                continue
-            if (job.each, minimum) not in forbidden:
-                counts = self._place(queued)
+            job, minimum = queued.job, queued.minimum
+            if self._pool.room(job.each) < minimum:
+                blocked = blocked or queued
+            elif (job.gang or not gangs_only) and (job.each, minimum, job.limit_s) not in forbidden:
+                if self.holds and blocked is not None and hold is NO_HOLD:
+                    hold = self._hold_for(blocked)
+                counts = self._place(queued, hold)
                 if sum(counts.values()) >= minimum:
                     yield queued, counts
-                forbidden.add((job.each, minimum))
+                forbidden.add((job.each, minimum, job.limit_s))
 
-    def _place(self, queued: _Queued) -> dict[str, int]:
-        gate, each, left = self.framework.gate(), queued.job.each, queued.left
+    def _place(self, queued: _Queued, hold: QueueHold) -> dict[str, int]:
+        gate, job, left = self.framework.gate(), queued.job, queued.left
+        if gate is not None and job.limit_s < math.inf and hasattr(gate, "limit_duration"):
+            gate.limit_duration(job.limit_s)
         counts = {}
-        for agent_id, free, fitting in self._pool.agents(each):
-            wanted = count = min(left, fitting)
+        for agent_id, free, fitting in self._pool.agents(job.each):
+            spare = hold.spare(agent_id, free, self._loop.now_s + job.limit_s)
+            count = min(left, fitting if spare is free else count_fitting(spare, job.each))
+            skip = None
             if gate is not None:
-                while count and gate.check(agent_id, multiple(each, count), free):
-                    count -= 1
-                gate.charge(agent_id, multiple(each, count))
+                while count and (found := gate.check(agent_id, multiple(job.each, count), free)):
+                    count, skip = count - 1, found
+                gate.charge(agent_id, multiple(job.each, count))
             if count:
                 counts[agent_id] = count
             left -= count
             # Limits and guarantees apply to the whole cluster, so no other agent would help.
-            if not left or count < wanted:
+            if not left or (skip is not None and skip.code != "held"):
                 break
         return counts
 

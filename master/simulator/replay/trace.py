@@ -23,6 +23,7 @@ class TraceJob:
         where: The job's position in the file, for messages.
         wait_s: The recorded time from submission to start, if known.
         gang: Whether the tasks must start together.
+        limit_s: The time limit, which is at least the duration, or infinity.
     """
 
     where: str
@@ -33,6 +34,7 @@ class TraceJob:
     count: int = 1
     gang: bool = False
     wait_s: float | None = None
+    limit_s: float = math.inf
 
 
 @dataclass(slots=True)
