@@ -7,16 +7,17 @@ _PATTERNS = {
     "held": r"held for|\(held\)|revoked for another",
     "full": (
         r"\(nothing-free\)|\(too-small\)|free on one agent|not free together"
-        r"|slots of the agent are in use"
+        r"|slots of the agent are in use|there is room for \d+ now|waits for tasks to end"
+        r"|tasks in its way|reclaimable tasks"
     ),
     "limit": r"\(limit\)|\blimit of|its limit|at (a|the) limit|limit is reached",
     "guarantee": r"\(quota\)|headroom|guaranteed to|guarantees of",
-    "plan": r"\(plan\)|share pools|other owners|does not borrow|lenders",
+    "plan": r"\(plan\)|share pools|other owners|does not borrow|lenders|reached its target",
     "reserved": r"\(reserved\)|dedicated to|reserved for",
     "gpu-only": r"\(gpu-only\)",
     "no-agent": (
         r"none of the .* match|no agent (has|matches|is connected)|largest agent has"
-        r"|no single agent|\(inactive\)|\(no-agent\)"
+        r"|no single agent|fit only|\(inactive\)|\(no-agent\)"
     ),
 }
 _STATISTICS = re.compile(r"holds a share of|^it is asked|being revoked|^rejected claims by")
@@ -29,9 +30,10 @@ def causes(cluster, work):
         # A scheduler that sees no room does not commit, so its last rejection is out of date.
         if finding.startswith("its last transaction") and not cluster.books.fits(work):
             continue
-        cause = next((key for key, each in _PATTERNS.items() if re.search(each, finding)), None)
-        if cause and not _STATISTICS.search(finding):
-            found.setdefault(cause, []).append(finding)
+        for part in () if _STATISTICS.search(finding) else finding.split("; closed to it: "):
+            cause = next((key for key, each in _PATTERNS.items() if re.search(each, part)), None)
+            if cause:
+                found.setdefault(cause, []).append(part)
     return found
 
 

@@ -26,6 +26,8 @@ _CHECKS = (
 )
 # Samples fall shortly after the whole seconds at which most events happen.
 _FIRST_SAMPLE_S = 0.005
+# Events this close to the end are left out, because they would disturb check 4.
+_CALM_S = 10
 
 
 def run(scenario, **allocator_options):
@@ -57,7 +59,14 @@ def _run(cluster, result):
 
 def _set_up(cluster, scenario):
     def at(at_s, action):
-        cluster.after(at_s, lambda: at(1, action) if cluster.books.recovering else action())
+        def act():
+            if cluster.books.recovering:
+                cluster.after(1, act)
+            else:
+                action()
+
+        if at_s < scenario.length_s - _CALM_S:
+            cluster.after(at_s, act)
 
     def start(scheduler, work):
         if scheduler.framework.name not in cluster.books.framework_ids:
@@ -74,7 +83,7 @@ def _set_up(cluster, scenario):
         cluster.books.works += scheduler.works
         for work in scheduler.works:
             at(work.job.start_s, partial(start, scheduler, work))
-        if scheduler.works[0].job.start_s + 5 < framework.leave_s < scenario.length_s:
+        if scheduler.works[0].job.start_s + 5 < framework.leave_s:
             at(framework.leave_s, scheduler.leave)
     for event in scenario.events:
         if event.kind == "failover":

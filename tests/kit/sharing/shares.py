@@ -77,15 +77,20 @@ class Shares:
                 held[node] = sizes.plus(held[node], amount)
         return held
 
-    def floors(self, work):
-        """Return a lower bound of each share on the work's path, on the hosts that it can use."""
-        if work not in self._floors:
-            self._floors[work] = self._compute_floors(work)
-        return self._floors[work]
+    def floors(self, work, by_demand=True):
+        """Return a lower bound of each share on the work's path, on the hosts that it can use.
 
-    def _compute_floors(self, work):
+        With `by_demand`, the shares include what the others do not want of theirs.
+        """
+        if (work, by_demand) not in self._floors:
+            self._floors[work, by_demand] = self._compute_floors(work, by_demand)
+        return self._floors[work, by_demand]
+
+    def _compute_floors(self, work, by_demand):
         usable = self.usable(work)
         demands = {other: self._highest_demand(other, usable) for other in self._works}
+        if not by_demand:
+            demands.update({key: sizes.UNLIMITED for key, each in demands.items() if any(each)})
         share, floors, path = self._capacity(usable), {}, path_of(work)
         if self.books.plan and self.books.plan.slot and self.capacity[0]:
             # Owned slots may include their part of the GPUs.

@@ -16,14 +16,15 @@ _MAX_REMOVALS = 8
 _RAREST_FIRST = ("held", "limit", "reserved", "guarantee", "plan", "no-agent", "full")
 
 
-def _persists(cause, before, after):
+def _persists(books, cause, before, after):
     """Return whether an answer still gives a cause that was removed."""
     if cause == "plan":
         # A consumer's target is reported in any case, and may be low for lack of agents.
         return False
-    if cause in ("held", "reserved"):
-        # Another framework's hold or a static reservation may remain.
-        return after == before
+    if cause == "held":
+        return after.get(cause) == before[cause]
+    if cause == "reserved" and any(each.reserved_for for each in books.agents.values()):
+        return False
     return cause in after
 
 
@@ -53,7 +54,7 @@ class CausesAreTrue(Check):
             if self._starts(work, began_s):
                 return
             before, named = named, answers.causes(self.cluster, work)
-            if _persists(removed, before, named):
+            if _persists(self.books, removed, before, named):
                 message = f"{work.name} still waits for the same reason after removing '{removed}'"
                 self.fail(f"4 false-{removed}", name, message)
                 return

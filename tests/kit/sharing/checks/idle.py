@@ -10,6 +10,8 @@ IDLE_S = 16
 # Tasks without a time limit justify a hold until this age, or half of the wait if that is more.
 YOUNG_S = 60
 _SLACK_S = 10
+# While another framework keeps an offer, `explain` truly says that nothing is free.
+_ASKING_S = 4
 
 
 class NothingIdles(Check):
@@ -35,8 +37,10 @@ class NothingIdles(Check):
             kind, message = self._complaint(work)
             first_s = complaints.get(kind, books.now_s)
             self._complaints[work] = {kind: first_s}
-            if kind and books.now_s - first_s >= IDLE_S:
-                self._verify(work, kind, message, self._complaints[work])
+            idle_s = books.now_s - first_s
+            if idle_s >= IDLE_S and self._is_explained(work, kind, message, idle_s):
+                # Ask again only after another period, because explaining is slow.
+                self._complaints[work] = {kind: books.now_s}
 
     def _complaint(self, work):
         """Return the failure that applies unless `explain` names a rule that the books allow."""
@@ -49,24 +53,24 @@ class NothingIdles(Check):
             return "backfill", "its time limit ends before any hold is needed"
         return "hold", "only a hold can be in its way"
 
-    def _verify(self, work, kind, message, complaints):
+    def _is_explained(self, work, kind, message, idle_s):
         name = work.framework.name
         named = answers.causes(self.cluster, work)
         message = f"{work.name} fits on {', '.join(self.books.fitting(work))}, and {message}"
-        # Ask again only after another period, because explaining is slow.
-        complaints[kind] = self.books.now_s
         if kind == "idle":
             self.fail("3 stale-hold" if "held" in named else "3 idle", name, message)
         elif kind == "backfill" and "held" in named:
             self.fail("3 no-backfill", name, message)
         elif "held" in named:
             self.applied["3 hold"] += 1
-        elif kind != "rule":
-            self.fail("3 idle", name, f"{message}, but explain names no hold")
-        elif named.keys() & {"limit", "guarantee", "plan", "reserved"}:
+        elif kind == "rule" and named.keys() & {"limit", "guarantee", "plan", "reserved"}:
             self.applied["3 rule"] += 1
+        elif idle_s < IDLE_S + _ASKING_S:
+            return False
         else:
-            self.fail("3 unnamed-rule", name, f"{message}, but explain names none")
+            failure = "3 unnamed-rule" if kind == "rule" else "3 idle"
+            self.fail(failure, name, f"{message}, but explain names none")
+        return True
 
     def _is_restricted(self, work):
         """Return whether a limit, a guarantee or ownership may forbid the work's next step."""

@@ -22,6 +22,7 @@ class _Eviction:
     at_s: float
     # The beneficiaries' jobs that waited and could run on the host, and their running tasks.
     works: dict
+    inactive: frozenset
     victims: list = field(default_factory=list)
     launched: list = field(default_factory=list)
     met_otherwise: bool = False
@@ -59,8 +60,8 @@ class KillsAreUsed(Check):
             return
         if waiting:
             key = task.host, books.now_s, *names
-            eviction = self._open.setdefault(key, _Eviction(task.host, books.now_s, waiting))
-            eviction.victims.append(task)
+            eviction = _Eviction(task.host, books.now_s, waiting, frozenset(books.inactive))
+            self._open.setdefault(key, eviction).victims.append(task)
         elif books.now_s - books.changed_s > CANCEL_S:
             message = f"{task.task_id} was killed on {task.host}, where no beneficiary can start"
             self.fail("2 kill-for-nobody", (names or [victim])[0], f"{message}: {reason}")
@@ -93,7 +94,8 @@ class KillsAreUsed(Check):
                 or not books.is_placeable(work)
                 for work in each.works
             )
-            if gone:
+            # After a drain, the beneficiary's share may be smaller than it was.
+            if gone or books.inactive - each.inactive:
                 del self._open[key]
             elif books.now_s > each.at_s + books.scenario.exit_s + USE_S + plan_s:
                 self._judge(self._open.pop(key))
@@ -123,7 +125,7 @@ class VictimsExceedShare(Check):
             return
         self.applied["2 victim"] += 1
         leaf = path_of(work)[-1]
-        held, floor = shares.held()[leaf], shares.floors(work)[leaf]
+        held, floor = shares.held()[leaf], shares.floors(work, by_demand=False)[leaf]
         if sizes.covers(floor, held):
             message = f"{work.name} holds {sizes.text(held)} of a share of {sizes.text(floor)}"
             self.fail("2 victim-within-share", work.framework.name, message)
