@@ -26,6 +26,7 @@ from master.allocator.filters import Filters
 from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
 from master.allocator.revocation.guarantees import Guarantees
+from master.allocator.revocation.quantities import whole
 from master.allocator.revocation.revoker import Revoker
 from master.allocator.roles import Contender, Roster, RosterChange
 from master.allocator.share_report import Entitlement, EntitlementLookup, from_policies, standings
@@ -135,8 +136,8 @@ class Engine(Allocator):
 
         def entitled(role: str, framework_id: str) -> Entitlement:
             if not framework_id:
-                return configured(role, "")._replace(guarantee=_nonzero(guarantees.of_role(role)))
-            guarantee = _nonzero(guarantees.of(framework_id, role))
+                return configured(role, "")._replace(guarantee=whole(guarantees.of_role(role)))
+            guarantee = whole(guarantees.of(framework_id, role))
             lacking = self.revoker.lacks(framework_id, role, view)
             return Entitlement(guarantee=guarantee, lacking=lacking)
 
@@ -535,7 +536,3 @@ def _filter_key(refusal: Refusal) -> tuple[str, str, str]:
 
 def _ignore_failure(framework_id: str, error: Exception) -> None:
     """Ignore a sorter failure; the next allocation cycle records it."""
-
-
-def _nonzero(amounts: Mapping[str, int]) -> dict[str, int]:
-    return {name: milli for name, milli in amounts.items() if milli}

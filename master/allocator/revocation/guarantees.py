@@ -21,7 +21,7 @@ from itertools import combinations
 from typing import Final, TypeAlias
 
 from master.allocator.revocation.needs import Demand, allocated
-from master.allocator.revocation.quantities import Quantities, add, covers
+from master.allocator.revocation.quantities import Quantities, add, covers, whole
 from master.allocator.revocation.reach import Mask, Reach
 from master.allocator.roles import Contender, Role, Roster
 from mesos_py.allocation import AllocatorOptions, ClusterView
@@ -152,8 +152,7 @@ class Guarantees:
         """Return all non-zero guarantees by framework ID."""
         found = {}
         for framework_id, amounts in self._by_framework.items():
-            some = {name: milli for name, milli in amounts.items() if milli}
-            if some:
+            if some := whole(amounts):
                 found[framework_id] = some
         return found
 
@@ -249,9 +248,9 @@ def _divide(amount: int, claims: Sequence[tuple[float, float]]) -> list[int]:
     _, exponent = math.frexp(max((weight for weight, _ in claims), default=1.0))
     weights = {i: math.ldexp(weight, -exponent) for i, (weight, _) in enumerate(claims)}
     found = [0] * len(claims)
-    while whole := sum(weights.values()):
+    while total := sum(weights.values()):
         for i, weight in weights.items():
-            found[i] = int(amount * weight / whole)
+            found[i] = int(amount * weight / total)
         capped = [i for i in weights if found[i] > claims[i][1]]
         if not capped:
             break

@@ -63,6 +63,15 @@ class Hold:
             return self.unit.ready
         return bool(self.granted) or any(free.contains(one.resources) for one in self.bundles)
 
+    def is_part(self, resources: Resources) -> bool:
+        """Return whether a grant to its framework came from the hold.
+
+        Until a bundle is free, a grant lacks a resource that the bundle is still waiting for.
+        """
+        names = resources.scalars.keys()
+        is_begun = bool(self.granted) and self.unit is None
+        return is_begun or any(names >= one.resources.scalars.keys() for one in self.bundles)
+
     def take(self, resources: Resources) -> None:
         """Deduct a grant from the hold, removing the bundles that it completes."""
         add(self.granted, resources.scalars)
@@ -242,7 +251,7 @@ class HoldsView:
                 for hold in holds
             ]
         for hold in own:
-            if hold.is_for(contender):
+            if hold.is_for(contender) and hold.is_part(resources):
                 hold.take(resources)
 
     def names(self, agent: AgentRow, excluded: Contender, known: Mapping[str, str]) -> str:

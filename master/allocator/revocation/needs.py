@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from master.allocator.revocation.quantities import Quantities, add, covers, subtract
+from master.allocator.revocation.quantities import Quantities, add, covers, subtract, whole
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Need
 from mesos_py.constraints import ANYWHERE, Where
@@ -96,8 +96,7 @@ class UnmetNeeds:
 
         Resources that the needs do not mention are included, as in any offer.
         """
-        scalars = {name: min(m, self.maximum.get(name, m)) for name, m in free.scalars.items()}
-        scalars = {name: milli for name, milli in scalars.items() if milli}
+        scalars = whole({n: min(m, self.maximum.get(n, m)) for n, m in free.scalars.items()})
         part = Resources(scalars, free.ranges, free.sets) if scalars else EMPTY
         fits = any(part.contains(one.resources) and one.allows(agent) for one in self.bundles)
         return part if fits else EMPTY

@@ -159,7 +159,7 @@ class Progress:
         for grant in grants:
             for hold in list(self.holds.on(grant.agent_id)):
                 same = (hold.framework_id, hold.role) == (grant.framework_id, grant.role)
-                if same and hold.unit is None:
+                if same and hold.unit is None and hold.is_part(grant.resources):
                     hold.take(grant.resources)
                     self._granted_from_hold[grant.framework_id, grant.role, grant.agent_id] = (
                         grant.resources

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import TypeAlias
 
 from mesos_py.resources import Resources
+from mesos_py.resources.vector import MILLI, WHOLE_ONLY
 
 Quantities: TypeAlias = Mapping[str, int]
 
@@ -53,6 +54,12 @@ def repeated(bundle: Resources, count: int) -> Resources:
     if count == 1:
         return bundle
     return Resources({name: count * milli for name, milli in bundle.scalars.items()})
+
+
+def whole(amounts: Quantities) -> dict[str, int]:
+    """Round indivisible resources such as GPUs down, and drop zeros."""
+    rounded = {name: m - m % MILLI if name in WHOLE_ONLY else m for name, m in amounts.items()}
+    return {name: milli for name, milli in rounded.items() if milli}
 
 
 def dominant(amounts: Quantities, total: Quantities) -> float:

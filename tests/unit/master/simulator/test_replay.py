@@ -8,7 +8,9 @@ import pytest
 
 from master.allocator.engine import Engine
 from master.simulator.replay.formats import read_trace
+from master.simulator.replay.player import play
 from master.simulator.replay.role_queue import RoleQueue
+from master.simulator.replay.scenario import Scenario
 from mesos_py.cli.main import run as main
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -19,9 +21,9 @@ HEADER = "submit,duration,cpus,mem,role,count\n"
 CSV = HEADER + "0,90,0.5,2048,web,1\n60,3600,2,512,ci,4\n"
 
 
-def swf(number, submit, wait, run, processors, group):
+def swf(number, submit, wait, run, processors, group, limit=-1):
     times = f"{number} {submit} {wait} {run}"
-    return f"{times} {processors} -1 -1 {processors} -1 -1 1 1 {group} -1 1 -1 -1 -1\n"
+    return f"{times} {processors} -1 -1 {processors} {limit} -1 1 1 {group} -1 1 -1 -1 -1\n"
 
 
 @pytest.fixture
@@ -175,15 +177,43 @@ def test_policy_is_compared_with_the_baseline(replay, args, waits):
 
 def test_gangs_of_several_roles_take_turns_and_small_jobs_backfill(replay):
     trace = (
-        swf(1, 0, 0, 10, 12, 1)
+        swf(1, 0, 0, 10, 12, 1, limit=10)
         + swf(2, 1, 9, 10, 16, 2)
-        + swf(3, 2, 0, 3, 4, 2)
+        + swf(3, 2, 0, 3, 4, 2, limit=5)
         + swf(4, 3, 17, 5, 16, 1)
     )
     result = replay(trace)
     (scenario,) = result["scenarios"]
     assert (scenario["agents"], scenario["makespan_s"], scenario["never_started"]) == (2, 25, 0)
     assert result["recorded"]["wait_mean_s"] == 6.5
+
+
+@pytest.mark.parametrize("small_role", ["wide", "other"])
+@pytest.mark.parametrize("limit", ["", "100"])
+def test_a_stream_of_small_jobs_does_not_starve_a_wide_one(replay, small_role, limit):
+    rows = ["submit,duration,cpus,role,count,gang,time_limit", "200,600,1,wide,8,true,"]
+    rows += [f"{30 * n},100,1,{small_role},1,false,{limit}" for n in range(120)]
+    (scenario,) = replay("\n".join(rows), "--agents", "1")["scenarios"]
+    # The small jobs wait for the wide one, which would otherwise wait until 3670.
+    assert scenario["wait_max_s"] < 700
+    assert scenario["never_started"] == 0
+
+
+@pytest.mark.parametrize(("limit", "wait_s"), [(80, 0), (120, 190), ("", 190)])
+def test_a_job_backfills_only_if_its_limit_ends_before_the_wide_job_starts(write, limit, wait_s):
+    rows = ["submit,duration,cpus,count,gang,time_limit", "0,100,1,6,true,100"]
+    rows += ["5,100,1,8,true,100", f"10,50,1,2,true,{limit}"]
+    jobs = read_trace(write("\n".join(rows)), None).jobs
+    starts = play(jobs, Scenario(1, Resources.of(cpus=8)))
+    assert {start.count: start.wait_s for start in starts} == {6: 0, 8: 95, 2: wait_s}
+
+
+def test_a_long_job_may_use_what_the_wide_job_leaves_over(write):
+    rows = ["submit,duration,cpus,count,gang,time_limit", "0,100,1,5,true,100"]
+    rows += ["5,100,1,6,true,100", "10,500,1,2,true,", "11,500,1,1,true,"]
+    jobs = read_trace(write("\n".join(rows)), None).jobs
+    starts = play(jobs, Scenario(1, Resources.of(cpus=8)))
+    assert {start.count: start.wait_s for start in starts} == {5: 0, 6: 95, 2: 0, 1: 189}
 
 
 def test_long_queue_drains(replay):
