@@ -14,6 +14,7 @@ _PATTERNS = {
     "guarantee": r"\(quota\)|headroom|guaranteed to|guarantees of",
     "plan": r"\(plan\)|share pools|other owners|does not borrow|lenders|reached its target",
     "reserved": r"\(reserved\)|dedicated to|reserved for",
+    "declined": r"\(filtered\)",
     "gpu-only": r"\(gpu-only\)",
     "no-agent": (
         r"none of the .* match|no agent (has|matches|is connected)|largest agent has"

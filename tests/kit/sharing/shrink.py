@@ -4,9 +4,14 @@ from dataclasses import MISSING, fields, is_dataclass, replace
 
 from tests.kit.sharing.runner import run
 
+_MARGIN_S = 12
+
 
 def shrink(scenario, kind):
     """Return a scenario with a failure of this kind that no single step can simplify."""
+    shorter = replace(scenario, length_s=int(run(scenario).failures[kind].at_s) + _MARGIN_S)
+    if shorter.length_s < scenario.length_s and kind in run(shorter).failures:
+        scenario = shorter
     while True:
         simpler = (each for each in _simpler(scenario) if _is_valid(each))
         found = next((each for each in simpler if kind in run(each).failures), None)

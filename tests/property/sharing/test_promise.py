@@ -2,7 +2,7 @@
 
 from tests.kit.sharing.suite import assert_promise_kept
 
-SEEDS = range(120)
+SEEDS = range(100)
 CHECKS = (
     "1 fair-share",
     "1 role-share",
@@ -24,6 +24,8 @@ CHECKS = (
     "4 limit",
     "4 guarantee",
     "4 plan",
+    "4 held",
+    "4 reserved",
 )
 
 

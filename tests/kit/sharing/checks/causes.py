@@ -39,10 +39,10 @@ class CausesAreTrue(Check):
         random.Random(self.books.scenario.seed).shuffle(stuck)
         work = min(stuck, key=self._commonness)
         name, began_s = work.framework.name, self.books.now_s
-        named = answers.causes(self.cluster, work)
+        named = self._causes(work)
         for _ in range(_MAX_REMOVALS):
             if not named:
-                if not self._starts(work, began_s) and not answers.causes(self.cluster, work):
+                if not self._starts(work, began_s) and not self._causes(work):
                     self.fail("4 no-cause", name, f"explain names no cause for {work.name}")
                 return
             causes = (each for each in _RAREST_FIRST if each in named)
@@ -53,14 +53,20 @@ class CausesAreTrue(Check):
             self.books.log(f"oracle: removed the cause '{removed}' of {work.name}")
             if self._starts(work, began_s):
                 return
-            before, named = named, answers.causes(self.cluster, work)
+            before, named = named, self._causes(work)
             if _persists(self.books, removed, before, named):
                 message = f"{work.name} still waits for the same reason after removing '{removed}'"
                 self.fail(f"4 false-{removed}", name, message)
                 return
 
-    def _commonness(self, work):
+    def _causes(self, work):
         named = answers.causes(self.cluster, work)
+        # An honest scheduler declines only what it cannot use, so a filter explains nothing.
+        named.pop("declined", None)
+        return named
+
+    def _commonness(self, work):
+        named = self._causes(work)
         return min((rank for rank, each in enumerate(_RAREST_FIRST) if each in named), default=-1)
 
     def _is_stuck(self, work):

@@ -65,6 +65,9 @@ class NothingIdles(Check):
             self.applied["3 hold"] += 1
         elif kind == "rule" and named.keys() & {"limit", "guarantee", "plan", "reserved"}:
             self.applied["3 rule"] += 1
+        elif not work.declared and "declined" in named:
+            # The master cannot know that what the rule leaves is too small for an old scheduler.
+            self.applied["3 declined"] += 1
         elif idle_s < IDLE_S + _ASKING_S:
             return False
         else:
