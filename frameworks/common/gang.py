@@ -61,9 +61,9 @@ class GangRequest:
         return scale_resources(self.each, self.slots)
 
     def need(self, name: str) -> Need:
-        """Return the request as a mandatory gang need."""
+        """Return the request as a gang need."""
         limit = self.max_per_agent if self.max_per_agent < self.slots else 0
-        return Need(name, self.each, self.slots, mandatory=True, gang=True, per_agent=limit)
+        return Need(name, self.each, self.slots, gang=True, per_agent=limit)
 
     def slots_in(self, resources: Resources) -> int:
         """Return the number of slots to place at most on an agent with these resources."""

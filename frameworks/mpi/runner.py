@@ -50,6 +50,8 @@ EXPLAIN_EVERY_S: Final = 5.0
 EXPLAIN_AFTER_S: Final = 3.0
 # Filter duration for offers that are unneeded or unusable.
 REFUSE_S: Final = 3600.0
+# Filter duration for an incomplete set. The master offers a complete one regardless.
+PARTIAL_REFUSE_S: Final = 2.0
 KILL_TIMEOUT_S: Final = 8.0
 EXIT_TIMEOUT_S: Final = 3.0
 RECONCILE_EVERY_S: Final = 3.0
@@ -226,9 +228,10 @@ class Runner:
             if short or not known or not self._gang.offered(piece, now_s, hold_s):
                 self._client.decline_offers(offer, REFUSE_S)
         if gathering and not self._backoff.contending:
-            self._backoff.glanced(now_s, complete=self._gang.complete() is not None)
-            if not self._backoff.contending:
+            if self._gang.complete() is None:
                 self._withdraw()
+            else:
+                self._backoff.resume()
 
     async def _on_cell(self) -> None:
         assert self._shared is not None
@@ -260,7 +263,7 @@ class Runner:
     @property
     def _gathering(self) -> bool:
         waiting = self._result is None and self._attempt is None
-        return waiting and self._backoff.wants_offers(self._now_s())
+        return waiting and (self._backoff.contending or bool(self._needs()))
 
     def _rescinded(self, offer_id: str) -> None:
         self._gang.gone(offer_id)
@@ -282,7 +285,8 @@ class Runner:
 
     def _needs(self) -> list[Need]:
         """Return the running ranks, or all ranks if the job would start once they fit."""
-        need = self._settings.request.need("rank")
+        # The master admits mandatory needs against unreserved resources only.
+        need = replace(self._settings.request.need("rank"), mandatory=not self._backoff.reserved)
         if self._result is not None:
             return []
         if self._attempt is None:
@@ -298,15 +302,16 @@ class Runner:
         needs = self._needs()
         self._client.request_resources(needs)
         launched = self._attempt is not None and self._attempt.job is not None
-        # Without needs, only a framework that asks for offers is given a share.
-        wanted = self._result is None and not launched and self._backoff.wants_offers(self._now_s())
-        wanted = wanted and (self._shared is None or not needs)
+        # The master ignores the needs of a framework that neither takes offers nor watches the
+        # cell. Without needs, only a framework that takes offers is given a share.
+        wanted = self._shared is None if needs else self._backoff.contending
+        wanted = wanted and self._result is None and not launched
         if wanted != self._wants_offers:
             self._wants_offers = wanted
             self._client.set_needs_offers(wanted)
 
     def _contend(self) -> None:
-        self._client.state_waiting([replace(self._settings.request.need("rank"), mandatory=False)])
+        self._client.state_waiting([self._settings.request.need("rank")])
         self._declare()
         if self._shared is not None:
             self._client.recheck_cell()
@@ -317,7 +322,7 @@ class Runner:
     def _withdraw(self) -> None:
         self._declare()
         if held := self._gang.release():
-            self._client.decline_offers(held, 0.0)
+            self._client.decline_offers(held, PARTIAL_REFUSE_S)
 
     def _poll(self) -> bool:
         """Advance the job and return whether it has finished."""

@@ -6,13 +6,12 @@ for random periods, until one job competes alone and starts. It declares no need
 because it would not use resources that were freed for it.
 
 Jobs can also block each other by each holding some of the offers. A job that releases an incomplete
-set backs off exponentially, as in Ethernet. It keeps its need declared, and still glances at offers
-without holding them, because the master may have collected its resources.
+set backs off exponentially, as in Ethernet. It keeps its need declared and still takes a complete
+set, which the master collects for it, but declines anything less at once.
 """
 
 from __future__ import annotations
 
-import math
 from enum import Enum
 from typing import Final
 
@@ -24,8 +23,6 @@ CONTEND_S: Final = 2.5
 WITHDRAW_S: Final = 1.0
 # Caps a 0.7 s backoff at about 22 s, which is enough for dozens of jobs.
 MAX_DOUBLINGS: Final = 5
-# How often a job that backs off checks whether the master has a complete set of offers for it.
-GLANCE_S: Final = 2.0
 
 
 class Transition(Enum):
@@ -55,7 +52,6 @@ class ContentionBackoff:
         self.reserved = Resources()
         self._until_s: float | None = None
         self._collisions = 0
-        self._glance_s = math.inf
 
     def shortfall(self, share: Resources) -> str:
         """Explain why the guaranteed `share` is too small for the job, or return ""."""
@@ -74,17 +70,10 @@ class ContentionBackoff:
         pause_s = hold_s * (0.5 + jitter) * 2 ** min(self._collisions, MAX_DOUBLINGS)
         self._collisions += 1
         self.contending, self._until_s = False, now_s + pause_s
-        self._glance_s = now_s + GLANCE_S
 
-    def wants_offers(self, now_s: float) -> bool:
-        """Return whether the job competes, or a glance at offers is due."""
-        return self.contending or now_s >= self._glance_s
-
-    def glanced(self, now_s: float, *, complete: bool) -> None:
-        """End the backoff if the offers were a complete set. Otherwise, release them at once."""
-        self._glance_s = now_s + GLANCE_S
-        if complete:
-            self.contending, self._until_s = True, None
+    def resume(self) -> None:
+        """End the backoff early, because a complete set of offers has arrived."""
+        self.contending, self._until_s = True, None
 
     def poll(self, share: Resources, now_s: float, jitter: float) -> Transition | None:
         """Return the state change that is due, if any. `jitter` is random in [0, 1)."""
@@ -101,5 +90,4 @@ class ContentionBackoff:
         if now_s < self._until_s:
             return None
         self.contending, self._until_s = False, now_s + WITHDRAW_S * (0.5 + 3 * jitter)
-        self._glance_s = math.inf
         return Transition.WITHDRAW

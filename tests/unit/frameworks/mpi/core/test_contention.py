@@ -5,7 +5,6 @@ import pytest
 from frameworks.common.gang import GangRequest
 from frameworks.mpi.core.contention import (
     CONTEND_S,
-    GLANCE_S,
     MAX_DOUBLINGS,
     ContentionBackoff,
     Transition,
@@ -57,14 +56,11 @@ def test_what_was_not_enough_keeps_it_away_for_twice_as_long_each_time():
     assert pauses == [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 32.0]
 
 
-def test_job_in_backoff_glances_at_offers_and_resumes_for_a_complete_set():
+def test_complete_set_of_offers_ends_the_backoff():
     contest = ContentionBackoff(ASK, beyond_guarantee=True)
     contest.back_off(0.0, 100.0, 0.5)
-    assert [contest.wants_offers(now_s) for now_s in (1.0, GLANCE_S)] == [False, True]
-    contest.glanced(GLANCE_S, complete=False)
-    assert not contest.wants_offers(GLANCE_S + 1)
-    contest.glanced(2 * GLANCE_S, complete=True)
-    assert contest.contending
+    contest.resume()
+    assert (contest.contending, contest.poll(ENOUGH, 1000.0, 0.5)) == (True, None)
 
 
 @pytest.mark.parametrize(("reserved", "share"), [(ENOUGH, Resources()), (HALF, HALF)])
