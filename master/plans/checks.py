@@ -5,10 +5,11 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import date, datetime, timedelta
+from operator import sub
 from typing import Final, NamedTuple
 
 from master.allocator.plan import schedule
-from master.allocator.plan.groups import Vector
+from master.allocator.plan.groups import Vector, scale_of
 from master.allocator.plan.model import Amount, Interval, Plan
 from master.allocator.plan.reasons import units_text
 from master.allocator.plan.tree import Column, Node, Tree
@@ -48,12 +49,22 @@ class ReturnTime(NamedTuple):
     detail: str
 
 
+class Balance(NamedTuple):
+    """What the top-level consumers of a group own in one interval, and what is still unowned."""
+
+    group: str
+    interval: str
+    total: Vector
+    unowned: Vector
+
+
 class Checked(NamedTuple):
     """The outcome of checking a file. `plan` is None if its structure has errors."""
 
     plan: Plan | None
     problems: list[Problem]
     return_times: list[ReturnTime]
+    balances: Sequence[Balance] = ()
 
 
 def check_text(text: str, wall_s: float) -> Checked:
@@ -68,6 +79,7 @@ def check(plan: Plan, capacities: Mapping[str, Capacity], wall_s: float) -> Chec
     seen: set[tuple[object, ...]] = set()
     used: set[tuple[str, str]] = set()
     times: dict[str, ReturnTime] = {}
+    balances = []
     names = periods(plan)
     for group, interval in itertools.product(plan.groups, names):
         tree = Tree(plan, group.name, interval)
@@ -80,11 +92,15 @@ def check(plan: Plan, capacities: Mapping[str, Capacity], wall_s: float) -> Chec
                 problems.append(problem)
         used.update((node.path, "lend") for node in tree.lenders)
         used.update((node.path, "borrow") for node in tree.borrowers)
+        if group.name in capacities:
+            total = tuple(auditor.owned_by(tree.root.children))
+            unowned = tuple(map(sub, capacities[group.name].units, total))
+            balances.append(Balance(group.name, interval, total, unowned))
         for each in auditor.return_times:
             times[each.consumer] = max(each, times.get(each.consumer, each))
     problems += _check_unused(plan, used)
     problems.sort(key=lambda each: not each.is_error)
-    return Checked(plan, problems[:MAX_PROBLEMS], list(times.values()))
+    return Checked(plan, problems[:MAX_PROBLEMS], list(times.values()), balances)
 
 
 def periods(plan: Plan) -> list[str]:
@@ -198,35 +214,38 @@ class _Auditor:
     def _comparable(self, amounts: Sequence[Amount | None]) -> bool:
         return self._capacity is not None or len({each.kind for each in amounts if each}) <= 1
 
-    def _owned_by(self, nodes: Sequence[Node]) -> list[int]:
+    def owned_by(self, nodes: Sequence[Node]) -> list[int]:
         return [sum(column.owned[node.index] for node in nodes) for column in self._columns]
+
+    def _text(self, units: Sequence[int]) -> str:
+        return units_text(self._plan, (each * scale_of(self._plan) for each in units))
 
     def _sum_text(self, nodes: Sequence[Node]) -> str:
         amounts = [each for node in nodes if (each := node.settings.owned)]
         if len({each.kind for each in amounts}) == 1 and amounts[0].kind in ("percent", "hosts"):
             return str(Amount(amounts[0].kind, sum(each.number for each in amounts)))
-        return units_text(self._plan, self._owned_by(nodes))
+        return self._text(self.owned_by(nodes))
 
     def _check_capacity(self) -> Iterator[Problem]:
         owners = [node for node in self._tree.root.children if node.settings.owned]
         kinds = {node.settings.owned.kind for node in owners if node.settings.owned}
         if not owners or (self._capacity is None and kinds != {"percent"}):
             return
-        pairs = list(zip(self._owned_by(owners), (c.capacity for c in self._columns), strict=True))
-        size = units_text(self._plan, self._capacity.units) if self._capacity else "100%"
+        pairs = list(zip(self.owned_by(owners), (c.capacity for c in self._columns), strict=True))
+        size = self._text(self._capacity.units) if self._capacity else "100%"
         name = self._tree.group
         if any(owned > capacity for owned, capacity in pairs) and not self._plan.rules.overcommit:
             reason = (
                 f'top-level consumers own {self._sum_text(owners)}, more than group "{name}" has '
                 f"({size}); set overcommit = true in [plan] if more agents are to come"
             )
-            largest = max(owners, key=lambda node: self._owned_by([node]))
+            largest = max(owners, key=lambda node: self.owned_by([node]))
             yield self._problem("E07", largest, "owned", reason)
         elif (
             all(
                 o >= c
                 for o, c in zip(
-                    self._owned_by(self._tree.leaves), (c for _, c in pairs), strict=True
+                    self.owned_by(self._tree.leaves), (c for _, c in pairs), strict=True
                 )
             )
             and not self._tree.borrowers
@@ -238,7 +257,7 @@ class _Auditor:
 
     def _check_branch(self, node: Node) -> Iterator[Problem]:
         owners = [each for each in node.children if each.settings.owned]
-        pairs = zip(self._owned_by(owners), self._owned_by([node]), strict=True)
+        pairs = zip(self.owned_by(owners), self.owned_by([node]), strict=True)
         if self._comparable([each.settings.owned for each in (node, *owners)]) and any(
             below > own for below, own in pairs
         ):

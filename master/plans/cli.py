@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from master.plans import output as show
+from master.plans.problems import NOT_FOLLOWED
+from mesos_py.base.ids import check_role
 from mesos_py.cli import output
 from mesos_py.cli.exit_codes import Exit
 from mesos_py.cli.options import master_option, open_master, timeout_option, with_master
@@ -355,7 +357,9 @@ def _apply(
 ) -> None:
     # Check first, because that reports every problem.
     review = client.check_plan(text, if_version=if_version, drop_roles=drop_roles, dry_run=dry_run)
-    if not dry_run and not any(each.code.startswith("E") for each in review.problems):
+    codes = [each.code for each in review.problems]
+    # A master that does not follow plans refuses to apply one, which matters more than its errors.
+    if not dry_run and (NOT_FOLLOWED in codes or not any(code.startswith("E") for code in codes)):
         review = client.apply_plan(
             text, if_version=review.version, message=message, drop_roles=drop_roles
         )
@@ -429,7 +433,7 @@ def tree(client: OperatorClient, *, group: str | None, as_json: bool) -> None:
     """Show the consumer tree of each group, or of GROUP.
 
     USED counts tasks and outstanding offers, and is split into OWN, SHARE and BORROW. TARGET is
-    what the consumer should hold at the current demand.
+    what the consumer should hold at the current demand. Balance is what no consumer owns.
     """
     status = _status(client, group)
     if as_json:
@@ -438,24 +442,42 @@ def tree(client: OperatorClient, *, group: str | None, as_json: bool) -> None:
         show.tree(status)
 
 
+def _consumer_of(role: str, rows: list[dict[str, Any]], sees_all: bool) -> str:
+    """Return the consumer that a role outside the plan is charged to. Raises NotFound."""
+    from master.allocator.plan.model import UNPLANNED
+
+    if role != UNPLANNED:
+        check_role("PATH", role)
+    for row in rows:
+        if role in row["roles"] or (row["leaf"] and is_under(role, row["path"])):
+            return str(row["path"])
+    if not sees_all:
+        raise NotFound("consumer", role, "is not in the plan; see `mesos-py plan tree`")
+    return UNPLANNED
+
+
 @command.command(short_help="Explain why a consumer does not get more.")
 @click.argument("path")
 @_json_option
 @with_master
 def explain(client: OperatorClient, *, path: str, as_json: bool) -> None:
-    """Explain why the consumer PATH, and each leaf below it, does not get more."""
+    """Explain why the consumer PATH, and each leaf below it, does not get more.
+
+    PATH can also be a role that is not in the plan. Its consumer is explained instead.
+    """
     status, path = _status(client, None), path.removeprefix("/")
-    rows = [
-        {"group": group["name"], **row}
-        for group in status["groups"]
-        for row in group["consumers"]
-        if is_under(row["path"], path)
-    ]
+    known = [{"group": g["name"], **row} for g in status["groups"] for row in g["consumers"]]
+    rows, note = [row for row in known if is_under(row["path"], path)], ""
     if not rows:
-        raise NotFound("consumer", path, "is not in the plan; see `mesos-py plan tree`")
+        consumer = _consumer_of(path, known, all("total" in g for g in status["groups"]))
+        rows = [row for row in known if row["path"] == consumer]
+        note = f"role {path!r} is not in the plan, and is charged to {consumer}"
+        note += "" if rows else ", which has no framework"
     if as_json:
         _print_json(rows)
         return
     click.echo(show.heading(status))
+    if note:
+        click.echo(output.printable(note))
     for row in rows:
         click.echo(show.explanation(row["group"], row))

@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterable, Iterator
 from operator import add
 from typing import Final
 
-from master.allocator.plan.groups import DEFAULT_SLOT, matching_groups, measure
+from master.allocator.plan.groups import DEFAULT_SLOT, matching_groups, measure, scale_of
 from master.allocator.plan.model import REST, UNPLANNED, Group, Plan
+from master.core.roles import plans
 from master.core.state.cluster import Cluster
 from master.plans.checks import Capacity
 from master.plans.parser import Place, consumer_place
@@ -39,7 +40,7 @@ def survey(plan: Plan, agents: Iterable[AgentRow]) -> tuple[dict[str, Capacity],
         for other in others[:-1]:
             overlaps.setdefault((group.name, other.name), []).append(agent.host.hostname)
         units, hosts = capacities[group.name]
-        size = measure(plan, group, agent)[1]
+        size = [units // scale_of(plan) for units in measure(plan, group, agent)[1]]
         capacities[group.name] = Capacity(tuple(map(add, units, size)), hosts + any(size))
         if _cpus(agent) >= _cpus(largest.get(group.name, agent)):
             largest[group.name] = agent
@@ -86,13 +87,11 @@ def check_roles(c: Cluster, plan: Plan, dropped: Collection[str]) -> Iterator[Pr
         elif live is None:
             reason = f"holds {held} but is not in the plan, so it gets only what consumers leave"
             yield Problem("W07", "role", role, reason)
+    for role, field in plans.conflicts(c.latest_policies, plan):
+        reason = f"has a {field}; remove it with `mesos-py roles set {role} --no-{field}`"
+        yield Problem("E17", "role", role, reason, role if role in plan.consumers else "")
     for role, policy in sorted(c.latest_policies.items()):
-        is_planned = role in plan.consumers
-        for field in ("guarantee", "limit") if is_planned else ("guarantee",):
-            if getattr(policy, field):
-                reason = f"has a {field}; remove it with `mesos-py roles set {role} --no-{field}`"
-                yield Problem("E17", "role", role, reason, role if is_planned else "")
-        if is_planned and policy.weight != 1:
+        if role in plan.consumers and policy.weight != 1:
             reason = f"replaces the role's weight of {policy.weight:g}"
             yield consumer_place(role).problem("W08", "share_ratio", None, reason)
 

@@ -104,8 +104,8 @@ def tree(status: Mapping[str, Any]) -> None:
     click.echo(heading(status))
     columns = [
         Column("CONSUMER", lambda row: row["path"], narrow=_indented),
-        Column("RANK", lambda row: str(row["rank"]), right=True),
-        Column("RATIO", lambda row: f"{row['share_ratio']:g}", right=True),
+        Column("RANK", lambda row: str(row.get("rank", "")), right=True),
+        Column("RATIO", lambda row: f"{row['share_ratio']:g}" if "rank" in row else "", right=True),
         *map(unit_column, ("owned", "used", "own", "share", "borrow", "lent", "target")),
         Column("WANT", want, right=True),
         unit_column("limit"),
@@ -113,11 +113,20 @@ def tree(status: Mapping[str, Any]) -> None:
     for group in status["groups"]:
         size = units(group["capacity"]) + (" slots" if "slots" in group["capacity"] else "")
         click.echo(f"\ngroup {group['name']}: {size}, agents: {group['agents']}")
-        table(group["consumers"], columns)
+        table([*group["consumers"], *_sums(group)], columns)
+
+
+def _sums(group: Mapping[str, Any]) -> list[Row]:
+    """Return the Total and Balance rows of a group, if the caller may see them."""
+    if "total" not in group:
+        return []
+    total = {key: each for key, each in group["total"].items() if key != "rank"}
+    balance = {**dict.fromkeys(total), "path": "Balance", "owned": group["balance"]}
+    return [{**total, "path": "Total"}, balance]
 
 
 def want(row: Row) -> str:
-    return "max" if row["wants_all"] else units(row["want"])
+    return "max" if row["wants_all"] else units(row["want"]) if row["want"] else ""
 
 
 def explanation(group: str, row: Row) -> str:

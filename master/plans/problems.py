@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import Final
 
 from mesos_py.errors import InvalidValue, shown
+
+# The code of the warning that the master runs another allocator.
+NOT_FOLLOWED: Final = "W10"
 
 
 @dataclass(frozen=True, slots=True)

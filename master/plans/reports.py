@@ -21,6 +21,11 @@ def quantity(plan: Plan, units: Iterable[int]) -> dict[str, float]:
     return {name: each if plan.rules.units == "slots" else each / MILLI for name, each in pairs}
 
 
+def booked(plan: Plan, units: Iterable[int]) -> dict[str, float]:
+    """Convert the units of a `Book`, which are thousandths, to amounts by name."""
+    return {name: each / MILLI for name, each in zip(plan.dimensions, units, strict=True)}
+
+
 def review_of(checked: Checked, changes: Iterable[Change] = ()) -> pl.Review:
     """Build the review of a checked plan."""
     review = pl.Review()
@@ -37,6 +42,15 @@ def review_of(checked: Checked, changes: Iterable[Change] = ()) -> pl.Review:
         review.changes.add(**change._asdict())
     for time in checked.return_times:
         review.return_times.add(**time._asdict())
+    for sums in checked.balances:
+        assert checked.plan is not None
+        review.balances.add(
+            group=sums.group,
+            default_group=sums.group == checked.plan.default_group,
+            interval=sums.interval,
+            total=quantity(checked.plan, sums.total),
+            balance=quantity(checked.plan, sums.unowned),
+        )
     return review
 
 

@@ -367,12 +367,88 @@ class Review(_message.Message):
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+    @_typing.final
+    class Balance(_message.Message):
+        """What the top-level consumers of a group own in one interval, and what is still unowned."""
+
+        DESCRIPTOR: _descriptor.Descriptor
+
+        @_typing.final
+        class TotalEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.float
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.float = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+        @_typing.final
+        class BalanceEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.float
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.float = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+        GROUP_FIELD_NUMBER: _builtins.int
+        DEFAULT_GROUP_FIELD_NUMBER: _builtins.int
+        INTERVAL_FIELD_NUMBER: _builtins.int
+        TOTAL_FIELD_NUMBER: _builtins.int
+        BALANCE_FIELD_NUMBER: _builtins.int
+        group: _builtins.str
+        default_group: _builtins.bool
+        interval: _builtins.str
+        @_builtins.property
+        def total(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]: ...
+        @_builtins.property
+        def balance(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]:
+            """Negative if the group is overcommitted."""
+
+        def __init__(
+            self,
+            *,
+            group: _builtins.str = ...,
+            default_group: _builtins.bool = ...,
+            interval: _builtins.str = ...,
+            total: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+            balance: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["balance", b"balance", "default_group", b"default_group", "group", b"group", "interval", b"interval", "total", b"total"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
     VERSION_FIELD_NUMBER: _builtins.int
     PROBLEMS_FIELD_NUMBER: _builtins.int
     CHANGES_FIELD_NUMBER: _builtins.int
     RETURN_TIMES_FIELD_NUMBER: _builtins.int
     TARGETS_FIELD_NUMBER: _builtins.int
     VICTIMS_FIELD_NUMBER: _builtins.int
+    BALANCES_FIELD_NUMBER: _builtins.int
     version: _builtins.int
     """The latest version; after APPLY_PLAN, the new one."""
     @_builtins.property
@@ -385,6 +461,10 @@ class Review(_message.Message):
     def targets(self) -> _containers.RepeatedCompositeFieldContainer[Global___Review.TargetChange]: ...
     @_builtins.property
     def victims(self) -> _containers.RepeatedCompositeFieldContainer[Global___Review.Victim]: ...
+    @_builtins.property
+    def balances(self) -> _containers.RepeatedCompositeFieldContainer[Global___Review.Balance]:
+        """For the groups whose capacity is known."""
+
     def __init__(
         self,
         *,
@@ -394,10 +474,11 @@ class Review(_message.Message):
         return_times: _abc.Iterable[Global___Review.ReturnTime] | None = ...,
         targets: _abc.Iterable[Global___Review.TargetChange] | None = ...,
         victims: _abc.Iterable[Global___Review.Victim] | None = ...,
+        balances: _abc.Iterable[Global___Review.Balance] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "problems", b"problems", "return_times", b"return_times", "targets", b"targets", "version", b"version", "victims", b"victims"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["balances", b"balances", "changes", b"changes", "problems", b"problems", "return_times", b"return_times", "targets", b"targets", "version", b"version", "victims", b"victims"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -609,6 +690,7 @@ class Status(_message.Message):
         WANTS_ALL_FIELD_NUMBER: _builtins.int
         REASON_FIELD_NUMBER: _builtins.int
         FRAMEWORK_IDS_FIELD_NUMBER: _builtins.int
+        ROLES_FIELD_NUMBER: _builtins.int
         path: _builtins.str
         leaf: _builtins.bool
         rank: _builtins.int
@@ -639,6 +721,10 @@ class Status(_message.Message):
         def want(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]: ...
         @_builtins.property
         def framework_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+        @_builtins.property
+        def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+            """The roles of those frameworks that are charged to it."""
+
         def __init__(
             self,
             *,
@@ -658,10 +744,11 @@ class Status(_message.Message):
             wants_all: _builtins.bool = ...,
             reason: _builtins.str = ...,
             framework_ids: _abc.Iterable[_builtins.str] | None = ...,
+            roles: _abc.Iterable[_builtins.str] | None = ...,
         ) -> None: ...
         _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["borrow", b"borrow", "framework_ids", b"framework_ids", "leaf", b"leaf", "lent", b"lent", "limit", b"limit", "own", b"own", "owned", b"owned", "path", b"path", "rank", b"rank", "reason", b"reason", "share", b"share", "share_ratio", b"share_ratio", "target", b"target", "used", b"used", "want", b"want", "wants_all", b"wants_all"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["borrow", b"borrow", "framework_ids", b"framework_ids", "leaf", b"leaf", "lent", b"lent", "limit", b"limit", "own", b"own", "owned", b"owned", "path", b"path", "rank", b"rank", "reason", b"reason", "roles", b"roles", "share", b"share", "share_ratio", b"share_ratio", "target", b"target", "used", b"used", "want", b"want", "wants_all", b"wants_all"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -689,10 +776,32 @@ class Status(_message.Message):
             def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
             def WhichOneof(self, oneof_group: _Never) -> None: ...
 
+        @_typing.final
+        class BalanceEntry(_message.Message):
+            DESCRIPTOR: _descriptor.Descriptor
+
+            KEY_FIELD_NUMBER: _builtins.int
+            VALUE_FIELD_NUMBER: _builtins.int
+            key: _builtins.str
+            value: _builtins.float
+            def __init__(
+                self,
+                *,
+                key: _builtins.str = ...,
+                value: _builtins.float = ...,
+            ) -> None: ...
+            _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+            def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+            _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+            def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+            def WhichOneof(self, oneof_group: _Never) -> None: ...
+
         NAME_FIELD_NUMBER: _builtins.int
         AGENTS_FIELD_NUMBER: _builtins.int
         CAPACITY_FIELD_NUMBER: _builtins.int
         CONSUMERS_FIELD_NUMBER: _builtins.int
+        TOTAL_FIELD_NUMBER: _builtins.int
+        BALANCE_FIELD_NUMBER: _builtins.int
         name: _builtins.str
         agents: _builtins.int
         @_builtins.property
@@ -701,6 +810,14 @@ class Status(_message.Message):
         def consumers(self) -> _containers.RepeatedCompositeFieldContainer[Global___Status.Consumer]:
             """Parents come before their children."""
 
+        @_builtins.property
+        def total(self) -> Global___Status.Consumer:
+            """The sums over all consumers, and what none of them owns. Both are unset if the caller may
+            not see every top-level consumer.
+            """
+
+        @_builtins.property
+        def balance(self) -> _containers.ScalarMap[_builtins.str, _builtins.float]: ...
         def __init__(
             self,
             *,
@@ -708,10 +825,12 @@ class Status(_message.Message):
             agents: _builtins.int = ...,
             capacity: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
             consumers: _abc.Iterable[Global___Status.Consumer] | None = ...,
+            total: Global___Status.Consumer | None = ...,
+            balance: _abc.Mapping[_builtins.str, _builtins.float] | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["total", b"total"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["agents", b"agents", "capacity", b"capacity", "consumers", b"consumers", "name", b"name"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["agents", b"agents", "balance", b"balance", "capacity", b"capacity", "consumers", b"consumers", "name", b"name", "total", b"total"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
         def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -5,17 +5,18 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from operator import gt
 
 from master.allocator.engine import Candidates, Engine
-from master.allocator.plan import reasons
-from master.allocator.plan.book import IDLE_OWNER, Book, Key
+from master.allocator.plan import reasons, waiting
+from master.allocator.plan.book import Book, Key
 from master.allocator.plan.demand import EVIDENCE_S, HUNGRY_USE, Demand, State
 from master.allocator.plan.gate import PlanGate
 from master.allocator.plan.headroom import PlanHeadroom
 from master.allocator.plan.model import Plan
 from master.allocator.plan.reclaimer import Reclaimer
+from master.allocator.plan.sites import SiteIndex
 from master.allocator.plan.state import PlanState
+from master.allocator.plan.survey import Sources
 from master.allocator.plan.tree import Node
 from master.allocator.revocation import quantities
 from master.allocator.roles import Contender, RosterChange
@@ -31,6 +32,7 @@ from mesos_py.allocation import (
     FrameworkRow,
     Freed,
     Grant,
+    PolicyChanged,
     Revocation,
 )
 from mesos_py.policy import ancestors
@@ -89,14 +91,17 @@ class PlanAllocator(Engine):
         return self.revoker.dry_run(state, view, now_s, self._headroom.planning_copy(view))
 
     def _new_state(self, plan: Plan, interval: str) -> PlanState:
-        state = PlanState(plan, interval, self._agents, self._demand)
+        sources = Sources(self.roster, self._headroom, SiteIndex(self._headroom))
+        state = PlanState(plan, interval, self._agents, self._demand, sources)
         for contender in self.roster.all_contenders():
             if contender.contending or contender.watching:
                 state.enlist(contender, True)
         return state
 
     def _current(self, state: PlanState, view: ClusterView, now_s: float) -> PlanState:
+        self._reload_policies()
         state.demand = self._demand.with_lacking(self.revoker.unmet(view))
+        state.demand.waiting = self.revoker.waiting_needs(view, lambda *_: None)
         state.sync(view)
         state.invalidate()
         state.retarget(now_s, force=True)
@@ -110,6 +115,8 @@ class PlanAllocator(Engine):
                 self.state.touched[event.agent_id] = None
             elif isinstance(event, AgentChanged):
                 self.state.touched[event.agent.agent_id] = None
+            elif isinstance(event, PolicyChanged):
+                self.state.invalidate()
         super().tell(event)
 
     def answered(
@@ -124,7 +131,8 @@ class PlanAllocator(Engine):
         demand, meter = self._demand, book.accounts[offer.agent_id].meter
         left = offer.resources.plain.scalars
         if tasks:
-            book.stale |= demand.record_launch(pair, tasks) and len(book.zero) > 1
+            if demand.record_launch(pair, tasks) and pair not in demand.stated:
+                state.invalidate()
             used: dict[str, int] = {}
             for each in tasks:
                 quantities.add(used, each.plain.scalars)
@@ -138,7 +146,9 @@ class PlanAllocator(Engine):
             ):
                 book.stale |= demand.record_use(pair, book.group.name)
                 return
-        elif not demand.can_use(contender, offer.resources):
+        elif not demand.can_use(contender, self._agents[offer.agent_id], offer.resources) or (
+            not demand.task_size(contender) and _is_below_a_slot(book, left)
+        ):
             return
         poll_s = now_s + max(EVIDENCE_S, refuse_s)
         if demand.record_decline(pair, book.group.name, poll_s):
@@ -146,13 +156,13 @@ class PlanAllocator(Engine):
 
     def _framework_changed(self, row: FrameworkRow) -> None:
         super()._framework_changed(row)
-        stated = self.revoker.stated_roles(row.framework_id)
+        stated = self.revoker.declared(row.framework_id)
         for contender in self.roster.contenders_of(row.framework_id):
             pair = contender.framework_id, contender.role
             if contender.role in stated:
-                self._demand.stated.add(pair)
+                self._demand.stated[pair] = stated[contender.role].bundles
             else:
-                self._demand.stated.discard(pair)
+                self._demand.stated.pop(pair, None)
             if self.state is not None:
                 self.state.enlist(contender, contender.contending or contender.watching)
 
@@ -224,7 +234,7 @@ class PlanAllocator(Engine):
             book = state.book_of(item[0])
             assert book is not None
             account = book.accounts[item[0]]
-            vacant = account.size[0] - account.used[0]
+            vacant = account.vacant[0]
             return -vacant if book.group.host_choice == "balanced" else vacant
 
         return sorted(items, key=rank)
@@ -288,10 +298,14 @@ class PlanAllocator(Engine):
             if framework_id:
                 lacking = self.revoker.lacks(framework_id, role, view)
                 return Entitlement(owned.get((role, framework_id), {}), lacking=lacking)
-            if role in state.plan.consumers:
-                return Entitlement(*state.entitlement(role))
             known = self.roster.roles.get(role)
-            return Entitlement(limit=known.policy.limit) if known is not None else Entitlement()
+            limit = known.policy.limit if known is not None else {}
+            if role not in state.plan.consumers:
+                return Entitlement(limit=limit)
+            guarantee, planned = state.entitlement(role)
+            return Entitlement(
+                guarantee, planned | {n: min(m, planned.get(n, m)) for n, m in limit.items()}
+            )
 
         return entitled
 
@@ -308,13 +322,7 @@ class PlanAllocator(Engine):
 
     def why_waiting(self, state: PlanState, book: Book, leaf: Node, now_s: float) -> str:
         """Return the first reason why a leaf does not get more, or "" if it wants no more."""
-        if book.key(leaf.index)[0] >= IDLE_OWNER:
-            wanted = (each.want[leaf.index] for each in book.targets)
-            wants_more = any(map(gt, wanted, book.held(leaf)))
-            return (wants_more and reasons.why_not_more(book, leaf)) or ""
-        lacking = reasons.units_text(state.plan, (max(0, each) for each in book.deficit(leaf)))
-        progress = self.revoker.why_not_reclaimed(state, book, leaf, now_s)
-        return f"{lacking} below its target; {progress}"
+        return waiting.why_waiting(state, book, leaf, self.revoker, now_s)
 
     def demand_of(self, state: PlanState, role: str, framework_id: str, now_s: float) -> list[str]:
         """Describe a framework's consumer in each group that has agents."""
@@ -329,6 +337,12 @@ class PlanAllocator(Engine):
                     text += "; the framework did not use its last offer, so it counts as idle"
                 found.append(text)
         return found
+
+
+def _is_below_a_slot(book: Book, scalars: Mapping[str, int]) -> bool:
+    """Return whether an offer is too small for a decline to show that there is no demand."""
+    slot = book.meter.amounts((book.scale,)) if len(book.zero) == 1 else {}
+    return any(scalars.get(name, 0) < milli for name, milli in slot.items() if name != "gpus")
 
 
 class _LeafSorter:

@@ -1,18 +1,25 @@
-"""The accounts of one resource group: capacity, holdings, targets and the order of offers."""
+"""The accounts of one resource group: capacity, holdings, targets and the order of offers.
+
+All quantities are in thousandths. With slots, a framework pays for its dominant share of an agent,
+and the agent's vacant slots are those that still fit into its free resources. Holdings of different
+shapes therefore add up to more than the agent's size, and the group's capacity grows accordingly.
+"""
 
 from __future__ import annotations
 
 import copy
 from bisect import bisect_left, insort
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from operator import add, sub
+from dataclasses import replace
+from operator import add, gt, sub
 from typing import Final, NamedTuple, TypeAlias
 
-from master.allocator.plan.groups import Meter, Vector, group_meter
+from master.allocator.plan.groups import Meter, Vector, group_meter, scale_of
 from master.allocator.plan.model import Group, Plan
 from master.allocator.plan.room import LenderSets, Room
 from master.allocator.plan.targets import Calculator, Target
-from master.allocator.plan.tree import Node, Tree
+from master.allocator.plan.tree import UNLIMITED, Column, Node, Tree
+from master.allocator.revocation.quantities import subtract
 
 # (framework ID, role). The ID is empty for a role's unused reservations.
 Pair: TypeAlias = tuple[str, str]
@@ -25,10 +32,14 @@ _NO_SCALARS: Final[Mapping[str, int]] = {}
 
 
 class Holding(NamedTuple):
-    """What a framework holds in one role on one agent, and the units charged for it."""
+    """What a framework holds in one role on one agent, and the units charged for it.
+
+    `prepaid` is the part of `scalars` that is still free and held for the framework.
+    """
 
     scalars: Mapping[str, int]
     paid: Vector
+    prepaid: Mapping[str, int] = _NO_SCALARS
 
 
 class Account(NamedTuple):
@@ -40,21 +51,43 @@ class Account(NamedTuple):
     meter: Meter
     size: Vector
     used: Vector
+    vacant: Vector
     holdings: Mapping[Pair, Holding]
 
-    def vacant(self) -> Vector:
-        """Return the units that nobody has paid for."""
-        return tuple(map(sub, map(max, self.size, self.used), self.used))
+    def free(self) -> dict[str, int]:
+        """Return the metered resources that nobody holds."""
+        found = self.meter.amounts(self.size)
+        for holding in self.holdings.values():
+            for name, milli in found.items():
+                found[name] = max(0, milli - holding.scalars.get(name, 0))
+        return found
+
+    def has_leftovers(self) -> bool:
+        """Return whether a task could start without taking any vacant unit."""
+        if not self.holdings:
+            return False
+        if any(holding.prepaid for holding in self.holdings.values()):
+            return True
+        if len(self.size) > 1:
+            return False
+        # The vacant units are rounded down.
+        free, kept = self.free(), self.meter.amounts((self.vacant[0] + 1,))
+        return all(free[name] > kept[name] for name in ("cpus", "mem") if name in free)
 
 
 class Book:
     """The accounts of one group under one interval.
 
     Attributes:
-        capacity: The sum of the agents' sizes. Units in use on inactive or overfull agents count
-            too, or they would take away free units on other agents.
+        size: The sum of the active agents' sizes.
+        capacity: The units that are in use or vacant.
+        scale: The units that make up one slot, or 1 if the plan counts resources.
+        grain: The unit that the targets are rounded to.
         meter: The meter of a typical agent.
+        holders: By leaf index, the units that each framework holds.
+        inactive: The agents without capacity on which something is still held.
         order: The keys of the leaves with frameworks, sorted.
+        turn: The number of charges so far.
         stale: Whether the targets need to be recomputed.
         changed: Whether any holding has changed. The reader resets it.
     """
@@ -62,10 +95,13 @@ class Book:
     def __init__(self, plan: Plan, group: Group, interval: str) -> None:
         self.group = group
         self.zero: Vector = (0,) * len(plan.dimensions)
-        self.capacity = self.zero
+        self.size = self.capacity = self.zero
+        self.scale = self.grain = scale_of(plan)
         self.hosts = 0
         self.meter = group_meter(plan, group)
         self.accounts: dict[str, Account] = {}
+        self.holders: dict[int, dict[Pair, Vector]] = {}
+        self.inactive: set[str] = set()
         self.tree = Tree(plan, group.name, interval)
         size = len(self.tree.nodes)
         self._build([[0] * size for _ in self.zero])
@@ -73,17 +109,22 @@ class Book:
         self.order: list[Key] = []
         self._keys: dict[int, Key] = {}
         self._turns = [0] * size
-        self._turn = 0
+        self.turn = 0
         # The sum of all holdings in the first dimension.
         self._used = 0
         self._leaves: dict[str, Node] = {}
         self._unbounded: Collection[int] = ()
+        self._first: Vector = ()
+        self._exact: list[Target] | None = None
+        self._fair: list[Target] | None = None
         self.stale = self.changed = True
 
     def copy(self) -> Book:
         """Return an independent copy, for a dry run."""
         made = copy.copy(self)
         made.accounts, made.rooms = dict(self.accounts), [each.copy() for each in self.rooms]
+        made.holders = {index: dict(each) for index, each in self.holders.items()}
+        made.inactive = set(self.inactive)
         made.order, made._keys, made._turns = list(self.order), dict(self._keys), list(self._turns)
         return made
 
@@ -96,10 +137,21 @@ class Book:
 
     def _build(self, held: Sequence[Sequence[int]]) -> None:
         tree, sets = self.tree, LenderSets(self.tree)
-        columns = tree.columns(self.capacity, self.hosts)
+        whole = tree.columns([each // self.scale for each in self.size], self.hosts)
+        columns = [_scaled(c, self.scale, n) for c, n in zip(whole, self.capacity, strict=True)]
         self._calculator = Calculator(tree, columns)
-        self._built_for = self.capacity, self.hosts
+        self._built_for = self.size, self.hosts
+        self._idle: list[Room] | None = None
         self.rooms = [Room(tree, sets, *each) for each in zip(columns, held, strict=True)]
+
+    def _rebuild(self) -> None:
+        """Follow a change of the group's size or capacity."""
+        if self._built_for != (self.size, self.hosts):
+            self._build([room.held for room in self.rooms])
+        elif self.capacity != tuple(room.column.capacity for room in self.rooms):
+            for room, capacity in zip(self.rooms, self.capacity, strict=True):
+                room.column = replace(room.column, capacity=capacity)
+            self._calculator = Calculator(self.tree, [room.column for room in self.rooms])
 
     # --- Reading ---------------------------------------------------------------------------------
 
@@ -117,6 +169,46 @@ class Book:
 
     def target(self, leaf: Node) -> Vector:
         return tuple([each.total[leaf.index] for each in self.targets])
+
+    def owned_target(self, leaf: Node) -> Vector:
+        return tuple([each.own[leaf.index] for each in self.targets])
+
+    def exact_target(self, leaf: Node) -> Vector:
+        """Return a leaf's target without rounding to whole tasks."""
+        if self._exact is None:
+            wants = [each.want for each in self.targets]
+            self._exact = self._calculator.compute(wants, 1, self._first)
+        return tuple([each.total[leaf.index] for each in self._exact])
+
+    def fair_share(self, leaf: Node) -> Vector:
+        """Return what a leaf would get if all leaves with demand wanted everything."""
+        if self._fair is None:
+            busy = list(map(any, zip(*(each.want for each in self.targets), strict=True)))
+            wants = [[capacity * each for each in busy] for capacity in self.capacity]
+            self._fair = self._calculator.compute(wants, 1, self._first)
+        return tuple([each.total[leaf.index] for each in self._fair])
+
+    def held_by(self, pair: Pair) -> Vector:
+        """Return the units that a framework holds in a role."""
+        return self.holders.get(self.leaf(pair[1]).index, {}).get(pair, self.zero)
+
+    def has_siblings(self, pair: Pair) -> bool:
+        """Return whether another framework holds units in the same leaf."""
+        holders = self.holders.get(self.leaf(pair[1]).index, ())
+        return any(each[0] not in ("", pair[0]) for each in holders)
+
+    def available_when_idle(self, leaf: Node) -> Vector:
+        """Return how much a leaf could hold under the hard rules if nobody held anything."""
+        if self._idle is None:
+            sets, nothing = LenderSets(self.tree), [0] * len(self.tree.nodes)
+            pairs = zip(self.rooms, self.size, strict=True)
+            columns = (replace(room.column, capacity=size) for room, size in pairs)
+            self._idle = [Room(self.tree, sets, column, nothing) for column in columns]
+        return tuple([room.available(leaf) for room in self._idle])
+
+    def ceiling(self, leaf: Node) -> Vector:
+        """Return how much more a leaf's limits allow, whether or not the pools have it."""
+        return tuple([room.available(leaf, UNLIMITED // 2) for room in self.rooms])
 
     def available(self, leaf: Node) -> Vector:
         """Return how much more a leaf may hold under the hard rules."""
@@ -154,7 +246,7 @@ class Book:
 
     def labels(self) -> list[Target]:
         """Split the current holdings into own, shared and borrowed units."""
-        return self._calculator.compute([room.held for room in self.rooms])
+        return self._calculator.compute([room.held for room in self.rooms], self.grain)
 
     def key(self, index: int) -> Key:
         """Compute the position of a leaf in the order of offers."""
@@ -189,7 +281,7 @@ class Book:
         self, agent_id: str, meter: Meter, size: Vector, held: Mapping[Pair, Mapping[str, int]]
     ) -> None:
         """Replace the account of an agent."""
-        old = self.accounts.get(agent_id) or Account(meter, self.zero, self.zero, {})
+        old = self.accounts.get(agent_id) or Account(meter, self.zero, self.zero, self.zero, {})
         holdings, before, used, kept = {}, old.holdings, old.used, 0
         for pair, scalars in held.items():
             known = before.get(pair)
@@ -201,12 +293,16 @@ class Book:
                     continue
                 paid = tuple(map(sub, paid, known.paid))
             used = tuple(map(add, used, paid))
-            self._change(self.leaf(pair[1]), paid)
+            self._change(self.leaf(pair[1]), pair, paid)
         if kept < len(before):
             for pair in before.keys() - holdings.keys():
                 used = tuple(map(sub, used, before[pair].paid))
-                self._change(self.leaf(pair[1]), [-units for units in before[pair].paid])
-        self._store(agent_id, old, Account(meter, size, used, holdings))
+                self._change(self.leaf(pair[1]), pair, [-units for units in before[pair].paid])
+        if holdings and size == self.zero:
+            self.inactive.add(agent_id)
+        elif self.inactive:
+            self.inactive.discard(agent_id)
+        self._store(agent_id, old, _account(meter, size, used, holdings))
 
     def remove(self, agent_id: str) -> None:
         """Close the account of an agent."""
@@ -219,53 +315,101 @@ class Book:
         known = account.holdings.get(pair)
         if known is None:
             return account.meter.cost(scalars)
-        paid = account.meter.cost(_combined(known.scalars, scalars, 1))
-        return tuple([max(0, each) for each in map(sub, paid, known.paid)])
+        return tuple(map(sub, _with_more(account.meter, known, scalars).paid, known.paid))
+
+    def has_room(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> bool:
+        """Return whether resources fit into the part of an agent that the plan counts."""
+        account = self.accounts[agent_id]
+        known = account.holdings.get(pair)
+        prepaid = known.prepaid if known is not None else _NO_SCALARS
+        return all(scalars.get(n, 0) <= m + prepaid.get(n, 0) for n, m in account.free().items())
+
+    def admits(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> bool:
+        """Return whether the hard rules allow a framework to take resources that fit an agent."""
+        old, leaf = self.accounts[agent_id], self.leaf(pair[1])
+        known = old.holdings.get(pair) or Holding(_NO_SCALARS, self.zero)
+        new = _with_holding(old, pair, _with_more(old.meter, known, scalars))
+        price, taken = map(sub, new.used, old.used), map(sub, old.vacant, new.vacant)
+        return all(
+            units <= room.available(leaf, max(0, units - less))
+            for room, units, less in zip(self.rooms, price, taken, strict=True)
+        )
+
+    def offerable(self, agent_id: str, pair: Pair, units: Vector, most: Vector) -> dict[str, int]:
+        """Return the most of each metered resource that a framework can take on an agent.
+
+        It may use up `units` of the vacant units, and be charged at most `most`.
+        """
+        account = self.accounts[agent_id]
+        meter, known = account.meter, account.holdings.get(pair)
+        if not account.holdings:
+            return meter.amounts(tuple(map(min, units, most)))
+        known = known or Holding(_NO_SCALARS, self.zero)
+        kept = meter.amounts(tuple(map(sub, account.vacant, units)))
+        paid = meter.amounts(tuple(map(add, known.paid, most)))
+        return {
+            name: max(0, min(milli - kept[name], paid[name] - known.scalars.get(name, 0)))
+            + known.prepaid.get(name, 0)
+            for name, milli in account.free().items()
+        }
 
     def charge(self, agent_id: str, pair: Pair, scalars: Mapping[str, int], sign: int = 1) -> None:
         """Add resources to a holding, or subtract them if `sign` is -1, until the next `put`."""
         account = self.accounts[agent_id]
         known = account.holdings.get(pair)
-        if known is not None or sign < 0:
-            scalars = _combined(known.scalars if known else _NO_SCALARS, scalars, sign)
-        paid = account.meter.cost(scalars)
         if known is not None and sign > 0:
-            paid = tuple(map(max, paid, known.paid))
-        self._replace(agent_id, pair, Holding(scalars, paid))
+            holding = _with_more(account.meter, known, scalars)
+        else:
+            if sign < 0:
+                scalars = _combined(known.scalars if known else _NO_SCALARS, scalars, sign)
+            holding = Holding(scalars, account.meter.cost(scalars))
+        self._replace(agent_id, pair, holding)
 
     def prepay(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> None:
         """Charge for resources that a framework takes later, as far as the hard rules allow."""
-        account = self.accounts[agent_id]
+        account, leaf = self.accounts[agent_id], self.leaf(pair[1])
+        units = tuple(map(min, self.available(leaf), account.vacant))
+        most = self.offerable(agent_id, pair, units, self.ceiling(leaf))
+        prepaid = {name: min(milli, most.get(name, milli)) for name, milli in scalars.items()}
         known = account.holdings.get(pair) or Holding(_NO_SCALARS, self.zero)
-        price, available = self.price(agent_id, pair, scalars), self.available(self.leaf(pair[1]))
-        units = map(min, price, available, account.vacant())
-        self._replace(agent_id, pair, Holding(known.scalars, tuple(map(add, known.paid, units))))
+        holding = _with_more(account.meter, known, prepaid)
+        self._replace(agent_id, pair, holding._replace(prepaid=prepaid))
+
+    def refund(self, agent_id: str, pair: Pair) -> None:
+        """Undo `prepay` for what a framework has not taken."""
+        known = self.accounts[agent_id].holdings.get(pair)
+        if known is not None and known.prepaid:
+            self.charge(agent_id, pair, known.prepaid, -1)
 
     def _replace(self, agent_id: str, pair: Pair, holding: Holding) -> None:
         old, leaf = self.accounts[agent_id], self.leaf(pair[1])
-        known = old.holdings.get(pair)
-        delta = holding.paid if known is None else tuple(map(sub, holding.paid, known.paid))
-        self._turns[leaf.index] = self._turn = self._turn + 1
-        self._change(leaf, delta)
-        used = tuple(map(add, old.used, delta))
-        new = Account(old.meter, old.size, used, {**old.holdings, pair: holding})
+        new = _with_holding(old, pair, holding)
+        self._turns[leaf.index] = self.turn = self.turn + 1
+        self._change(leaf, pair, tuple(map(sub, new.used, old.used)))
         self._store(agent_id, old, new)
 
     def _store(self, agent_id: str, old: Account, new: Account) -> None:
         self.accounts[agent_id] = new
-        if old.size is new.size and len(new.size) == 1 and old.used <= old.size >= new.used:
+        if old.size is not new.size:
+            self.hosts += any(new.size) - any(old.size)
+            self.size = tuple(map(add, self.size, map(sub, new.size, old.size)))
+            self.stale = self.changed = True
+            if any(new.size) and self.group.slots is not None:
+                self.meter = new.meter
+        elif len(new.size) == 1 and old.used[0] + old.vacant[0] == new.used[0] + new.vacant[0]:
             return
-        delta = tuple(map(sub, map(max, new.size, new.used), map(max, old.size, old.used)))
-        self.hosts += any(new.size) - any(old.size)
+        delta = tuple(map(sub, map(add, new.used, new.vacant), map(add, old.used, old.vacant)))
         if any(delta):
             self.capacity = tuple(map(add, self.capacity, delta))
             for room, units in zip(self.rooms, delta, strict=True):
                 room.resize(units)
             self.stale = self.changed = True
-            if any(new.size):
-                self.meter = new.meter
 
-    def _change(self, leaf: Node, delta: Sequence[int]) -> None:
+    def _change(self, leaf: Node, pair: Pair, delta: Sequence[int]) -> None:
+        holders = self.holders.setdefault(leaf.index, {})
+        held = holders[pair] = tuple(map(add, holders.get(pair, self.zero), delta))
+        if held == self.zero:
+            del holders[pair]
         index = leaf.index
         for room, units in zip(self.rooms, delta):  # noqa: B905 (hot path)
             room.change(leaf, units)
@@ -280,29 +424,49 @@ class Book:
 
     # --- Targets ---------------------------------------------------------------------------------
 
-    def retarget(self, extra: Mapping[int, Vector], unbounded: Mapping[int, Vector]) -> None:
+    def everything(self, shape: Vector) -> Vector:
+        """Return more than the group has, in the proportions of a task's shape."""
+        times = 1 + max((c // s for c, s in zip(self.capacity, shape, strict=True) if s), default=0)
+        return tuple([times * each for each in shape])
+
+    def divide_part(self, capacity: Vector, wants: Mapping[int, Vector]) -> dict[int, Vector]:
+        """Divide a part of the group among leaves, as if nobody else owned or wanted anything."""
+        self._rebuild()
+        table, columns = self._table(wants, [[0] * len(self.tree.nodes) for _ in self.zero]), []
+        for room, units, want in zip(self.rooms, capacity, table, strict=True):
+            owned = [
+                each and min(each, sum(want[node.index : node.end]))
+                for node, each in zip(self.tree.nodes, room.column.owned, strict=True)
+            ]
+            columns.append(replace(room.column, capacity=units, owned=owned))
+        found = Calculator(self.tree, columns).compute(table, 1, self._first)
+        return {index: tuple([each.total[index] for each in found]) for index in wants}
+
+    def set_task_sizes(self, grain: int, first: Vector) -> None:
+        """Set the unit of rounding, and the size of one task of the unplanned roles."""
+        self.grain, self._first = grain, first
+
+    def retarget(self, wants: Mapping[int, Vector], unbounded: Collection[int]) -> None:
         """Recompute the targets.
 
-        A leaf wants what it holds plus its entry in `extra`. The leaves in `unbounded` want as much
-        as there is, in the proportions of their entry.
+        A leaf that is not in `wants` wants what it holds. The wants of the leaves in `unbounded` do
+        not depend on their holdings.
         """
-        if self._built_for != (self.capacity, self.hosts):
-            self._build([room.held for room in self.rooms])
-        wants = [list(room.held) for room in self.rooms]
-        for index, units in extra.items():
-            for want, amount in zip(wants, units, strict=True):
-                want[index] += amount
-        for index, shape in unbounded.items():
-            times = 1 + max(
-                (c // s for c, s in zip(self.capacity, shape, strict=True) if s), default=0
-            )
-            for want, amount in zip(wants, shape, strict=True):
-                want[index] = max(want[index], times * amount)
-        self.targets = self._calculator.compute(wants)
-        self._unbounded = unbounded.keys()
+        self._rebuild()
+        table = self._table(wants, [list(room.held) for room in self.rooms])
+        self.targets = self._calculator.compute(table, self.grain, self._first)
+        self._exact = self.targets if self.grain == 1 else None
+        self._fair, self._unbounded = None, unbounded
         self.stale, self.changed = False, True
         self._keys = {index: self.key(index) for index in self._keys}
         self.order = sorted(self._keys.values())
+
+    @staticmethod
+    def _table(wants: Mapping[int, Vector], table: list[list[int]]) -> list[list[int]]:
+        for index, units in wants.items():
+            for row, amount in zip(table, units, strict=True):
+                row[index] = amount
+        return table
 
     def is_unbounded(self, leaf: Node) -> bool:
         """Return whether a leaf wanted everything when the targets were computed."""
@@ -315,6 +479,55 @@ class Book:
             insort(self.order, key)
         elif not listed and index in self._keys:
             del self.order[bisect_left(self.order, self._keys.pop(index))]
+
+
+def fitting(units: Vector, price: Vector, most: int) -> int:
+    """Return how often a price fits into some units, up to `most` times."""
+    return max(0, min([most, *(each // p for each, p in zip(units, price, strict=True) if p)]))
+
+
+def exceeds(units: Vector, limit: Vector) -> bool:
+    """Return whether any dimension is above its limit, where a negative limit counts as 0."""
+    return any(map(gt, units, (max(each, 0) for each in limit)))
+
+
+def _account(meter: Meter, size: Vector, used: Vector, holdings: Mapping[Pair, Holding]) -> Account:
+    if len(size) > 1:
+        return Account(meter, size, used, tuple(map(sub, map(max, size, used), used)), holdings)
+    taken = used[0]
+    if len(holdings) > 1:
+        total: dict[str, int] = {}
+        for holding in holdings.values():
+            for name, milli in holding.scalars.items():
+                total[name] = total.get(name, 0) + milli
+        (taken,) = meter.cost(total)
+    return Account(meter, size, used, (size[0] - taken if size[0] > taken else 0,), holdings)
+
+
+def _with_holding(account: Account, pair: Pair, holding: Holding) -> Account:
+    known = account.holdings.get(pair)
+    delta = holding.paid if known is None else map(sub, holding.paid, known.paid)
+    used = tuple(map(add, account.used, delta))
+    return _account(account.meter, account.size, used, {**account.holdings, pair: holding})
+
+
+def _with_more(meter: Meter, holding: Holding, scalars: Mapping[str, int]) -> Holding:
+    """Add resources to a holding, using up what is prepaid first."""
+    prepaid = holding.prepaid
+    if prepaid:
+        scalars, prepaid = subtract(scalars, prepaid), subtract(prepaid, scalars)
+    total = _combined(holding.scalars, scalars, 1)
+    return Holding(total, meter.cost(total), prepaid)
+
+
+def _scaled(column: Column, scale: int, capacity: int) -> Column:
+    """Convert a column from the plan's units to accounting units."""
+
+    def scaled(amounts: Sequence[int]) -> list[int]:
+        return [min(each * scale, UNLIMITED) for each in amounts]
+
+    rows = column.owned, column.lend, column.borrow, column.share_limit, column.limit
+    return Column(column.name, capacity, *map(scaled, rows))
 
 
 def _combined(held: Mapping[str, int], scalars: Mapping[str, int], sign: int) -> dict[str, int]:

@@ -13,6 +13,7 @@ from typing import Final
 from master.allocator.plan.book import Pair
 from master.allocator.revocation.needs import Bundle
 from master.allocator.roles import Contender
+from mesos_py.allocation import AgentRow
 from mesos_py.resources import Resources
 
 # A framework that uses this part of an offer probably wants more.
@@ -54,14 +55,16 @@ class Demand:
     """The demand of all frameworks. It does not depend on the plan, and survives plan changes.
 
     Attributes:
-        stated: The frameworks and roles with declared needs.
+        stated: The declared needs, met or not, by framework and role.
         lacking: The unmet bundles of the frameworks that can receive resources.
+        waiting: The same without counting their offers, which may be of no use to them.
     """
 
     def __init__(self) -> None:
         self._evidence: dict[Pair, Evidence] = {}
-        self.stated: set[Pair] = set()
+        self.stated: dict[Pair, Mapping[Bundle, int]] = {}
         self.lacking: Mapping[Contender, Mapping[Bundle, int]] = {}
+        self.waiting: Mapping[Contender, Mapping[Bundle, int]] = {}
         self._polls: list[tuple[float, Pair, str]] = []
 
     def with_lacking(self, lacking: Mapping[Contender, Mapping[Bundle, int]]) -> Demand:
@@ -96,11 +99,11 @@ class Demand:
         """Return when the framework's last commit stops counting as demand."""
         return self._evidence[contender.framework_id, contender.role].committing_until_s
 
-    def can_use(self, contender: Contender, resources: Resources) -> bool:
+    def can_use(self, contender: Contender, agent: AgentRow, resources: Resources) -> bool:
         """Return whether the resources fit an unmet need or, without needs, a recent task."""
         plain = resources.plain
         if lacking := self.lacking.get(contender):
-            return any(plain.contains(bundle.resources) for bundle in lacking)
+            return any(plain.contains(one.resources) and one.allows(agent) for one in lacking)
         for name, milli in self.task_size(contender).items():
             if plain.scalars.get(name, 0) < milli:
                 return False
@@ -152,7 +155,7 @@ class Demand:
 
     def forget(self, pair: Pair) -> None:
         self._evidence.pop(pair, None)
-        self.stated.discard(pair)
+        self.stated.pop(pair, None)
 
     def due_polls(self, now_s: float) -> Iterator[tuple[Pair, str]]:
         """Yield each idle framework and group once, when its last decline has become too old.

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final, TypeAlias
 
@@ -16,10 +17,28 @@ _WHOLE: Final = 10**15
 _MAX_SEARCH_STEPS: Final = 24
 
 
-def divide(amount: int, needs: Mapping[int, int], weights: Sequence[int]) -> dict[int, int]:
+@dataclass(slots=True)
+class Rounding:
+    """How to round a series of divisions, so that their errors do not add up.
+
+    Attributes:
+        grain: Parts are multiples of this, unless they satisfy a need or use up the amount.
+        has_some: Whether an index has got anything in earlier divisions.
+        owed: By index, the exact parts so far minus the rounded ones.
+    """
+
+    grain: int = 1
+    has_some: Callable[[int], bool] = lambda _: True
+    owed: dict[int, float] = field(default_factory=dict)
+
+
+def divide(
+    amount: int, needs: Mapping[int, int], weights: Sequence[int], rounding: Rounding | None = None
+) -> dict[int, int]:
     """Divide an amount in proportion to positive weights, giving nobody more than it needs.
 
-    Leftover units go to the largest remainders, and on ties to the lowest index.
+    Leftover units go to those who would have nothing, then to the largest remainders including
+    those of earlier divisions, and on ties to the lowest index.
     """
     if sum(needs.values()) <= amount:
         return dict(needs)
@@ -30,18 +49,31 @@ def divide(amount: int, needs: Mapping[int, int], weights: Sequence[int]) -> dic
         found[index] = needs[order.pop()]
         amount -= needs[index]
         total -= weights[index]
-    left, remainders = amount, []
+    rounding = rounding or Rounding()
+    left, grain, owed, remainders = amount, rounding.grain, rounding.owed, []
     for index in order:
-        found[index], remainder = divmod(amount * weights[index], total)
+        grains, remainder = divmod(amount * weights[index], total * grain)
+        found[index] = grains * grain
         left -= found[index]
-        remainders.append((-remainder, index))
-    for _, index in sorted(remainders)[:left]:
-        found[index] += 1
+        if remainder:
+            owed[index] = owed.get(index, 0.0) + remainder / total
+            remainders.append((bool(grains) or rounding.has_some(index), -owed[index], index))
+    for _, _, index in sorted(remainders):
+        if not left:
+            break
+        more = min(grain, left, needs[index] - found[index])
+        found[index] += more
+        owed[index] -= more
+        left -= more
     return found
 
 
 def divide_by_tier(
-    amount: int, needs: Mapping[int, int], weights: Sequence[int], tiers: Sequence[int]
+    amount: int,
+    needs: Mapping[int, int],
+    weights: Sequence[int],
+    tiers: Sequence[int],
+    rounding: Rounding | None = None,
 ) -> dict[int, int]:
     """Divide like `divide`, but satisfy lower tiers first."""
     by_tier: dict[int, dict[int, int]] = {}
@@ -49,7 +81,7 @@ def divide_by_tier(
         by_tier.setdefault(tiers[index], {})[index] = need
     found: dict[int, int] = {}
     for _, members in sorted(by_tier.items(), key=itemgetter(0)):
-        part = divide(amount, members, weights)
+        part = divide(amount, members, weights, rounding)
         amount -= sum(part.values())
         found.update(part)
     return found
@@ -77,14 +109,14 @@ class Divider:
             self._weights.append(weight or 1)
             self._tiers.append(tier)
 
-    def fill(self, node: Node, supply: Sequence[int], needs: Table) -> Table:
+    def fill(self, node: Node, supply: Sequence[int], needs: Table, rounding: Rounding) -> Table:
         """Divide a supply among the leaves below `node` that are in `needs`.
 
         With several dimensions, each leaf gets a fraction of its need, and the weights apply to
         dominant shares. A leaf stops growing when a resource that it needs runs out.
         """
         if len(needs) == 1:
-            return [self._spread(node, supply[0], needs[0])]
+            return [self._spread(node, supply[0], needs[0], rounding)]
         leaves = set().union(*needs)
         sizes = {leaf: self._size([each.get(leaf, 0) for each in needs]) for leaf in sorted(leaves)}
         caps = dict(sizes)
@@ -143,11 +175,13 @@ class Divider:
                 high, high_usage = middle, used
         return best, [tightest]
 
-    def _spread(self, node: Node, amount: int, needs: dict[int, int]) -> dict[int, int]:
+    def _spread(
+        self, node: Node, amount: int, needs: dict[int, int], rounding: Rounding | None = None
+    ) -> dict[int, int]:
         if sum(needs.values()) <= amount:
             return dict(needs)
         if self._flat:
-            return divide_by_tier(amount, needs, self._weights, self._tiers)
+            return divide_by_tier(amount, needs, self._weights, self._tiers, rounding)
         # The needs of the children of each branch, summed from the leaves up.
         below: dict[int, dict[int, int]] = {}
         parents = self._parents
@@ -159,7 +193,7 @@ class Divider:
         found, waiting = {}, [(node.index, amount)]
         while waiting:
             branch, amount = waiting.pop()
-            parts = divide_by_tier(amount, below[branch], self._weights, self._tiers)
+            parts = divide_by_tier(amount, below[branch], self._weights, self._tiers, rounding)
             for index, part in parts.items():
                 if index not in below:
                     found[index] = part

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from operator import gt, lt
+from operator import lt
 
 from master.allocator.filters import blocked_until
+from master.allocator.placement import usable_by
 from master.allocator.plan import reasons
-from master.allocator.plan.book import Book
+from master.allocator.plan.book import Book, exceeds
 from master.allocator.plan.demand import State
 from master.allocator.plan.headroom import PlanHeadroom, has_other_consumer, usable
 from master.allocator.plan.state import PlanState
@@ -41,31 +42,40 @@ class PlanGate:
     def check(self, agent_id: str, resources: Resources, available: Resources) -> Skip | None:
         if (skip := self._inner.check(agent_id, resources, available)) is not None:
             return skip
-        book = self._book(agent_id)
+        book = self._headroom.book_for(self._contender, agent_id)
         leaf, account = book.leaf(self._contender.role), book.accounts[agent_id]
-        price = book.price(agent_id, self._pair, resources.unreserved.scalars)
+        scalars = resources.unreserved.scalars
+        price = book.price(agent_id, self._pair, scalars)
+        if not book.has_room(agent_id, self._pair, scalars):
+            wanted, vacant = (
+                reasons.units_text(self._state.plan, v) for v in (price, account.vacant)
+            )
+            return Skip("plan", f"{wanted} slots wanted, {vacant} free on the agent", agent_id)
         if not any(price):
             return None
-        if any(map(gt, price, vacant := account.vacant())):
-            return Skip("plan", f"{price[0]} slots wanted, {vacant[0]} free on the agent", agent_id)
         if book.group.host_choice == "exclusive" and has_other_consumer(book, account, leaf):
             return Skip(
                 "plan",
                 f"another consumer uses this agent of exclusive group {book.group.name!r}",
                 agent_id,
             )
-        if any(map(gt, price, book.available(leaf))):
+        if not book.admits(agent_id, self._pair, scalars):
             return Skip(
                 "plan", f"consumer {leaf.path}: {reasons.why_no_room(book, leaf, price)}", agent_id
             )
-        deficit = (max(each, 0) for each in book.deficit(leaf))
-        if any(map(gt, price, deficit)) and (rival := self._rival(book, leaf, agent_id, available)):
+        if self._headroom.is_held_for(self._contender, agent_id):
+            return None
+        if exceeds(price, book.deficit(leaf)) and (
+            rival := self._rival(book, leaf, agent_id, available)
+        ):
             text = f"consumer {leaf.path} has reached its target, and {rival.path} has not"
             return Skip("plan", text, agent_id)
         return None
 
     def charge(self, agent_id: str, resources: Resources) -> None:
         self._inner.charge(agent_id, resources)
+        if owner := self._headroom.passed_hold(self._contender, agent_id):
+            self._book(agent_id).refund(agent_id, owner)
         self._book(agent_id).charge(agent_id, self._pair, resources.unreserved.scalars)
 
     def release(self, agent_id: str, tenant: Tenant, sign: int = 1) -> None:
@@ -110,12 +120,24 @@ class PlanGate:
 
     def _wants(self, book: Book, contender: Contender, agent: AgentRow, free: Resources) -> bool:
         demand, now_s = self._state.demand, self._headroom.now_s
-        kind = demand.state(contender, book.group.name, now_s)
-        if kind is not State.HUNGRY and contender not in demand.lacking:
+        survey = self._state.surveys.get(book.group.name)
+        if survey is None:
             return False
+        if demand.state(contender, book.group.name, now_s) is State.HUNGRY:
+            site = survey.guessed_site(contender)
+            sites = [site] if site is not None and demand.can_use(contender, agent, free) else []
+        else:
+            mine = usable_by(contender, free)
+            sites = [
+                site
+                for bundle, count, site in survey.runnable(contender)
+                if mine.contains(bundle.resources)
+                and (not bundle.gang or self._state.covers(contender, bundle, count))
+            ]
+        index = self._state.sources.site_index
         refusals = contender.refusals.get(agent.agent_id, ())
         return (
-            usable(self._headroom, contender, agent)
-            and demand.can_use(contender, free)
+            any(index.contains(site.agents, agent.agent_id) for site in sites)
+            and usable(self._headroom, contender, agent)
             and blocked_until(refusals, free, now_s) is None
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 from typing import Final, Protocol, TypeAlias
 
 from master.allocator.plan.model import Group, Plan
@@ -10,11 +11,13 @@ from mesos_py.allocation import AgentRow
 from mesos_py.base.local_hosts import agent_names
 from mesos_py.resources.vector import MILLI
 
-# One integer per dimension of the plan: slots, or thousandths of a resource.
+# One integer per dimension of the plan. Accounts count thousandths of a slot or resource.
 Vector: TypeAlias = tuple[int, ...]
 
 DEFAULT_SLOT: Final = {"cpus": MILLI}
 MAX_SLOTS_PER_AGENT: Final = 1_000_000
+# An agent's slots divide these evenly, unless the slot's size names them.
+_ALWAYS_METERED: Final = ("cpus", "mem", "gpus")
 
 
 class Meter(Protocol):
@@ -30,7 +33,7 @@ class Meter(Protocol):
 
 
 class SlotMeter:
-    """A meter for which `count` slots consist of `size`."""
+    """A meter that charges the dominant share, where `count` units consist of `size`."""
 
     __slots__ = ("_count", "_size")
 
@@ -76,28 +79,45 @@ def matching_groups(plan: Plan, agent: AgentRow) -> Iterator[Group]:
             yield group
 
 
+def scale_of(plan: Plan) -> int:
+    """Return how many accounting units make up one unit of a plan's amounts."""
+    return MILLI if plan.rules.units == "slots" else 1
+
+
 def group_meter(plan: Plan, group: Group) -> Meter:
-    """Return the meter of a group whose slot size does not depend on the agent."""
+    """Return the meter of the resources that a group's definition names."""
     if plan.rules.units == "resources":
-        return ResourceMeter(plan.dimensions)
-    return SlotMeter(group.slot or DEFAULT_SLOT)
+        return _resource_meter(plan.dimensions)
+    return SlotMeter(group.slot or DEFAULT_SLOT, MILLI)
 
 
 def measure(plan: Plan, group: Group, agent: AgentRow) -> tuple[Meter, Vector]:
-    """Return an agent's meter and its capacity in plan units."""
+    """Return an agent's meter and its capacity in accounting units."""
     total = agent.total.plain.scalars
-    meter = group_meter(plan, group)
     if plan.rules.units == "resources":
+        meter = group_meter(plan, group)
         return meter, meter.cost(total)
+    size: dict[str, int] = {name: total[name] for name in _ALWAYS_METERED if name in total}
     if group.slots is None:
         slot = group.slot or DEFAULT_SLOT
-        return meter, (min(total.get(name, 0) // milli for name, milli in slot.items()),)
-    value = group.slots.evaluate(_properties(agent))
-    size = {name: milli for name, milli in total.items() if name in ("cpus", "mem")}
-    if not size or not isinstance(value, (int, float)) or not value >= 1:
-        return meter, (0,)
-    count = int(min(value, MAX_SLOTS_PER_AGENT, *size.values()))
-    return SlotMeter(size, count), (count,)
+        count = min(total.get(name, 0) // milli for name, milli in slot.items())
+        size.update((name, count * milli) for name, milli in slot.items())
+    else:
+        value = group.slots.evaluate(_properties(agent))
+        is_valid = size and isinstance(value, (int, float)) and value >= 1
+        count = int(min(float(value), MAX_SLOTS_PER_AGENT, *size.values())) if is_valid else 0
+    if not count:
+        return group_meter(plan, group), (0,)
+    return _slot_meter(tuple(size.items()), count * MILLI), (count * MILLI,)
+
+
+# Equal agents share a meter, so that meters can be compared by identity.
+@lru_cache(maxsize=4096)
+def _slot_meter(size: tuple[tuple[str, int], ...], count: int) -> Meter:
+    return SlotMeter(dict(size), count)
+
+
+_resource_meter: Final = lru_cache(maxsize=16)(ResourceMeter)
 
 
 def _properties(agent: AgentRow) -> dict[str, str | float]:

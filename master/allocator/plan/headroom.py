@@ -5,7 +5,6 @@ Each agent goes through these stages:
 - "poll": an idle framework that has had no offer for a while gets one.
 - "target": leaves below their target get the difference, owners first.
 - "long": the rest goes to anyone whom the hard rules allow.
-- "rest": frameworks get what they have already paid for, such as the rest of a slot.
 """
 
 from __future__ import annotations
@@ -13,18 +12,32 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from operator import add, gt, lt
+from itertools import islice
+from operator import gt, lt
 from typing import Final
 
 from master.allocator.admission import Admission
 from master.allocator.headroom import ESSENTIAL, Headroom, Part, Stage, cap_scalars
+from master.allocator.placement import exclusion
 from master.allocator.plan import reasons
-from master.allocator.plan.book import IDLE_OWNER, OWN, SATISFIED, SHARE, Account, Book, Key
+from master.allocator.plan.book import (
+    IDLE_OWNER,
+    OWN,
+    SATISFIED,
+    SHARE,
+    Account,
+    Book,
+    Key,
+    Pair,
+    exceeds,
+)
 from master.allocator.plan.demand import EVIDENCE_S, State
 from master.allocator.plan.groups import Vector
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
 from master.allocator.revocation.holds import Holds
+from master.allocator.revocation.needs import Bundle
+from master.allocator.revocation.quantities import add, subtract
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import Sorter
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
@@ -32,7 +45,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
 _BLOCKED: Final = Part(EMPTY, "plan")
-_PLAN_STAGES: Final = ("poll", "target", "rest")
+_PLAN_STAGES: Final = ("poll", "target")
 
 
 class PlanHeadroom(Headroom):
@@ -52,20 +65,24 @@ class PlanHeadroom(Headroom):
     ) -> None:
         super().__init__(options, roster, agents, admission, holds)
         self.state: PlanState | None = None
-        self.now_s = -math.inf
         self.polled: dict[str, dict[Contender, None]] = {}
         # By group: the allowance at which the plan last withheld free units from a framework.
         self._blocked: dict[str, dict[Contender, Vector]] = {}
+        # By group: the room under its limits at which they last withheld leftovers.
+        self._limited: dict[str, dict[Contender, Vector]] = {}
         # The groups in which frameworks were skipped because the pools were exhausted.
         self._drained: set[str] = set()
-        # An agent with room for a framework in a group, or "". Valid for one cycle.
-        self._vacancies: dict[tuple[Contender, str], str] = {}
+        # Agents with room for a framework in a group. Valid for one cycle.
+        self._vacancies: dict[tuple[Contender, str], list[str]] = {}
+        # The last result of `book_for`, with its agent and the turn of the real book.
+        self._passed: tuple[str, int, Book] | None = None
 
     def set_state(self, state: PlanState) -> None:
         """Enforce another plan."""
         self.state = state
         self.polled = {name: {} for name in state.books}
         self._blocked = {name: {} for name in state.books}
+        self._limited = {name: {} for name in state.books}
         self._drained = set()
 
     def dry_run_copy(self, view: ClusterView) -> Headroom:
@@ -76,6 +93,7 @@ class PlanHeadroom(Headroom):
         )
         state = self.state.copy()
         state.sync(view)
+        state.invalidate()
         state.retarget(self.now_s, force=True)
         made.set_state(state)
         made.now_s = self.now_s
@@ -85,15 +103,58 @@ class PlanHeadroom(Headroom):
     def begin(self, view: ClusterView, changed: Iterable[str]) -> None:
         super().begin(view, changed)
         self._vacancies.clear()
-        if self.state is None or not self._holds:
+        self._passed = None
+        if self.state is None or not (self._holds or self._holds.waiting):
             return
-        # Charge reclaimed resources to their claimant, or others would take its room elsewhere.
-        for hold in self._holds:
-            if (book := self.state.book_of(hold.agent_id)) is not None:
-                free = view.free(hold.agent_id).scalars
+        # Charge held resources to their claimant, or others would take its room elsewhere.
+        for agent_id in dict.fromkeys(hold.agent_id for hold in self._holds.all()):
+            if (book := self.state.book_of(agent_id)) is None:
+                continue
+            free, held = view.free(agent_id).scalars, dict[Pair, dict[str, int]]()
+            for hold in self._holds.all_on(agent_id):
                 amounts = {name: min(m, free.get(name, 0)) for name, m in hold.left().items()}
-                book.prepay(hold.agent_id, (hold.framework_id, hold.role), amounts)
-                self.state.touched[hold.agent_id] = None
+                add(held.setdefault((hold.framework_id, hold.role), {}), amounts)
+                free = subtract(free, amounts)
+            for pair, amounts in held.items():
+                book.prepay(agent_id, pair, amounts)
+            self.state.touched[agent_id] = None
+
+    def credit_gang_holds(self, contender: Contender) -> None:
+        super().credit_gang_holds(contender)
+        if self.state is None:
+            return
+        for hold in self._holds.all():
+            book = self.state.book_of(hold.agent_id)
+            if book is not None and hold.unit is not None and hold.is_for(contender):
+                book.refund(hold.agent_id, (hold.framework_id, hold.role))
+
+    def is_held_for(self, contender: Contender, agent_id: str) -> bool:
+        """Return whether a framework has a hold on an agent."""
+        return any(hold.is_for(contender) for hold in self._holds.all_on(agent_id))
+
+    def passed_hold(
+        self, contender: Contender, agent_id: str, backfill: bool = False
+    ) -> Pair | None:
+        """Return the owner of an agent's hold for large work, if a framework may take from it."""
+        hold = self._holds.waiting.get(agent_id)
+        if hold is None or hold.unit is None or hold.is_for(contender):
+            return None
+        may_pass = backfill or self.held.may_pass(contender, hold.unit)
+        return (hold.framework_id, hold.role) if may_pass else None
+
+    def book_for(self, contender: Contender, agent_id: str, backfill: bool = False) -> Book:
+        """Return an agent's book, or a copy without the charge for a hold that may be passed."""
+        assert self.state is not None
+        book = self.state.book_of(agent_id)
+        assert book is not None
+        if not self._holds.waiting or not (
+            owner := self.passed_hold(contender, agent_id, backfill)
+        ):
+            return book
+        if self._passed is None or self._passed[:2] != (agent_id, book.turn):
+            self._passed = agent_id, book.turn, book.copy()
+            self._passed[2].refund(agent_id, owner)
+        return self._passed[2]
 
     # --- Order -----------------------------------------------------------------------------------
 
@@ -105,9 +166,7 @@ class PlanHeadroom(Headroom):
         if self.state is None or not enough:
             return stages
         first: tuple[Stage, ...] = ("poll", "target") if any(self.polled.values()) else ("target",)
-        return (
-            ("owed", *first, *stages[1:], "rest") if "owed" in stages else (*first, *stages, "rest")
-        )
+        return ("owed", *first, *stages[1:]) if "owed" in stages else (*first, *stages)
 
     def order(
         self,
@@ -118,25 +177,23 @@ class PlanHeadroom(Headroom):
         contenders: Collection[Contender] | None,
     ) -> Iterable[Contender]:
         state = self.state
-        if state is None:
+        if state is None or stage == "backfill":
             return super().order(sorter, stage, agent, free, contenders)
         book = state.book_of(agent.agent_id)
         assert book is not None
         account = book.accounts[agent.agent_id]
-        if stage == "rest":
-            found = (self._roster.contender(*pair) for pair in account.holdings)
-            return [one for one in found if one is not None and one.contending]
-        full = len(account.size) == 1 and account.used >= account.size
-        if full and not free.has_reserved:
+        # Reservations and leftovers do not come from the pools.
+        is_exempt = free.has_reserved or len(book.zero) > 1 or account.has_leftovers()
+        if not (is_exempt or account.vacant[0]):
             return ()
         if stage == "poll":
             return list(self.polled[book.group.name])
-        return self._walk(book, self._keys(book, stage, free), sorter, contenders)
+        return self._walk(book, self._keys(book, stage, is_exempt), sorter, contenders)
 
-    def _keys(self, book: Book, stage: Stage, free: Resources) -> Iterator[Key]:
+    def _keys(self, book: Book, stage: Stage, is_exempt: bool) -> Iterator[Key]:
         """Yield the keys of the leaves that may be able to take something in a stage."""
         order = book.order
-        if len(book.rooms) > 1 or free.has_reserved or max(book.rooms[0].slack) > 0:
+        if is_exempt or max(book.rooms[0].slack) > 0:
             for key in order:
                 if stage == "target" and key[0] >= IDLE_OWNER:
                     return
@@ -184,17 +241,17 @@ class PlanHeadroom(Headroom):
         state = self.state
         if state is None or stage == "claim" or not part.resources:
             return part
-        book = state.book_of(agent.agent_id)
-        assert book is not None
+        book = self.book_for(contender, agent.agent_id, stage == "backfill")
         offered = part.resources
         shared = offered.unreserved if offered.has_reserved else offered
-        cut = self._cut(book, contender, agent.agent_id, shared, stage, bool(taken))
+        cut = self._cut(book, contender, agent.agent_id, shared, stage)
         if cut is not shared:
             offered = cut if shared is offered else cut + (offered - shared)
             if not (cut if stage in _PLAN_STAGES else offered):
                 return _BLOCKED
-            part = Part(offered, "plan", part.max_task_s, taken + offered if taken else offered)
-        if stage == "target" and not state.demand.can_use(contender, part.whole):
+            whole = taken + offered if taken and not part.backfill else offered
+            part = Part(offered, "plan", part.max_task_s, whole, part.backfill)
+        if stage == "target" and not state.demand.can_use(contender, agent, part.whole):
             return _BLOCKED
         return part
 
@@ -205,36 +262,46 @@ class PlanHeadroom(Headroom):
         agent_id: str,
         resources: Resources,
         stage: Stage,
-        has_taken: bool,
     ) -> Resources:
         """Reduce unreserved resources to what the plan allows a framework in a stage."""
         account = book.accounts[agent_id]
-        vacant = account.vacant()
-        units = book.zero
-        if stage != "rest":
-            leaf = book.leaf(contender.role)
-            if book.group.host_choice == "exclusive" and has_other_consumer(book, account, leaf):
+        leaf, vacant = book.leaf(contender.role), account.vacant
+        if book.group.host_choice == "exclusive" and has_other_consumer(book, account, leaf):
+            return EMPTY
+        has_leftovers = account.has_leftovers()
+        allowed = most = self._allowance(book, contender, leaf, stage, vacant)
+        units = tuple(map(min, allowed, vacant))
+        if not has_leftovers and _lacks_essential(book, units, vacant):
+            return EMPTY
+        if account.holdings and len(units) == 1 and stage != "poll":
+            # What does not reduce the vacant slots is bounded only by limits.
+            most = self._ceiling(book, contender, leaf, stage, has_leftovers)
+        maximum = account.meter.amounts(units)
+        if account.holdings:
+            pair = contender.framework_id, contender.role
+            maximum = book.offerable(agent_id, pair, units, most)
+            if not any(units) and any(maximum.get(name) == 0 for name in ESSENTIAL):
                 return EMPTY
-            allowed = self._allowance(book, contender, leaf, stage, vacant)
-            units = tuple(map(min, allowed, vacant))
-            if _lacks_essential(book, units, vacant):
-                return EMPTY
-        holding = account.holdings.get((contender.framework_id, contender.role))
-        if holding is None:
-            maximum = account.meter.amounts(units)
-        else:
-            maximum = account.meter.amounts(tuple(map(add, units, holding.paid)))
-            for name, milli in maximum.items():
-                maximum[name] = max(0, milli - holding.scalars.get(name, 0))
-        if stage == "rest":
-            left = [min(milli, resources.scalars.get(name, 0)) for name, milli in maximum.items()]
-            if not (has_taken or (all(left) if len(units) == 1 else any(left))):
-                return EMPTY
-        elif units[0] < vacant[0]:
+        if 0 < units[0] < vacant[0]:
             # Leave the next framework its proportion of the resources that the plan ignores.
+            assert self.state is not None
+            lacking = self.state.demand.lacking.get(contender, ())
             for name, milli in resources.scalars.items():
-                maximum.setdefault(name, milli * units[0] // vacant[0])
+                if name not in maximum and not any(name in b.resources.scalars for b in lacking):
+                    maximum[name] = milli * units[0] // vacant[0]
         return cap_scalars(resources, maximum)
+
+    def _ceiling(
+        self, book: Book, contender: Contender, leaf: Node, stage: Stage, has_leftovers: bool
+    ) -> Vector:
+        """Return the most that a leaf may be charged in a stage."""
+        ceiling = book.ceiling(leaf)
+        if stage == "target":
+            return (max(0, min(ceiling[0], book.deficit(leaf)[0])),)
+        if has_leftovers and ceiling[0] < book.size[0]:
+            limited = self._limited[book.group.name]
+            limited[contender] = min(ceiling, limited.get(contender, ceiling))
+        return ceiling
 
     def _allowance(
         self, book: Book, contender: Contender, leaf: Node, stage: Stage, vacant: Vector
@@ -262,7 +329,7 @@ class PlanHeadroom(Headroom):
         found = []
         for room, maximum in zip(book.rooms, allowed, strict=True):
             owned = room.column.owned[leaf.index]
-            fair = owned + math.ceil(room.column.capacity * leaf.fraction)
+            fair = owned + math.ceil(room.column.capacity * leaf.fraction / book.scale) * book.scale
             found.append(max(0, min(maximum, fair - room.held[leaf.index])))
         if not found[0]:
             self._end_poll(book, contender)
@@ -291,38 +358,56 @@ class PlanHeadroom(Headroom):
                 continue
             if state.demand.is_idle(contender, other.group.name):
                 continue
+            survey = state.surveys.get(other.group.name)
+            if survey is None:
+                continue
+            lacking = state.demand.lacking.get(contender)
+            needs = [(bundle, n, site.price) for bundle, n, site in survey.runnable(contender)]
+            if lacking and len(needs) < len(lacking):
+                continue
             if (
                 state.plan.rules.order == "reclaim-first"
                 and other.key(leaf.index)[0] == OWN
-                and (other.group.name, leaf.index) not in state.stuck
+                and (other.group.name, contender) not in state.stuck
                 and state.demand.state(contender, other.group.name, self.now_s) is State.STATED
             ):
                 return other
-            size = state.demand.task_size(contender)
-            lacking = state.demand.lacking.get(contender)
-            unit = other.meter.cost(next(iter(lacking)).resources.scalars if lacking else size)
-            available = other.available(there)
-            fits = available[0] and not any(map(gt, unit, available))
-            if fits and self._has_vacancy(other, contender, unit):
+            if not needs and (site := survey.guessed_site(contender)) is not None:
+                size = Resources(dict(state.demand.task_size(contender)))
+                needs = [(Bundle(size), 1, site.price)]
+            if needs and self._has_vacancy(other, contender, *needs[0]):
                 return other
         return None
 
-    def _has_vacancy(self, book: Book, contender: Contender, unit: Vector) -> bool:
-        """Return whether one of the group's agents could be offered to the framework."""
+    def _has_vacancy(
+        self, book: Book, contender: Contender, bundle: Bundle, count: int, price: Vector
+    ) -> bool:
+        """Return whether the group could offer a framework one bundle, or a whole gang."""
+        count = count if bundle.gang else 1
+        available = book.available(book.leaf(contender.role))
+        if not available[0] or exceeds(tuple([count * each for each in price]), available):
+            return False
 
-        def has_room(agent_id: str) -> bool:
+        def room(agent_id: str) -> int:
             account = book.accounts.get(agent_id)
-            if account is None or account.used[0] >= account.size[0]:
-                return False
-            fits = not any(map(gt, map(add, unit, account.used), account.size))
+            if account is None or not account.vacant[0] or agent_id in contender.refusals:
+                return 0
+            cost = account.meter.cost(bundle.resources.scalars)
+            cost = cost if any(cost) else price
+            fitting = min(
+                v // units for v, units in zip(account.vacant, cost, strict=True) if units
+            )
             agent = self._agents[agent_id]
-            return fits and agent_id not in contender.refusals and usable(self, contender, agent)
+            if not (fitting and bundle.allows(agent) and usable(self, contender, agent)):
+                return 0
+            return min(fitting, bundle.per_agent or fitting)
 
         # The search runs for every agent of the other groups, so remember its result.
         key = contender, book.group.name
         known = self._vacancies.get(key)
-        if known is None or (known and not has_room(known)):
-            known = self._vacancies[key] = next(filter(has_room, book.accounts), "")
+        if known is None or (known and sum(map(room, known)) < count):
+            known = list(islice(filter(room, book.accounts), count))
+            known = self._vacancies[key] = known if sum(map(room, known)) >= count else []
         return bool(known)
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
@@ -337,6 +422,10 @@ class PlanHeadroom(Headroom):
             # Reservations are already charged to their role.
             resources = resources.unreserved
             state.touched[agent.agent_id] = None
+        if self._holds.waiting and (
+            owner := self.passed_hold(contender, agent.agent_id, part.backfill)
+        ):
+            book.refund(agent.agent_id, owner)
         book.charge(agent.agent_id, (contender.framework_id, contender.role), resources.scalars)
         if contender in self.polled[book.group.name]:
             self._end_poll(book, contender)
@@ -350,8 +439,8 @@ class PlanHeadroom(Headroom):
         book = state.book_of(agent.agent_id)
         assert book is not None
         leaf, account = book.leaf(contender.role), book.accounts[agent.agent_id]
-        if len(account.size) == 1 and account.used >= account.size:
-            return f"all {account.size[0]} slots of the agent are in use"
+        if len(account.size) == 1 and not (account.vacant[0] or account.has_leftovers()):
+            return f"all {account.size[0] // book.scale} slots of the agent are in use"
         if book.group.host_choice == "exclusive" and has_other_consumer(book, account, leaf):
             return f"another consumer uses the agent, and group {book.group.name!r} is exclusive"
         if state.has_preferences and (other := self.preferred_group(book, contender, leaf)):
@@ -362,7 +451,8 @@ class PlanHeadroom(Headroom):
 
     def has_blocked(self, book: Book) -> bool:
         """Return whether the plan has withheld free units of a group from any framework."""
-        return book.group.name in self._drained or bool(self._blocked[book.group.name])
+        name = book.group.name
+        return name in self._drained or bool(self._blocked[name] or self._limited[name])
 
     def unblocked(self, book: Book) -> list[Contender]:
         """Return the frameworks that may now take units that the plan withheld from them."""
@@ -379,6 +469,10 @@ class PlanHeadroom(Headroom):
             elif any(map(gt, self.hard_allowance(book, one, book.leaf(one.role)), before)):
                 del blocked[one]
                 found.append(one)
+        for one, before in list(self._limited[name].items()):
+            if not one.contending or book.ceiling(book.leaf(one.role)) > before:
+                del self._limited[name][one]
+                found.append(one)
         return found
 
 
@@ -387,8 +481,7 @@ def usable(headroom: Headroom, contender: Contender, agent: AgentRow) -> bool:
     return (
         agent.active
         and bool(headroom.eligible(contender, agent, agent.total))
-        and (contender.gpu_capable or "gpus" not in agent.total.plain.scalars)
-        and contender.allows(agent.agent_id, agent.host)
+        and not exclusion(contender, agent, headroom.reservations)
     )
 
 

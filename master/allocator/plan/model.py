@@ -136,9 +136,9 @@ class Rules:
     switch_delay: float = 60.0
     reclaim_on: str = "hungry"
     reclaim_delay: float = 5.0
-    deadband: float = 0.1
+    deadband: float = 0.0
     hold: float = 10.0
-    max_reclaim_per_round: float = 0.1
+    max_reclaim_per_round: float = 1.0
     max_kills_per_s: float = 50.0
     unplanned: str = "min"
     overcommit: bool = False

@@ -7,21 +7,32 @@ from collections.abc import Iterable, Sequence
 from master.allocator.plan.book import Book
 from master.allocator.plan.model import Plan
 from master.allocator.plan.tree import Node
-from mesos_py.resources.vector import milli_text
+from master.allocator.roles import Contender
+from mesos_py.resources.vector import MILLI, milli_text
 
 
 def units_text(plan: Plan, units: Iterable[int]) -> str:
-    """Format a quantity as "32" for slots, or as "cpus:4;mem:1024"."""
+    """Format accounting units as "32" for slots, or as "cpus:4;mem:1024"."""
     if plan.rules.units == "slots":
-        return str(next(iter(units)))
+        return milli_text(next(iter(units)))
     pairs = zip(plan.dimensions, units, strict=True)
     return ";".join(f"{name}:{milli_text(each)}" for name, each in pairs if each) or "0"
 
 
-def reclaimed(book: Book, claimant: Node, victim: Node) -> str:
+def framework_text(contender: Contender) -> str:
+    """Name a framework in the form that is masked for other tenants."""
+    return f"framework {contender.name!r} ({contender.framework_id})"
+
+
+def reclaimed(book: Book, beneficiary: Contender, victim: Node) -> str:
     """Build the reason that a victim's framework is given."""
-    plan = book.tree.plan
+    plan, claimant = book.tree.plan, book.leaf(beneficiary.role)
     owned = units_text(plan, (room.column.owned[claimant.index] for room in book.rooms))
+    if victim is claimant:
+        return (
+            f"reclaimed for {framework_text(beneficiary)}, which has less than its share of "
+            f"consumer {victim.path}"
+        )
     return (
         f"reclaimed for {claimant.path} (owns {owned}, {position(book, claimant)}) "
         f"from {victim.path} ({position(book, victim)})"
@@ -52,7 +63,7 @@ def why_no_room(book: Book, leaf: Node, price: Sequence[int] = ()) -> str:
     if found is not None:
         return found
     if more:
-        return f"only {_amount(book, dimension, more)} more can be taken from the pools and lenders"
+        return f"the share pools and lenders have only {_amount(book, dimension, more)} more for it"
     loans = _why_no_loan(
         book, leaf, dimension, room.held[leaf.index] - room.column.owned[leaf.index]
     )
@@ -125,5 +136,5 @@ def _subject(leaf: Node, node: Node) -> str:
 def _amount(book: Book, dimension: int, units: int) -> str:
     name = book.tree.plan.dimensions[dimension]
     if book.tree.plan.rules.units == "slots":
-        return "1 slot" if units == 1 else f"{units} slots"
+        return "1 slot" if units == MILLI else f"{milli_text(units)} slots"
     return f"{milli_text(units)} {name}"

@@ -6,24 +6,29 @@ import math
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
-from operator import gt, sub
+from operator import sub
 from typing import Final
 
 from master.allocator.headroom import Headroom
-from master.allocator.plan.book import OWN, Book
+from master.allocator.plan.book import OWN, Book, exceeds
 from master.allocator.plan.demand import State
+from master.allocator.plan.floors import Floors, Terms, rounded_down
 from master.allocator.plan.groups import Vector
+from master.allocator.plan.hold_policy import PlanPolicy
 from master.allocator.plan.rounds import Claim, Pace, Round, fraction
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
-from master.allocator.plan.victims import Selector
-from master.allocator.revocation.needs import Bundle, UnmetNeeds
+from master.allocator.plan.victims import Context
+from master.allocator.revocation.large_work import Policy
+from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds
 from master.allocator.revocation.progress import Pair, remove_if
 from master.allocator.revocation.revoker import Revoker
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Revocation
 
+# After this long, a task may be reclaimed even if it is larger than its holder's excess.
+LAST_RESORT_S: Final = 8.0
 # After wasting reclaimed resources, a framework waits this long. The wait doubles each time.
 FIRST_BACKOFF_S: Final = 30.0
 MAX_BACKOFF_S: Final = 600.0
@@ -38,10 +43,10 @@ _EPSILON: Final = 1e-9
 
 @dataclass(slots=True)
 class _Deficit:
-    """How long a leaf has been below its target.
+    """How long a framework has had a claim in a group.
 
     `started` is true once the deadband was exceeded. `proven` is the part of the capacity that was
-    reclaimed for the leaf and then used.
+    reclaimed for the framework and then used.
     """
 
     since_s: float
@@ -70,7 +75,7 @@ class Reclaimer(Revoker):
         self.state: PlanState | None = None
         self.paused = ""
         self.wasted = 0
-        self._deficits: dict[tuple[str, int], _Deficit] = {}
+        self._deficits: dict[tuple[str, Contender], _Deficit] = {}
         # By role and framework name, so that a new framework ID does not reset it: the end of the
         # backoff and its length.
         self._backoffs: dict[Pair, tuple[float, float]] = {}
@@ -95,9 +100,9 @@ class Reclaimer(Revoker):
         self._quiet_until_s = quiet_until_s
         self._check_s = -math.inf
 
-    def stated_roles(self, framework_id: str) -> Collection[str]:
-        """Return the roles in which a framework has declared needs."""
-        return self._demands.get(framework_id, ())
+    def declared(self, framework_id: str) -> Mapping[str, Demand]:
+        """Return a framework's declared needs by role."""
+        return self._demands.get(framework_id, {})
 
     def unmet(self, view: ClusterView) -> dict[Contender, Mapping[Bundle, int]]:
         """Return the unmet needs of the frameworks that can receive resources."""
@@ -118,12 +123,16 @@ class Reclaimer(Revoker):
         if state is None:
             return super().begin_cycle(view, now_s, on_failure)
         self._now_s = now_s
-        if self._demands or state.demand.lacking:
+        if self._demands or state.demand.waiting or state.demand.lacking:
+            state.demand.waiting = self.waiting_needs(view, on_failure)
             lacking = self.unmet(view)
             self._track_shortfalls(lacking)
             if lacking != state.demand.lacking:
                 state.demand.lacking = lacking
                 state.invalidate()
+        for (_, one), deficit in self._deficits.items() if self._needs_changed else ():
+            if one.framework_id in self._needs_changed:
+                deficit.retry_s, deficit.wait_s = -math.inf, 0.0
         self._refused.clear()
         state.retarget(now_s)
         progress = self.progress
@@ -132,10 +141,25 @@ class Reclaimer(Revoker):
             for pair in progress.expire(view, now_s, wanted, self._needs_changed, on_failure):
                 self._postpone(pair)
         self._needs_changed.clear()
+        self.hold_for_large_work(view, now_s, state.demand.waiting, on_failure)
         if not progress.released:
             return []
         released, progress.released = progress.released, {}
         return [agent_id for agent_id in released if agent_id in self._agents]
+
+    def hold_policy(self, view: ClusterView, on_failure: OnFailure) -> Policy:
+        base = super().hold_policy(view, on_failure)
+        if self.state is None:
+            return base
+        return PlanPolicy(self.state, base, reclaims=self._policy is not None)
+
+    def why_not_revoked(
+        self, contender: Contender, bundle: Bundle, count: int, view: ClusterView, now_s: float
+    ) -> list[str]:
+        if self.state is None:
+            return super().why_not_revoked(contender, bundle, count, view, now_s)
+        # The findings about the framework's consumer give these reasons.
+        return []
 
     def preview(self, view: ClusterView, now_s: float) -> dict[Contender, UnmetNeeds]:
         return super().preview(view, now_s) if self.state is None else {}
@@ -147,18 +171,24 @@ class Reclaimer(Revoker):
         for hold in self.progress.holds:
             book = state.book_of(hold.agent_id)
             contender = self._roster.contender(hold.framework_id, hold.role)
-            if book is None or contender is None:
+            if book is None or contender is None or hold.unit is not None:
                 continue
             kind = state.demand.state(contender, book.group.name, now_s)
             leaf, lacking = book.leaf(hold.role), state.demand.lacking.get(contender, {})
             kept = found.setdefault((hold.framework_id, hold.role), Counter())
+            # A reclaim within a leaf does not depend on its target, and a finished one is paid for.
+            is_exempt = kind is State.STATED and (
+                not hold.in_progress or any(book.leaf(r.role) is leaf for r in hold.in_progress)
+            )
             for bundle in hold.bundles:
                 deficit = deficits.get(leaf) or book.deficit(leaf)
                 wanted = kind is State.HUNGRY or kept[bundle] < lacking.get(bundle, 0)
                 price = book.accounts[hold.agent_id].meter.cost(bundle.resources.scalars)
                 # A merged probe is kept while at least half of it is needed.
-                needed = [-(-each // 2) for each in price] if kind is State.HUNGRY else price
-                if wanted and not any(map(gt, needed, (max(each, 0) for each in deficit))):
+                needed = tuple([-(-each // 2) for each in price])
+                if kind is not State.HUNGRY:
+                    needed = rounded_down(book, leaf, price)
+                if wanted and (is_exempt or not exceeds(needed, deficit)):
                     kept[bundle] += 1
                     deficits[leaf] = tuple(map(sub, deficit, price))
         return found
@@ -168,7 +198,7 @@ class Reclaimer(Revoker):
     def record_use(self, book: Book, contender: Contender, units: Vector) -> None:
         """Record that a framework launched tasks on reclaimed resources."""
         self._backoffs.pop((contender.role, contender.name), None)
-        deficit = self._deficits.get((book.group.name, book.leaf(contender.role).index))
+        deficit = self._deficits.get((book.group.name, contender))
         if deficit is not None:
             deficit.proven += fraction(book, units)
 
@@ -184,8 +214,8 @@ class Reclaimer(Revoker):
         _, last_s = self._backoffs.get((contender.role, contender.name), (0.0, 0.0))
         wait_s = min(max(FIRST_BACKOFF_S, 2 * last_s), MAX_BACKOFF_S)
         self._backoffs[contender.role, contender.name] = self._now_s + wait_s, wait_s
-        for name, book in self.state.books.items():
-            if deficit := self._deficits.get((name, book.leaf(contender.role).index)):
+        for name in self.state.books:
+            if deficit := self._deficits.get((name, contender)):
                 deficit.proven = 0.0
 
     def backoff_s(self, contender: Contender, now_s: float) -> float:
@@ -198,7 +228,7 @@ class Reclaimer(Revoker):
     def next_wake_s(self) -> float | None:
         if self.state is None:
             return super().next_wake_s()
-        wakes = list(self.progress.deadlines_s()) if self.progress else []
+        wakes = list(self.hold_deadlines_s())
         if self._has_work(self.state):
             wakes.append(self._check_s)
         after = (at_s if at_s > self._now_s else self._now_s + self._interval_s for at_s in wakes)
@@ -207,7 +237,7 @@ class Reclaimer(Revoker):
     def _has_work(self, state: PlanState) -> bool:
         if self._policy is None:
             return False
-        if self._rebalance_due or self._rebalancing or self._deficits:
+        if self._rebalance_due or self._rebalancing or self._deficits or state.demand.waiting:
             return True
         for book in state.books.values():
             if book.is_contended():
@@ -222,184 +252,160 @@ class Reclaimer(Revoker):
         if now_s < self._check_s or not self._has_work(state):
             return []
         self._check_s = now_s + self._interval_s
+        state.sync(view)
+        state.retarget(now_s)
         due = self._find_due(state, now_s)
         if self.paused or not (due or self._rebalance_due or self._rebalancing):
             return []
-        state.sync(view)
         state.retarget(now_s, force=True)
         self._withdraw_surplus(state)
         remove_if(self._shared, lambda each: each not in self.progress)
         self._rounds += 1
         found: list[Revocation] = []
+        if self._rebalance_due:
+            self._rebalance_due = False
+            planned = self._new_round(state.counted_once(now_s), view, headroom, Pace(), math.inf)
+            found = planned.rebalance()
+            self.progress.track(None, found, now_s)
+            self._rebalancing += found
         rules = state.plan.rules
         pace = Pace(max(1.0, rules.max_kills_per_s * self._interval_s))
         for name, book in state.books.items():
-            leaves = [leaf for leaf in book.below_target() if (name, leaf.index) in due]
-            surplus = _rebalanced(book) if self._rebalance_due else []
-            if not leaves and not surplus:
-                continue
-            pace.share = rules.max_reclaim_per_round - _EPSILON
-            pace.share -= sum(p for r, p in self._shared.items() if r.agent_id in book.accounts)
-            planned = self._new_round(state, book, view, headroom, pace, _AGENT_BUDGET)
-            for leaf in surplus:
-                notices = planned.rebalance(leaf)
-                self.progress.track(None, notices, now_s)
-                self._rebalancing += notices
-                found += notices
-            for leaf in leaves:
-                self._serve_leaf(planned, leaf)
-            found += self._start(planned, now_s)
-        self._rebalance_due = False
-        return found
+            busy = sum(p for r, p in self._shared.items() if r.agent_id in book.accounts)
+            pace.shares[name] = rules.max_reclaim_per_round - _EPSILON - busy
+        planned = self._new_round(state, view, headroom, pace, _AGENT_BUDGET)
+        claims = [self._claim(state, one, groups, now_s) for one, groups in due.items()]
+        planned.serve(claims)
+        for claim in claims:
+            self._record_result(state, claim, planned.is_exhausted(), now_s)
+        return found + self._start(planned, now_s)
 
     def dry_run(
         self, state: PlanState, view: ClusterView, now_s: float, headroom: Headroom
     ) -> list[Revocation]:
         """Return what would be reclaimed under another plan if demand stayed as it is."""
-        found: list[Revocation] = []
-        rules, lacking = state.plan.rules, {k: dict(v) for k, v in state.demand.lacking.items()}
-        for book in state.books.values() if self._policy is not None else ():
-            planned = self._new_round(state, book, view, headroom, Pace(), math.inf, now_s)
-            for leaf in _rebalanced(book):
-                found += planned.rebalance(leaf)
-            for leaf in list(book.below_target()):
-                may_share = rules.order != "no-share-reclaim" and _beyond_deadband(book, leaf)
-                for one, kind in _claimants(state, book, leaf, now_s):
-                    bundles = lacking[one] if kind is State.STATED else None
-                    before = len(planned.holds)
-                    planned.serve(Claim(one, bundles, math.inf, may_share))
-                    for bundle in (b for hold in planned.holds[before:] for b in hold.bundles):
-                        if bundles is not None:
-                            bundles[bundle] -= 1
-            found += [each for hold in planned.holds for each in hold.in_progress]
-        return found
+        if self._policy is None:
+            return []
+        context = Context(view, self._agents, headroom, self._policy, now_s, self._rounds)
+        found = Round(state.counted_once(now_s), context, Pace(), math.inf).rebalance()
+        planned = Round(
+            state, context._replace(rules=headroom.planning_copy(view)), Pace(), math.inf
+        )
+        planned.assume(found, ())
+        claims: dict[Contender, Claim] = {}
+        for book, one, _ in _claimants(state, now_s):
+            if one not in claims:
+                claims[one] = Claim(one, self.declared(one.framework_id).get(one.role))
+            started = _beyond_deadband(book, one)
+            claims[one].terms[book.group.name] = _terms(state, started, last_resort=True)
+        planned.serve(list(claims.values()))
+        return found + [each for hold in planned.all_holds() for each in hold.in_progress]
 
     def _new_round(
-        self,
-        state: PlanState,
-        book: Book,
-        view: ClusterView,
-        headroom: Headroom,
-        pace: Pace,
-        budget: float,
-        dry_run_s: float | None = None,
+        self, state: PlanState, view: ClusterView, headroom: Headroom, pace: Pace, budget: float
     ) -> Round:
         assert self._policy is not None
-        now_s = self._now_s if dry_run_s is None else dry_run_s
-        selector = Selector(book.copy(), view, self._policy, now_s, budget)
-        if dry_run_s is None:
-            for each in self.progress:
-                if each.agent_id in book.accounts and each.task_ids:
-                    pair = each.framework_id, each.role
-                    selector.assume_released(
-                        each.agent_id, pair, each.resources.scalars, each.task_ids
-                    )
-            for hold in self.progress.holds:
-                if hold.agent_id in book.accounts:
-                    selector.assume_taken(
-                        hold.agent_id, (hold.framework_id, hold.role), hold.left()
-                    )
-        selector.start(self._rounds)
-        return Round(state, book, selector, headroom, self._agents, now_s, pace)
+        rules = headroom.planning_copy(view)
+        context = Context(view, self._agents, rules, self._policy, self._now_s, self._rounds)
+        planned = Round(state, context, pace, budget)
+        planned.assume(self.progress, self.progress.holds)
+        return planned
 
-    def _find_due(self, state: PlanState, now_s: float) -> set[tuple[str, int]]:
-        """Update how long each leaf has been below its target, and return those that are due."""
-        deficits, due, rules = {}, set(), state.plan.rules
-        state.stuck = {key: why for key, why in state.stuck.items() if key in self._deficits}
-        for name, book in state.books.items():
-            for leaf in book.below_target() if book.is_contended() else ():
-                key = name, leaf.index
-                if next(_claimants(state, book, leaf, now_s), None) is None:
-                    continue
-                deficit = deficits[key] = self._deficits.get(key) or _Deficit(now_s)
-                is_owner = book.key(leaf.index)[0] == OWN
-                deficit.started = deficit.started or _beyond_deadband(book, leaf)
-                if not is_owner and (rules.order == "no-share-reclaim" or not deficit.started):
-                    continue
-                due_s = self._leaf_due_s(book, leaf, deficit)
-                if due_s <= now_s:
-                    due.add(key)
-                else:
-                    self._check_s = min(self._check_s, due_s)
+    def _find_due(self, state: PlanState, now_s: float) -> dict[Contender, list[str]]:
+        """Update how long each claim has waited, and return the groups in which it is due."""
+        deficits, due = {}, dict[Contender, list[str]]()
+        floors = {name: Floors(state.books[name], each) for name, each in state.surveys.items()}
+        for book, one, prices in _claimants(state, now_s):
+            key = book.group.name, one
+            deficit = deficits[key] = self._deficits.get(key) or _Deficit(now_s)
+            deficit.started = deficit.started or _beyond_deadband(book, one)
+            due_s = self._claim_due_s(book, one, deficit)
+            if due_s > now_s:
+                self._check_s = min(self._check_s, due_s)
+                continue
+            terms = _terms(state, deficit.started, last_resort=True)
+            # The targets count offers, which the round assumes to be declined.
+            may_claim = _has_offers(state, one) or floors[key[0]].has_any(one, prices, terms)
+            if may_claim and not self.backoff_s(one, now_s):
+                due.setdefault(one, []).append(key[0])
         self._deficits = deficits
+        state.stuck &= deficits.keys()
         return due
 
-    def why_not_reclaimed(self, state: PlanState, book: Book, leaf: Node, now_s: float) -> str:
-        """Describe the progress of reclaiming for a leaf below its target."""
-        rules, key = state.plan.rules, (book.group.name, leaf.index)
-        claimants = [one for one, _ in _claimants(state, book, leaf, now_s)]
-        holds = [hold for hold in self.progress.holds if any(map(hold.is_for, claimants))]
-        if tasks := sum(len(each.task_ids) for hold in holds for each in hold.in_progress):
-            return f"{tasks} {'task is' if tasks == 1 else 'tasks are'} being reclaimed for it"
-        if book.available(leaf)[0] and not any(min(book.deficit(n)) < 0 for n in book.tree.leaves):
-            return "the free units are on agents that its frameworks decline or cannot use"
+    def progress_text(self, state: PlanState, book: Book, one: Contender, now_s: float) -> str:
+        """Describe why nothing is being reclaimed for a framework with unmet demand."""
+        rules, key, leaf = state.plan.rules, (book.group.name, one), book.leaf(one.role)
+        prices = _claim_prices(state, book, one, now_s)
         if self._policy is None:
             return "nothing is reclaimed, because the master runs with --revocation off"
         if self.paused:
             return f"reclaim is paused: {self.paused}"
-        if not claimants:
+        if not prices:
             return "nothing is reclaimed for it unless a framework declares needs"
-        if wait_s := min(self.backoff_s(one, now_s) for one in claimants):
+        if wait_s := self.backoff_s(one, now_s):
             return f"it did not use reclaimed resources, so the next reclaim waits {wait_s:.0f} s"
-        if book.key(leaf.index)[0] != OWN:
+        deficit, floors = self._deficits.get(key), Floors(book, state.surveys[key[0]])
+        started = _beyond_deadband(book, one) or (deficit is not None and deficit.started)
+        if not floors.has_any(one, prices, _terms(state, started, last_resort=True)):
             if rules.order == "no-share-reclaim":
                 return "shares are not reclaimed (order), so it waits for tasks to end"
-            deficit = self._deficits.get(key)
-            if not (_beyond_deadband(book, leaf) or (deficit is not None and deficit.started)):
+            if not started and max(book.deficit(leaf)) > 0:
                 return "that is within the deadband, so it waits for tasks to end"
-        wait_s = max(0.0, self._leaf_due_s(book, leaf) - now_s)
-        return state.stuck.get(key) or f"reclaim starts in {wait_s:.0f} s"
+            return "its next task would exceed its share, so it waits for tasks to end"
+        if key in state.stuck:
+            return "the tasks that may be reclaimed would not make enough room where it can run"
+        return f"reclaim starts in {max(0.0, self._claim_due_s(book, one, deficit) - now_s):.0f} s"
 
-    def _leaf_due_s(self, book: Book, leaf: Node, deficit: _Deficit | None = None) -> float:
-        """Return when the next round for a leaf below its target is due."""
-        deficit = deficit or self._deficits.get((book.group.name, leaf.index))
+    def _claim_due_s(self, book: Book, one: Contender, deficit: _Deficit | None) -> float:
+        """Return when the next round for a claim is due."""
         rules = book.tree.plan.rules
-        at_once = rules.order == "reclaim-first" and book.key(leaf.index)[0] == OWN
+        at_once = rules.order == "reclaim-first" and book.key(book.leaf(one.role).index)[0] == OWN
         since_s = max(deficit.since_s if deficit else self._now_s, self._quiet_until_s)
         due_s = since_s + (0.0 if at_once else rules.reclaim_delay)
         return max(due_s, deficit.retry_s) if deficit else due_s
 
-    def _serve_leaf(self, planned: Round, leaf: Node) -> None:
-        state, book, now_s = planned.state, planned.book, planned.now_s
-        key = book.group.name, leaf.index
-        deficit = self._deficits[key]
-        may_share = deficit.started and state.plan.rules.order != "no-share-reclaim"
-        served = busy = False
-        for contender, kind in _claimants(state, book, leaf, now_s):
-            holds = [hold for hold in self.progress.holds if hold.is_for(contender)]
-            busy = busy or bool(holds)
-            if self.backoff_s(contender, now_s):
-                busy = True
-            elif kind is State.STATED:
-                left = Counter(state.demand.lacking[contender])
-                left.subtract(bundle for hold in holds for bundle in hold.bundles)
-                served |= planned.serve(Claim(contender, +left, math.inf, may_share))
-            else:
+    def _claim(self, state: PlanState, one: Contender, groups: list[str], now_s: float) -> Claim:
+        holds = [hold for hold in self.progress.holds if hold.is_for(one)]
+        claim = Claim(one, self.declared(one.framework_id).get(one.role))
+        claim.covered.update(bundle for hold in holds for bundle in hold.bundles)
+        for name in groups:
+            book, deficit = state.books[name], self._deficits[name, one]
+            leaf, may_share = book.leaf(one.role), deficit.started
+            if claim.demand is None:
                 probe = _first_probe(book, leaf) + deficit.proven - _EPSILON
                 for hold in (each for each in holds if each.agent_id in book.accounts):
                     probe -= fraction(book, book.accounts[hold.agent_id].meter.cost(hold.left()))
+                claim.probes[name] = probe
                 # A guess goes beyond ownership only after what is owned has been used.
-                is_unproven = bool(holds) and book.key(leaf.index)[0] == OWN
-                served |= planned.serve(
-                    Claim(contender, None, probe, may_share and not is_unproven)
-                )
-        exhausted = min(planned.pace.tasks, planned.pace.share, planned.selector.budget) <= 0
-        if served or busy or exhausted:
-            deficit.wait_s = 0.0
-            state.stuck.pop(key, None)
-            return
-        deficit.wait_s = min(2 * deficit.wait_s or 1.0, _MAX_RETRY_INTERVALS)
-        deficit.retry_s = now_s + deficit.wait_s * self._interval_s
-        if key not in state.stuck:
-            for each in state.books.values():
-                each.changed = True
-        state.stuck[key] = "no agent has a set of reclaimable tasks that would make enough room"
+                may_share = may_share and not (holds and book.key(leaf.index)[0] == OWN)
+            last_resort = now_s - deficit.since_s >= LAST_RESORT_S
+            claim.terms[name] = _terms(state, may_share, last_resort=last_resort)
+        return claim
+
+    def _record_result(self, state: PlanState, claim: Claim, exhausted: bool, now_s: float) -> None:
+        """Back off in the groups in which a round found nothing for a claim."""
+        for name in claim.terms:
+            key = name, claim.contender
+            deficit = self._deficits[key]
+            if claim.evicted or claim.covered or exhausted:
+                deficit.wait_s = 0.0
+                state.stuck.discard(key)
+                continue
+            deficit.wait_s = min(2 * deficit.wait_s or 1.0, _MAX_RETRY_INTERVALS)
+            deficit.retry_s = now_s + deficit.wait_s * self._interval_s
+            if now_s < (last_resort_s := deficit.since_s + LAST_RESORT_S):
+                deficit.retry_s = min(deficit.retry_s, last_resort_s)
+            if key not in state.stuck:
+                state.stuck.add(key)
+                for each in state.books.values():
+                    each.changed = True
 
     def _start(self, planned: Round, now_s: float) -> list[Revocation]:
-        found: list[Revocation] = []
+        found = [each for hold in planned.all_holds() for each in hold.in_progress]
         for hold in planned.holds:
-            found += hold.in_progress
             self.progress.track(hold, list(hold.in_progress), now_s)
+        for holds in planned.gangs:
+            self.progress.track_gang(holds, now_s)
         self._shared.update(planned.shared)
         return found
 
@@ -415,33 +421,59 @@ class Reclaimer(Revoker):
             left = surplus.get(leaf) or tuple(-units for units in book.deficit(leaf))
             if max(left) > 0:
                 kept.append(each)
-                meter = book.accounts[each.agent_id].meter
-                unit = meter.amounts((1,) * len(left))
-                # Count fractions of a slot, since several tasks may share one.
-                price = (max(each.resources.scalars.get(n, 0) / m for n, m in unit.items()),)
-                cost = price if len(left) == 1 else meter.cost(each.resources.scalars)
+                cost = book.accounts[each.agent_id].meter.cost(each.resources.scalars)
                 surplus[leaf] = tuple(map(sub, left, cost))
             else:
                 self.progress.cancel(each)
         self._rebalancing = kept
 
 
-def _claimants(
-    state: PlanState, book: Book, leaf: Node, now_s: float
-) -> Iterator[tuple[Contender, State]]:
-    """Yield the frameworks of a leaf whose demand can cause a reclaim."""
-    for contender in state.members_of(leaf):
-        kind = state.demand.state(contender, book.group.name, now_s)
-        if (kind is State.STATED and contender in state.demand.lacking) or (
-            kind is State.HUNGRY and state.plan.rules.reclaim_on == "hungry"
-        ):
-            yield contender, kind
+def _claimants(state: PlanState, now_s: float) -> Iterator[tuple[Book, Contender, list[Vector]]]:
+    """Yield the frameworks that may have a claim in each group, with the prices of their tasks.
+
+    Those of leaves below their target come first, in the order of offers.
+    """
+    for name, book in state.books.items():
+        if name not in state.surveys or not book.accounts:
+            continue
+        leaves = book.below_target() if book.is_contended() else ()
+        found = {one: None for leaf in leaves for one in state.members_of(leaf)}
+        for one in state.demand.waiting:
+            if book.has_siblings((one.framework_id, one.role)) or _has_offers(state, one):
+                found[one] = None
+        for one in found:
+            if prices := _claim_prices(state, book, one, now_s):
+                yield book, one, prices
 
 
-def _beyond_deadband(book: Book, leaf: Node) -> bool:
-    deadband = book.tree.plan.rules.deadband
+def _has_offers(state: PlanState, one: Contender) -> bool:
+    """Return whether offers cover some of a framework's unmet needs."""
+    return state.demand.waiting.get(one) != state.demand.lacking.get(one)
+
+
+def _claim_prices(state: PlanState, book: Book, one: Contender, now_s: float) -> list[Vector]:
+    """Return the least price of each kind of task for which a framework can reclaim."""
+    kind, survey = state.demand.state(one, book.group.name, now_s), state.surveys[book.group.name]
+    if kind is State.STATED:
+        return [site.least for _, _, site in survey.runnable(one, with_offers=False)]
+    if kind is State.HUNGRY and state.plan.rules.reclaim_on == "hungry":
+        site = survey.guessed_site(one)
+        return [site.least] if site is not None else []
+    return []
+
+
+def _terms(state: PlanState, may_share: bool, *, last_resort: bool) -> Terms:
+    shares = state.plan.rules.order != "no-share-reclaim"
+    return Terms(may_share and shares, shares, last_resort)
+
+
+def _beyond_deadband(book: Book, one: Contender) -> bool:
+    """Return whether a leaf lacks enough to reclaim. A first task is always enough."""
+    deadband, leaf = book.tree.plan.rules.deadband, book.leaf(one.role)
+    if not any(book.held_by((one.framework_id, one.role))):
+        return True
     pairs = zip(book.deficit(leaf), book.target(leaf), strict=True)
-    return any(deficit > max(1, deadband * target) for deficit, target in pairs)
+    return any(deficit > deadband * target for deficit, target in pairs)
 
 
 def _first_probe(book: Book, leaf: Node) -> float:
@@ -450,7 +482,3 @@ def _first_probe(book: Book, leaf: Node) -> float:
         return 2 * _EPSILON
     owned = tuple([room.column.owned[leaf.index] for room in book.rooms])
     return max(FIRST_PROBE * fraction(book, owned), 2 * _EPSILON)
-
-
-def _rebalanced(book: Book) -> list[Node]:
-    return [n for n in book.tree.leaves if n.settings.rebalance and min(book.deficit(n)) < 0]

@@ -107,9 +107,10 @@ class Room:
             self._used[branch.index] += after - before - idle
             self._pooled[branch.index] += pooled
 
-    def available(self, leaf: Node) -> int:
-        """Return how much more a leaf may hold, given what the others hold."""
-        index, column, slack = leaf.index, self.column, self.slack
+    def available(self, leaf: Node, grown: int = 0) -> int:
+        """Return how much more a leaf may hold if the group's capacity grows by `grown`."""
+        index, column = leaf.index, self.column
+        slack = [each + grown for each in self.slack] if grown else self.slack
         held = self.held[index]
         excess = held - column.owned[index]
         kept = returned = lendable = 0
@@ -119,7 +120,7 @@ class Room:
             kept, excess = -excess - lendable, 0
             for number in containing:
                 # In a shortage, the owner's demand comes before the idle units of other owners.
-                unused = min(slack[number] - min(self._pool, 0), self._loan_slack[number])
+                unused = min(slack[number] - min(self._pool + grown, 0), self._loan_slack[number])
                 returned = max(0, min(returned, unused))
         borrow_left = max(0, column.borrow[index] - excess)
         more = 0

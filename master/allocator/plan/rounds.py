@@ -1,216 +1,427 @@
-"""One reclaim round in one group: turn the deficits of leaves into revocations."""
+"""One reclaim round: turn the claims of frameworks into holds and revocations.
+
+A round spans all groups, so that a need that can run in several is served once, and a gang can
+combine them.
+"""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from operator import gt
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import Headroom
+from master.allocator.placement import can_host
 from master.allocator.plan import reasons
-from master.allocator.plan.book import IDLE_OWNER, OWN, Book, Pair
+from master.allocator.plan.book import Book, Pair
+from master.allocator.plan.floors import Floors, Terms
 from master.allocator.plan.groups import Meter, Vector
 from master.allocator.plan.headroom import usable
-from master.allocator.plan.state import PlanState, typical_task
-from master.allocator.plan.tree import Node
-from master.allocator.plan.victims import Placement, Request, Selector
+from master.allocator.plan.sites import Site
+from master.allocator.plan.state import PlanState
+from master.allocator.plan.survey import typical_task
+from master.allocator.plan.victims import Context, Placement, Request, Selector
 from master.allocator.revocation.holds import Hold
-from master.allocator.revocation.needs import Bundle
+from master.allocator.revocation.needs import Bundle, Demand, allocated
 from master.allocator.revocation.quantities import add
 from master.allocator.roles import Contender
-from mesos_py.allocation import AgentRow, Revocation, Tenant
+from mesos_py.allocation import Revocation, Tenant
 from mesos_py.resources import Resources
-from mesos_py.resources.vector import total
+from mesos_py.resources.usable import for_role, take_any
+from mesos_py.resources.vector import MILLI, WHOLE_ONLY, total
+
+# Work that can run on at most this many agents searches just those.
+_FEW_AGENTS: Final = 200
 
 
-class Claim(NamedTuple):
+@dataclass(slots=True)
+class Claim:
     """What one framework asks of a round.
 
     Attributes:
-        bundles: Its unmet needs without a hold, or None if it has declared none.
-        probe: Without needs, the part of the group's capacity that may be reclaimed for it.
-        may_share: Whether units beyond its ownership may be reclaimed for it.
+        demand: Its declared needs, or None if it has none.
+        covered: The bundles that already have a hold.
+        terms: The groups in which it may reclaim, and how.
+        probes: Without needs, the part of each group's capacity that may be reclaimed for it.
+        evicted: Whether the round chose any victim for it.
     """
 
     contender: Contender
-    bundles: Mapping[Bundle, int] | None
-    probe: float
-    may_share: bool
+    demand: Demand | None
+    covered: Counter[Bundle] = field(default_factory=Counter)
+    terms: dict[str, Terms] = field(default_factory=dict)
+    probes: dict[str, float] = field(default_factory=dict)
+    evicted: bool = False
+
+    @property
+    def pair(self) -> Pair:
+        return self.contender.framework_id, self.contender.role
 
 
 @dataclass(slots=True)
 class Pace:
-    """What a round may still reclaim: tasks, and the part of the capacity for shares."""
+    """What a round may still reclaim: tasks, and by group the part of the capacity for shares."""
 
     tasks: float = math.inf
-    share: float = math.inf
+    shares: dict[str, float] = field(default_factory=dict)
 
 
-@dataclass(slots=True)
+class _Group(NamedTuple):
+    """A group's real book, and the selector that works on a copy of it."""
+
+    book: Book
+    floors: Floors
+    selector: Selector
+
+
+class _Search(NamedTuple):
+    """The search for one kind of bundle in one group."""
+
+    group: _Group
+    request: Request
+    site: Site
+
+
+class _Step(NamedTuple):
+    """One placed bundle. `shared` is the part of the capacity that counts against the pace."""
+
+    search: _Search
+    placement: Placement
+    shared: float = 0.0
+    for_owner: bool = False
+
+
 class Round:
-    """The planner of one round. `holds` collects the result.
+    """The planner of one round.
 
-    `book` is the real book, and `selector` works on a copy.
+    Attributes:
+        holds: The new holds of single bundles, with their revocations.
+        gangs: The new holds of each gang.
+        shared: The part of the capacity that each revocation for a share reclaims.
     """
 
-    state: PlanState
-    book: Book
-    selector: Selector
-    headroom: Headroom
-    agents: Mapping[str, AgentRow]
-    now_s: float
-    pace: Pace
-    holds: list[Hold] = field(default_factory=list)
-    # The part of the capacity that each share revocation reclaims.
-    shared: dict[Revocation, float] = field(default_factory=dict)
+    def __init__(self, state: PlanState, context: Context, pace: Pace, budget: float) -> None:
+        """Create a round that reads the tasks of at most `budget` agents per group."""
+        self._state = state
+        self._context = context
+        self._pace = pace
+        self._budget = budget
+        self._groups: dict[str, _Group] = {}
+        self._revocations: Sequence[Revocation] = ()
+        self._holds: Sequence[Hold] = ()
+        # What earlier claims have left of the agents with reservations.
+        self._reserved: dict[str, Resources] = {}
+        self._is_cut_short = False
+        self.holds: list[Hold] = []
+        self.gangs: list[list[Hold]] = []
+        self.shared: dict[Revocation, float] = {}
 
-    def serve(self, claim: Claim) -> bool:
-        """Plan revocations for a framework. Return whether room was found for any bundle."""
-        model, contender = self.selector.book, claim.contender
-        leaf, probe = model.leaf(contender.role), claim.probe
-        placements: list[tuple[Placement, Bundle, bool]] = []
-        for request, count, named_agent in self._requests(claim):
-            while count > 0 and probe > 0 and self.pace.tasks > 0:
-                price = model.meter.cost(request.bundle(model.meter).scalars)
-                if model.key(leaf.index)[0] >= IDLE_OWNER or _exceeds(price, model.deficit(leaf)):
+    def assume(self, revocations: Iterable[Revocation], holds: Iterable[Hold]) -> None:
+        """Count revocations as finished and holds as granted. Call this first."""
+        self._revocations, self._holds = list(revocations), list(holds)
+
+    def all_holds(self) -> list[Hold]:
+        return [*self.holds, *(hold for holds in self.gangs for hold in holds)]
+
+    def is_exhausted(self) -> bool:
+        """Return whether the pace or the search budget may have left a claim unserved."""
+        return self._is_cut_short or any(g.selector.budget <= 0 for g in self._groups.values())
+
+    def rebalance(self) -> list[Revocation]:
+        """Reclaim what leaves with `rebalance` hold above their target, task by task."""
+        found = []
+        for name, book in self._state.books.items():
+            for leaf in book.tree.leaves if name in self._state.surveys else ():
+                if leaf.settings.rebalance and min(book.deficit(leaf)) < 0:
+                    reason = reasons.rebalanced(book, leaf)
+                    for each in self._group(name).selector.surplus(leaf):
+                        found.append(_revocation(book, each.agent_id, [each.tenant], "", reason))
+        return found
+
+    def serve(self, claims: Sequence[Claim]) -> None:
+        """Plan revocations for claims, in order.
+
+        Each first gets its share of its leaf. What the leaf then still lacks goes to any of them.
+        """
+        unmet = [self._unmet(claim) for claim in claims]
+        for within_share in (True, False):
+            for claim, left in zip(claims, unmet, strict=True):
+                if claim.demand is None:
+                    self._serve_guess(claim, within_share)
+                for bundle in left:
+                    left[bundle] -= self._serve_need(claim, bundle, left[bundle], within_share)
+
+    def _group(self, name: str) -> _Group:
+        group = self._groups.get(name)
+        if group is None:
+            book = self._state.books[name]
+            floors = Floors(book, self._state.surveys[name])
+            selector = Selector(book.copy(), floors, self._context, self._budget)
+            for each in self._revocations:
+                if each.agent_id in book.accounts and each.task_ids:
+                    pair, scalars = (each.framework_id, each.role), each.resources.scalars
+                    selector.assume_released(each.agent_id, pair, scalars, each.task_ids)
+            for hold in self._holds:
+                if hold.agent_id in book.accounts:
+                    selector.assume_taken(
+                        hold.agent_id, (hold.framework_id, hold.role), hold.left()
+                    )
+            group = self._groups[name] = _Group(book, floors, selector)
+        return group
+
+    # --- Declared needs --------------------------------------------------------------------------
+
+    def _unmet(self, claim: Claim) -> dict[Bundle, int]:
+        """Return the bundles that a claim lacks and that have no hold."""
+        if claim.demand is None:
+            return {}
+        view = self._context.view
+        used = allocated(view, claim.contender)
+        if used != view.held(*claim.pair):
+            for name in self._state.surveys:
+                self._group(name).selector.assume_declined(claim.pair)
+        return dict(Counter(claim.demand.lacking(used)) - claim.covered)
+
+    def _serve_need(self, claim: Claim, bundle: Bundle, count: int, within_share: bool) -> int:
+        """Place up to `count` bundles, or a gang's all or none, and return how many were placed."""
+        if count <= 0:
+            return 0
+        searches = list(self._searches(claim, bundle, count))
+        reserved = dict(self._reserved)
+        on_reservations = self._use_reservations(claim.contender, bundle, count)
+        for search in searches:
+            search.request.placed.update(on_reservations)
+        # A gang cannot be split over rounds, so the first of a round ignores the pace.
+        paced = not bundle.gang or bool(self.holds or self.gangs)
+        steps: list[_Step] = []
+        left = count - on_reservations.total()
+        while len(steps) < left and (step := self._step(claim, searches, within_share, paced)):
+            steps.append(step)
+        if bundle.gang and len(steps) < left:
+            self._reserved = reserved
+            for step in reversed(steps):
+                step.search.group.selector.undo(step.search.request, step.placement)
+                self._spend(step, -1)
+            return 0
+        self._record(claim, steps, bundle, on_reservations)
+        return on_reservations.total() + len(steps)
+
+    def _searches(self, claim: Claim, bundle: Bundle, count: int) -> Iterator[_Search]:
+        """Yield a search for each group in which a bundle can run, preferred groups first."""
+        state, contender = self._state, claim.contender
+        waits = state.plan.rules.order == "reclaim-first"
+        for name in sorted(
+            state.surveys, key=lambda n: state.books[n].leaf(contender.role).settings.prefer
+        ):
+            site = state.surveys[name].site(contender, bundle, count)
+            if site is not None and (name in claim.terms or not waits or bundle.gang):
+                request = self._request(claim, site, partial(_exactly, bundle.resources))
+                request.per_agent = bundle.per_agent if bundle.gang else 0
+                yield _Search(self._group(name), request, site)
+
+    def _use_reservations(self, contender: Contender, bundle: Bundle, count: int) -> Counter[str]:
+        """Place bundles on the role's free reservations, and return their number by agent."""
+        view, index, found = self._context.view, self._state.sources.site_index, Counter[str]()
+        for agent in index.members(index.reserved):
+            agent_id = agent.agent_id
+            if not can_host(contender, bundle, agent, self._context.rules.reservations):
+                continue
+            free = self._reserved.get(agent_id)
+            if free is None:
+                offered = (each.resources + each.reserved for each in view.on_offer(agent_id))
+                free = total((view.free(agent_id), *offered))
+            while found.total() < count and found[agent_id] < (bundle.per_agent or count):
+                mine = for_role(free, contender.role, refines=contender.refines)
+                taken = take_any(mine, bundle.resources)
+                if taken is None or not taken.has_reserved:
                     break
-                for_owner = self._is_owned(leaf, price)
-                is_guess = claim.bundles is None and claim.probe < math.inf
-                if is_guess and placements and placements[-1][2] and not for_owner:
+                free = self._reserved[agent_id] = free - taken
+                found[agent_id] += 1
+        return found
+
+    # --- Inferred demand -------------------------------------------------------------------------
+
+    def _serve_guess(self, claim: Claim, within_share: bool) -> None:
+        for name in claim.terms:
+            site, group = self._state.surveys[name].guessed_site(claim.contender), self._group(name)
+            if site is None:
+                continue
+            size = self._guess_task(group.book, claim.contender)
+            request = self._request(claim, site, partial(_guessed, size, group.book.scale))
+            request.pack = True
+            if size:
+                site = site._replace(price=tuple(map(max, site.price, group.book.meter.cost(size))))
+            search, steps = _Search(group, request, site), list[_Step]()
+            while claim.probes.get(name, math.inf) > 0:
+                step = self._step(claim, [search], within_share, paced=True)
+                if step is None:
                     break
-                may_evict = for_owner or (claim.may_share and self.pace.share > 0)
-                found = self.selector.place(request, for_owner=for_owner, may_evict=may_evict)
-                if found is None:
-                    break
-                count -= 1
-                part = fraction(model, found.price)
-                probe -= part
-                if found.victims:
-                    self.pace.tasks -= sum(bool(each.task_id) for each in found.victims)
-                    self.pace.share -= 0 if for_owner else part
-                placements.append((found, Bundle(found.resources, named_agent), for_owner))
-        self._record(claim, leaf, placements)
-        return bool(placements)
+                steps.append(step)
+                if name in claim.probes:
+                    claim.probes[name] -= fraction(group.book, step.placement.price)
+                    if step.for_owner:
+                        # A guess goes beyond ownership only after what is owned has been used.
+                        claim.terms[name] = claim.terms[name]._replace(may_share=False)
+            self._record(claim, steps, None, {})
 
-    def rebalance(self, leaf: Node) -> list[Revocation]:
-        """Reclaim what a leaf holds above its target, with one revocation per task."""
-        reason = reasons.rebalanced(self.book, leaf)
-        return [
-            self._revocation(each.agent_id, [each.tenant], "", reason)
-            for each in self.selector.surplus(leaf)
-        ]
-
-    def _is_owned(self, leaf: Node, price: Vector) -> bool:
-        """Return whether a bundle stays within the leaf's ownership of the resources it owns."""
-        model = self.selector.book
-        if model.key(leaf.index)[0] != OWN:
-            return False
-        return all(
-            room.held[leaf.index] + units <= target.own[leaf.index]
-            for room, target, units in zip(model.rooms, model.targets, price, strict=True)
-            if units and room.column.owned[leaf.index]
-        )
-
-    def _requests(self, claim: Claim) -> Iterator[tuple[Request, float, str]]:
-        """Yield each kind of bundle with its count and the agent that it requires."""
-        contender = claim.contender
-        pair = contender.framework_id, contender.role
-        if claim.bundles is None:
-            unit = partial(_whole_units, self._guess_task(contender))
-            yield Request(pair, unit, partial(self._accepts, claim, ""), pack=True), math.inf, ""
-        for bundle, count in (claim.bundles or {}).items():
-            accepts = partial(self._accepts, claim, bundle.agent_id)
-            yield Request(pair, partial(_exactly, bundle), accepts), count, bundle.agent_id
-
-    def _guess_task(self, contender: Contender) -> dict[str, int]:
-        """Guess the task size of a framework without needs."""
-        size = dict(self.state.demand.task_size(contender))
-        if len(self.book.zero) > 1 and not size:
-            size = dict(self.book.group.slot or typical_task(self.book))
+    def _guess_task(self, book: Book, contender: Contender) -> dict[str, int]:
+        """Guess the task size of a framework without needs. An empty size stands for one slot."""
+        size = dict(self._state.demand.task_size(contender))
+        if len(book.zero) > 1 and not size:
+            size = dict(book.group.slot or typical_task(book))
         if len(contender.min_free) == 1:
+            size = size or book.meter.amounts((book.scale,))
             for name, milli in contender.min_free[0].scalars.items():
                 size[name] = max(milli, size.get(name, 0))
         return size
 
-    def _accepts(self, claim: Claim, named_agent: str, agent_id: str, bundle: Resources) -> bool:
+    # --- One bundle ------------------------------------------------------------------------------
+
+    def _request(self, claim: Claim, site: Site, bundle: partial[Resources]) -> Request:
+        request = Request(claim.pair, bundle, partial(self._accepts, claim, site))
+        index = self._state.sources.site_index
+        if site.agents.bit_count() <= _FEW_AGENTS and site.agents not in index.groups.values():
+            request.only = [agent.agent_id for agent in index.members(site.agents)]
+        return request
+
+    def _accepts(self, claim: Claim, site: Site, agent_id: str, bundle: Resources) -> bool:
         """Return whether a framework could be offered a bundle on an agent."""
-        contender, agent = claim.contender, self.agents[agent_id]
-        if named_agent not in ("", agent_id) or not usable(self.headroom, contender, agent):
+        contender, context = claim.contender, self._context
+        if not self._state.sources.site_index.contains(site.agents, agent_id):
             return False
-        caps = self.headroom.caps(contender.role, agent)
-        if any(cap.maximum < bundle.scalars.get(name, 0) for name, cap in caps.items()):
+        if not usable(context.rules, contender, context.agents[agent_id]):
             return False
         # Declared needs override older declines.
-        refusals = contender.refusals.get(agent_id) if claim.bundles is None else None
-        return not refusals or blocked_until(refusals, bundle, self.now_s) is None
+        refusals = contender.refusals.get(agent_id) if claim.demand is None else None
+        return not refusals or blocked_until(refusals, bundle, context.now_s) is None
+
+    def _step(
+        self, claim: Claim, searches: Sequence[_Search], within_share: bool, paced: bool
+    ) -> _Step | None:
+        """Place one bundle on free resources or, failing that, by the mildest floor."""
+        for search in searches:
+            group, request, site = search
+            is_guess = claim.demand is None
+            terms = claim.terms.get(group.book.group.name)
+            # Inferred demand is unlimited, so it must stop at the target on free resources too.
+            option = (
+                terms
+                and is_guess
+                and next(
+                    group.floors.options(group.selector.book, claim.pair, site.least, terms), None
+                )
+            )
+            if (option or not is_guess) and (found := group.selector.place_free(request)):
+                return _Step(search, found, for_owner=bool(option and option.for_owner))
+        for last_resort in (False, True):
+            for search in searches:
+                terms = claim.terms.get(search.group.book.group.name)
+                if terms is None or (last_resort and not terms.last_resort):
+                    continue
+                terms = terms._replace(last_resort=last_resort)
+                if step := self._evict(claim, search, terms, within_share, paced):
+                    self._spend(step, 1)
+                    return step
+        return None
+
+    def _evict(
+        self, claim: Claim, search: _Search, terms: Terms, within_share: bool, paced: bool
+    ) -> _Step | None:
+        (book, floors, selector), request, site = search
+        for price in dict.fromkeys((site.price, site.least)):
+            if within_share and not floors.is_within_share(selector.book, claim.pair, price):
+                continue
+            for floor in floors.options(selector.book, claim.pair, price, terms):
+                share = math.inf if floor.for_owner else self._pace.shares.get(book.group.name, 1)
+                if paced and min(self._pace.tasks, share) <= 0:
+                    self._is_cut_short = True
+                elif found := selector.evict(request, floor, price):
+                    shared = 0.0 if floor.for_owner else fraction(book, found.price)
+                    return _Step(search, found, shared, floor.for_owner)
+        return None
+
+    def _spend(self, step: _Step, sign: int) -> None:
+        name = step.search.group.book.group.name
+        self._pace.tasks -= sign * sum(bool(each.tenant.task_id) for each in step.placement.victims)
+        if name in self._pace.shares:
+            self._pace.shares[name] -= sign * step.shared
+
+    # --- Results ---------------------------------------------------------------------------------
 
     def _record(
-        self, claim: Claim, leaf: Node, placements: list[tuple[Placement, Bundle, bool]]
+        self, claim: Claim, steps: list[_Step], bundle: Bundle | None, reserved: Mapping[str, int]
     ) -> None:
-        """Create a hold and its revocations for each agent with victims."""
-        contender = claim.contender
-        by_agent: dict[str, list[tuple[Placement, Bundle, bool]]] = {}
-        for each in placements:
-            by_agent.setdefault(each[0].agent_id, []).append(each)
+        """Create a hold for each agent with victims or, for a gang, for each of its agents."""
+        if not any(step.placement.victims for step in steps):
+            return
+        claim.evicted = True
+        by_agent: dict[str, list[_Step]] = {agent_id: [] for agent_id in reserved}
+        for step in steps:
+            by_agent.setdefault(step.placement.agent_id, []).append(step)
+        holds = []
         for agent_id, entries in by_agent.items():
-            victims: dict[tuple[Pair, bool], list[Tenant]] = {}
-            for tenant in (one for found, _, _ in entries for one in found.victims):
-                key = (tenant.framework_id, tenant.role), bool(tenant.task_id)
-                victims.setdefault(key, []).append(tenant)
-            if not victims:
-                continue
-            bundles = [bundle for _, bundle, _ in entries]
-            if claim.bundles is None:
+            if bundle is not None:
+                count = len(entries) + (reserved.get(agent_id, 0) if bundle.gang else 0)
+                bundles = [bundle] * count
+            else:
                 # Offer everything at once, because the framework's task size is only a guess.
                 merged: dict[str, int] = {}
-                for bundle in bundles:
-                    add(merged, bundle.resources.scalars)
+                for step in entries:
+                    add(merged, step.placement.resources.scalars)
                 bundles = [Bundle(Resources(merged))]
-            hold = Hold(contender.framework_id, contender.role, agent_id, bundles)
-            shared = sum(fraction(self.book, f.price) for f, _, owned in entries if not owned)
-            for tenants in victims.values():
-                reason = reasons.reclaimed(self.book, leaf, self.book.leaf(tenants[0].role))
-                revocation = self._revocation(agent_id, tenants, contender.framework_id, reason)
-                hold.in_progress[revocation] = None
-                if shared:
-                    self.shared[revocation] = shared / len(victims)
-            self.holds.append(hold)
+            hold = Hold(*claim.pair, agent_id, bundles)
+            self._add_revocations(claim.contender, hold, entries)
+            holds.append(hold)
+        if bundle is not None and bundle.gang:
+            self.gangs.append(holds)
+        else:
+            self.holds += (hold for hold in holds if hold.in_progress)
 
-    def _revocation(
-        self, agent_id: str, tenants: list[Tenant], beneficiary: str, reason: str
-    ) -> Revocation:
-        first = tenants[0]
-        return Revocation(
-            first.framework_id,
-            first.role,
-            agent_id,
-            total(each.resources for each in tenants),
-            tuple(each.task_id for each in tenants if each.task_id),
-            beneficiary,
-            reason,
-            self.book.leaf(first.role).settings.reclaim_grace,
-        )
+    def _add_revocations(self, contender: Contender, hold: Hold, steps: list[_Step]) -> None:
+        victims: dict[tuple[str, str, bool], list[Tenant]] = {}
+        for tenant in (each.tenant for step in steps for each in step.placement.victims):
+            key = tenant.framework_id, tenant.role, bool(tenant.task_id)
+            victims.setdefault(key, []).append(tenant)
+        shared = sum(step.shared for step in steps)
+        for tenants in victims.values():
+            book = steps[0].search.group.book
+            reason = reasons.reclaimed(book, contender, book.leaf(tenants[0].role))
+            revocation = _revocation(book, hold.agent_id, tenants, contender.framework_id, reason)
+            hold.in_progress[revocation] = None
+            if shared:
+                self.shared[revocation] = shared / len(victims)
 
 
-def _exactly(bundle: Bundle, _: Meter) -> Resources:
-    return bundle.resources
+def _revocation(
+    book: Book, agent_id: str, tenants: list[Tenant], beneficiary: str, reason: str
+) -> Revocation:
+    first = tenants[0]
+    return Revocation(
+        first.framework_id,
+        first.role,
+        agent_id,
+        total(each.resources for each in tenants),
+        tuple(each.task_id for each in tenants if each.task_id),
+        beneficiary,
+        reason,
+        book.leaf(first.role).settings.reclaim_grace,
+    )
 
 
-def _whole_units(size: Mapping[str, int], meter: Meter) -> Resources:
-    """Round a task size up to whole units, at least one."""
-    units = meter.cost(size)
-    amounts = {**size, **meter.amounts(units if any(units) else (1,) * len(units))}
-    return Resources({name: milli for name, milli in amounts.items() if milli})
+def _exactly(resources: Resources, _: Meter) -> Resources:
+    return resources
+
+
+def _guessed(size: Mapping[str, int], slot: int, meter: Meter) -> Resources:
+    """Return a guessed task size or, if it is empty, one slot of an agent."""
+    amounts = size or meter.amounts((slot,))
+    whole = {n: m - m % MILLI if n in WHOLE_ONLY else m for n, m in amounts.items()}
+    return Resources({name: milli for name, milli in whole.items() if milli})
 
 
 def fraction(book: Book, units: Vector) -> float:
     """Return the dominant share of a group's capacity that some units make up."""
     return max(each / max(whole, 1) for each, whole in zip(units, book.capacity, strict=True))
-
-
-def _exceeds(price: Vector, deficit: Vector) -> bool:
-    return any(map(gt, price, (max(each, 0) for each in deficit)))

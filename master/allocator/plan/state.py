@@ -5,16 +5,18 @@ from __future__ import annotations
 import copy
 import math
 from collections.abc import Iterable, Mapping
-from operator import add
 from typing import Final
 
 from master.allocator.free_totals import reserved_scalars
-from master.allocator.plan.book import Book, Pair
-from master.allocator.plan.demand import Demand, State
+from master.allocator.plan.book import Book, Pair, fitting
+from master.allocator.plan.demand import Demand
 from master.allocator.plan.groups import Meter, Vector, matching_groups, measure
 from master.allocator.plan.model import DEFAULT_PREFERENCE, Plan
+from master.allocator.plan.sites import Kind
+from master.allocator.plan.survey import Sources, Survey
 from master.allocator.plan.tree import UNLIMITED, Node
 from master.allocator.revocation import quantities
+from master.allocator.revocation.needs import Bundle
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, ClusterView
 
@@ -30,16 +32,27 @@ class PlanState:
     Attributes:
         members: By leaf index, the frameworks that accept offers or watch the cell state.
         touched: The agents whose accounts must be read again.
-        stuck: By group and leaf index, why nothing can be reclaimed for a leaf below its target.
+        surveys: By group, the demand behind its targets. Groups without agents have none.
+        stuck: The groups and frameworks for which nothing could be reclaimed.
         refresh_s: The minimum time between two computations of a group's targets.
     """
 
+    # The ledger that `sync` last read.
+    view: ClusterView
+
     def __init__(
-        self, plan: Plan, interval: str, agents: Mapping[str, AgentRow], demand: Demand
+        self,
+        plan: Plan,
+        interval: str,
+        agents: Mapping[str, AgentRow],
+        demand: Demand,
+        sources: Sources,
     ) -> None:
         self.plan = plan
         self.interval = interval
         self.demand = demand
+        self.sources = sources
+        self.surveys: dict[str, Survey] = {}
         self.books = {group.name: Book(plan, group, interval) for group in plan.groups}
         self.members: dict[int, dict[Contender, None]] = {}
         self.touched = dict.fromkeys(agents)
@@ -53,12 +66,13 @@ class PlanState:
         # When the demand of a framework next expires.
         self._expiry_s = dict.fromkeys(self.books, math.inf)
         self.has_preferences = self._find_preferences()
-        self.stuck: dict[tuple[str, int], str] = {}
+        self.stuck: set[tuple[str, Contender]] = set()
 
     def copy(self) -> PlanState:
         """Return a copy with independent accounts, for a dry run."""
         made = copy.copy(self)
         made.books = {name: book.copy() for name, book in self.books.items()}
+        made.surveys = dict(self.surveys)
         made.touched, made._placed = dict(self.touched), dict(self._placed)
         made._refreshed_s, made._expiry_s = dict(self._refreshed_s), dict(self._expiry_s)
         return made
@@ -104,6 +118,15 @@ class PlanState:
         names = [name for name in limits[0] if all(name in each for each in limits)]
         return self.owned_resources(path), {n: sum(each[n] for each in limits) for n in names}
 
+    def covers(self, contender: Contender, bundle: Bundle, count: int) -> bool:
+        """Return whether the deficits of a framework's leaf in all groups cover some bundles."""
+        for name, site in self.sources.site_index.sites(contender, bundle).items():
+            book = self.books[name]
+            count -= min(
+                site.room, fitting(book.deficit(book.leaf(contender.role)), site.least, count)
+            )
+        return count <= 0
+
     # --- Changes ---------------------------------------------------------------------------------
 
     def enlist(self, contender: Contender, listed: bool) -> None:
@@ -127,6 +150,7 @@ class PlanState:
 
     def sync(self, view: ClusterView) -> None:
         """Read the touched agents again, which also discards tentative charges on them."""
+        self.view = view
         touched, self.touched = self.touched, {}
         for agent_id in touched:
             agent, placed = self._agents.get(agent_id), self._placed.get(agent_id)
@@ -148,9 +172,12 @@ class PlanState:
             self.books[old_group].remove(agent_id)
             del self._placed[agent_id]
         if agent is None or group is None:
+            self.sources.site_index.remove(agent_id)
             return None
         meter, size = measure(self.plan, group, agent)
         size = size if agent.active else self.books[group.name].zero
+        self.sources.site_index.put(agent, Kind(group.name, agent.total, meter, size))
+        self.books[group.name].stale = True
         placed = self._placed[agent_id] = agent, group.name, meter, size
         return placed
 
@@ -162,7 +189,7 @@ class PlanState:
             if not (book.stale or now_s >= self._expiry_s[name]) or not book.accounts:
                 continue
             # Without capacity there are no targets yet, so the first computation is never delayed.
-            first = not book.rooms[0].column.capacity
+            first = not book.rooms[0].column.capacity or name not in self.surveys
             if force or first or now_s >= self._refreshed_s[name] + self.refresh_s:
                 self._refreshed_s[name] = now_s
                 self._retarget(book, now_s)
@@ -176,40 +203,43 @@ class PlanState:
         return due_s
 
     def _retarget(self, book: Book, now_s: float) -> None:
-        extra: dict[int, Vector] = {}
-        unbounded: dict[int, Vector] = {}
-        name, demand, expiry_s = book.group.name, self.demand, math.inf
-        for index, members in self.members.items():
-            for contender in members:
-                state = demand.state(contender, name, now_s)
-                if state is State.STATED and (lacking := demand.lacking.get(contender)):
-                    total: dict[str, int] = {}
-                    for bundle, count in lacking.items():
-                        if not bundle.agent_id or bundle.agent_id in book.accounts:
-                            quantities.add(total, bundle.resources.scalars, count)
-                    units = book.meter.cost(total)
-                    extra[index] = tuple(map(add, extra.get(index, book.zero), units))
-                elif state in (State.HUNGRY, State.COMMITTING):
-                    shape = self._shape(book, contender)
-                    unbounded[index] = tuple(map(add, unbounded.get(index, book.zero), shape))
-                    if state is State.COMMITTING:
-                        expiry_s = min(expiry_s, demand.committing_until_s(contender))
-        self._expiry_s[name] = expiry_s
-        book.retarget(extra, unbounded)
+        survey = self.surveys[book.group.name] = Survey(book, self.demand, self.sources, self.view)
+        survey.retarget(self.members, now_s)
+        self._expiry_s[book.group.name] = survey.expiry_s
 
-    def _shape(self, book: Book, contender: Contender) -> Vector:
-        if len(book.zero) == 1:
-            return (1,)
-        shape = book.meter.cost(self.demand.task_size(contender) or book.group.slot or {})
-        return shape if any(shape) else book.meter.cost(typical_task(book))
+    def counted_once(self, now_s: float) -> PlanState:
+        """Return a copy whose targets count each need in one group, and only whole gangs."""
+        wanted = self.demand.lacking
+        made = self._assigned(wanted, now_s)
+        left = made.demand.lacking
+        whole = {
+            one: {b: count for b, count in bundles.items() if not (b.gang and left[one][b])}
+            for one, bundles in wanted.items()
+        }
+        return made if whole == wanted else self._assigned(whole, now_s)
 
-
-def typical_task(book: Book) -> dict[str, int]:
-    """Return one CPU and its proportion of the memory, in a plan that counts resources."""
-    total = book.meter.amounts(book.capacity)
-    cpus = min(1000, total["cpus"])
-    found = {"cpus": cpus, "mem": total["mem"] * cpus // total["cpus"] if cpus else total["mem"]}
-    return {name: milli for name, milli in found.items() if milli}
+    def _assigned(
+        self, wanted: Mapping[Contender, Mapping[Bundle, int]], now_s: float
+    ) -> PlanState:
+        """Return a copy in which each group's demand is what the earlier groups leave unmet."""
+        made = self.copy()
+        lacking = {one: dict(bundles) for one, bundles in wanted.items()}
+        made.demand = self.demand.with_lacking(lacking)
+        for name, book in made.books.items():
+            if not book.accounts:
+                continue
+            made._retarget(book, now_s)
+            deficits: dict[Node, Vector] = {}
+            for one, bundles in lacking.items():
+                leaf = book.leaf(one.role)
+                for bundle, count, site in list(made.surveys[name].runnable(one)):
+                    left = deficits.get(leaf) or book.deficit(leaf)
+                    served = fitting(left, site.price, count)
+                    deficits[leaf] = tuple(
+                        [a - served * p for a, p in zip(left, site.price, strict=True)]
+                    )
+                    bundles[bundle] -= served
+        return made
 
 
 def _unused_reservations(agent_id: str, view: ClusterView) -> dict[Pair, Mapping[str, int]]:

@@ -12,9 +12,11 @@ loans is stored, so a new leader computes the same targets. There are three step
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from operator import sub
 
-from master.allocator.plan.division import Divider, Table, divide, divide_by_tier
+from master.allocator.plan.division import Divider, Rounding, Table, divide, divide_by_tier
+from master.allocator.plan.model import UNPLANNED
 from master.allocator.plan.tree import UNLIMITED, Column, Node, Tree
 
 
@@ -40,6 +42,8 @@ class Calculator:
     def __init__(self, tree: Tree, columns: Sequence[Column]) -> None:
         self._tree = tree
         self._columns = columns
+        self._top = tree.root.children
+        self._unplanned = tree.by_path[UNPLANNED].index
         self._pools = self._loans = Divider(tree, columns, by_ownership=False)
         if tree.plan.rules.borrow_split == "ownership":
             self._loans = Divider(tree, columns, by_ownership=True)
@@ -51,16 +55,64 @@ class Calculator:
             if node.settings.limit is not None or node.settings.share_limit is not None
         ]
 
-    def compute(self, wants: Sequence[Sequence[int]]) -> list[Target]:
-        """Return the targets for each dimension, given the demand by dimension and node index."""
-        steps = [self._own(*each) for each in zip(self._columns, self._fit(wants), strict=True)]
-        targets = [target for target, _, _ in steps]
-        self._share(targets, [pools for _, _, pools in steps])
+    def compute(
+        self, wants: Sequence[Sequence[int]], grain: int = 1, first: Sequence[int] = ()
+    ) -> list[Target]:
+        """Return the targets for each dimension, given the demand by dimension and node index.
+
+        Args:
+            grain: The unit that targets are rounded to, if there is one dimension.
+            first: The size of one task of the unplanned roles. The default is one unit.
+        """
+        fitted = self._fit(wants)
+        steps = [self._own(*each, grain) for each in zip(self._columns, fitted, strict=True)]
+        targets, nodes = [target for target, _, _ in steps], self._tree.nodes
+        rounding = Rounding(grain, lambda i: any(targets[0].total[i : nodes[i].end]))
+        floor = self._unplanned_floor(fitted, first or [grain] * len(wants))
+        self._share(targets, [pools for _, _, pools in steps], rounding, floor)
         if self._tree.borrowers:
-            self._borrow(targets, [lendable for _, lendable, _ in steps])
+            self._borrow(targets, [lendable for _, lendable, _ in steps], rounding, floor)
         for target, want in zip(targets, wants, strict=True):
             target.want = want
         return targets
+
+    def _unplanned_floor(self, wants: Sequence[Sequence[int]], first: Sequence[int]) -> list[int]:
+        """Return one task for the unplanned roles, if it is within an equal share of the group.
+
+        Their ratio alone would give them nothing in a small group.
+        """
+        if not any(want[self._unplanned] for want in wants):
+            return []
+        busy = sum(any(want[each.index : each.end]) for want in wants[:1] for each in self._top)
+        pairs = zip(first, self._columns, strict=True)
+        return list(first) if all(units * busy <= c.capacity for units, c in pairs) else []
+
+    def _fill(
+        self,
+        divider: Divider,
+        node: Node,
+        supply: Sequence[int],
+        needs: Table,
+        rounding: Rounding,
+        lacking: Sequence[int],
+    ) -> Table:
+        """Divide a supply, after serving what the unplanned roles lack of their floor."""
+        index = self._unplanned
+        if not lacking or not any(index in each for each in needs):
+            return divider.fill(node, supply, needs, rounding)
+        parts = divider.fill(node, supply, needs, replace(rounding, owed=dict(rounding.owed)))
+        first = [
+            max(0, min(units, amount, each.get(index, 0)))
+            for units, amount, each in zip(lacking, supply, needs, strict=True)
+        ]
+        if all(part.get(index, 0) >= units for part, units in zip(parts, first, strict=True)):
+            return divider.fill(node, supply, needs, rounding)
+        others = [{i: need for i, need in each.items() if i != index} for each in needs]
+        parts = divider.fill(node, list(map(sub, supply, first)), others, rounding)
+        return [part | {index: units} for part, units in zip(parts, first, strict=True)]
+
+    def _lacking(self, targets: list[Target], floor: Sequence[int]) -> list[int]:
+        return list(map(sub, floor, (each.total[self._unplanned] for each in targets)))
 
     def _fit(self, wants: Sequence[Sequence[int]]) -> Sequence[Sequence[int]]:
         """Scale down each demand that exceeds the capacity, keeping its proportions."""
@@ -75,7 +127,7 @@ class Calculator:
         return fitted
 
     def _own(
-        self, column: Column, want: Sequence[int]
+        self, column: Column, want: Sequence[int], grain: int
     ) -> tuple[Target, dict[int, int], dict[int, int]]:
         """Run step 1. Return the target so far, what each leaf can lend, and each branch's pool."""
         tree, owned, left = self._tree, column.owned, column.capacity
@@ -86,7 +138,7 @@ class Calculator:
         # In a shortage, demand is served first, and pools get what is left.
         for amounts in (own, kept, lendable):
             if sum(amounts.values()) > left:
-                amounts.update(divide_by_tier(left, amounts, owned, self._ranks))
+                amounts.update(divide_by_tier(left, amounts, owned, self._ranks, Rounding(grain)))
             left -= sum(amounts.values())
         pools = {}
         for node in tree.branches[:-1]:
@@ -101,21 +153,30 @@ class Calculator:
             target.kept[index] = kept[index]
         return target, {i: amount for i, amount in lendable.items() if amount}, pools
 
-    def _share(self, targets: list[Target], pools: list[dict[int, int]]) -> None:
+    def _share(
+        self,
+        targets: list[Target],
+        pools: list[dict[int, int]],
+        rounding: Rounding,
+        floor: Sequence[int],
+    ) -> None:
         for node in self._tree.branches:
             supply = [each.get(node.index, 0) for each in pools]
             if not any(supply):
                 continue
             needs = self._needs(targets, node, -1, lambda c, t: (c.share_limit, t.share))
-            self._apply_caps(self._pools, targets, needs, sharing=True)
-            parts = self._pools.fill(node, supply, needs)
+            self._apply_caps(self._pools, targets, needs, rounding, sharing=True)
+            lacking = self._lacking(targets, floor)
+            parts = self._fill(self._pools, node, supply, needs, rounding, lacking)
             for target, part, amount, each in zip(targets, parts, supply, pools, strict=True):
                 _credit(target, target.share, part)
                 if node.parent is not None:
                     unused = amount - sum(part.values())
                     each[node.parent.index] = each.get(node.parent.index, 0) + unused
 
-    def _borrow(self, targets: list[Target], lendable: Table) -> None:
+    def _borrow(
+        self, targets: list[Target], lendable: Table, rounding: Rounding, floor: Sequence[int]
+    ) -> None:
         for node in self._tree.branches:
             # Lenders that accept the same borrowers lend together, the most selective first.
             classes: dict[int, list[int]] = {}
@@ -128,14 +189,17 @@ class Calculator:
                     {i: each[i] for i in classes[borrowers] if each.get(i)} for each in lendable
                 ]
                 needs = self._needs(targets, node, borrowers, lambda c, t: (c.borrow, t.borrow))
-                self._apply_caps(self._loans, targets, needs, sharing=False)
-                parts = self._loans.fill(node, [sum(each.values()) for each in offers], needs)
+                self._apply_caps(self._loans, targets, needs, rounding, sharing=False)
+                supply = [sum(each.values()) for each in offers]
+                lacking = self._lacking(targets, floor)
+                parts = self._fill(self._loans, node, supply, needs, rounding, lacking)
                 for target, part, offer, left in zip(targets, parts, offers, lendable, strict=True):
                     _credit(target, target.borrow, part)
                     weights = [0] * node.end
                     for index, amount in offer.items():
                         weights[index] = amount
-                    for index, amount in divide(sum(part.values()), offer, weights).items():
+                    lent = divide(sum(part.values()), offer, weights, Rounding(rounding.grain))
+                    for index, amount in lent.items():
                         target.lent[index] += amount
                         left[index] -= amount
 
@@ -164,7 +228,13 @@ class Calculator:
         return found
 
     def _apply_caps(
-        self, divider: Divider, targets: list[Target], needs: Table, *, sharing: bool
+        self,
+        divider: Divider,
+        targets: list[Target],
+        needs: Table,
+        rounding: Rounding,
+        *,
+        sharing: bool,
     ) -> None:
         """Reduce the needs below each limited branch to what its limit has left."""
         for node in self._capped:
@@ -177,7 +247,7 @@ class Calculator:
                 room = column.limit[node.index] - sum(target.total[span]) - sum(target.kept[span])
                 pooled = column.share_limit[node.index] - sum(target.share[span])
                 left.append(max(0, min(room, pooled if sharing else UNLIMITED)))
-            parts = divider.fill(node, left, inside)
+            parts = divider.fill(node, left, inside, replace(rounding, owed=dict(rounding.owed)))
             for each, before, part in zip(needs, inside, parts, strict=True):
                 for index in before:
                     del each[index]

@@ -3,24 +3,27 @@
 Victims come from leaves above their target: first those with a share ratio of 0, then borrowers,
 then the others. Within each class the least important rank goes first, then the largest relative
 surplus. Within a leaf, the framework that holds the most loses first, and the victim policy picks
-the task.
+the task. `floors` says how far a victim may fall.
 """
 
 from __future__ import annotations
 
 import math
 from bisect import bisect_left, insort
-from collections.abc import Callable, Iterator, Mapping
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from operator import gt, lt
+from operator import add, sub
 from typing import Final, NamedTuple, TypeAlias
 
-from master.allocator.plan.book import Book, Pair
+from master.allocator.headroom import Headroom
+from master.allocator.plan.book import Book, Pair, exceeds
+from master.allocator.plan.floors import Floor, Floors, is_above
 from master.allocator.plan.groups import Meter, Vector
 from master.allocator.plan.headroom import has_other_consumer
 from master.allocator.plan.tree import Node
 from master.allocator.revocation.quantities import dominant, withhold
-from mesos_py.allocation import ClusterView, Tenant
+from mesos_py.allocation import AgentRow, ClusterView, Tenant
 from mesos_py.resources import Resources
 from mesos_py.victims import Victim, VictimPolicy
 
@@ -47,17 +50,26 @@ class Request:
     Attributes:
         bundle: Returns the resources that are needed on an agent with the given meter.
         accepts: Returns whether the claimant could use the resources on an agent.
+        per_agent: The most bundles on one agent, or 0 for no limit.
+        only: The agents to search, if the bundle can run on just a few.
         pack: Whether to prefer the agent of the previous bundle.
     """
 
     pair: Pair
     bundle: Callable[[Meter], Resources]
     accepts: Callable[[str, Resources], bool]
+    per_agent: int = 0
+    only: Sequence[str] = ()
     pack: bool = False
     last_agent: str = ""
     vacant: list[str] | None = None
-    # The agents on which no set of victims suffices, with and without the lower floor.
-    failed: set[tuple[str, bool]] = field(default_factory=set)
+    placed: Counter[str] = field(default_factory=Counter)
+    # The agents on which no set of victims suffices, with each floor.
+    failed: set[tuple[str, Floor]] = field(default_factory=set)
+
+    def allows(self, agent_id: str, bundle: Resources) -> bool:
+        is_full = self.per_agent and self.placed[agent_id] >= self.per_agent
+        return not is_full and self.accepts(agent_id, bundle)
 
 
 class Placement(NamedTuple):
@@ -66,7 +78,19 @@ class Placement(NamedTuple):
     agent_id: str
     resources: Resources
     price: Vector
-    victims: list[Tenant]
+    victims: list[Candidate]
+
+
+class Context(NamedTuple):
+    """What a round reads. `rules` is a planning copy, which the round charges."""
+
+    view: ClusterView
+    agents: Mapping[str, AgentRow]
+    rules: Headroom
+    policy: VictimPolicy
+    now_s: float
+    # Varies the agents that are read first.
+    rotation: int
 
 
 class Selector:
@@ -75,23 +99,24 @@ class Selector:
     `budget` is the number of agents whose tasks may still be read.
     """
 
-    def __init__(
-        self, book: Book, view: ClusterView, policy: VictimPolicy, now_s: float, budget: float
-    ) -> None:
+    def __init__(self, book: Book, floors: Floors, context: Context, budget: float) -> None:
         self.book = book
         self.budget = budget
-        self._view = view
-        self._policy = policy
-        self._now_s = now_s
+        self._floors = floors
+        self._view, self._agents, self._rules, self._policy, self._now_s, self._rotation = context
         self._free: dict[str, Resources] = {}
+        self._vacant: list[str] | None = None
         self._tenants: dict[str, list[Candidate]] = {}
         self._taken: set[tuple[str, str, str]] = set()
         # By leaf: the agents that have not been read, and the candidates of each framework.
         self._unread: dict[int, list[str]] = {}
         self._candidates: dict[int, dict[Pair, list[Candidate]]] = {}
         self._shares: dict[Pair, float] = {}
+        # By framework and by leaf index, the units in new offers that the book still counts.
+        self._pending: dict[Pair | int, Vector] = {}
         self._keys: dict[int, _Key] = {}
         self._order: list[_Key] = []
+        self._is_indexed = False
 
     # --- Set-up ----------------------------------------------------------------------------------
 
@@ -99,24 +124,29 @@ class Selector:
         self, agent_id: str, pair: Pair, scalars: Mapping[str, int], task_ids: tuple[str, ...]
     ) -> None:
         """Count a revocation in progress as finished."""
-        self.book.charge(agent_id, pair, scalars, -1)
-        self._free[agent_id] = self._free_on(agent_id) + Resources(dict(scalars))
+        self._charge(agent_id, pair, Resources(dict(scalars)), -1)
         self._taken.update((agent_id, pair[0], task_id) for task_id in task_ids)
 
     def assume_taken(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> None:
         """Count resources as granted to a claimant."""
-        self.book.charge(agent_id, pair, scalars)
-        self._free[agent_id] = withhold(self._free_on(agent_id), scalars)
+        self._charge(agent_id, pair, Resources(dict(scalars)), 1)
 
-    def start(self, rotation: int) -> None:
-        """Index the possible victims. `rotation` varies the agents that are read first."""
-        book = self.book
-        for leaf in book.tree.leaves:
-            if any(map(gt, book.held(leaf), self._own(leaf))):
-                self._unread[leaf.index] = []
+    def assume_declined(self, pair: Pair) -> None:
+        """Count a framework's outstanding offers as free."""
+        for agent_id in [a for a, each in self.book.accounts.items() if pair in each.holdings]:
+            for offer in _merged(self._view, agent_id):
+                if (offer.framework_id, offer.role) == pair:
+                    self.assume_released(agent_id, pair, offer.resources.scalars, ("",))
+
+    def _index(self) -> None:
+        """Index the possible victims, once."""
+        if self._is_indexed:
+            return
+        book, self._is_indexed = self.book, True
+        self._unread = {index: [] for index, holders in book.holders.items() if holders}
         over = {index for index in self._unread if self._is_over(book.tree.nodes[index])}
-        agent_ids = list(book.accounts) if self._unread else []
-        cut = rotation * _BATCH % (len(agent_ids) or 1)
+        agent_ids = list(book.accounts)
+        cut = self._rotation * _BATCH % (len(agent_ids) or 1)
         for agent_id in (*agent_ids[cut:], *agent_ids[:cut]):
             for _, role in book.accounts[agent_id].holdings:
                 unread = self._unread.get(book.leaf(role).index)
@@ -124,55 +154,91 @@ class Selector:
                     unread.append(agent_id)
             for offer in _merged(self._view, agent_id):
                 # A new offer may yet be declined, so no task should be killed on its account.
-                if self._is_new(offer) and book.leaf(offer.role).index in over:
-                    book.charge(
-                        agent_id, (offer.framework_id, offer.role), offer.resources.scalars, -1
-                    )
+                if self._is_new(offer) and (agent_id, offer.framework_id, "") not in self._taken:
+                    self._discount(agent_id, offer, book.leaf(offer.role).index in over)
         self._keys = {index: self._key(book.tree.nodes[index]) for index in self._unread}
         self._order = sorted(self._keys.values())
+
+    def _discount(self, agent_id: str, offer: Tenant, is_over: bool) -> None:
+        book, pair, scalars = self.book, (offer.framework_id, offer.role), offer.resources.scalars
+        if is_over:
+            book.charge(agent_id, pair, scalars, -1)
+            return
+        price = book.accounts[agent_id].meter.cost(scalars)
+        for key in (pair, book.leaf(offer.role).index):
+            self._pending[key] = tuple(map(add, self._pending.get(key, book.zero), price))
 
     def _is_new(self, offer: Tenant) -> bool:
         return self._now_s - offer.since_s < OFFER_PROTECTION_S
 
     # --- Selection -------------------------------------------------------------------------------
 
-    def place(self, request: Request, *, for_owner: bool, may_evict: bool) -> Placement | None:
-        """Find room for one bundle and count it as taken. Free room is used first."""
+    def place_free(self, request: Request) -> Placement | None:
+        """Find free room for one bundle, and count it as taken."""
         book = self.book
+        if self._vacant is None:
+            self._vacant = [a for a in book.accounts if self._free_on(a).scalars]
         if request.vacant is None:
-            request.vacant = [a for a, each in book.accounts.items() if each.used[0] < each.size[0]]
+            request.vacant = list(request.only or self._vacant)
         while request.vacant:
             agent_id = request.vacant[-1]
             bundle = request.bundle(book.accounts[agent_id].meter)
-            if self._fits(request, agent_id, bundle) and request.accepts(agent_id, bundle):
+            if self._fits(request, agent_id, bundle) and request.allows(agent_id, bundle):
                 return self._take(request, agent_id, bundle, [])
             request.vacant.pop()
-        claimant = book.leaf(request.pair[1])
-        for relaxed in ((False, True) if for_owner else (False,)) if may_evict else ():
-            for key in self._order:
-                leaf = book.tree.nodes[key[-1]]
-                if key[0] and not relaxed:
-                    break
-                for seed in self._seeds(leaf, request) if leaf is not claimant else ():
-                    if (seed.agent_id, relaxed) in request.failed:
-                        continue
-                    if found := self._evict(request, seed, for_owner, relaxed):
-                        return found
         return None
+
+    def evict(self, request: Request, floor: Floor, most: Vector) -> Placement | None:
+        """Make room for one bundle where it costs at most `most`, and count it as taken."""
+        self._index()
+        book = self.book
+        claimant = book.leaf(request.pair[1])
+        for key in list(self._order):
+            leaf = book.tree.nodes[key[-1]]
+            if floor.siblings != (leaf is claimant):
+                continue
+            if not floor.siblings and not any(self._leaf_above(leaf, floor)):
+                continue
+            for seed in self._seeds(leaf, request):
+                if (seed.agent_id, floor) in request.failed:
+                    continue
+                meter = book.accounts[seed.agent_id].meter
+                bundle = request.bundle(meter)
+                if exceeds(meter.cost(bundle.scalars), most):
+                    continue
+                if found := self._evict(request, seed, bundle, floor):
+                    return found
+        return None
+
+    def undo(self, request: Request, placement: Placement) -> None:
+        """Take back the latest placement that has not been taken back."""
+        self._charge(placement.agent_id, request.pair, placement.resources, -1)
+        request.placed[placement.agent_id] -= 1
+        request.vacant = None
+        request.failed.clear()
+        for each in placement.victims:
+            self._restore(each)
+            self._note(each, -1)
+            queues = self._candidates.get(self.book.leaf(each.tenant.role).index, {})
+            queue = queues.get(_pair(each))
+            if queue is not None and each not in queue:
+                queue.append(each)
+                queue.sort(key=_preference, reverse=True)
 
     def surplus(self, leaf: Node) -> list[Candidate]:
         """Choose the tasks that bring a leaf down to its target, and count them as ended."""
+        self._index()
         chosen: list[Candidate] = []
         while self._unread.get(leaf.index):
             self._read_batch(leaf)
-        queues = self._candidates.get(leaf.index, {})
+        queues, floor = self._candidates.get(leaf.index, {}), Floor("target")
         while any(queues.values()) and self._is_over(leaf):
             pair = max((each for each in queues if queues[each]), key=self._shares.__getitem__)
             candidate = queues[pair].pop()
-            if self._is_eligible(candidate, False) and self._release(candidate, False):
+            if self._is_eligible(candidate, floor) and self._release(candidate, floor):
                 chosen.append(candidate)
                 self._note(candidate)
-        # Several small tasks can share a slot. Spare those that free nothing.
+        # Spare the tasks that do not reduce their framework's dominant share of an agent.
         needed = []
         for each in reversed(chosen):
             price = self.book.price(each.agent_id, _pair(each), each.tenant.resources.scalars)
@@ -188,6 +254,15 @@ class Selector:
             for each in self._tenants_on(request.last_agent):
                 if self.book.leaf(each.tenant.role) is leaf and not self._is_taken(each):
                     yield each
+        if request.only:
+            found = (each for a in request.only for each in self._tenants_on(a))
+            own = [
+                e for e in found if self.book.leaf(e.tenant.role) is leaf and not self._is_taken(e)
+            ]
+            yield from sorted(
+                own, key=lambda e: (bool(e.tenant.task_id), -self._share_of(_pair(e)), e.cost)
+            )
+            return
         while True:
             queues = self._candidates.get(leaf.index, {})
             for queue in queues.values():
@@ -202,15 +277,14 @@ class Selector:
             self._read_batch(leaf)
 
     def _evict(
-        self, request: Request, seed: Candidate, for_owner: bool, relaxed: bool
+        self, request: Request, seed: Candidate, bundle: Resources, floor: Floor
     ) -> Placement | None:
         """Try to make room on the seed's agent with a minimal set of victims."""
         book, agent_id = self.book, seed.agent_id
-        bundle = request.bundle(book.accounts[agent_id].meter)
         claimant = book.leaf(request.pair[1])
         chosen: list[Candidate] = []
         fits = False
-        if request.accepts(agent_id, bundle):
+        if request.allows(agent_id, bundle):
             others = [
                 each
                 for each in self._tenants_on(agent_id)
@@ -218,11 +292,17 @@ class Selector:
             ]
             others.sort(key=lambda each: self._keys[book.leaf(each.tenant.role).index][:3])
             for each in (seed, *others):
-                if book.leaf(each.tenant.role) is claimant or not self._is_eligible(
-                    each, for_owner
-                ):
+                if not self._is_eligible(each, floor):
                     continue
-                if self._release(each, relaxed):
+                if book.leaf(each.tenant.role) is claimant:
+                    released = self._release_sibling(each, request.pair, floor)
+                elif floor.siblings:
+                    released = max(book.deficit(claimant)) > 0 and self._release(
+                        each, Floor("target")
+                    )
+                else:
+                    released = self._release(each, floor)
+                if released:
                     chosen.append(each)
                     if fits := self._fits(request, agent_id, bundle):
                         break
@@ -233,22 +313,23 @@ class Selector:
                 self._subtract(each)
                 victims.append(each)
         if not fits:
-            request.failed.add((agent_id, relaxed))
+            request.failed.add((agent_id, floor))
             return None
         for each in victims:
             self._note(each)
-        return self._take(request, agent_id, bundle, [each.tenant for each in reversed(victims)])
+        return self._take(request, agent_id, bundle, victims[::-1])
 
     def _take(
-        self, request: Request, agent_id: str, bundle: Resources, victims: list[Tenant]
+        self, request: Request, agent_id: str, bundle: Resources, victims: list[Candidate]
     ) -> Placement:
         price = self.book.price(agent_id, request.pair, bundle.scalars)
-        self.book.charge(agent_id, request.pair, bundle.scalars)
-        self._free[agent_id] = self._free_on(agent_id) - bundle
+        self._charge(agent_id, request.pair, bundle, 1)
+        request.placed[agent_id] += 1
         request.last_agent = agent_id
-        if victims and request.vacant is not None:
-            # A large victim may have made room for further bundles.
-            request.vacant.append(agent_id)
+        # A large victim may have made room for further bundles.
+        for vacant in (request.vacant, self._vacant) if victims else ():
+            if vacant is not None:
+                vacant.append(agent_id)
         return Placement(agent_id, bundle, price, victims)
 
     def _fits(self, request: Request, agent_id: str, bundle: Resources) -> bool:
@@ -256,54 +337,93 @@ class Selector:
         if not self._free_on(agent_id).contains(bundle):
             return False
         account, leaf = book.accounts[agent_id], book.leaf(request.pair[1])
-        price = book.price(agent_id, request.pair, bundle.scalars)
         if book.group.host_choice == "exclusive" and has_other_consumer(book, account, leaf):
             return False
-        return not any(map(gt, price, map(min, account.vacant(), book.available(leaf))))
+        pair, scalars = request.pair, bundle.scalars
+        caps = self._rules.caps(pair[1], self._agents[agent_id])
+        if any(cap.maximum < scalars.get(name, 0) for name, cap in caps.items()):
+            return False
+        return book.has_room(agent_id, pair, scalars) and book.admits(agent_id, pair, scalars)
 
     # --- Victims ---------------------------------------------------------------------------------
 
     def _is_taken(self, each: Candidate) -> bool:
         return (each.agent_id, each.tenant.framework_id, each.tenant.task_id) in self._taken
 
-    def _is_eligible(self, each: Candidate, for_owner: bool) -> bool:
+    def _is_eligible(self, each: Candidate, floor: Floor) -> bool:
         tenant = each.tenant
         min_run_s = self.book.leaf(tenant.role).settings.min_run
-        is_protected = tenant.task_id and not for_owner and self._now_s - tenant.since_s < min_run_s
-        return not is_protected and not self._is_taken(each)
+        is_young = tenant.task_id and self._now_s - tenant.since_s < min_run_s
+        return (floor.for_owner or not is_young) and not self._is_taken(each)
 
-    def _release(self, each: Candidate, relaxed: bool) -> bool:
-        """Count a candidate as ended, unless that takes its leaf below the floor.
+    def _release(self, each: Candidate, floor: Floor) -> bool:
+        """Count a candidate of another leaf as ended, if its leaf's floor allows that."""
+        leaf, pair = self.book.leaf(each.tenant.role), _pair(each)
+        if not any(is_above(self.book.held_by(pair), self._floors.of_member(pair, floor))):
+            return False
+        kept = self._floors.of_leaf(leaf, floor)
+        return self._release_above(
+            each, floor, kept, lambda: self._settled(leaf.index, self.book.held(leaf))
+        )
 
-        The floor is the leaf's target or, if `relaxed`, the owned part of it.
-        """
-        book, leaf = self.book, self.book.leaf(each.tenant.role)
-        floor = self._own(leaf) if relaxed else book.target(leaf)
-        over = list(map(gt, book.held(leaf), floor))
+    def _release_sibling(self, each: Candidate, claimant: Pair, floor: Floor) -> bool:
+        """Count a candidate of the claimant's leaf as ended, if its framework's share allows."""
+        pair = _pair(each)
+        # A task with precedence would preempt the claimant in turn.
+        if not floor.siblings or pair[0] == claimant[0] or each.tenant.precedence > 0:
+            return False
+        kept = self._floors.of_sibling(pair, floor)
+        return self._release_above(
+            each, floor, kept, lambda: self._settled(pair, self.book.held_by(pair))
+        )
+
+    def _release_above(
+        self, each: Candidate, floor: Floor, kept: Vector, held: Callable[[], Vector]
+    ) -> bool:
+        over = is_above(held(), kept)
         if not any(over):
             return False
         self._subtract(each)
-        below = map(lt, book.held(leaf), floor)
-        # Rescinding an offer costs no work, so it may cross the floor.
-        if each.tenant.task_id and all(b for b, o in zip(below, over, strict=True) if o):
+        below = is_above(kept, held())
+        # Rescinding an offer costs no work, so it may always cross the floor.
+        crosses = all(b for b, o in zip(below, over, strict=True) if o)
+        if crosses and each.tenant.task_id and not floor.crosses:
             self._restore(each)
             return False
         return True
 
+    def _leaf_above(self, leaf: Node, floor: Floor) -> list[bool]:
+        return is_above(self.book.held(leaf), self._floors.of_leaf(leaf, floor))
+
+    def _settled(self, key: Pair | int, held: Vector) -> Vector:
+        """Return holdings without the offers that may yet be declined."""
+        pending = self._pending.get(key)
+        return held if pending is None else tuple(map(sub, held, pending))
+
     def _subtract(self, each: Candidate) -> None:
-        self.book.charge(each.agent_id, _pair(each), each.tenant.resources.scalars, -1)
-        self._free[each.agent_id] = self._free_on(each.agent_id) + each.tenant.resources
+        self._charge(each.agent_id, _pair(each), each.tenant.resources, -1)
 
     def _restore(self, each: Candidate) -> None:
-        self.book.charge(each.agent_id, _pair(each), each.tenant.resources.scalars)
-        self._free[each.agent_id] = self._free_on(each.agent_id) - each.tenant.resources
+        self._charge(each.agent_id, _pair(each), each.tenant.resources, 1)
 
-    def _note(self, each: Candidate) -> None:
-        """Record a final choice, and move its leaf and framework back in the order."""
+    def _charge(self, agent_id: str, pair: Pair, resources: Resources, sign: int) -> None:
+        self.book.charge(agent_id, pair, resources.scalars, sign)
+        self._rules.assume(pair[1], self._agents[agent_id], resources.scalars, sign)
+        free = self._free_on(agent_id)
+        if sign < 0:
+            self._free[agent_id] = free + resources
+        elif free.contains(resources):
+            self._free[agent_id] = free - resources
+        else:
+            self._free[agent_id] = withhold(free, resources.scalars)
+
+    def _note(self, each: Candidate, sign: int = 1) -> None:
+        """Record a final choice, or undo it, and move its leaf and framework in the order."""
         tenant, leaf = each.tenant, self.book.leaf(each.tenant.role)
-        self._taken.add((each.agent_id, tenant.framework_id, tenant.task_id))
-        if _pair(each) in self._shares:
-            self._shares[_pair(each)] -= self._share(tenant.resources.scalars)
+        mark = self._taken.add if sign > 0 else self._taken.discard
+        mark((each.agent_id, tenant.framework_id, tenant.task_id))
+        share = self._share_of(_pair(each))
+        self._shares[_pair(each)] = share - sign * self._share(tenant.resources.scalars)
         del self._order[bisect_left(self._order, self._keys[leaf.index])]
         self._keys[leaf.index] = self._key(leaf)
         insort(self._order, self._keys[leaf.index])
@@ -319,8 +439,10 @@ class Selector:
         pairs = zip(self.book.held(leaf), self.book.target(leaf), strict=True)
         return max((held - target) / max(target, 1) for held, target in pairs)
 
-    def _own(self, leaf: Node) -> Vector:
-        return tuple([each.own[leaf.index] for each in self.book.targets])
+    def _share_of(self, pair: Pair) -> float:
+        if pair not in self._shares:
+            self._shares[pair] = self._share(self._view.held(*pair))
+        return self._shares[pair]
 
     def _share(self, scalars: Mapping[str, int]) -> float:
         return dominant(scalars, self._view.cluster_total())
@@ -340,7 +462,7 @@ class Selector:
                     queues.setdefault(_pair(each), []).append(each)
         for pair, queue in queues.items():
             queue.sort(key=_preference, reverse=True)
-            self._shares.setdefault(pair, self._share(self._view.held(*pair)))
+            self._share_of(pair)
 
     def _tenants_on(self, agent_id: str) -> list[Candidate]:
         found = self._tenants.get(agent_id)

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Final
+from collections.abc import Sequence
+from operator import sub
+from typing import Final, TypeAlias
 
 from master.allocator.plan import schedule
 from master.allocator.plan.book import Book
@@ -18,8 +19,8 @@ from master.core.roles import plans
 from master.core.state.cluster import Cluster
 from master.core.state.disclosure import HIDDEN, Disclosure
 from master.plans import checks, cluster_checks, diff, parser
-from master.plans.problems import Problem, raise_first
-from master.plans.reports import quantity, review_of
+from master.plans.problems import NOT_FOLLOWED, Problem, raise_first
+from master.plans.reports import booked, review_of
 from mesos_py.base.clock import Now
 from mesos_py.errors import InvalidValue, NotFound
 from mesos_py.security.authorization.actions import Action
@@ -31,6 +32,8 @@ from mesos_py.v1 import plan_pb2 as pl
 log = logs.get("master.operator")
 
 MAX_MESSAGE_CHARS: Final = 1000
+# By leaf path, the framework IDs and roles that are charged to it.
+_Members: TypeAlias = dict[str, list[tuple[str, str]]]
 
 
 class PlanCalls:
@@ -117,6 +120,10 @@ class PlanCalls:
                 reason = "has neither --work-dir nor --zk, so the plan is lost when it stops"
                 checked.problems.append(Problem("W09", "the master", None, reason))
         checked.problems.sort(key=lambda each: not each.is_error)
+        if not plans.follows_plans(c):
+            checked.problems.insert(
+                0, Problem(NOT_FOLLOWED, "the master", None, plans.NOT_FOLLOWED)
+            )
         review = review_of(checked, changes)
         review.version = version
         return checked, review
@@ -130,10 +137,10 @@ def _add_dry_run(review: pl.Review, c: Cluster, plan: Plan, view: Visibility, no
     for name, book in new.books.items():
         old_book = old.books.get(name) if old is not None else None
         for leaf in book.tree.leaves:
-            used, after = quantity(plan, book.held(leaf)), quantity(plan, book.target(leaf))
+            used, after = booked(plan, book.held(leaf)), booked(plan, book.target(leaf))
             before = used
             if old_book is not None and (old_leaf := old_book.tree.by_path.get(leaf.path)):
-                before = quantity(old_book.tree.plan, old_book.target(old_leaf))
+                before = booked(old_book.tree.plan, old_book.target(old_leaf))
             if before != after or used != after:
                 review.targets.add(
                     group=name, consumer=leaf.path, used=used, before=before, after=after
@@ -167,27 +174,31 @@ def status(c: Cluster, view: Visibility, now: Now) -> pl.Status:
         warnings=plans.warnings(c, now),
     )
     state = allocator.snapshot(c.ledger, now.monotonic_s)
-    members: dict[str, list[str]] = {}
+    found.warnings.extend(
+        t for role, t in plans.policy_warnings(c, plan) if _is_visible(view, role)
+    )
+    members: _Members = {}
     for framework in view.frameworks(c.frameworks.values()):
-        for path in {plan.leaf_of(role) for role in framework.roles}:
-            members.setdefault(path, []).append(framework.framework_id)
+        for role in framework.roles:
+            members.setdefault(plan.leaf_of(role), []).append((framework.framework_id, role))
     for name, book in state.books.items():
         if book.accounts or name == plan.default_group or book.group is not plan.groups[-1]:
             group = found.groups.add(
-                name=name, agents=len(book.accounts), capacity=quantity(plan, book.capacity)
+                name=name, agents=len(book.accounts), capacity=booked(plan, book.size)
             )
-            group.consumers.extend(_consumers(c, state, book, members, view, now))
+            _add_consumers(group, c, state, book, members, view, now)
     return found
 
 
-def _consumers(
+def _add_consumers(
+    group: pl.Status.Group,
     c: Cluster,
     state: PlanState,
     book: Book,
-    members: Mapping[str, list[str]],
+    members: _Members,
     view: Visibility,
     now: Now,
-) -> Iterable[pl.Status.Consumer]:
+) -> None:
     plan, labels, allocator = state.plan, book.labels(), plans.require_allocator(c)
     columns = [room.column for room in book.rooms]
     sums: dict[str, list[Sequence[int]]] = {
@@ -202,20 +213,21 @@ def _consumers(
 
     def message(node: Node) -> pl.Status.Consumer:
         span = slice(node.index, node.end)
-        limits = quantity(plan, [column.limit[node.index] for column in columns])
+        limits = booked(plan, [column.limit[node.index] for column in columns])
         made = pl.Status.Consumer(
             path=node.path,
             leaf=not node.children,
             rank=node.settings.rank,
             share_ratio=node.settings.share_ratio,
-            owned=quantity(plan, [column.owned[node.index] for column in columns]),
+            owned=booked(plan, [column.owned[node.index] for column in columns]),
             limit={c.name: limits[c.name] for c in columns if c.limit[node.index] < UNLIMITED},
             wants_all=any(map(book.is_unbounded, book.tree.nodes[span])),
-            framework_ids=members.get(node.path, ()),
+            framework_ids=dict.fromkeys(each for each, _ in members.get(node.path, ())),
+            roles=sorted({role for _, role in members.get(node.path, ()) if view.role(role)}),
         )
         for key, table in sums.items():
             if key != "want" or not made.wants_all:
-                getattr(made, key).update(quantity(plan, [sum(each[span]) for each in table]))
+                getattr(made, key).update(booked(plan, [sum(each[span]) for each in table]))
         if not node.children and book.accounts:
             reason = allocator.why_waiting(state, book, node, now.monotonic_s)
             made.reason = Disclosure(c, view.caller, [node.path]).text(reason)
@@ -224,7 +236,13 @@ def _consumers(
     for node in book.tree.nodes[1:]:
         is_used = node.path in members or any(book.held(node))
         if (is_used or not node.implied) and _is_visible(view, node.path.removesuffix("/.")):
-            yield message(node)
+            group.consumers.append(message(node))
+    top = [node for node in book.tree.root.children if not node.implied]
+    if all(_is_visible(view, node.path) for node in top):
+        owned = [sum(column.owned[node.index] for node in top) for column in columns]
+        group.total.CopyFrom(message(book.tree.root))
+        group.total.owned.update(booked(plan, owned))
+        group.balance.update(booked(plan, map(sub, book.size, owned)))
 
 
 def _is_visible(view: Visibility, role: str) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
@@ -19,10 +19,12 @@ from master.core.state.registry import PLAN, PLAN_CLOCK
 from mesos_py.base.clock import Now
 from mesos_py.errors import Conflict, InvalidValue, NotFound
 from mesos_py.policy import RolePolicy
+from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.plan_pb2 import Revision
 
 KEPT_VERSIONS: Final = 20
+NOT_FOLLOWED: Final = "does not follow plans; start it with --allocator plan"
 # How often the wall clock is read, since it can jump.
 CLOCK_CHECK_S: Final = 60.0
 # A clock that is further behind the last switch than this is reported.
@@ -60,7 +62,7 @@ def follows_plans(c: Cluster) -> bool:
 def require_allocator(c: Cluster) -> PlanAllocator:
     """Return the master's allocator. Raises Conflict unless it is the plan allocator."""
     if not isinstance(c.allocator, PlanAllocator):
-        raise Conflict("the master does not follow plans; start it with --allocator plan")
+        raise Conflict(f"the master {NOT_FOLLOWED}")
     return c.allocator
 
 
@@ -207,6 +209,25 @@ def warnings(c: Cluster, now: Now) -> list[str]:
     return found
 
 
+def conflicts(policies: Mapping[str, RolePolicy], plan: Plan) -> Iterator[tuple[str, str]]:
+    """Yield each role and field of its policy that the plan governs and that is set."""
+    for role, policy in sorted(policies.items()):
+        for field in ("guarantee", "limit") if role in plan.consumers else ("guarantee",):
+            if getattr(policy, field):
+                yield role, field
+
+
+def policy_warnings(c: Cluster, plan: Plan) -> Iterator[tuple[str, str]]:
+    """Yield the roles whose policy was set under another allocator, with a warning for each."""
+    for role, field in conflicts(c.policies, plan):
+        amount = Resources(dict(getattr(c.policies[role], field))) or "0"
+        text = (
+            f"role {role!r} has a role {field} of {amount}, which applies in addition to the plan; "
+            f"remove it with `mesos-py roles set {role} --no-{field}`"
+        )
+        yield role, text
+
+
 # --- Other policy --------------------------------------------------------------------------------
 
 
@@ -238,7 +259,10 @@ def check_policy(c: Cluster, role: str, policy: RolePolicy, where: str) -> None:
 
 
 def effective_policies(c: Cluster) -> dict[str, RolePolicy]:
-    """Return the role policies, with each consumer's ratio, ownership and limit in place."""
+    """Return the role policies, with each consumer's ratio, ownership and limit in place.
+
+    A role guarantee or limit that was set under another allocator still applies, and is merged in.
+    """
     state = c.plans.allocator.state if c.plans.allocator is not None else None
     if state is None:
         return c.policies
@@ -246,6 +270,10 @@ def effective_policies(c: Cluster) -> dict[str, RolePolicy]:
     tree = state.books[state.plan.default_group].tree
     for path in (each for each in state.plan.consumers if not each.endswith("/.")):
         guarantee, limit = state.entitlement(path)
+        for name, milli in c.policy(path).limit.items():
+            limit[name] = min(milli, limit.get(name, milli))
+        for name, milli in c.policy(path).guarantee.items():
+            guarantee[name] = max(milli, guarantee.get(name, 0))
         weight = tree.by_path[path].settings.share_ratio
         found[path] = replace(c.policy(path), weight=weight, guarantee=guarantee, limit=limit)
     return found

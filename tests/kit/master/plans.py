@@ -1,14 +1,19 @@
 """Build resource plans for tests, and run them on the virtual cluster."""
 
 import random
+from collections import Counter
 from pathlib import Path
 
-from bench.plans.virtual import PlannedCluster
+from bench.plans.virtual import Load, PlannedCluster
 from master.allocator.plan.tree import Tree
+from master.allocator.revocation.quantities import count_fitting
 from master.api.operator.plans import status
 from master.api.operator.visibility import EVERYTHING
 from master.plans import checks, parser, simulation
 from master.plans.problems import raise_first
+from mesos_py.resources import Resources
+from mesos_py.v1.scheduler_pb2 import Call
+from mesos_py.v1.types_pb2 import FrameworkInfo, Request
 
 MEGOS = Path(__file__).parents[2] / "fixtures" / "plans" / "megos-figure-2.toml"
 # The slot of `bench.plans.virtual`.
@@ -53,10 +58,57 @@ def planned(sizes, consumers, options="", tables=GROUP, **kwargs):
     return cluster
 
 
+class Placed(Load):
+    """A framework that declares its tasks as one need with these `Request` fields, and obeys them.
+
+    It does not use reservations.
+    """
+
+    def __init__(self, cluster, role, want, task, *, gpus=True, stated=True, **need):
+        self.need, self._hosts = need, {}
+        super().__init__(cluster, role, 0, task=task)
+        if not gpus:
+            c = cluster.core.cluster
+            framework = c.frameworks[c.framework_of_link[self._link]]
+            info = FrameworkInfo()
+            info.CopyFrom(framework.info)
+            info.id.value = framework.framework_id
+            info.ClearField("capabilities")
+            update = Call.UpdateFramework(framework_info=info)
+            self._send(Call(type=Call.UPDATE_FRAMEWORK, update_framework=update))
+        self.stated, self.want = stated, want
+        request = Request(resources=task.to_proto(), count=want, **need)
+        if stated:
+            self._send(Call(type=Call.REQUEST, request=Call.Request(requests=[request])))
+        self.set_needs_offers(True)
+
+    def hosts(self):
+        """Return the number of running tasks by host name."""
+        return Counter(self._hosts[task_id] for task_id in self.running)
+
+    def _launch(self):
+        offers, seats = list(self.offers.values()), []
+        for offer in offers:
+            if offer.hostname in self.need.get("hosts", [offer.hostname]):
+                count = count_fitting(Resources.from_proto("offer", offer.resources), self.task)
+                seats += [offer] * min(count, self.need.get("per_agent") or count)
+        missing = self.want - len(self.running)
+        seats = [] if self.need.get("gang") and len(seats) < missing else seats[:missing]
+        for offer in offers:
+            tasks = [self.new_task(self.task, self.task_s) for each in seats if each is offer]
+            for task in tasks:
+                self.running[task.task_id.value] = self._cluster.loop.now_s
+                self._hosts[task.task_id.value] = offer.hostname
+            self.answer(offer, tasks, refuse_s=5.0)
+
+
+def read_status(cluster):
+    return status(cluster.core.cluster, EVERYTHING, cluster.now())
+
+
 def consumer(cluster, path, group=0):
     """Return the status of a consumer."""
-    found = status(cluster.core.cluster, EVERYTHING, cluster.now())
-    return next(each for each in found.groups[group].consumers if each.path == path)
+    return next(each for each in read_status(cluster).groups[group].consumers if each.path == path)
 
 
 def random_consumers(rng: random.Random, capacity, *, restricted=True, capped=True):

@@ -9,6 +9,7 @@ import pytest
 from bench.plans.virtual import SLOT, Load, slots
 from master.core import invariants
 from master.core.offers import revocation
+from mesos_py.resources.vector import MILLI
 from tests.kit.master.plans import GROUP, consumer, plan_text, planned, random_consumers
 
 GRACE_S = 4.0
@@ -55,15 +56,15 @@ class Scene:
         invariants.check(self.c)
         book = self.book
         room, labels = book.rooms[0], book.labels()[0]
-        assert book.capacity == (self.capacity,)
-        assert sum(room.held) <= self.capacity
+        assert book.capacity == (self.capacity * MILLI,)
+        assert sum(room.held) <= self.capacity * MILLI
         for leaf in book.tree.leaves:
             held = self.c.ledger.held_by_role(leaf.path).get("cpus", 0)
-            assert room.held[leaf.index] * SLOT.scalars["cpus"] == held
+            assert room.held[leaf.index] * SLOT.scalars["cpus"] == held * MILLI
         for node in book.tree.nodes:
             assert sum(room.held[node.index : node.end]) <= room.column.limit[node.index]
         # What is not lent is idle or used by its owner.
-        assert sum(room.held) + sum(labels.kept) <= self.capacity
+        assert sum(room.held) + sum(labels.kept) <= self.capacity * MILLI
 
     @property
     def kills(self):
@@ -84,9 +85,9 @@ def test_holdings_reach_the_targets_and_stay(seed):
         scene.shuffle_demand()
         scene.run(80)
         book, kills = scene.book, scene.kills
-        # A share deficit of one slot is not reclaimed.
+        # A slot that only rounding assigns is not reclaimed.
         for leaf in book.tree.leaves:
-            assert book.deficit(leaf)[0] <= 1
+            assert book.deficit(leaf)[0] <= MILLI
             assert book.held(leaf)[0] >= book.targets[0].own[leaf.index]
         scene.run(40)
         assert scene.kills == kills
@@ -111,7 +112,7 @@ def test_an_owner_with_needs_is_served_within_the_bound(seed):
         for path, load in scene.loads.items():
             load.set_want(0 if path == owner.path else 1000)
         scene.run(30)
-        owned = book.rooms[0].column.owned[owner.index]
+        owned = book.rooms[0].column.owned[owner.index] // MILLI
         scene.loads[owner.path].set_want(owned)
         scene.run(RETURN_S)
         assert len(scene.loads[owner.path].running) >= owned
@@ -123,7 +124,7 @@ def test_every_kill_had_one_notice_and_respects_the_floors(seed, monkeypatch):
     def checked_begin(c, plan, now, **options):
         book, noticed = scene.book, Counter()
         for each in (plan, *(each.plan for each in c.revocations.by_name.values())):
-            noticed[each.role] += each.resources.scalars["cpus"] // SLOT.scalars["cpus"]
+            noticed[each.role] += MILLI * each.resources.scalars["cpus"] // SLOT.scalars["cpus"]
         victim = book.leaf(plan.role)
         claimant = book.leaf(c.frameworks[plan.beneficiary].roles[0])
         own = book.targets[0].own

@@ -79,10 +79,19 @@ export interface Problem {
   group: string;
 }
 
+export interface Balance {
+  group: string;
+  default_group: boolean;
+  interval: string;
+  total: Amounts;
+  balance: Amounts;
+}
+
 export interface Review {
   version: number;
   problems: Problem[];
   changes: { where: string; key: string; before: string; after: string }[];
+  balances: Balance[];
   return_times: { consumer: string; seconds: number; detail: string }[];
   targets: { group: string; consumer: string; used: Amounts; before: Amounts; after: Amounts }[];
   victims: {

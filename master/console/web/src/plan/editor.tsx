@@ -212,7 +212,7 @@ export function Editor({ liveVersion }: { liveVersion: number }) {
         ) : grid ? (
           <>
             <GridTools grid={grid} edit={edit} />
-            <Grid data={grid} problems={review.problems} onEdit={edit} />
+            <Grid data={grid} problems={review.problems} balances={review.balances} onEdit={edit} />
           </>
         ) : (
           <Empty title="The text is not a valid plan">Correct it in the TOML view.</Empty>

@@ -2,8 +2,9 @@
 import { useEffect, useState } from "preact/hooks";
 import { Empty } from "../components/basics";
 import { Pager } from "../components/table";
+import { amounts } from "../format";
 import { route, update } from "../router";
-import type { Problem } from "../types";
+import type { Balance, Problem } from "../types";
 import { Indented } from "./consumers";
 import { isError } from "./review";
 
@@ -84,13 +85,20 @@ function Cell({ label, setting, value, inherited, problem, onChange }: CellProps
   );
 }
 
+const SUMS = [
+  ["total", "Total", "What the top-level consumers own"],
+  ["balance", "Balance", "What is still unowned"],
+] as const;
+
 export function Grid({
   data,
   problems,
+  balances,
   onEdit,
 }: {
   data: GridData;
   problems: Problem[];
+  balances: Balance[];
   onEdit: (edit: Edit) => void;
 }) {
   const { params } = route.use();
@@ -117,6 +125,7 @@ export function Grid({
     ];
     return found.find(Boolean) || (group && !general ? "" : (DEFAULTS[key] ?? ""));
   }
+  const sums = balances.filter((each) => (group ? each.group === group : each.default_group));
   const search = (params.q ?? "").toLowerCase();
   const matching = inTreeOrder(data.consumers).filter((path) =>
     path.toLowerCase().includes(search),
@@ -210,6 +219,25 @@ export function Grid({
               </tbody>
             );
           })}
+          {sums.length > 0 && columns.some(([key]) => key === "owned") && (
+            <tfoot>
+              {SUMS.map(([field, title, hint]) => (
+                <tr>
+                  <th scope="row" title={`${hint} in group ${sums[0]!.group}`}>
+                    {title}
+                  </th>
+                  {periods.map(({ name }) => {
+                    const sum = sums.find((each) => each.interval === name);
+                    return (
+                      <td class="period" colSpan={columns.length}>
+                        {sum && amounts(sum[field])}
+                      </td>
+                    );
+                  })}
+                </tr>
+              ))}
+            </tfoot>
+          )}
         </table>
       </div>
       {matching.length > PAGE_SIZE && (

@@ -1,0 +1,99 @@
+"""The rules for holds for large work under a plan: targets take the place of fair shares."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from operator import add, sub
+
+from master.allocator.plan.book import OWN, Book, fitting
+from master.allocator.plan.floors import Floors
+from master.allocator.plan.groups import Vector
+from master.allocator.plan.sites import Site
+from master.allocator.plan.state import PlanState
+from master.allocator.revocation import quantities
+from master.allocator.revocation.large_work import Policy
+from master.allocator.revocation.needs import Bundle, allocated
+from master.allocator.roles import Contender
+
+
+class PlanPolicy:
+    """A `large_work.Policy` that follows the order of offers, the targets and the hard rules.
+
+    `base` has the role limits and the order within a leaf. If not `reclaims`, nothing is owed.
+    """
+
+    def __init__(self, state: PlanState, base: Policy, *, reclaims: bool) -> None:
+        self._state = state
+        self._base = base
+        self._reclaims = reclaims
+        self._books = [book for name, book in state.books.items() if name in state.surveys]
+        self._floors = {n: Floors(state.books[n], each) for n, each in state.surveys.items()}
+
+    def compare(self, one: Contender, other: Contender) -> int:
+        if self._state.plan.leaf_of(one.role) == self._state.plan.leaf_of(other.role):
+            return self._base.compare(one, other)
+        mine, theirs = self._position(one), self._position(other)
+        return (mine > theirs) - (mine < theirs)
+
+    def outranks(self, one: Contender, other: Contender) -> bool:
+        # Declared needs pass by `owed`. An owner without them must not wait for a non-owner.
+        if (one.framework_id, one.role) in self._state.demand.stated:
+            return False
+        return self._position(one)[0] == OWN != self._position(other)[0]
+
+    def _position(self, contender: Contender) -> tuple[int, int, float]:
+        keys = (book.key(book.leaf(contender.role).index)[:3] for book in self._books)
+        return min(keys, default=(OWN, 0, 0.0))
+
+    def allows(self, contender: Contender, bundle: Bundle, count: int) -> bool:
+        total = 0
+        for book, site, used in self._sites(contender, bundle):
+            most = book.available_when_idle(book.leaf(contender.role))
+            total += fitting(tuple(map(sub, most, used)), site.least, site.room)
+        return total >= count and self._base.allows(contender, bundle, count)
+
+    def is_entitled(self, contender: Contender, bundle: Bundle, count: int) -> bool:
+        return self._within_share(contender, bundle) >= count
+
+    def fits_beside_others(self, contender: Contender, bundle: Bundle, count: int) -> bool:
+        if not self._reclaims:
+            return True
+        total = 0
+        for book, site, used in self._sites(contender, bundle):
+            pairs = zip(book.capacity, book.targets, strict=True)
+            spare = (capacity - sum(each.total) - sum(each.kept) for capacity, each in pairs)
+            left = map(sub, map(add, spare, self._share(book, contender)), used)
+            total += fitting(tuple(left), site.least, site.room)
+        return total >= count
+
+    def owed(self, contender: Contender, waiting: Mapping[Bundle, int]) -> quantities.Quantities:
+        found: dict[str, int] = {}
+        for bundle, count in waiting.items() if self._reclaims else ():
+            within = min(count, self._within_share(contender, bundle))
+            if not (within or found) and self._state.covers(contender, bundle, 1):
+                # It is within the leaf's target, though not within the framework's part of it.
+                within = 1
+            if within >= (count if bundle.gang else 1):
+                quantities.add(found, bundle.resources.scalars, within)
+        return found
+
+    def _within_share(self, contender: Contender, bundle: Bundle) -> int:
+        """Return how many more bundles are within a framework's part of its leaf's targets."""
+        return sum(
+            fitting(tuple(map(sub, self._share(book, contender), used)), site.least, site.room)
+            for book, site, used in self._sites(contender, bundle)
+        )
+
+    def _share(self, book: Book, contender: Contender) -> Vector:
+        return self._floors[book.group.name].of_target((contender.framework_id, contender.role))
+
+    def _sites(self, contender: Contender, bundle: Bundle) -> Iterator[tuple[Book, Site, Vector]]:
+        """Yield where a bundle can run, and the units that the framework's tasks use there."""
+        state, pair = self._state, (contender.framework_id, contender.role)
+        held, used = state.view.held(*pair), allocated(state.view, contender)
+        # A gang may be collecting offers, which do not count.
+        part = 1.0 if used is held else quantities.dominant(used, held)
+        for name, site in state.sources.site_index.sites(contender, bundle).items():
+            if name in state.surveys:
+                book = state.books[name]
+                yield book, site, tuple([int(part * each) for each in book.held_by(pair)])

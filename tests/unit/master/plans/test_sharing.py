@@ -1,0 +1,251 @@
+"""Fair sharing under a plan: within consumers, across resource kinds, and on parts of a group."""
+
+import pytest
+
+from bench.plans.virtual import PlannedCluster
+from master.core.roles import plans, policies
+from mesos_py.policy import RolePolicy
+from mesos_py.resources import Resources
+from tests.kit.master.plans import Placed, consumer, plan_text, read_status
+
+CPU = Resources.of(cpus=1, mem=128)
+GPU = Resources.of(cpus=1, mem=128, gpus=1)
+FOUR = "cpus:4;mem:4096"
+EQUALS = {"a": "", "b": ""}
+TWO_GROUPS = '[[group]]\nname = "one"\nhosts = ["n1"]\n[[group]]\nname = "two"\n'
+# The reclaim delay, the last resort and the grace period, with a margin.
+SETTLE_S = 60
+
+
+def cluster_of(agents, consumers, options="", tables=""):
+    """Return a cluster with agents n1, n2, ... and a plan that has the default slot."""
+    cluster = PlannedCluster([])
+    for number, resources in enumerate(agents, 1):
+        cluster.add_agent(Resources.parse(resources), f"n{number}")
+    cluster.apply(plan_text(consumers, options, tables))
+    return cluster
+
+
+def start(cluster, role, want, task=CPU, **need):
+    load = Placed(cluster, role, want, task, **need)
+    cluster.run_for(SETTLE_S)
+    return load
+
+
+def counts(*loads):
+    return tuple(len(each.running) for each in loads)
+
+
+def set_policy(cluster, role, **fields):
+    policies.take_effect(cluster.core.cluster, {role: RolePolicy(**fields)}, cluster.now())
+
+
+@pytest.mark.parametrize(
+    "roles", [("a", "a"), ("a/x", "a/y"), ("a", "a/x"), ("x", "y"), ("*", "*")]
+)
+def test_frameworks_of_one_consumer_reclaim_their_half(roles):
+    cluster = cluster_of([FOUR], {"a": ""})
+    first, second = (start(cluster, role, 4) for role in roles)
+    cluster.run_for(300)
+    assert (counts(first, second), len(first.killed), second.killed) == ((2, 2), 2, [])
+
+
+def test_role_weights_divide_a_consumer():
+    cluster = cluster_of([FOUR], {"a": ""})
+    set_policy(cluster, "y", weight=3)
+    assert counts(start(cluster, "x", 4), start(cluster, "y", 4)) == (1, 3)
+
+
+@pytest.mark.parametrize("role", ["a", "x"])
+def test_frameworks_share_a_consumer_limit_or_role_limit(role):
+    cluster = cluster_of([FOUR, FOUR], {"a": "limit = 4"})
+    set_policy(cluster, "x", limit={"cpus": 4000})
+    assert counts(start(cluster, role, 8), start(cluster, role, 8)) == (2, 2)
+
+
+def test_reclaim_for_a_consumer_is_split_among_its_frameworks():
+    cluster = cluster_of([FOUR, FOUR], EQUALS)
+    start(cluster, "a", 8)
+    loads = [Placed(cluster, "b", 4, CPU) for _ in range(2)]
+    cluster.run_for(300)
+    assert (counts(*loads), [each.killed for each in loads]) == ((2, 2), [[], []])
+
+
+@pytest.mark.parametrize("cpus", [0.5, 1, 3])
+def test_first_task_within_the_target_ignores_the_deadband(cpus):
+    cluster = cluster_of(["cpus:6;mem:4096"], EQUALS, "deadband = 0.5")
+    start(cluster, "a", 6)
+    assert counts(start(cluster, "b", 1, Resources.of(cpus=cpus, mem=128))) == (1,)
+
+
+def test_rounding_in_favour_of_a_consumer_kills_nothing():
+    cluster = cluster_of(["cpus:3;mem:4096"], EQUALS)
+    first, second = start(cluster, "b", 3), start(cluster, "a", 3)
+    assert consumer(cluster, "a").target["slots"] == 2
+    assert counts(first, second) == (2, 1)
+
+
+def test_unplanned_role_gets_one_task_in_a_small_busy_cluster():
+    cluster = cluster_of([FOUR], EQUALS)
+    loads = [start(cluster, role, 4) for role in ("a", "b", "*")]
+    assert (sum(counts(*loads)), counts(loads[2])) == (4, (1,))
+
+
+def test_small_tasks_of_many_consumers_share_a_slot():
+    cluster = cluster_of(["cpus:1;mem:4096"], dict.fromkeys("abcdef", ""))
+    loads = [Placed(cluster, role, 1, Resources.of(cpus=0.1, mem=32)) for role in "abcdef"]
+    cluster.run_for(1)
+    assert counts(*loads) == (1,) * 6
+
+
+@pytest.mark.parametrize(
+    ("task", "tables"),
+    [
+        (Resources.of(cpus=0.1, mem=1024), ""),
+        (Resources.of(cpus=0.1, mem=32, gpus=1), ""),
+        (Resources.of(cpus=0.1, mem=32, gpus=1), '[[group]]\nname = "g"\nslots = "gpus"'),
+    ],
+)
+def test_ownership_covers_memory_and_gpus(task, tables):
+    cluster = cluster_of([f"{FOUR};gpus:4"], dict.fromkeys("ab", "owned = 2"), tables=tables)
+    first, second = (start(cluster, role, 4, task) for role in "ab")
+    assert (counts(first, second), first.killed) == ((2, 2), [])
+
+
+def test_cpus_beside_busy_gpus_are_offered_within_limits():
+    cluster = cluster_of(["cpus:8;mem:4096;gpus:2"], {"a": "", "b": "limit = 5"})
+    first, second = start(cluster, "a", 2, GPU), start(cluster, "b", 8)
+    assert counts(first, second) == (2, 5)
+    assert first.killed == []
+
+
+def test_cpu_backlog_is_no_demand_in_a_gpu_group():
+    tables = '[[group]]\nname = "gpu"\nwhere = "gpus > 0"\n[[group]]\nname = "cpu"'
+    cluster = cluster_of([f"{FOUR};gpus:4", FOUR], EQUALS, tables=tables)
+    train, _ = start(cluster, "a", 4, GPU), start(cluster, "b", 20, gpus=False)
+    Placed(cluster, "b", 20, CPU, gpus=False, stated=False)
+    cluster.apply(plan_text(EQUALS, 'switch = "rebalance"', tables))
+    cluster.run_for(SETTLE_S)
+    assert (consumer(cluster, "b").target["slots"], train.notices) == (0, [])
+
+
+def test_need_for_an_unknown_host_is_no_demand():
+    cluster = cluster_of([FOUR], EQUALS)
+    first, _ = start(cluster, "a", 4), start(cluster, "b", 2, hosts=["typo"])
+    row = consumer(cluster, "b")
+    assert (row.target["slots"], first.notices) == (0, [])
+    assert "no agent matches its size and placement" in row.reason
+
+
+def test_need_becomes_demand_when_its_host_joins():
+    cluster = cluster_of([FOUR], EQUALS)
+    start(cluster, "b", 2, hosts=["late"])
+    cluster.add_agent(Resources.parse(FOUR), "late")
+    cluster.run_for(1)
+    assert consumer(cluster, "b").target["slots"] == 2
+
+
+@pytest.mark.parametrize("switch", ["drain", "rebalance"])
+def test_need_that_fits_two_groups_is_reclaimed_once(switch):
+    cluster = cluster_of([FOUR, FOUR], EQUALS, tables=TWO_GROUPS)
+    first, second = start(cluster, "a", 8), Placed(cluster, "b", 2, CPU)
+    cluster.apply(plan_text(EQUALS, f'switch = "{switch}"', TWO_GROUPS))
+    cluster.run_for(SETTLE_S)
+    assert (counts(second), len(first.notices)) == ((2,), 2)
+
+
+@pytest.mark.parametrize("roles", ["ab", "aa"])
+def test_work_confined_to_the_gpu_agents_shares_them(roles):
+    cluster = cluster_of([f"{FOUR};gpus:4", FOUR, FOUR, FOUR], EQUALS)
+    first, second = (start(cluster, role, 4, GPU) for role in roles)
+    cluster.run_for(300)
+    assert (counts(first, second), len(first.killed)) == ((2, 2), 2)
+
+
+def test_pinned_work_displaces_a_consumer_above_its_fair_share():
+    cluster = cluster_of([FOUR, FOUR], EQUALS)
+    first = start(cluster, "a", 6)
+    full = next(host for host, count in first.hosts().items() if count == 4)
+    second = start(cluster, "b", 2, hosts=[full])
+    assert (counts(first, second), len(first.killed)) == ((6, 2), 2)
+
+
+def test_need_that_fits_a_free_reservation_causes_no_reclaim():
+    cluster = cluster_of([], EQUALS)
+    cluster.add_agent(Resources.parse_reserved(f"{FOUR};cpus(b):1;mem(b):1024"))
+    first, _ = start(cluster, "a", 4), start(cluster, "b", 1)
+    assert (counts(first), first.notices) == ((4,), [])
+
+
+def test_task_larger_than_the_excess_is_reclaimed_last_and_once():
+    cluster = cluster_of([FOUR], EQUALS)
+    first = start(cluster, "a", 1, Resources.of(cpus=4, mem=128))
+    asked_s = cluster.loop.now_s
+    second = start(cluster, "b", 1)
+    cluster.run_for(600)
+    ((notice_s, _, _),) = first.notices
+    assert 8 <= notice_s - asked_s <= 10
+    assert (counts(first, second), second.killed) == ((0, 1), [])
+
+
+@pytest.mark.parametrize("tables", ["", TWO_GROUPS])
+def test_gang_is_reclaimed_in_one_round_on_separate_agents(tables):
+    pace = "max_kills_per_s = 1\nmax_reclaim_per_round = 0.01"
+    cluster = cluster_of([FOUR] * 3, EQUALS, pace, tables)
+    first, gang = start(cluster, "a", 12), start(cluster, "b", 3, gang=True, per_agent=1)
+    assert gang.hosts() == {"n1": 1, "n2": 1, "n3": 1}
+    assert (len(first.killed), len({at_s for at_s, _, _ in first.notices})) == (3, 1)
+
+
+@pytest.mark.parametrize("switch", ["drain", "rebalance"])
+@pytest.mark.parametrize(("count", "per_agent"), [(5, 0), (3, 1), (9, 0)])
+def test_gang_that_cannot_be_completed_causes_no_reclaim(count, per_agent, switch):
+    cluster = cluster_of([FOUR, FOUR], EQUALS)
+    first, _ = start(cluster, "a", 8), start(cluster, "b", count, gang=True, per_agent=per_agent)
+    cluster.apply(plan_text(EQUALS, f'switch = "{switch}"'))
+    cluster.run_for(SETTLE_S)
+    assert first.notices == []
+    assert f"waits for a gang of {count} tasks" in consumer(cluster, "b").reason
+
+
+def test_free_part_of_a_gang_is_held_during_the_reclaim():
+    cluster = cluster_of([FOUR, FOUR], {**EQUALS, "c": "share_ratio = 0"})
+    first = start(cluster, "a", 7)
+    gang = Placed(cluster, "b", 4, CPU, gang=True)
+    cluster.run_for(10)
+    late = start(cluster, "c", 1)
+    assert (counts(gang, late), len(first.killed), late.killed) == ((4, 0), 3, [])
+
+
+def test_explanation_names_a_decline():
+    cluster = cluster_of([FOUR], EQUALS)
+    load = Placed(cluster, "a", 1, CPU)
+    load.task = Resources.of(cpus=9)
+    cluster.run_for(2)
+    assert "it declined the agents that have room for it" in consumer(cluster, "a").reason
+
+
+def test_explanation_names_placement():
+    cluster = cluster_of([FOUR, FOUR], EQUALS)
+    start(cluster, "a", 4, hosts=["n1"])
+    Placed(cluster, "b", 1, CPU, hosts=["n1"])
+    cluster.run_for(2)
+    assert "placement or constraints exclude; reclaim starts in" in consumer(cluster, "b").reason
+    assert "only 1 of the group's 2 agents" in consumer(cluster, "a").reason
+
+
+def test_explanation_names_scattered_resources():
+    cluster = cluster_of([FOUR, FOUR], EQUALS)
+    for host in ("n1", "n2"):
+        start(cluster, "a", 2, hosts=[host])
+    start(cluster, "b", 1, Resources.of(cpus=3, mem=128))
+    assert "cpus:3;mem:128 is not free on one agent" in consumer(cluster, "b").reason
+
+
+def test_role_limit_from_another_allocator_is_shown():
+    cluster = cluster_of([FOUR], EQUALS)
+    set_policy(cluster, "a", limit={"cpus": 1000})
+    assert counts(start(cluster, "a", 4)) == (1,)
+    assert plans.effective_policies(cluster.core.cluster)["a"].limit == {"cpus": 1000}
+    assert "role 'a' has a role limit of 1 cpus" in consumer(cluster, "a").reason
+    assert "`mesos-py roles set a --no-limit`" in read_status(cluster).warnings[0]
