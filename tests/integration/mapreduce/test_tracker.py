@@ -93,7 +93,7 @@ def test_files_are_removed_although_the_tracker_was_killed_when_the_job_had_ende
 
 
 def test_min_slots_revoke_resources_from_a_framework_that_fills_the_cluster(tmp_path):
-    with MapReduce(tmp_path) as cluster:
+    with MapReduce(tmp_path, revocation_grace="1s") as cluster:
         cluster.start_agent("a", "cpus:2;mem:2048")
         blocking = cluster.wordcount(*TEXTS, gated="map", conf=ALONE)
         greedy = cluster.active(cluster.tracker("greedy", role="greedy"))
