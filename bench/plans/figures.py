@@ -16,7 +16,7 @@ PUBLISHED: Final[dict[str, list[tuple[int, ...]]]] = {
     "M2 flat": [(96, 24, 24), (0, 72, 72), (0, 0, 144)],
 }
 # The report has no experiments on lending. These follow from the rules.
-EXPECTED_M3: Final[list[tuple[int, ...]]] = [(28, 116, 0), (22, 90, 32)]
+EXPECTED_M3: Final[list[tuple[int, ...]]] = [(29, 115, 0), (22, 90, 32)]
 EXPECTED_M4: Final = {20: 76, 40: 56, 60: 36, 90: 32}
 
 

@@ -32,11 +32,9 @@ from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
 # Allocation stages, in order: unmet role guarantees, unmet framework needs within guarantees,
 # resources for tasks of any duration, the short-task share, and resources held for large work.
-# Transactions use "claim", which is "long" without the cap on offer sizes. The last three belong to
+# Transactions use "claim", which is "long" without the cap on offer sizes. The last two belong to
 # the plan allocator.
-Stage: TypeAlias = Literal[
-    "owed", "needed", "long", "short", "backfill", "claim", "poll", "target", "rest"
-]
+Stage: TypeAlias = Literal["owed", "needed", "long", "short", "backfill", "claim", "poll", "target"]
 
 UnmetByContender: TypeAlias = dict[Contender, UnmetNeeds]
 

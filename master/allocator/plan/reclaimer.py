@@ -173,6 +173,9 @@ class Reclaimer(Revoker):
             contender = self._roster.contender(hold.framework_id, hold.role)
             if book is None or contender is None or hold.unit is not None:
                 continue
+            if not any(book.accounts[hold.agent_id].size):
+                # The agent takes no new tasks, so the claimant is not to blame for an unused hold.
+                continue
             kind = state.demand.state(contender, book.group.name, now_s)
             leaf, lacking = book.leaf(hold.role), state.demand.lacking.get(contender, {})
             kept = found.setdefault((hold.framework_id, hold.role), Counter())
