@@ -45,7 +45,12 @@ def update_shares(
     level = ints(np.minimum(np.ceil(_LEVELS_PER_DOUBLING * np.log2(1 + held)), MAX_LEVEL))
     # Once a job holds something, its age only breaks ties within a level.
     excess = np.maximum(costs.age_costs(policy, tasks, rows, now_s) - (LEVEL_COST - 1), 0)
-    tasks.share_discount[rows] = level * LEVEL_COST + excess * (level > 0)
+    # Centering on the last task that gets a slot keeps the solver's prices valid between rounds.
+    rank = level - ints(tasks.priority[rows]) * (MAX_LEVEL + 1)
+    last = min(max(int(free.sum()) for free in slots.values()), len(rows) - 1)
+    cutoff = np.partition(rank, last)[last] % (MAX_LEVEL + 1)
+    steps = np.clip(level - cutoff + MAX_LEVEL // 2, 1, MAX_LEVEL)
+    tasks.share_discount[rows] = (steps * LEVEL_COST + excess) * (level > 0)
     tasks.share_offset = MAX_LEVEL * LEVEL_COST
 
 
