@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import dataclass
 
 from frameworks.rdd.compute.lineage import Node
-from frameworks.rdd.core.effects import Send
+from frameworks.rdd.core.effects import DropExecutor, Send
 from frameworks.rdd.core.options import SchedulerOptions
 from frameworks.rdd.core.state import Attempt, Stage
 from frameworks.rdd.protocol.messages import (
@@ -150,6 +150,21 @@ class CheckedWorld(World):
 
     def _is_gone(self, stage: Stage) -> bool:
         return stage.id not in self.core.state.stages
+
+    def _drop(self, effect: DropExecutor) -> None:
+        """Let one leaving executor stay if another one on its agent leaves in its place."""
+        super()._drop(effect)
+        executors = self.core.state.executors
+        dropped = executors[effect.executor_id]
+        if dropped.leaving or "asked back" not in effect.reason:
+            return
+        stays = [
+            name
+            for name in sorted(self.leaving & executors.keys())
+            if not executors[name].leaving and executors[name].agent_id == dropped.agent_id
+        ]
+        assert stays, "it left for no executor on its agent"
+        self.leaving.remove(stays[0])
 
     def _receive(self, send: Send) -> None:
         message, state = send.message, self.core.state

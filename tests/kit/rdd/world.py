@@ -389,7 +389,10 @@ class World:
             elif isinstance(effect, RequestSlots):
                 self.wants.append(effect.slots)
             elif isinstance(effect, DropExecutor):
-                self.drops.append(effect.executor_id)
+                self._drop(effect)
+
+    def _drop(self, effect: DropExecutor) -> None:
+        self.drops.append(effect.executor_id)
 
     def _receive(self, send: Send) -> None:
         self.sent.append(send)
