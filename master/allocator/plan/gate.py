@@ -127,11 +127,12 @@ class PlanGate:
             site = survey.guessed_site(contender)
             sites = [site] if site is not None and demand.can_use(contender, agent, free) else []
         else:
-            mine = usable_by(contender, free)
+            mine, pair = usable_by(contender, free), (contender.framework_id, contender.role)
             sites = [
                 site
                 for bundle, count, site in survey.runnable(contender)
                 if mine.contains(bundle.resources)
+                and book.admits(agent.agent_id, pair, bundle.resources.scalars)
                 and (not bundle.gang or self._state.covers(contender, bundle, count))
             ]
         index = self._state.sources.site_index

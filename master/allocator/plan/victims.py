@@ -112,7 +112,7 @@ class Selector:
         self._unread: dict[int, list[str]] = {}
         self._candidates: dict[int, dict[Pair, list[Candidate]]] = {}
         self._shares: dict[Pair, float] = {}
-        # By framework and by leaf index, the units in new offers that the book still counts.
+        # By framework and by leaf index, the units in new offers and holds that the book counts.
         self._pending: dict[Pair | int, Vector] = {}
         self._keys: dict[int, _Key] = {}
         self._order: list[_Key] = []
@@ -129,6 +129,7 @@ class Selector:
 
     def assume_taken(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> None:
         """Count resources as granted to a claimant."""
+        self._add_pending(pair, self.book.price(agent_id, pair, scalars))
         self._charge(agent_id, pair, Resources(dict(scalars)), 1)
 
     def assume_declined(self, pair: Pair) -> None:
@@ -164,9 +165,11 @@ class Selector:
         if is_over:
             book.charge(agent_id, pair, scalars, -1)
             return
-        price = book.accounts[agent_id].meter.cost(scalars)
-        for key in (pair, book.leaf(offer.role).index):
-            self._pending[key] = tuple(map(add, self._pending.get(key, book.zero), price))
+        self._add_pending(pair, book.accounts[agent_id].meter.cost(scalars))
+
+    def _add_pending(self, pair: Pair, price: Vector) -> None:
+        for key in (pair, self.book.leaf(pair[1]).index):
+            self._pending[key] = tuple(map(add, self._pending.get(key, self.book.zero), price))
 
     def _is_new(self, offer: Tenant) -> bool:
         return self._now_s - offer.since_s < OFFER_PROTECTION_S
@@ -396,7 +399,7 @@ class Selector:
         return is_above(self.book.held(leaf), self._floors.of_leaf(leaf, floor))
 
     def _settled(self, key: Pair | int, held: Vector) -> Vector:
-        """Return holdings without the offers that may yet be declined."""
+        """Return holdings without the offers and holds that may yet go unused."""
         pending = self._pending.get(key)
         return held if pending is None else tuple(map(sub, held, pending))
 

@@ -137,6 +137,8 @@ class _Diagnosis:
         price = tuple([needed * each for each in site.least])
         if len(self._state.sources.site_index.sites(one, work.bundle)) > 1:
             price = site.least
+        if exceeds(price, book.available_when_idle(leaf)):
+            return reasons.why_no_room(book, leaf, price), True
         if exceeds(price, book.available(leaf)):
             vacant_units = tuple(map(sub, book.capacity, (sum(room.held) for room in book.rooms)))
             is_withheld = not exceeds(price, vacant_units) or exceeds(price, book.ceiling(leaf))

@@ -149,6 +149,11 @@ def test_an_owner_gets_back_exactly_what_it_lent(cluster):
                 summary = f"{path} in group compute: owns 2, uses 2, target 2"
                 assert summary in plan(cluster, "explain", path)
             assert running(cluster, batch) == survivors
+            total, balance = (line.split() for line in plan(cluster, "tree").splitlines()[-2:])
+            assert (total[0], *total[3:5]) == ("Total", "4", "4")
+            assert (balance[0], balance[3]) == ("Balance", "0")
+            assert "charged to (unplanned)" in plan(cluster, "explain", "other")
+            assert "batch in group compute" in plan(cluster, "explain", "batch/sub")
 
 
 def test_a_dry_run_lists_the_tasks_that_applying_reclaims(cluster):
@@ -216,6 +221,11 @@ def test_a_master_with_another_allocator_refuses_plans(tmp_path):
             ended = cluster.cli("plan", "apply", str(EXAMPLE), *options)
             assert ended.code != 0
             assert "the master does not follow plans; start it with --allocator plan" in ended.err
+        invalid = write(cluster, plan_text(owned=99))
+        for command in ("check", "apply"):
+            assert (
+                "does not follow plans" in cluster.cli("plan", command, invalid).err.splitlines()[0]
+            )
         assert not cluster.operator.plan().history
 
 

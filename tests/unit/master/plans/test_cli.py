@@ -75,3 +75,9 @@ def test_diff_compares_two_files(plan, tmp_path):
     _, out, _ = plan("diff", MEGOS, path, "--json")
     change = {"where": "plan", "key": "switch", "before": "drain", "after": "rebalance"}
     assert json.loads(out) == [change]
+
+
+def test_check_reports_the_total_and_balance_of_each_interval(plan):
+    _, out, _ = plan("check", MEGOS, "--capacity", 144, "--json")
+    sums = [(each["total"], each["balance"]) for each in json.loads(out)["balances"]]
+    assert sums[0] == ({"slots": 32}, {"slots": 112})

@@ -10,8 +10,8 @@ from mesos_py.errors import Conflict, NotFound
 from mesos_py.model.task_states import TASK_RUNNING
 from mesos_py.policy import RolePolicy
 from mesos_py.resources import Resources
-from mesos_py.v1.scheduler_pb2 import Event
-from mesos_py.v1.types_pb2 import FrameworkInfo
+from mesos_py.v1.scheduler_pb2 import Call, Event
+from mesos_py.v1.types_pb2 import FrameworkInfo, Request
 from tests.kit.master.core import FakeFramework, World
 from tests.kit.master.plan_world import apply, column, join, need, new_world, read, successor
 from tests.kit.master.plans import load_plan
@@ -124,6 +124,20 @@ def test_a_commit_cannot_take_what_another_consumer_owns():
     assert not shared.commit(shared.claim("t3", agent)).rejections
     assert column(world, "borrow")["b"] == 1
     world.check()
+
+
+def test_commit_beyond_the_target_ignores_a_rival_that_the_hard_rules_block():
+    world = World(allocator=PlanAllocator(AllocatorOptions()))
+    agent = world.agent()
+    apply(world, {"a": "limit = 1", "b": "share_ratio = 0", "c": "owned = 2"})
+    rival = join(world, "a")
+    rival.call(type=Call.SUPPRESS)
+    rival.decline(*rival.offers())
+    rival.call(type=Call.WATCH_CELL, watch_cell={})
+    request = Request(resources=Resources.of(cpus=2, mem=32).to_proto())
+    rival.call(type=Call.REQUEST, request=Call.Request(requests=[request]))
+    shared = SharedFramework(world, role="b")
+    assert not shared.commit(shared.claim("t1", agent), shared.claim("t2", agent)).rejections
 
 
 def test_unplanned_roles_can_be_refused(world):

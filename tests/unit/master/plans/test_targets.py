@@ -103,3 +103,8 @@ def test_resource_units_reproduce_the_example_of_the_drf_paper():
     plan = load_plan({"a": "", "b": ""}, 'units = "resources"')
     found = targets(plan, (9, 18), {"a": (100, 400), "b": (300, 100)})
     assert found == [pytest.approx((3, 12), abs=0.01), pytest.approx((6, 2), abs=0.01)]
+
+
+def test_rounding_errors_do_not_add_up_across_pools():
+    plan = load_plan({"data": "owned = 2", "data/etl": "share_ratio = 3", "data/adhoc": ""})
+    assert targets(plan, 4, {"data/etl": ALL, "data/adhoc": ALL}) == [3, 1]
