@@ -15,6 +15,7 @@ import math
 from abc import abstractmethod
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from typing import ClassVar, Final, Protocol, TypeAlias
 
@@ -26,7 +27,7 @@ from master.allocator.filters import Filters
 from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
 from master.allocator.revocation.guarantees import Guarantees
-from master.allocator.revocation.quantities import whole
+from master.allocator.revocation.quantities import subtract, whole
 from master.allocator.revocation.revoker import Revoker
 from master.allocator.roles import Contender, Roster, RosterChange
 from master.allocator.share_report import Entitlement, EntitlementLookup, from_policies, standings
@@ -267,8 +268,9 @@ class Engine(Allocator):
     def allocate(self, view: ClusterView, now_s: float) -> list[Grant]:
         self._reload_policies()
         self._next_part_s = None
-        for agent_id in self.revoker.begin_cycle(view, now_s, self._failures.record):
-            self._dirty[agent_id] = None
+        released = self.revoker.begin_cycle(view, now_s, self._failures.record)
+        self.revoker.keep_freed(view, now_s, self._dirty, None)
+        self._dirty.update(dict.fromkeys(released))
         for contender in self.revoker.newly_unmet:
             self._awake[contender] = None
         for contender, agent_id in self.revoker.to_offer:
@@ -310,7 +312,7 @@ class Engine(Allocator):
             self._add_grown(candidates)
         if self.options.max_offer:
             self._schedule_next_parts(grants.values(), now_s)
-        self.revoker.progress.granted(grants.values())
+        self.revoker.progress.granted(grants.values(), partial(self.revoker.allocated_to, view))
         for framework_id, error in failed.items():
             self._failures.record(framework_id, error)
             self._failures.retry_later(self.roster.contenders_of(framework_id), now_s)
@@ -334,17 +336,22 @@ class Engine(Allocator):
         if contender is None:
             return None
         self._reload_policies()
+        if self._dirty:
+            self.revoker.keep_freed(view, now_s, self._dirty, contender)
         self._headroom.begin(view, self._dirty)
         # These agents still need a cycle, but the next gate need not read them again.
         self._deferred.update(self._dirty)
         self._dirty.clear()
-        return Gate(contender, self._agents, self._headroom, self._claimed, now_s)
+        return Gate(contender, self._agents, self._headroom, partial(self._claimed, view), now_s)
 
-    def _claimed(self, grant: Grant) -> None:
+    def _claimed(self, view: ClusterView, grant: Grant) -> None:
         if self._headroom.quota:
             # The free totals behind quota are refreshed only for changed agents.
             self._dirty[grant.agent_id] = None
-        self.revoker.progress.granted([grant])
+        claimed = grant.resources.plain.scalars
+        self.revoker.progress.granted(
+            [grant], lambda pair: subtract(self.revoker.allocated_to(view, pair), claimed)
+        )
 
     def called_off(self) -> list[Revocation]:
         return self.revoker.progress.called_off()

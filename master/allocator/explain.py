@@ -11,6 +11,7 @@ from master.allocator.failures import Failures
 from master.allocator.filters import blocked_until
 from master.allocator.headroom import Headroom, Part
 from master.allocator.headroom_reasons import cap_reason, short_task_reason, size_reason
+from master.allocator.revocation.holds import describe_holders
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Skip
@@ -153,7 +154,12 @@ class Explainer:
             return "outranked", _outranked(contender, outcome.winner, sorter)
         if not code:
             return "outranked", "higher-ranked frameworks take all available resources"
-        return code, self._describe_skip(code, contender, agent, free, part, headroom)
+        text = self._describe_skip(code, contender, agent, free, part, headroom)
+        if code == "filtered" and part.code in ("limit", "quota", "held", "plan"):
+            # It may have declined because the offer was cut.
+            why = self._describe_skip(part.code, contender, agent, free, part, headroom)
+            text += f"; only {part.whole} can be offered: {why} ({part.code})" if why else ""
+        return (code, text) if text else ("too-small", f"only {free} is free")
 
     def _describe_skip(
         self,
@@ -180,15 +186,22 @@ class Explainer:
             owners = " and role ".join(map(repr, sorted(roles)))
             return f"reserved for role {owners} and its subroles"
         if code in ("limit", "quota"):
-            return cap_reason(headroom, contender, agent, free)
+            text = cap_reason(headroom, contender, agent, free)
+            if holds := headroom.charged_holds(contender):
+                held = f"free resources are held for {describe_holders(holds, self._names())}"
+                return f"{text}; {held}" if text else held
+            return text
         if code == "held":
-            names = {row.framework_id: row.name for row in self.roster.rows()}
-            return f"free resources are held for {headroom.held.names(agent, contender, names)}"
+            holders = headroom.held.names(agent, contender, self._names())
+            return f"free resources are held for {holders}"
         if code == "plan":
             return headroom.explain_plan(contender, agent)
         if code == "short-only":
             return short_task_reason(headroom, agent, free)
         return "has gpus, so it is offered only to GPU-capable frameworks"
+
+    def _names(self) -> dict[str, str]:
+        return {row.framework_id: row.name for row in self.roster.rows()}
 
     def _holders(self, framework_id: str) -> str:
         """Describe the frameworks that hold the most resources cluster-wide."""

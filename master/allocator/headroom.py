@@ -19,7 +19,7 @@ from master.allocator.free_totals import (
 )
 from master.allocator.quota import Cap, Quota
 from master.allocator.reservations import Reservations, may_use, shared_scalars
-from master.allocator.revocation.holds import Holds, HoldsView
+from master.allocator.revocation.holds import Hold, Holds, HoldsView
 from master.allocator.revocation.needs import Bundle, UnmetNeeds
 from master.allocator.revocation.quantities import add, subtract
 from master.allocator.roles import Contender, Roster
@@ -172,6 +172,9 @@ class Headroom:
                 continue
             if self._holds.waiting.get(hold.agent_id) is hold:
                 free = subtract(free, self._holds.total_held(hold.agent_id))
+                # No victim will return what it takes beyond its role's caps.
+                caps = self.caps(hold.role, agent) if agent is not None else {}
+                free = {n: min(m, caps[n].maximum) if n in caps else m for n, m in free.items()}
             amounts = {name: min(m, free.get(name, 0)) for name, m in hold.left().items()}
             # Inactive agents are not included in the free totals.
             if agent is not None and agent.active:
@@ -485,6 +488,15 @@ class Headroom:
             or self.options.short_share
             or contender.framework_id in self.admission.waiting
         )
+
+    def charged_holds(self, contender: Contender) -> list[Hold]:
+        """Return the holds of other frameworks that count against quota."""
+        return [
+            hold
+            for hold in self._holds.all()
+            if not hold.is_for(contender)
+            and any(self._held_free.get((hold.agent_id, hold.framework_id, hold.role), {}).values())
+        ]
 
     def credit_gang_holds(self, contender: Contender) -> None:
         """Stop charging a framework for its gangs' holds, because it may claim other agents."""

@@ -29,7 +29,7 @@ def size_reason(
 
 
 def cap_reason(headroom: Headroom, contender: Contender, agent: AgentRow, free: Resources) -> str:
-    """Explain a "limit" or "quota" skip."""
+    """Explain a "limit" or "quota" skip. Return "" if the resources are simply in use."""
     caps = headroom.quota.caps(contender.role, bool(headroom.reservations.owners(agent)))
     found = []
     for name, cap in caps.items():
@@ -37,7 +37,7 @@ def cap_reason(headroom: Headroom, contender: Contender, agent: AgentRow, free: 
             continue
         if cap.code == "limit":
             found.append(_limit_reason(headroom, contender.role, name, cap.role, cap.maximum))
-        else:
+        elif headroom.quota.surplus(name)[1]:
             found.append(_quota_reason(headroom, contender.role, name, cap.maximum))
     return "; ".join(found)
 

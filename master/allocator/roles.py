@@ -243,6 +243,10 @@ class Roster:
     def row(self, framework_id: str) -> FrameworkRow | None:
         return self._rows.get(framework_id)
 
+    def is_alone(self) -> bool:
+        """Return whether there is at most one framework."""
+        return len(self._rows) < 2
+
     def rows(self) -> list[FrameworkRow]:
         """Return all frameworks in registration order."""
         return list(self._rows.values())

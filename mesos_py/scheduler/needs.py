@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
@@ -51,6 +51,10 @@ class Need:
     gang: bool = False
     per_agent: int = 0
     max_task_s: float | None = None
+
+    def __setstate__(self, state: list[Any]) -> None:
+        # Earlier releases pickled fewer fields.
+        type(self).__init__(self, *state)
 
 
 # The tuple form is (name, resources, count).

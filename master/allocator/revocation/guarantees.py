@@ -188,11 +188,18 @@ class Guarantees:
             names = {name for name, milli in held.items() if milli}
             if demand is None:
                 return _Member(contender, self._reach.of_contender(contender), names)
-            mask = self._reach.of_needs(contender, demand.bundles)
-            if not covers(demand.total, allocated(self._view, contender)):
+            running, reach = allocated(self._view, contender), self._reach
+            bundles = [
+                bundle
+                for bundle, count in demand.bundles.items()
+                if running or not bundle.gang or reach.can_fit(contender, bundle, count)
+            ]
+            mask = reach.of_needs(contender, bundles)
+            if not covers(demand.total, running):
                 # It runs more than it has declared, so its needs do not say where it can run.
-                mask = self._reach.of_contender(contender)
-            return _Member(contender, mask, names.union(demand.total)) if mask or names else None
+                mask = reach.of_contender(contender)
+            names.update(demand.total)
+            return _Member(contender, mask, names) if mask or running else None
         except Exception as error:
             self._on_failure(contender.framework_id, error)
             return None

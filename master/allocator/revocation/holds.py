@@ -42,6 +42,10 @@ class Hold:
     in_deficit: bool = False
     # Set if the hold is part of one for a gang or large task.
     unit: Unit | None = None
+    # Whether it only keeps what the framework itself has freed. Leaving it unused has no cost.
+    brief: bool = False
+    # What the framework held when the hold began, plus what it has taken from it.
+    baseline: dict[str, int] | None = None
 
     @property
     def bypasses_deficit(self) -> bool:
@@ -168,7 +172,7 @@ class Holds:
                 known.in_progress |= hold.in_progress
                 known.withheld = hold.withheld
                 known.in_deficit |= hold.in_deficit
-                known.until_s = known.idle_since_s = None
+                known.until_s, known.idle_since_s, known.brief = hold.until_s, None, hold.brief
                 return known
         self._by_agent[hold.agent_id].append(hold)
         return hold

@@ -322,8 +322,11 @@ class _Rivals:
 
     def may_overtake(self, contender: Contender, bundle: Bundle, count: int) -> bool:
         """Return whether another framework could take resources that a need cannot use yet."""
+        is_gang = bool(bundle.gang) and count > 1
+        if is_gang and contender.contending:
+            return True  # Even alone, it may never be offered the right parts at once.
         # Offers reach other frameworks before one that uses transactions sees the resources.
-        always = (bool(bundle.gang) and count > 1) or not contender.contending
+        always = is_gang or not contender.contending
         return any(
             (always or not covers(dict(size), bundle.resources.scalars))
             and any(other is not contender for other in others)

@@ -18,7 +18,7 @@ from typing import Final, TypeAlias, TypeVar
 from master.allocator.revocation.holds import Hold, Holds, Unit
 from master.allocator.revocation.needs import Bundle
 from master.allocator.revocation.planner import AgentPlan
-from master.allocator.revocation.quantities import add, covers, withhold
+from master.allocator.revocation.quantities import Quantities, add, covers, withhold
 from master.allocator.revocation.victim_selection import OnFailure
 from master.allocator.roles import Contender
 from mesos_py.allocation import (
@@ -149,7 +149,14 @@ class Progress:
             entry.hold.freed = entry.hold.freed or freed
             self.released[revocation.agent_id] = None
 
-    def granted(self, grants: Collection[Grant]) -> None:
+    def note_baselines(self, held: Callable[[Pair], Quantities]) -> None:
+        """Record what the frameworks of new holds hold now."""
+        for hold in self.holds:
+            if hold.baseline is None:
+                hold.baseline = dict(held((hold.framework_id, hold.role)))
+
+    def granted(self, grants: Collection[Grant], held: Callable[[Pair], Quantities]) -> None:
+        """Deduct grants from holds. `held` returns what a framework held before them."""
         if self.holds or self._granted_from_hold:
             # Short-task grants do not come from revoked resources.
             grants = [grant for grant in grants if grant.max_task_s is None]
@@ -160,10 +167,14 @@ class Progress:
             for hold in list(self.holds.on(grant.agent_id)):
                 same = (hold.framework_id, hold.role) == (grant.framework_id, grant.role)
                 if same and hold.unit is None and hold.is_part(grant.resources):
+                    if hold.in_progress and hold.baseline is not None:
+                        if not covers(held((hold.framework_id, hold.role)), hold.baseline):
+                            continue  # The grant only replaces a task of its own that has ended.
+                        add(hold.baseline, grant.resources.scalars)
                     hold.take(grant.resources)
-                    self._granted_from_hold[grant.framework_id, grant.role, grant.agent_id] = (
-                        grant.resources
-                    )
+                    if not hold.brief:
+                        key = grant.framework_id, grant.role, grant.agent_id
+                        self._granted_from_hold[key] = grant.resources
                     if not hold.bundles:
                         self._release(hold)
 
@@ -279,7 +290,7 @@ class Progress:
                 self._shrink(view, now_s, hold, wanted.setdefault(key, {}), delay_s)
                 if self._has_expired(view, now_s, hold):
                     self._release(hold)
-                    if now_s >= (math.inf if hold.until_s is None else hold.until_s):
+                    if not hold.brief and hold.until_s is not None and now_s >= hold.until_s:
                         late.append(key)
             except Exception as error:
                 self._release(hold)

@@ -67,7 +67,10 @@ class Reach:
 
     def can_fit(self, contender: Contender, bundle: Bundle, count: int) -> bool:
         """Return whether `count` units would fit at once if the agents were empty."""
-        for agent in self.agents(self.of_bundle(contender, bundle)):
+        mask = self.of_bundle(contender, bundle)
+        if mask.bit_count() >= count:
+            return True
+        for agent in self.agents(mask):
             fitting = count_fitting(usable_by(contender, agent.total), bundle.resources)
             count -= min(fitting, bundle.per_agent or fitting)
             if count <= 0:

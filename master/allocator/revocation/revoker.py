@@ -10,6 +10,7 @@ import copy
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain, islice
 from typing import Final, TypeAlias
 
@@ -25,6 +26,7 @@ from master.allocator.revocation.planner import Claim, Round, RoundInput, Rules
 from master.allocator.revocation.progress import Pair, Progress, remove_if
 from master.allocator.revocation.quantities import Quantities, add, covers, repeated, subtract
 from master.allocator.revocation.reach import Reach
+from master.allocator.revocation.replacements import Replacements
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import VictimSelector
 from master.allocator.roles import Contender, Roster
@@ -85,6 +87,10 @@ def policy_of(options: AllocatorOptions) -> VictimPolicy | None:
     return policy
 
 
+def _ignore(framework_id: str, error: Exception) -> None:
+    """Ignore a failure that the next cycle records."""
+
+
 class Revoker:
     """The scheduler of revocation rounds for frameworks with unmet needs.
 
@@ -113,6 +119,7 @@ class Revoker:
         self._open = open_agents
         self.progress = Progress(options)
         self.large_work = LargeWork(options, agents, self.progress.holds)
+        self._replacements = Replacements(self.progress.holds, self._can_host)
         # The unmet needs with a time limit, while there is a hold to backfill.
         self.backfill: dict[Contender, list[Bundle]] = {}
         # The gangs and large tasks whose resources are all free, and when they were last offered.
@@ -246,6 +253,35 @@ class Revoker:
         }
         self._offer_ready_units(now_s)
 
+    def keep_freed(
+        self,
+        view: ClusterView,
+        now_s: float,
+        agent_ids: Collection[str],
+        claimant: Contender | None,
+    ) -> None:
+        """Hold what frameworks have just freed, before a transaction or (with None) a cycle."""
+        if self._policy is None or not self._demands or self._roster.is_alone():
+            return
+        self._now_s = max(self._now_s, now_s)
+        contenders = [one for each in self._demands for one in self._roster.contenders_of(each)]
+        released = {
+            one: amounts
+            for one, amounts in self._replacements.released(view, contenders).items()
+            # A cycle serves the needs of those that take offers first.
+            if one is not claimant and (claimant is not None or not one.contending)
+        }
+        if released and agent_ids:
+            waiting = self.waiting_needs(view, _ignore)
+            policy = self.hold_policy(view, _ignore)
+            for hold in self._replacements.holds(view, now_s, released, waiting, agent_ids, policy):
+                self.progress.track(hold, (), now_s)
+
+    def allocated_to(self, view: ClusterView, pair: Pair) -> Quantities:
+        """Return what a framework's tasks and executors hold in a role."""
+        contender = self._roster.contender(*pair)
+        return _NOTHING if contender is None else allocated(view, contender)
+
     def _offer_ready_units(self, now_s: float) -> None:
         """Offer each complete gang at once, and again every second while it is declined."""
         self.to_offer, before, self._offered_s = [], self._offered_s, {}
@@ -286,9 +322,9 @@ class Revoker:
         """Return what `wanted` would be in a cycle that started now, without changing state."""
         trial = copy.copy(self)
         trial._ignoring_filters, trial._refused = set(self._ignoring_filters), set(self._refused)
-        lacking = trial._find_unmet(view, lambda *_: None)
+        lacking = trial._find_unmet(view, _ignore)
         trial._track_shortfalls(lacking)
-        return trial._entitled_to(view, lacking, lambda *_: None) if lacking else {}
+        return trial._entitled_to(view, lacking, _ignore) if lacking else {}
 
     def _track_shortfalls(self, lacking: Mapping[Contender, Mapping[Bundle, int]]) -> None:
         """Find contenders whose shortfall grew without a decline.
@@ -448,6 +484,7 @@ class Revoker:
         found = [one for plans in planned.plans for one in self.progress.begin(plans, now_s)]
         if found:
             self._round_s = now_s
+            self.progress.note_baselines(partial(self.allocated_to, view))
         return found
 
     def _serve(
@@ -477,7 +514,7 @@ class Revoker:
         """Return the current and former roles in which the framework may hold resources."""
         return self._roles.get(framework_id, ())
 
-    def guarantees(self, view: ClusterView, on_failure: OnFailure = lambda *_: None) -> Guarantees:
+    def guarantees(self, view: ClusterView, on_failure: OnFailure = _ignore) -> Guarantees:
         reach = self.reach()
         return Guarantees(self._roster, view, self._options, self._demands, reach, on_failure)
 
@@ -604,7 +641,7 @@ class Revoker:
         self, contender: Contender, bundle: Bundle, count: int, view: ClusterView, now_s: float
     ) -> list[str]:
         """Give the reasons why nothing is revoked for units of a need that have no hold."""
-        policy = self._fair_policy(view, lambda *_: None)
+        policy = self._fair_policy(view, _ignore)
         if limit := need_reasons.limit(policy, contender, bundle, count):
             return [limit]
         if need_reasons.fits_now(view, self.reach(), contender, bundle, count):
