@@ -434,6 +434,9 @@ class Headroom:
         )
         if not rest:
             return Part(EMPTY, "held")
+        if stage == "owed" and any(h.is_for(contender) for h in self._holds.on(agent.agent_id)):
+            # A guarantee smaller than the held bundle would split it.
+            return Part(EMPTY, "quota")
         code = "held" if rest is not free else ""
         if self.options.short_share:
             long = self._split_by_duration(agent, free, stage, rest)

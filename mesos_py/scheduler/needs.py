@@ -52,10 +52,14 @@ class Need:
     per_agent: int = 0
     max_task_s: float | None = None
 
-    def __setstate__(self, state: list[Any]) -> None:
-        # Earlier releases pickled fewer fields.
-        type(self).__init__(self, *state)
 
+def _unpickle(need: Need, state: list[Any]) -> None:
+    """Restore a need, also one that an earlier release pickled with fewer fields."""
+    Need.__init__(need, *state)
+
+
+# `dataclass` would overwrite a method in the class body.
+Need.__setstate__ = _unpickle  # type: ignore[attr-defined]
 
 # The tuple form is (name, resources, count).
 NeedLike: TypeAlias = Need | tuple[str, Resources, int]

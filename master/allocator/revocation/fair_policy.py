@@ -106,14 +106,22 @@ class FairPolicy:
         found: dict[str, int] = {}
         if not self.revokes:
             return found
-        share = self.guarantees.of(contender.framework_id, contender.role)
-        left = subtract(share, allocated(self.view, contender))
+        own = self.guarantees.of(contender.framework_id, contender.role)
         for bundle, count in waiting.items():
             scalars, least = bundle.resources.scalars, count if bundle.gang else 1
             right = self.right(contender, bundle, least)
-            if right.entitled or (right.first and least == 1 and not found):
-                fitting = min(
-                    (left.get(n, 0) // m for n, m in scalars.items() if n in share), default=0
+            if not right.entitled and not (right.first and least == 1 and not found):
+                continue
+            shares = [(own, allocated(self.view, contender))]
+            shares += [
+                (self.guarantees.of_role(r), self.held_under(r, contender)) for r in right.roles
+            ]
+            fitting = max(
+                min(
+                    ((share[n] - held.get(n, 0)) // m for n, m in scalars.items() if n in share),
+                    default=0,
                 )
-                add(found, scalars, max(least, min(count, fitting)))
+                for share, held in shares
+            )
+            add(found, scalars, max(least, min(count, fitting)))
         return found

@@ -108,8 +108,8 @@ class LargeWork:
         self.units: dict[_Key, Unit] = {}
         self.changed: dict[str, None] = {}
         self._waits: dict[_Key, _Wait] = {}
-        # The end and length of each framework's latest pause.
-        self._pauses: dict[Contender, tuple[float, float]] = {}
+        # The end and length of the latest pause, by framework and whether it applies only to turns.
+        self._pauses: dict[tuple[Contender, bool], tuple[float, float]] = {}
         self._next_turn_s = self._planned_s = -math.inf
         self.wake_s = math.inf
         self._cursor = 0
@@ -141,9 +141,10 @@ class LargeWork:
                 # The tasks in its way may outlive the horizon.
                 self.wake_s = min(self.wake_s, now_s + self._horizon_s(key, now_s) / 8)
 
-    def paused_s(self, contender: Contender, now_s: float) -> float:
-        """Return how much longer nothing is held for a framework."""
-        return max(0.0, self._pauses.get(contender, (now_s, 0.0))[0] - now_s)
+    def paused_s(self, contender: Contender, now_s: float, *, turn: bool = True) -> float:
+        """Return how much longer a framework gets no turn, or no hold at all."""
+        ends_s = (self._pauses.get((contender, each), (now_s, 0.0))[0] for each in {False, turn})
+        return max(0.0, max(ends_s) - now_s)
 
     def _track(self, waiting: Waiting, now_s: float) -> None:
         waits = {}
@@ -171,9 +172,9 @@ class LargeWork:
             self._next_turn_s = now_s + 2 * TURN_S
         if wasted or unit.is_turn:
             self._pauses = {c: p for c, p in self._pauses.items() if p[0] + _MAX_PAUSE_S > now_s}
-            last_s = self._pauses.get(key[0], (0.0, 0.0))[1]
+            last_s = self._pauses.get((key[0], unit.is_turn), (0.0, 0.0))[1]
             pause_s = min(max(_FIRST_PAUSE_S, 2 * last_s), _MAX_PAUSE_S)
-            self._pauses[key[0]] = now_s + pause_s, pause_s
+            self._pauses[key[0], unit.is_turn] = now_s + pause_s, pause_s
 
     # --- Planning --------------------------------------------------------------------------------
 
@@ -214,7 +215,7 @@ class LargeWork:
             if not rivals.may_overtake(contender, bundle, wait.count):
                 continue
             due_s = wait.since_s + self._options.revocation_patience_s
-            due_s = max(due_s, inputs.now_s + self.paused_s(contender, inputs.now_s))
+            due_s = max(due_s, inputs.now_s + self.paused_s(contender, inputs.now_s, turn=False))
             if due_s > inputs.now_s and (key not in self.units):
                 self.wake_s = min(self.wake_s, due_s)
             elif not self._is_revoked_for(contender, bundle):
@@ -224,8 +225,9 @@ class LargeWork:
         (contender, bundle), now_s, old = key, inputs.now_s, self.units.get(key)
         entitled = policy.is_entitled(contender, bundle, count)
         is_turn = not entitled and not policy.fits_beside_others(contender, bundle, count)
-        if is_turn and now_s < self._next_turn_s:
-            self.wake_s = min(self.wake_s, self._next_turn_s)
+        turn_s = max(self._next_turn_s, now_s + self.paused_s(contender, now_s))
+        if is_turn and now_s < turn_s:
+            self.wake_s = min(self.wake_s, turn_s)
             return None
         agents = self._window(inputs.reach(), key, count)
         tenants = {agent.agent_id: inputs.view.tenants(agent.agent_id) for agent in agents}

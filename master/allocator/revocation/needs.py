@@ -112,10 +112,14 @@ class UnmetNeeds:
 def allocated(view: ClusterView, contender: Contender) -> Quantities:
     """Return what a framework holds in a role without its offers, which may be of no use to it."""
     held = view.held(contender.framework_id, contender.role)
+    on_offer = offered(view, contender.framework_id, contender.role)
+    return subtract(held, on_offer) if on_offer else held
+
+
+def offered(view: ClusterView, framework_id: str, role: str) -> Quantities:
+    """Return what is on offer to a framework in a role."""
     # Views written for earlier releases lack this method.
-    offered_to = getattr(view, "offered_to", None)
-    offered = offered_to(contender.framework_id, contender.role) if offered_to else None
-    return subtract(held, offered) if offered else held
+    return view.offered_to(framework_id, role) if hasattr(view, "offered_to") else {}
 
 
 def demands(row: FrameworkRow) -> dict[str, Demand]:

@@ -458,7 +458,7 @@ class Round:
         floor = search.right.floor(tenant.role, search.lowest)
         if rules.has_lost(contender, tenant) and not search.right.explicit:
             floor = Floor.NEEDS
-        elif floor >= Floor.CROSSED and tenant.since_s + MIN_RUN_S > self._selector.now_s:
+        elif floor is Floor.CROSSED and tenant.since_s + MIN_RUN_S > self._selector.now_s:
             self.retry_s = min(self.retry_s, tenant.since_s + MIN_RUN_S)
             floor = Floor.GUARANTEE
         return max(floor, Floor.GUARANTEE) if rules.outranks(contender, tenant) else floor

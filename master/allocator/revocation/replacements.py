@@ -74,7 +74,8 @@ class Replacements:
         left: dict[str, int],
     ) -> list[Bundle]:
         """Take the bundles that fit on an agent out of `bundles` and `left`."""
-        if any(hold.is_for(contender) and not hold.brief for hold in self._holds.on(agent_id)):
+        is_held = any(h.is_for(contender) and not h.brief for h in self._holds.on(agent_id))
+        if is_held or agent_id in self._holds.waiting:
             return []
         free = subtract(view.free(agent_id).scalars, self._holds.total_held(agent_id))
         kept = []

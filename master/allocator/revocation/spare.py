@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Protocol
 
 from master.allocator.revocation.guarantees import Guarantees
+from master.allocator.revocation.needs import offered
 from master.allocator.revocation.quantities import Quantities, add, dominant
 from master.allocator.revocation.rights import Floor
 from mesos_py.allocation import ClusterView, Tenant
@@ -53,6 +54,7 @@ class Spare:
         self._victim_counts: dict[tuple[str, str, str], int] = {}
         # The frameworks and roles that have been taken below their guarantee.
         self._crossed: set[tuple[str, str]] = set()
+        self._offered: dict[tuple[str, str], dict[str, int]] = {}
         self._under: dict[str, dict[str, int]] = {}
         # The role of the framework that is being served.
         self.claimant = ""
@@ -65,6 +67,8 @@ class Spare:
 
     def take(self, tenant: Tenant, sign: int = 1) -> None:
         held = self._holdings(tenant.framework_id)
+        if not tenant.task_id:
+            add(self._on_offer(tenant), tenant.resources.scalars, -sign)
         add(held.setdefault(tenant.role, {}), tenant.resources.scalars, -sign)
         add(self._held_total[tenant.framework_id], tenant.resources.scalars, -sign)
         self.use(tenant.resources.scalars, -sign, tenant.role)
@@ -113,7 +117,7 @@ class Spare:
             names = [name for name in short if name in scalars] or scalars
             return any(self._is_above(tenant, name, floor) for name in names)
         for name, milli in scalars.items():
-            left = self.of(tenant.framework_id, tenant.role, name, floor is Floor.NEEDS) - milli
+            left = self._excess(tenant, name, floor is Floor.NEEDS) - milli
             if left < 0 and (name in short or self._free.get(name, 0) + milli < -left):
                 return False
             if name in short and any(m < milli for _, m in self._role_excess(tenant.role, name)):
@@ -124,8 +128,18 @@ class Spare:
         roles = self._role_excess(tenant.role, name)
         if floor is Floor.EXPLICIT:
             return all(m > 0 for role, m in roles if self._guarantees.is_explicit(role, name))
-        own = self.of(tenant.framework_id, tenant.role, name, strict=False)
-        return own > 0 and all(milli > 0 for _, milli in roles)
+        return self._excess(tenant, name, False) > 0 and all(milli > 0 for _, milli in roles)
+
+    def _excess(self, tenant: Tenant, name: str, strict: bool) -> int:
+        """Return how far a tenant's framework is above its floor. Offers cannot doom a task."""
+        excess = self.of(tenant.framework_id, tenant.role, name, strict)
+        return excess - max(0, self._on_offer(tenant).get(name, 0)) if tenant.task_id else excess
+
+    def _on_offer(self, tenant: Tenant) -> dict[str, int]:
+        pair = tenant.framework_id, tenant.role
+        if pair not in self._offered:
+            self._offered[pair] = dict(offered(self._view, *pair))
+        return self._offered[pair]
 
     def _role_excess(self, role: str, name: str) -> Iterator[tuple[str, int]]:
         """Yield how far each role that is not the claimant's is above its guarantee."""

@@ -138,7 +138,7 @@ class _Generator:
             split_needs=kind != "old" and self.chance(0.3),
             suppresses=kind == "commits" or self.chance(0.8),
             refuse_scraps_s=5.0 if kind == "commits" or self.chance(0.2) else 120.0,
-            keep_s=self.pick(0.0, 3.0) if kind == "offers" and jobs[0].gang else 0.0,
+            keep_s=self.pick(0.0, 1.5) if kind == "offers" and jobs[0].gang else 0.0,
             leave_s=float(self.random.randint(40, 70)) if self.chance(0.06) else math.inf,
         )
 

@@ -86,7 +86,8 @@ class Framework:
         split_needs: Whether running and waiting tasks are separate needs even for one job.
         suppresses: Whether it suppresses offers while all of its tasks run.
         refuse_scraps_s: Its decline filter for offers that are too small for any of its tasks.
-        keep_s: How long it keeps offers that are too small for its gang.
+        keep_s: How long it keeps offers that are too small for its gang. The promise covers
+            only frameworks that answer within the offer timeout.
     """
 
     name: str

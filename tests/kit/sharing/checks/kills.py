@@ -23,6 +23,7 @@ class _Eviction:
     # The beneficiaries' jobs that waited and could run on the host, and their running tasks.
     works: dict
     inactive: frozenset
+    epoch: int
     victims: list = field(default_factory=list)
     launched: list = field(default_factory=list)
     met_otherwise: bool = False
@@ -60,7 +61,8 @@ class KillsAreUsed(Check):
             return
         if waiting:
             key = task.host, books.now_s, *names
-            eviction = _Eviction(task.host, books.now_s, waiting, frozenset(books.inactive))
+            inactive = frozenset(books.inactive)
+            eviction = _Eviction(task.host, books.now_s, waiting, inactive, books.epoch)
             self._open.setdefault(key, eviction).victims.append(task)
         elif books.now_s - books.changed_s > CANCEL_S:
             message = f"{task.task_id} was killed on {task.host}, where no beneficiary can start"
@@ -76,6 +78,10 @@ class KillsAreUsed(Check):
 
     def on_launch(self, task):
         work = task.work
+        for each in self._open.values():
+            # A framework that arrived while the victims exited may have a better right.
+            is_new = each.epoch != self.books.epoch and work.waiting_since_s > each.at_s
+            each.met_otherwise |= is_new and each.host == task.host
         evictions = [each for each in self._open.values() if work in each.works]
         on_freed_host = any(each.host == task.host for each in evictions)
         for each in evictions:
@@ -109,6 +115,8 @@ class KillsAreUsed(Check):
         if not eviction.launched:
             self.fail("2 kill-unused", work.framework.name, f"{message}, which did not start there")
             return
+        if len({each.job.size for each in eviction.works}) > 1:
+            return  # The scheduler chooses which of its jobs gets the room.
         used, freed = sizes.total(eviction.launched), sizes.total(task.size for task in victims)
         if any(sizes.covers(sizes.minus(freed, task.size), used) for task in victims):
             message += f", which used only {sizes.text(used)}"

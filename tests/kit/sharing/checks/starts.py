@@ -76,8 +76,17 @@ class LargeWorkStarts(Check):
         others = [each for each in books.works if each is not work and each.wanted]
         if not others or any(each.job.gang or max(each.job.run_s) >= SHORT_S for each in others):
             return False
+        if books.scenario.allocator == "priority" and self._is_outranked(work, others):
+            return False
         fitting = books.fitting(work, lambda task: task.work is not work)
         return sum(self._allowed(shares, work, fitting) for shares in self.shares) >= work.step
+
+    def _is_outranked(self, work, others):
+        def priority(each):
+            policy = self.books.policies.get(each.framework.role.partition("/")[0])
+            return policy.priority if policy else 0
+
+        return any(priority(each) > priority(work) for each in others)
 
     def _allowed(self, shares, work, fitting):
         """Return how many tasks the limits and guarantees allow in the otherwise empty group."""
