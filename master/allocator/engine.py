@@ -440,13 +440,19 @@ class Engine(Allocator):
     def _candidates(self, now_s: float) -> Candidates:
         found = self._deferred
         found.update(dict.fromkeys(self._dirty))
+        expired = self._filters.due(now_s)
+        if self.revoker.with_gangs:
+            # A gang needs its offers at once, so its filters expire together.
+            pairs = {_filter_key(each)[:2] for each in expired} & self.revoker.with_gangs
+            for framework_id, role in sorted(pairs):
+                self._revived(framework_id, (role,))
         awake = frozenset(
             contender
             for contender in (*self._awake, *self._failures.due(now_s))
             if contender.contending
         )
         unblocked, self._unblocked = self._unblocked, {}
-        unblocked.update((_filter_key(refusal), None) for refusal in self._filters.due(now_s))
+        unblocked.update((_filter_key(refusal), None) for refusal in expired)
         self._dirty = {}
         self._awake = {}
         if awake:

@@ -282,7 +282,9 @@ class Reclaimer(Revoker):
         planned.serve(claims)
         for claim in claims:
             self._record_result(state, claim, planned.is_exhausted(), now_s)
-        return found + self._start(planned, now_s)
+        found += self._start(planned, now_s)
+        self.progress.note_baselines(partial(self.allocated_to, state.view))
+        return found
 
     def dry_run(
         self, state: PlanState, view: ClusterView, now_s: float, headroom: Headroom

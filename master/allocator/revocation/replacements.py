@@ -53,7 +53,7 @@ class Replacements:
     ) -> Iterator[Hold]:
         """Yield brief holds on the changed agents. The caller must add each before the next."""
         for contender, amounts in released.items():
-            bundles = {b: n for b, n in waiting.get(contender, {}).items() if not b.gang}
+            bundles = dict(waiting.get(contender, {}))
             owed = policy.owed(contender, bundles) if bundles else {}
             left = {name: min(milli, owed.get(name, 0)) for name, milli in amounts.items()}
             for agent_id in agent_ids:

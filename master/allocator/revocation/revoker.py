@@ -120,6 +120,7 @@ class Revoker:
         self.progress = Progress(options)
         self.large_work = LargeWork(options, agents, self.progress.holds)
         self._replacements = Replacements(self.progress.holds, self._can_host)
+        self.with_gangs: set[Pair] = set()
         # The unmet needs with a time limit, while there is a hold to backfill.
         self.backfill: dict[Contender, list[Bundle]] = {}
         # The gangs and large tasks whose resources are all free, and when they were last offered.
@@ -231,6 +232,11 @@ class Revoker:
     ) -> None:
         """Update the holds for gangs and large tasks, adding to `progress.released`."""
         progress, large = self.progress, self.large_work
+        self.with_gangs = {
+            (one.framework_id, one.role)
+            for one, bundles in waiting.items()
+            if any(bundle.gang and count > 1 for bundle, count in bundles.items())
+        }
         for key in progress.update_gangs(view, now_s, waiting, self._can_host):
             self._postpone(key)
         large.update(
