@@ -96,6 +96,7 @@ class Unit:
         until_s: When it expires.
         ready: Whether all of it is free.
         is_turn: Whether it also delays work that is entitled to the resources.
+        is_entitled: Whether the work is within its share.
         passes: Who else may take the resources, and how much of them (None means all).
         wrong_since_s: When it stopped matching the gang.
     """
@@ -105,6 +106,7 @@ class Unit:
     until_s: float = math.inf
     ready: bool = False
     is_turn: bool = False
+    is_entitled: bool = False
     passes: Mapping[Contender, Quantities | None] = field(default_factory=dict)
     wrong_since_s: float = math.inf
 

@@ -232,7 +232,8 @@ class LargeWork:
         agents = self._window(inputs.reach(), key, count)
         tenants = {agent.agent_id: inputs.view.tenants(agent.agent_id) for agent in agents}
         is_raced = entitled and not contender.contending
-        if count == 1 and not (is_raced or _has_smaller(contender, bundle, tenants.values())):
+        is_large = count > 1 or old is not None or _has_smaller(contender, bundle, tenants.values())
+        if not (is_large or is_raced):
             return None
         horizon_s = TURN_S if is_turn else self._horizon_s(key, now_s)
         latest_s = now_s + TURN_S if is_turn else math.inf
@@ -248,7 +249,7 @@ class LargeWork:
             unit.until_s = old.until_s if is_turn or old.ready else math.inf
         elif is_turn:
             unit.until_s = now_s + TURN_S
-        unit.is_turn = is_turn
+        unit.is_turn, unit.is_entitled = is_turn, entitled
         unit.passes = self._passes(inputs, policy, contender, entitled, is_turn)
         return unit
 

@@ -75,7 +75,8 @@ class Replacements:
     ) -> list[Bundle]:
         """Take the bundles that fit on an agent out of `bundles` and `left`."""
         is_held = any(h.is_for(contender) and not h.brief for h in self._holds.on(agent_id))
-        if is_held or agent_id in self._holds.waiting:
+        unit = hold.unit if (hold := self._holds.waiting.get(agent_id)) is not None else None
+        if is_held or (unit is not None and (unit.is_turn or unit.is_entitled)):
             return []
         free = subtract(view.free(agent_id).scalars, self._holds.total_held(agent_id))
         kept = []

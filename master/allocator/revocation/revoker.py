@@ -271,11 +271,12 @@ class Revoker:
             return
         self._now_s = max(self._now_s, now_s)
         contenders = [one for each in self._demands for one in self._roster.contenders_of(each)]
+        # Unless there is a hold, a cycle serves the needs of those that take offers first.
+        is_raced = claimant is not None or bool(self.progress.holds.waiting)
         released = {
             one: amounts
             for one, amounts in self._replacements.released(view, contenders).items()
-            # A cycle serves the needs of those that take offers first.
-            if one is not claimant and (claimant is not None or not one.contending)
+            if one is not claimant and (is_raced or not one.contending)
         }
         if released and agent_ids:
             waiting = self.waiting_needs(view, _ignore)

@@ -459,7 +459,7 @@ def test_rounds_rotate_through_a_large_cluster_until_they_find_a_victim():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.framework("modest", "m", suppressed=frozenset({"m"}))
-    h.policy("m", guarantee={"cpus": 1_000_000})
+    h.rule("m", guarantee={"cpus": 1_000_000})
     for number in range(1100):
         h.agent(f"a{number}", "cpus:1")
         owner = "modest" if number < 1000 else "greedy"

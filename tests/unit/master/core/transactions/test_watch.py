@@ -1,5 +1,6 @@
 """The cell-state stream."""
 
+from master.core.state.cluster import Options
 from master.core.transactions import watch
 from mesos_py.model.task_states import TASK_FINISHED
 from mesos_py.policy import RolePolicy
@@ -8,6 +9,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1.cell_pb2 import Watch
 from mesos_py.v1.scheduler_pb2 import Call
 from tests.kit.master.core import World
+from tests.kit.master.operators import Operator, window
 from tests.kit.master.transactions import INTERVAL_S, SharedFramework
 
 
@@ -24,6 +26,28 @@ def test_snapshot_is_paged_and_ready_only_when_complete(monkeypatch):
     assert {a.id: a.info.attributes[0].text.value for a in f.view()} == {
         agent.id: str(n) for n, agent in enumerate(agents)
     }
+
+
+def test_watcher_sees_a_maintenance_window_come_and_go():
+    world = World()
+    world.agent()
+    f, operator = SharedFramework(world), Operator(world)
+    (agent,) = f.view()
+    seen = []
+    for windows in ([window(agent.hostname, start_s=2e9)], []):
+        operator.schedule(*windows)
+        world.stored()
+        world.advance(INTERVAL_S)
+        f.receive()
+        seen += [each.unavailability is not None for each in f.view()]
+    assert seen == [True, False]
+
+
+def test_gpu_agents_are_open_to_all_frameworks_without_the_filter():
+    for is_filtered in (True, False):
+        world = World(Options(filter_gpu_resources=is_filtered))
+        world.agent("cpus:2;mem:1024;gpus:2")
+        assert bool(world.framework().offers()) != is_filtered
 
 
 def test_empty_cluster_has_a_snapshot():
