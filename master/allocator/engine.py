@@ -275,8 +275,10 @@ class Engine(Allocator):
             self._awake[contender] = None
         for contender, agent_id in self.revoker.to_offer:
             if agent_id in self._agents:
-                self._filters.drop_agent(agent_id, [contender.refusals])
                 self._dirty[agent_id] = None
+            if (contender.framework_id, contender.role) in self.revoker.with_gangs:
+                # It has declined these resources only because the others were missing.
+                self._filters.drop_agent(agent_id, [contender.refusals])
         self._headroom.begin(view, self._dirty)
         self._headroom.wanted, self._headroom.backfill = self.revoker.wanted, self.revoker.backfill
         self._headroom.now_s = now_s

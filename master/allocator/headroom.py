@@ -439,7 +439,8 @@ class Headroom:
             return Part(EMPTY, "quota")
         code = "held" if rest is not free else ""
         if self.options.short_share:
-            long = self._split_by_duration(agent, free, stage, rest)
+            # What is held for others counts as taken by long tasks, not as free.
+            long = self._split_by_duration(agent, rest if stage == "short" else free, stage, rest)
             code = "short-only" if long is not rest else code
             rest = long
             max_task_s = self.max_duration_s(stage)

@@ -125,7 +125,7 @@ class Revoker:
         self.backfill: dict[Contender, list[Bundle]] = {}
         # The gangs and large tasks whose resources are all free, and when they were last offered.
         self._offered_s: dict[Pair, float] = {}
-        # (framework, agent) pairs whose filters must not hide those resources.
+        # The (framework, agent) pairs of those that are due an offer.
         self.to_offer: list[tuple[Contender, str]] = []
         # Declared needs, by framework and role.
         self._demands: dict[str, dict[str, Demand]] = {}

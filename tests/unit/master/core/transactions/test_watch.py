@@ -46,7 +46,7 @@ def test_watcher_sees_a_maintenance_window_come_and_go():
 def test_gpu_agents_are_open_to_all_frameworks_without_the_filter():
     for is_filtered in (True, False):
         world = World(Options(filter_gpu_resources=is_filtered))
-        world.agent("cpus:2;mem:1024;gpus:2")
+        world.agent("g", "cpus:2;mem:1024;gpus:2")
         assert bool(world.framework().offers()) != is_filtered
 
 
