@@ -90,7 +90,11 @@ class FairPolicy:
         add(anywhere, allocated(self.view, contender))
         for other in self.roster.all_contenders():
             demand = self.demands.get(other.framework_id, {}).get(other.role)
-            if demand is None or other is contender:
+            if (
+                demand is None
+                or other is contender
+                or not demand.lacking(allocated(self.view, other))
+            ):
                 continue
             share = self.guarantees.of(other.framework_id, other.role)
             owed = {name: min(milli, share.get(name, 0)) for name, milli in demand.total.items()}

@@ -33,6 +33,8 @@ _Key: TypeAlias = tuple[Contender, Bundle]
 
 # How long a turn lasts. Others get twice as long between two turns.
 TURN_S: Final = 8.0
+# A need that waits this long is a backlog: passing or backfilling a hold takes less.
+_BACKLOG_S: Final = 3.0
 # Work that wasted a hold or had a turn pauses for this long, doubling each time.
 _FIRST_PAUSE_S: Final = 30.0
 _MAX_PAUSE_S: Final = 600.0
@@ -224,7 +226,12 @@ class LargeWork:
     def _plan_unit(self, inputs: Inputs, policy: Policy, key: _Key, count: int) -> Unit | None:
         (contender, bundle), now_s, old = key, inputs.now_s, self.units.get(key)
         entitled = policy.is_entitled(contender, bundle, count)
-        is_turn = not entitled and not policy.fits_beside_others(contender, bundle, count)
+        # What others only run will end. What they keep waiting for will replace it.
+        is_contested = (old is not None and old.is_turn) or any(
+            other is not contender and now_s - wait.since_s >= _BACKLOG_S
+            for (other, _), wait in self._waits.items()
+        )
+        is_turn = is_contested and not (entitled or policy.fits_beside_others(*key, count))
         turn_s = max(self._next_turn_s, now_s + self.paused_s(contender, now_s))
         if is_turn and now_s < turn_s:
             self.wake_s = min(self.wake_s, turn_s)

@@ -30,12 +30,14 @@ def own_holds(holds: Holds, contender: Contender, bundle: Bundle, now_s: float) 
     mine = [h for h in holds.all() if h.is_for(contender) and bundle in h.bundles]
     if not mine:
         return ""
-    text = f"freed resources are held for it on {_agents(len(mine))}"
+    text = f"freed resources are held for it on {_agents(len({hold.agent_id for hold in mine}))}"
     if tasks := sum(len(each.task_ids) for hold in mine for each in hold.in_progress):
         return f"{text}, and {tasks} {'task is' if tasks == 1 else 'tasks are'} being revoked"
     unit = mine[0].unit
     if unit is None or unit.ready:
         return f"{text}, and it has not used them yet"
+    if unit.is_turn:
+        return f"{text} for {max(0.0, unit.until_s - now_s):.0f} s, since others need them too"
     if now_s < unit.start_s < math.inf:
         return f"{text} until running tasks end, in at most {unit.start_s - now_s:.0f} s"
     return f"{text} until running tasks end"

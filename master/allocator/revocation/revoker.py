@@ -656,5 +656,7 @@ class Revoker:
         found = [need_reasons.share(policy, contender, bundle, count)]
         wait_s = self._waits.get((contender.framework_id, contender.role), (now_s, 0.0))[0] - now_s
         if (wait_s := max(wait_s, self.large_work.paused_s(contender, now_s))) > 0:
-            found.append(f"the last attempt to make room for it failed; next in {wait_s:.0f} s")
+            found.append(
+                f"resources were set aside for it before; the next attempt is in {wait_s:.0f} s"
+            )
         return found

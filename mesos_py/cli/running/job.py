@@ -10,6 +10,7 @@ from collections import Counter, deque
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from itertools import product
 from typing import Final
 
 from mesos_py.cli.exit_codes import Exit, of_signal
@@ -236,15 +237,18 @@ class Job:
     def on_offers(self, offers: Iterable[Offer], limit: float = math.inf) -> list[Answer]:
         """Assign queued instances to offers round-robin and return a decision for each offer.
 
-        At most `limit` instances are assigned. Machines that are due for maintenance get only what
-        fits nowhere else. An offer with a maximum task duration requires a time limit within it.
+        At most `limit` instances are assigned. Reservations are used first, and machines that are
+        due for maintenance get only what fits nowhere else. An offer with a maximum task duration
+        requires a time limit within it.
         """
         capacities = [_OfferCapacity(offer) for offer in offers]
         waiting = self._queue
         stay = max(0, len(waiting) - limit)
-        for due in (False, True):
+        for due, reserved in product((False, True), (True, False)):
             left = [each for each in capacities if each.offer.HasField("unavailability") == due]
-            while len(waiting) > stay and (left := [c for c in left if c.fits(self.spec)]):
+            while len(waiting) > stay and (
+                left := [c for c in left if c.fits(self.spec, reserved)]
+            ):
                 for capacity in left[: int(len(waiting) - stay)]:
                     capacity.tasks.append(self._launch(waiting.popleft(), capacity))
         return [Answer(capacity.offer, capacity.tasks) for capacity in capacities]
@@ -425,7 +429,12 @@ class _OfferCapacity:
         self.remaining = Resources.from_proto("offer", offer.resources)
         self.tasks: list[TaskInfo] = []
 
-    def fits(self, spec: Spec) -> bool:
+    def fits(self, spec: Spec, reserved: bool) -> bool:
+        """Return whether an instance fits, and with `reserved` whether it uses a reservation."""
+        if reserved:
+            taken = take_any(self.remaining, spec.each) if self.remaining.has_reserved else None
+            if taken is None or not taken.has_reserved:
+                return False
         if self.offer.HasField("max_task_duration"):
             allowed_s = self.offer.max_task_duration.nanoseconds / 1e9
             if spec.time_limit_s is None or spec.time_limit_s > allowed_s + _ROUNDING_S:

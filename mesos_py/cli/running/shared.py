@@ -132,10 +132,12 @@ class SharedPlacement:
     ) -> None:
         if not limit:
             return
-        # The emptiest agents first, to spread the instances as offers do.
+        # Reservations first, and then the emptiest agents, to spread the instances as offers do.
         slots_in = self._job.spec.slots_in
         rooms = [(a, room, n) for a in agents if (n := slots_in(room := room_on(a)))]
-        rooms.sort(key=lambda row: (row[0].unavailability is not None, -row[2]))
+        rooms.sort(
+            key=lambda row: (row[0].unavailability is not None, not row[1].has_reserved, -row[2])
+        )
         offers = [
             Offer(
                 agent_id=AgentID(value=agent.id),

@@ -53,7 +53,9 @@ class Runner:
 class Scene:
     def __init__(self, **options):
         self.loop = EventLoop()
-        self.cluster = VirtualCluster(self.loop, "drf", AllocatorOptions(victims="off", **options))
+        self.cluster = VirtualCluster(
+            self.loop, "drf", AllocatorOptions(**{"victims": "off", **options})
+        )
         self.cluster.add_agent(Resources.of(cpus=4))
         self.runners = {}
 
@@ -96,6 +98,19 @@ def test_a_task_backfills_a_hold_only_if_its_limit_ends_in_time(limit_s, start_s
     assert scene.runners["large"].starts == [pytest.approx(100, abs=0.1)]
     assert small.starts == [pytest.approx(start_s, abs=1.1)]
     assert small.limits == [50.0 if limit_s == 50 else 0]
+
+
+def test_a_hold_beyond_the_share_survives_backfill_while_others_have_no_backlog():
+    scene = Scene(victims="youngest")
+    scene.submit(0, "busy", CPU, 1, 100.0, 100.0)
+    scene.submit(1, "large", Resources.of(cpus=4), 1, 5.0)
+    scene.submit(10, "small", CPU, 1, 2.0, 5.0)
+    found = []
+    scene.explain_at(30, "large", found)
+    scene.loop.run()
+
+    assert any("until running tasks end, in at most 70 s" in each for each in found)
+    assert scene.runners["large"].starts == [pytest.approx(100, abs=0.1)]
 
 
 def test_a_hold_ends_when_the_task_in_its_way_outlives_the_horizon():

@@ -435,6 +435,13 @@ def test_reserved_resources_and_ports_are_used_before_unreserved_ones():
     ]
 
 
+def test_a_reservation_is_filled_before_instances_spread_to_other_agents():
+    own = offer(1)
+    own.resources.extend(Resources.parse_reserved("cpus(ads):3;mem(ads):300").to_proto())
+    answers = job(instances=4).on_offers([offer(0), own])
+    assert [len(answer.tasks) for answer in answers] == [1, 3]
+
+
 def test_machine_due_for_maintenance_gets_only_what_fits_nowhere_else():
     due = offer(0)
     due.unavailability.start.nanoseconds = 1
