@@ -17,7 +17,10 @@ def exclusion(contender: Contender, agent: AgentRow, reservations: Reservations)
         return "reserved"
     if not contender.gpu_capable and "gpus" in agent.total.plain.scalars:
         return "gpu-only"
-    return "" if contender.allows(agent.agent_id, agent.host) else "constraint"
+    try:
+        return "" if contender.allows(agent.agent_id, agent.host) else "constraint"
+    except Exception:  # A broken constraint must not affect other frameworks. Cycles report it.
+        return "constraint"
 
 
 def usable_by(contender: Contender, resources: Resources) -> Resources:

@@ -6,8 +6,9 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import replace
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
+from mesos_py.cell.job import Job
 from mesos_py.cell.transaction import Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.model.task_states import TASK_UNKNOWN, TASK_UNREACHABLE, TERMINAL
@@ -16,13 +17,10 @@ from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need, requests_of
 from mesos_py.v1.cell_pb2 import CommitResult
 from mesos_py.v1.types_pb2 import TaskInfo, TaskStatus
 
-if TYPE_CHECKING:
-    from mesos_py.cell.loop import Job
-
 # An upper bound on the tag and length that precede each need in a call.
 _FRAMING_BYTES: Final = 4
 
-NeedFor: TypeAlias = Callable[["Job", TaskInfo], Need | None]
+NeedFor: TypeAlias = Callable[[Job, TaskInfo], Need | None]
 
 
 class Running(NamedTuple):

@@ -10,8 +10,9 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from mesos_py.cell.demand import Demand
+from mesos_py.cell.job import Job as Job  # noqa: PLC0414 (released here)
 from mesos_py.cell.refusals import Refusals
-from mesos_py.cell.transaction import CONFLICTS, ConflictCheck, Transaction
+from mesos_py.cell.transaction import CONFLICTS, Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
@@ -32,26 +33,6 @@ def backoff_s(failures: int, jitter: float) -> float:
     if failures < 2:
         return 0.0
     return jitter * min(MAX_BACKOFF_S, FIRST_BACKOFF_S * 2.0 ** min(failures - 2, 20))
-
-
-@dataclass(eq=False)
-class Job:
-    """Tasks to be placed together. The options are those of `Transaction`.
-
-    Attributes:
-        name: The job's name.
-        tasks: The tasks that have not been launched yet. They need no agent ID.
-        attempts: The number of commits made for the job.
-    """
-
-    name: str
-    tasks: Sequence[TaskInfo]
-    gang: bool = False
-    check: ConflictCheck = "resources"
-    precedence: int = 0
-    preempt: bool = False
-    role: str = ""
-    attempts: int = 0
 
 
 Place: TypeAlias = Callable[[Transaction, Sequence[TaskInfo]], None]

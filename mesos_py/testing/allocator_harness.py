@@ -62,6 +62,10 @@ class BookedCluster:
         """Return the scalars that a framework holds in one role, in thousandths."""
         return self._by_pair.get((framework_id, role), {})
 
+    def offered_to(self, framework_id: str, role: str) -> Mapping[str, int]:
+        """Return nothing, because every grant counts as used from the start."""
+        return {}
+
     def held_by_role(self, role: str) -> Mapping[str, int]:
         """Return the scalars held in a role, in thousandths."""
         return self._by_role.get(role, {})

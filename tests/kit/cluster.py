@@ -164,7 +164,9 @@ class Daemon:
 def internal_errors(log: str) -> list[str]:
     """Records with a traceback, except of bytes that are no message at all."""
     records = _RECORD.split(log)
-    return [each for each in records if "Traceback" in each and "[DecodeError]" not in each]
+    # grpcio logs a call that is cancelled before its handler starts.
+    harmless = re.compile(r"\[DecodeError\]|_schedule_rpc_coro\s+asyncio.exceptions.CancelledError")
+    return [each for each in records if "Traceback" in each and not harmless.search(each)]
 
 
 class Cluster:

@@ -245,6 +245,13 @@ class PlanHeadroom(Headroom):
         offered = part.resources
         shared = offered.unreserved if offered.has_reserved else offered
         cut = self._cut(book, contender, agent.agent_id, shared, stage)
+        if (
+            stage == "target"
+            and part.code == "limit"
+            and cut.scalar("cpus") == shared.scalar("cpus")
+        ):
+            # The grant may use up the role's limit, so no later stage could add the rest.
+            cut = self._cut(book, contender, agent.agent_id, shared, "long")
         if cut is not shared:
             offered = cut if shared is offered else cut + (offered - shared)
             if not (cut if stage in _PLAN_STAGES else offered):

@@ -39,6 +39,7 @@ from frameworks.runtime.private_files import write_with_master
 from frameworks.runtime.sandbox_access import SandboxAccess, authorities_of
 from mesos_py import Offer
 from mesos_py.errors import Forbidden, InvalidValue, MesosPyError, Unauthenticated, Unavailable
+from mesos_py.resources import Resources
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization import grants
 from mesos_py.security.flags import SecurityFlags
@@ -150,7 +151,7 @@ def test_rdd_uses_secret_variables_only_on_a_secure_cluster(authority, monkeypat
         monkeypatch.setenv("MESOS_PY_IDENTITY", str(authority.directory / "alice"))
     backend = MesosBackend(f"{LOOPBACK}:1", {"spark.driver.host": LOOPBACK})
     offer = Offer(hostname="host", agent_id={"value": "agent"})
-    task = backend._task(Mock(LaunchExecutor, offer=offer, executor_id="e"))
+    task = backend._task(LaunchExecutor("e", offer, Resources.of(cpus=1)))
     variables = task.command.environment.variables
     assert any(each.HasField("secret") for each in variables) == secure
     assert any(backend._secret in each.value for each in variables) != secure
@@ -257,8 +258,9 @@ def test_a_successor_repeats_the_secrets_of_earlier_workers(authority, tmp_path)
         worker_config(TrackerOptions(master="m:1", state=str(tmp_path), identity=each))
         for each in (Identity(), identity(authority, "alice"))
     )
-    workers = Workers(secure, 3, {1: plain, 2: secure}.get, token)
-    given = [token in str(workers.executor(f"worker-{epoch}-1")) for epoch in (1, 2, 3)]
+    records = {1: Mock(worker=plain), 2: Mock(worker=secure)}
+    workers = Workers(secure, 3, Mock(tracker=records.get, worker_resources=dict), token)
+    given = [token in str(workers._executor(f"worker-{n}-1", Resources())) for n in (1, 2, 3)]
     assert given == [False, True, True]
 
 

@@ -8,7 +8,7 @@ import uuid
 
 import psutil
 import pytest
-from distributed import Client
+from distributed import Client, Event
 
 from frameworks.dask import MesosCluster
 from frameworks.runtime.java_properties import read_properties
@@ -74,7 +74,8 @@ def test_spark_and_dask_share_a_secure_cluster_by_weight(mesos, tmp_path):
             refused = mesos.cli("spark", "down", env=env)
             assert (refused.code, "applications are running: app-" in refused.err) == (1, True)
 
-            # The revoked worker finishes its task instead of losing it.
+            # The revoked worker finishes its task instead of losing it. Only work claims workers.
+            busy = client.submit(lambda: Event("done").wait())
             weigh(spark=1, dask=2)
             submit.until(lambda: retiring(mesos, "spark") and len(d.scheduler.workers) == 1)
             submit.until(lambda: "decommission" in submit.output.lower())
@@ -83,6 +84,8 @@ def test_spark_and_dask_share_a_secure_cluster_by_weight(mesos, tmp_path):
 
         up.until(lambda: status()["workers"] == [])
         d.wait_for_workers(3, LIMIT_S)
+        Event("done").set()
+        assert busy.result(LIMIT_S)
         assert mesos.cli("spark", "down", env=env).code == 0
         assert up.wait() == 0
         assert mesos.cli("spark", "status", env=env).code == 1
