@@ -170,7 +170,7 @@ class Engine(Allocator):
                 self._revived(framework_id, roles)
             case PolicyChanged(role, policy):
                 self.roster.set_policy(role, policy)
-                self.revoker.agents_changed()
+                self.revoker.reach_index.stale = True
                 if not self._policies_changed:
                     # Resources that nobody could use may be usable now.
                     self._dirty.update(self._open)
@@ -199,7 +199,7 @@ class Engine(Allocator):
         self._agents[agent.agent_id] = agent
         if known is None or replace(known, why_inactive=agent.why_inactive) != agent:
             self._headroom.admission.touch()
-            self.revoker.agents_changed()
+            self.revoker.reach_index.stale = True
         if attributes_changed:
             self._forget_refusals(agent.agent_id)
         self._dirty[agent.agent_id] = None
@@ -207,7 +207,7 @@ class Engine(Allocator):
     def _agent_removed(self, agent_id: str) -> None:
         if self._agents.pop(agent_id, None) is None:
             return
-        self.revoker.agents_changed()
+        self.revoker.reach_index.stale = True
         self._open.pop(agent_id, None)
         self._dirty.pop(agent_id, None)
         self._deferred.pop(agent_id, None)
@@ -273,14 +273,15 @@ class Engine(Allocator):
         self._dirty.update(dict.fromkeys(released))
         for contender in self.revoker.newly_unmet:
             self._awake[contender] = None
-        for contender, agent_id in self.revoker.to_offer:
+        due = self.revoker.due_offers
+        for contender, agent_id in due.ready:
             if agent_id in self._agents:
                 self._dirty[agent_id] = None
-            if (contender.framework_id, contender.role) in self.revoker.with_gangs:
+            if (contender.framework_id, contender.role) in due.with_gangs:
                 # It has declined these resources only because the others were missing.
                 self._filters.drop_agent(agent_id, [contender.refusals])
         self._headroom.begin(view, self._dirty)
-        self._headroom.wanted, self._headroom.backfill = self.revoker.wanted, self.revoker.backfill
+        self._headroom.wanted, self._headroom.backfill = self.revoker.wanted, due.backfill
         self._headroom.now_s = now_s
         for framework_id in self._headroom.admission.refresh():
             self._awake.update(dict.fromkeys(self.roster.contenders_of(framework_id)))
@@ -443,9 +444,9 @@ class Engine(Allocator):
         found = self._deferred
         found.update(dict.fromkeys(self._dirty))
         expired = self._filters.due(now_s)
-        if self.revoker.with_gangs:
+        if with_gangs := self.revoker.due_offers.with_gangs:
             # A gang needs its offers at once, so its filters expire together.
-            pairs = {_filter_key(each)[:2] for each in expired} & self.revoker.with_gangs
+            pairs = {_filter_key(each)[:2] for each in expired} & with_gangs
             for framework_id, role in sorted(pairs):
                 self._revived(framework_id, (role,))
         awake = frozenset(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from itertools import compress
 from typing import Final, TypeAlias
@@ -10,7 +11,7 @@ from master.allocator.placement import exclusion, usable_by
 from master.allocator.reservations import Reservations
 from master.allocator.revocation.needs import Bundle
 from master.allocator.revocation.quantities import Quantities, add, count_fitting, covers
-from master.allocator.roles import Contender
+from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import AgentRow
 
 # A set of agents, with one bit per position in the index.
@@ -19,6 +20,9 @@ Mask: TypeAlias = int
 # A framework with more kinds of bundles counts as able to use all agents that it is offered.
 _MAX_KINDS: Final = 16
 _MAX_CACHED: Final = 2000
+# With more agents, the index may lag by _LAG_S for each, which bounds the time spent rebuilding it.
+_MAX_EXACT_AGENTS: Final = 500
+_LAG_S: Final = 0.0002
 
 
 class Reach:
@@ -109,3 +113,25 @@ class Reach:
             bits = "".join("1" if test(agent) else "0" for agent in reversed(self._agents))
             mask = self._masks[key] = int(bits or "0", 2)
         return mask
+
+
+class ReachIndex:
+    """The current `Reach`. Set `stale` when agents or the roles that own them change."""
+
+    def __init__(self, agents: Mapping[str, AgentRow], roster: Roster) -> None:
+        self._agents = agents
+        self._roster = roster
+        self._reach: Reach | None = None
+        self._built_s = -math.inf
+        self.stale = False
+
+    def at(self, now_s: float) -> Reach:
+        """Return the snapshot, after rebuilding it if that is due."""
+        size = len(self._agents)
+        is_due = size <= _MAX_EXACT_AGENTS or now_s >= self._built_s + size * _LAG_S
+        if self._reach is None or (self.stale and is_due):
+            roles = self._roster.roles.values()
+            dedicated = Reservations({one.name: one.policy for one in roles if one.policy.agents})
+            self._reach = Reach(self._agents.values(), dedicated)
+            self._built_s, self.stale = now_s, False
+        return self._reach

@@ -11,13 +11,13 @@ import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from itertools import chain, islice
+from itertools import islice
 from typing import Final, TypeAlias
 
 from master.allocator.headroom import Headroom
 from master.allocator.placement import can_host
-from master.allocator.reservations import Reservations
 from master.allocator.revocation import need_reasons
+from master.allocator.revocation.due_offers import DueOffers
 from master.allocator.revocation.fair_policy import FairPolicy
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.large_work import Inputs, LargeWork, Policy, Waiting
@@ -25,10 +25,11 @@ from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, alloca
 from master.allocator.revocation.planner import Claim, Round, RoundInput, Rules
 from master.allocator.revocation.progress import Pair, Progress, remove_if
 from master.allocator.revocation.quantities import Quantities, add, covers, repeated, subtract
-from master.allocator.revocation.reach import Reach
+from master.allocator.revocation.reach import Reach, ReachIndex
 from master.allocator.revocation.replacements import Replacements
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import VictimSelector
+from master.allocator.revocation.window import Window
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure, Shares, Sorter
 from mesos_py.allocation import (
@@ -41,16 +42,12 @@ from mesos_py.allocation import (
     Tenant,
 )
 from mesos_py.errors import InvalidValue
-from mesos_py.resources import Resources
 from mesos_py.victims import OFF, POLICIES, VictimPolicy
 
 # Whether the contender may preempt the tenant regardless of the needs of the tenant's framework.
 Outranks: TypeAlias = Callable[[Contender, Tenant], bool]
 
-# Size of the rotating window of agents that one round examines.
-_WINDOW_SIZE: Final = 500
-# Maximum agents and distinct bundles checked for free capacity outside the window.
-_MAX_OPEN_AGENTS: Final = 10_000
+# Maximum distinct bundles that choose the agents of a round.
 _MAX_BUNDLE_KINDS: Final = 20
 # Maximum exponential backoff after unsuccessful rounds, in intervals.
 _MAX_BACKOFF: Final = 8.0
@@ -62,8 +59,6 @@ _MAX_WAIT_S: Final = 600.0
 _MAX_FORMER_ROLES: Final = 32
 # Maximum claims served per round; the rest wait for the next.
 _MAX_CLAIMS: Final = 20
-# In a cluster larger than the window, the index of agents may lag by this time per agent.
-_REACH_LAG_S: Final = 0.0002
 _NOTHING: Quantities = {}
 
 
@@ -110,23 +105,15 @@ class Revoker:
         self._interval_s = max(_MIN_INTERVAL_S, options.revocation_interval_s)
         self._roster = roster
         self._agents = agents
-        self._reach: Reach | None = None
-        self._reach_s = -math.inf
-        self._reach_stale = False
+        self.reach_index = ReachIndex(agents, roster)
+        self._window = Window(agents, open_agents)
         # The engine sets these: who has priority over whom, and who is not admitted.
         self.has_priority: Callable[[Contender, Contender], bool] = lambda *_: False
         self.unadmitted: Collection[str] = ()
-        self._open = open_agents
         self.progress = Progress(options)
         self.large_work = LargeWork(options, agents, self.progress.holds)
         self._replacements = Replacements(self.progress.holds, self._can_host)
-        self.with_gangs: set[Pair] = set()
-        # The unmet needs with a time limit, while there is a hold to backfill.
-        self.backfill: dict[Contender, list[Bundle]] = {}
-        # The gangs and large tasks whose resources are all free, and when they were last offered.
-        self._offered_s: dict[Pair, float] = {}
-        # The (framework, agent) pairs of those that are due an offer.
-        self.to_offer: list[tuple[Contender, str]] = []
+        self.due_offers = DueOffers(roster)
         # Declared needs, by framework and role.
         self._demands: dict[str, dict[str, Demand]] = {}
         # Includes former roles, under which a framework may still have tasks.
@@ -148,7 +135,6 @@ class Revoker:
         self.newly_unmet: list[Contender] = []
         self._round_s = -math.inf
         self._now_s = -math.inf
-        self._cursor = 0
 
     # --- Events ----------------------------------------------------------------------------------
 
@@ -186,20 +172,9 @@ class Revoker:
         remove_if(self._waits, lambda key: key[0] == framework_id)
         self._left_over = {key for key in self._left_over if key[0] != framework_id}
 
-    def agents_changed(self) -> None:
-        """Record that the agents, or the roles that they are dedicated to, have changed."""
-        self._reach_stale = True
-
     def reach(self) -> Reach:
         """Return the index of where needs can run."""
-        size = len(self._agents)
-        is_due = size <= _WINDOW_SIZE or self._now_s >= self._reach_s + size * _REACH_LAG_S
-        if self._reach is None or (self._reach_stale and is_due):
-            roles = self._roster.roles.values()
-            dedicated = Reservations({one.name: one.policy for one in roles if one.policy.agents})
-            self._reach = Reach(self._agents.values(), dedicated)
-            self._reach_s, self._reach_stale = self._now_s, False
-        return self._reach
+        return self.reach_index.at(self._now_s)
 
     def refused(self, refusal: Refusal) -> None:
         """Record a decline, and back off if it returned resources revoked for the framework."""
@@ -232,11 +207,6 @@ class Revoker:
     ) -> None:
         """Update the holds for gangs and large tasks, adding to `progress.released`."""
         progress, large = self.progress, self.large_work
-        self.with_gangs = {
-            (one.framework_id, one.role)
-            for one, bundles in waiting.items()
-            if any(bundle.gang and count > 1 for bundle, count in bundles.items())
-        }
         for key in progress.update_gangs(view, now_s, waiting, self._can_host):
             self._postpone(key)
         large.update(
@@ -252,12 +222,8 @@ class Revoker:
         )
         progress.released.update(large.changed)
         large.changed.clear()
-        self.backfill = {
-            one: limited
-            for one, bundles in (waiting.items() if large.units else ())
-            if (limited := [bundle for bundle in bundles if bundle.max_task_s is not None])
-        }
-        self._offer_ready_units(now_s)
+        units = (*progress.gangs, *large.units.values())
+        self.due_offers.update(waiting, units, now_s, can_backfill=bool(large.units))
 
     def keep_freed(
         self,
@@ -288,18 +254,6 @@ class Revoker:
         """Return what a framework's tasks and executors hold in a role."""
         contender = self._roster.contender(*pair)
         return _NOTHING if contender is None else allocated(view, contender)
-
-    def _offer_ready_units(self, now_s: float) -> None:
-        """Offer each complete gang at once, and again every second while it is declined."""
-        self.to_offer, before, self._offered_s = [], self._offered_s, {}
-        for unit in (*self.progress.gangs, *self.large_work.units.values()):
-            key = unit.holds[0].framework_id, unit.holds[0].role
-            if unit.ready and (owner := self._roster.contender(*key)) is not None:
-                offered_s = before.get(key, -math.inf)
-                if now_s >= offered_s + 1.0:
-                    offered_s = now_s
-                    self.to_offer += [(owner, hold.agent_id) for hold in unit.holds]
-                self._offered_s[key] = offered_s
 
     def hold_policy(self, view: ClusterView, on_failure: OnFailure) -> Policy:
         """Return the rules that decide which large work gets a hold."""
@@ -439,7 +393,7 @@ class Revoker:
     def hold_deadlines_s(self) -> Iterator[float]:
         """Yield the times at which a hold of any kind may change."""
         yield from self.progress.deadlines_s()
-        yield from (offered_s + 1.0 for offered_s in self._offered_s.values())
+        yield from self.due_offers.deadlines_s()
         if self.large_work.wake_s < math.inf:
             yield self.large_work.wake_s
 
@@ -474,7 +428,10 @@ class Revoker:
         if not due:
             return []
         wanted = ((one, *each) for one in lacking if one in due for each in lacking[one].items())
-        window = self._window(view, list(islice(wanted, _MAX_BUNDLE_KINDS)))
+        kinds = list(islice(wanted, _MAX_BUNDLE_KINDS))
+        required = [hold.agent_id for hold in self.progress.holds.all()]
+        required += (bundle.agent_id for one in lacking for bundle in lacking[one])
+        window = self._window.select(view, self.reach(), kinds, required)
         planned = self._round(window, view, now_s, headroom(), outranks, on_failure)
         # Serve claims left over from the last round first, to avoid starvation.
         ranked = order().walk(frozenset(one for one in lacking if one.contending))
@@ -580,44 +537,6 @@ class Revoker:
             tenant = Tenant(one.framework_id, one.role, "", one.resources, now_s)
             planned.in_progress(one.agent_id, tenant, one.task_ids)
         return planned
-
-    def _window(
-        self, view: ClusterView, wanted: Sequence[tuple[Contender, Bundle, int]]
-    ) -> list[AgentRow]:
-        """Select the agents to examine in this round.
-
-        A small cluster is examined in full. In a large one, take the agents with holds, those where
-        a wanted bundle is free, those of needs with few agents, and a rotating window of the rest.
-        """
-        agents, reach = self._agents, self.reach()
-        size = max(_WINDOW_SIZE, *(2 * count if b.gang else 0 for _, b, count in wanted))
-        if len(agents) <= size:
-            return list(agents.values())
-        named = [hold.agent_id for hold in self.progress.holds.all()]
-        named += (b.agent_id for r in self._demands.values() for d in r.values() for b in d.bundles)
-        masks = {reach.of_bundle(contender, bundle) for contender, bundle, _ in wanted}
-        sizes = list({bundle.resources for _, bundle, _ in wanted})
-        named += islice(self._agents_with_capacity(view, sizes), size)
-        for mask in sorted(masks):
-            count = mask.bit_count()
-            part = size if count <= size or size > _WINDOW_SIZE else size // len(masks)
-            start = self._cursor * part % (count or 1)
-            ring = chain(islice(reach.agents(mask), start, None), reach.agents(mask))
-            named += (agent.agent_id for agent in islice(ring, part))
-        self._cursor += 1
-        return [agents[one] for one in dict.fromkeys(named) if one in agents]
-
-    def _agents_with_capacity(
-        self, view: ClusterView, wanted: Sequence[Resources]
-    ) -> Iterator[str]:
-        """Yield agents where a wanted bundle is already free, so that no task is revoked for it."""
-        for agent_id in islice(self._open, _MAX_OPEN_AGENTS):
-            try:
-                free = view.free(agent_id)
-            except Exception:  # Reported when a cycle reaches this agent.
-                continue
-            if any(map(free.contains, wanted)):
-                yield agent_id
 
     # --- Explanations ----------------------------------------------------------------------------
 
