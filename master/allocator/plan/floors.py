@@ -68,7 +68,7 @@ class Floors:
         within = model.key(leaf.index)[0] < IDLE_OWNER and not exceeds(price, model.deficit(leaf))
         owns = within and _is_owned(model, leaf, price)
         shares = within and terms.may_share
-        # A target that was rounded up is no reason to kill, except for a first task.
+        # A rounded-up target justifies revocation only for a first task.
         is_exact = owns or (shares and self._is_within_exact(leaf, price, after))
         siblings = terms.from_siblings and self._survey.is_stated(pair) and book.has_siblings(pair)
         siblings = siblings and self.is_within_share(model, pair, price)

@@ -50,7 +50,7 @@ class ModelScheduler:
         raise NotImplementedError
 
     def subscribed(self):
-        """Start anew with a master that has just accepted the subscription."""
+        """Reset state after the master accepts the subscription."""
 
     def send(self, kind, **fields):
         self.cluster.framework_call(self.link, Call(type=kind, **fields))
