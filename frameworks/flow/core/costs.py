@@ -6,7 +6,7 @@ from typing import Final
 
 import numpy as np
 
-from frameworks.flow.core.arrays import Floats, Ints, compact
+from frameworks.flow.core.arrays import Floats, Ints, compact, ints
 from frameworks.flow.core.policies.base import (
     MAX_AGE_S,
     MAX_SLOT_COST,
@@ -41,8 +41,20 @@ def wait_costs(policy: Policy, tasks: TaskTable, rows: Ints, now_s: float) -> In
 def fix_launch_costs(policy: Policy, tasks: TaskTable, rows: Ints) -> None:
     """Store the costs that stay constant while tasks are launched."""
     tasks.arc_cost[rows] = tasks.cost_at(rows, tasks.machine[rows])
-    tasks.wait_cost[rows] = wait_costs(policy, tasks, rows, 0.0)
+    least = tasks.arc_cost[rows] + tasks.passed_value[rows]
+    tasks.wait_cost[rows] = np.maximum(wait_costs(policy, tasks, rows, 0.0), least)
     tasks.inertia[rows] = -1
+
+
+def record_passed(policy: Policy, tasks: TaskTable, placed: Ints, left: Ints, now_s: float) -> None:
+    """Make `placed` tasks worth as much as any task of their priority that is `left` waiting.
+
+    Shares and holds let tasks overtake older ones, which would otherwise preempt them next.
+    """
+    best = np.zeros(tasks.priority.max(initial=0) + 1, np.int64)
+    value = wait_costs(policy, tasks, left, now_s) - tasks.least_cost[left]
+    np.maximum.at(best, tasks.priority[left], ints(value))
+    tasks.passed_value[placed] = best[tasks.priority[placed]]
 
 
 def restart_costs(policy: Policy, tasks: TaskTable, rows: Ints, now_s: float) -> Ints:

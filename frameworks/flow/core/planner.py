@@ -7,7 +7,7 @@ from typing import Final
 import numpy as np
 
 from frameworks.flow.core.arrays import Bools, Floats, Ints, grown, ints, sum_by, sums_before
-from frameworks.flow.core.costs import fix_launch_costs, restart_costs
+from frameworks.flow.core.costs import fix_launch_costs, record_passed, restart_costs
 from frameworks.flow.core.holds import Holds
 from frameworks.flow.core.machines import BANDWIDTH_COLUMN, Machines
 from frameworks.flow.core.network import Solve
@@ -92,6 +92,9 @@ class Planner:
         if self._refused_s:
             chosen = self._backfill_avoided(chosen, now_s, solve)
         tasks.target[chosen.rows], tasks.held_until_s[chosen.rows] = chosen.machine, now_s + HOLD_S
+        if self.policy.preempts and len(chosen.rows):
+            left = np.flatnonzero(self._ready(now_s))
+            record_passed(self.policy, tasks, chosen.rows, left, now_s)
         return chosen
 
     def decide(

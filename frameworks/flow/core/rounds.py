@@ -19,6 +19,7 @@ from frameworks.flow.core.extraction import extract
 from frameworks.flow.core.machines import Machines
 from frameworks.flow.core.network import CLUSTER, SINK, Network, Slots, Solve
 from frameworks.flow.core.policies.base import Load, Policy
+from frameworks.flow.core.shares import migration_penalty
 from frameworks.flow.core.slots import cheapest, fitting, rising_slots
 from frameworks.flow.core.tasks import TaskTable
 
@@ -104,6 +105,10 @@ class Round:
         self.roomy = True
         self._place = self._home.copy()
         self._slot_cost = np.zeros_like(self._home)
+        self._had_slot = np.zeros(len(waiting), bool)
+        if tasks.share_offset and len(movable) and len(self._slices) > 1:
+            for shape, members in waiting_slices.items():
+                self._had_slot[members] = fitting(room, self._needs[shape])[machines.usable].any()
 
     def decide(self, solve: Solve) -> Decisions:
         """Place the tasks."""
@@ -130,6 +135,12 @@ class Round:
         self.roomy &= bool(free.sum() > waiting.stop - waiting.start)
         if running is _NONE and not free.any():
             return
+        if self._tasks.share_offset and running is not _NONE:
+            own, rivals = self._rows[waiting], self._rivals(shape)
+            penalty = migration_penalty(self._tasks, own, rivals, int(free.sum()))
+            # Lowering both alternatives makes a migration dearer, but not a preemption.
+            self._home_cost[running] -= penalty
+            self._wait_cost[running] -= penalty
         occupied = np.bincount(self._home[running], minlength=len(free))
         room = self._room + np.outer(occupied, self._needs[shape])
         slot_costs = self._policy.slot_costs(
@@ -149,6 +160,12 @@ class Round:
         if running is _NONE and not _preferred(network).any():
             slots = cheapest(slots, count)
         self._move(replace(network, slots=slots), members, solve, shape)
+
+    def _rivals(self, shape: int) -> Ints:
+        """Return the rows of the unplaced tasks of other shapes that had a free slot."""
+        rivals = self._had_slot & (self._place[: self._waiting] == SINK)
+        rivals[self._slices[shape][0]] = False
+        return self._rows[np.flatnonzero(rivals)]
 
     def _is_settled(self, waiting: slice, running: slice, free: Ints) -> bool:
         """Return whether no change can lower the cost, which saves solving the network."""

@@ -54,6 +54,24 @@ def update_shares(
     tasks.share_offset = MAX_LEVEL * LEVEL_COST
 
 
+def migration_penalty(tasks: TaskTable, waiting: Ints, rivals: Ints, free_slots: int) -> int:
+    """Return the extra cost of migrating a task of one shape while shares apply.
+
+    Shares give free slots to tasks that gain nothing from locality there. These no longer outbid
+    running tasks, which would then be killed for gains of a few seconds.
+
+    `waiting` has the tasks of the shape, and `rivals` those of other shapes that fit somewhere.
+    """
+    anywhere = tasks.max_saving.take(waiting) < MAX_COST
+    spare = free_slots - np.count_nonzero(anywhere)
+    if spare > np.count_nonzero(tasks.max_saving.take(rivals) < MAX_COST):
+        return 0
+    # A task that is tied to some machines could pay for a migration with its lead in levels.
+    # That is only worth a kill if a slot may otherwise stay idle.
+    tied = ~anywhere & (tasks.arc_count.take(waiting) > 0)
+    return tasks.share_offset if spare <= 0 and tied.any() else LEVEL_COST
+
+
 def _dominant_shares(machines: Machines, tasks: TaskTable) -> Floats:
     """Return the largest fraction of any resource of the cell that a task of each shape needs."""
     fractions = tasks.needs() / np.maximum(machines.usable @ machines.total.astype(float), 1)

@@ -41,6 +41,7 @@ class TaskTable:
         inertia: A lower bound on what it loses by leaving `machine`.
         arc_cost: The cost of the arc to `machine`.
         wait_cost: The cost of leaving it unscheduled, as of its launch.
+        passed_value: The most that a slot was worth to a task of its priority that it overtook.
         share_discount: How much its job's share lowered the cost of waiting in the latest round.
         share_offset: What that round added to all costs of waiting, to keep them above any slot's.
         agent_ids: The agent on which the task has been launched, or "".
@@ -60,6 +61,7 @@ class TaskTable:
         self.least_cost, self.worst_cost = compact(), compact()
         self.arc_cost, self.wait_cost = compact(), compact()
         self.max_saving, self.inertia = compact(), compact()
+        self.passed_value = compact()
         self.waited_s: Floats = np.zeros(0)
         self.since_s: Floats = np.zeros(0)
         self.not_before_s: Floats = np.zeros(0)
@@ -90,7 +92,7 @@ class TaskTable:
         self.state[rows], self.arc_count[rows], self.since_s[rows] = WAITING, STALE, now_s
         self.machine[rows] = self.target[rows] = self.waited_s[rows] = self.not_before_s[rows] = 0
         self.shape[rows], self.priority[rows] = self._shape_of(job), job.priority
-        self.restartable[rows] = job.restartable
+        self.restartable[rows], self.passed_value[rows] = job.restartable, 0
         self.serial[rows] = np.arange(self._added, self._added + count)
         self._added += count
         shared = Demand(job, job.inputs)

@@ -4,14 +4,17 @@ from dataclasses import replace
 
 import pytest
 
+from bench.flow.driver import Driver
+from bench.flow.workload import Workload
 from frameworks.flow.core.demand import needs_of
 from frameworks.flow.core.holds import PATIENCE_S
 from frameworks.flow.core.jobs import parse_job
-from frameworks.flow.core.planner import Planner
+from frameworks.flow.core.planner import REFRESH_S, Planner
 from frameworks.flow.core.policies.network import NetworkAware
 from frameworks.flow.core.policies.quincy import Quincy
 from frameworks.flow.core.policies.spread import Spread
 from frameworks.flow.core.queue import Queue
+from frameworks.flow.solvers import from_scratch
 from mesos_py import TASK_FAILED, InvalidValue, Resources, TaskStatus
 from mesos_py.v1.types_pb2 import Unavailability
 from tests.kit.flow.cell import Cell, reads
@@ -161,6 +164,91 @@ def test_turn_of_a_job_goes_to_its_task_with_local_data():
     cell.end(next(task for task, (host, _) in cell.running.items() if host == "b"))
     cell.settle()
     assert cell.places()["scan.2"] == "b"
+
+
+def test_overloaded_cell_fills_freed_slots_without_killing_tasks():
+    driver = Driver(Quincy(), Workload(machines=60, seed=19), lambda n, _: from_scratch.solve(n))
+    driver.fill(1.2)
+    rounds = [driver.churn(10) for _ in range(20)]
+    assert (driver.cell.queue.migrations, driver.cell.queue.preemptions) == (0, 0)
+    assert [len(each.launched) for each in rounds] == [10] * 20
+
+
+def test_overloaded_cell_with_several_task_sizes_migrates_no_task():
+    workload = Workload(machines=60, seed=19, shapes=4)
+    driver = Driver(Quincy(), workload, lambda n, _: from_scratch.solve(n))
+    driver.fill(1.2)
+    assert sum(driver.churn(10).migrated for _ in range(20)) == 0
+
+
+def test_task_that_started_by_its_share_is_not_preempted_by_the_older_job():
+    cell = busy()
+    cell.settle(1000)
+    cell.submit("new", restartable=True)
+    end_one(cell, "small")
+    # A new agent makes the queue compute the costs of running tasks again.
+    cell.add("b", "cpus:1")
+    cell.settle(REFRESH_S)
+    assert (len(running(cell, "new")), cell.queue.preemptions) == (1, 0)
+    cell.submit("urgent", priority=1)
+    cell.settle()
+    assert (len(running(cell, "urgent")), cell.queue.preemptions) == (1, 1)
+
+
+def test_backfilled_task_is_not_preempted_by_the_task_with_the_hold():
+    cell = Cell(Quincy(), a="cpus:4")
+    cell.submit("first", instances=2, time_limit="2000s")
+    cell.settle()
+    cell.submit("big", cpus=4)
+    cell.settle(1000)
+    cell.submit("quick", restartable=True, time_limit="80s")
+    cell.settle()
+    for _ in range(2):
+        end_one(cell, "first")
+    assert (list(cell.running), cell.queue.preemptions) == (["quick.0"], 0)
+
+
+def contended(**mover):
+    """Return a cell with a restartable task on a, and a job that fills b and has more tasks."""
+    cell = Cell(Quincy(), a="cpus:1")
+    cell.submit("mover", restartable=True, **mover)
+    cell.settle()
+    cell.add("b", "cpus:4")
+    cell.submit("filler", instances=4, hosts=["b"], priority=9)
+    cell.settle()
+    cell.settle(REFRESH_S)
+    cell.submit("many", instances=10)
+    return cell
+
+
+@pytest.mark.parametrize(("size", "host"), [("50GB", "a"), ("500GB", "b")])
+def test_contended_slot_goes_to_a_running_task_only_for_a_large_gain(size, host):
+    cell = contended(inputs=reads(size, "b"))
+    cell.submit("other", instances=10)
+    end_one(cell, "filler")
+    assert cell.places()["mover.0"] == host
+
+
+@pytest.mark.parametrize(("priority", "migrations"), [(0, 0), (1, 1)])
+def test_task_tied_to_a_host_causes_a_migration_by_priority_but_not_by_share(priority, migrations):
+    cell = contended(priority=priority)
+    for _ in range(3):
+        end_one(cell, "filler")
+    cell.submit("tied", hosts=["a"], priority=priority)
+    end_one(cell, "filler")
+    assert (cell.queue.migrations, cell.queue.preemptions) == (migrations, 0)
+    assert len(running(cell, "tied")) == migrations
+
+
+def test_task_tied_to_a_host_causes_a_migration_to_an_idle_slot():
+    cell = Cell(Quincy(), a="cpus:2")
+    cell.submit("mover", restartable=True)
+    cell.submit("tied", hosts=["a"], instances=2)
+    cell.submit("typo", hosts=["nowhere"])
+    cell.settle()
+    cell.add("b", "cpus:1")
+    cell.settle(1)
+    assert cell.places() == {"mover.0": "b", "tied.0": "a", "tied.1": "a"}
 
 
 def test_machine_due_for_maintenance_is_used_last():
