@@ -20,6 +20,8 @@ from frameworks.flow.solvers.kernel import INFINITE, NO_SLACK
 _CLOSED: Final = INFINITE // 4
 _MIN_CANDIDATES: Final = 200
 _SAMPLE: Final = 16
+# Smaller differences come from locality, which the old prices reflect better than an estimate.
+_MIN_DROP: Final = 10_000
 
 
 def solve(network: Network, prices: Ints, stop: Bools | None = None) -> Solution | None:
@@ -61,6 +63,18 @@ def _smallest(slack: Ints, count: int) -> Ints:
     return rows[np.argpartition(slack[rows], count)[:count]] if count < len(rows) else rows
 
 
+def _marginal_value(network: Network) -> int:
+    """Estimate what a slot is worth to the first task left waiting, or return `INFINITE`."""
+    free = max(int(network.slots.capacity.sum() - network.home_load[CLUSTER:].sum()), 0)
+    if not 0 < free < network.home_load[SINK]:
+        return INFINITE
+    rows = np.flatnonzero(network.home == SINK)
+    value = network.wait_cost[rows] - network.least_cost[rows]
+    order = np.argsort(-value)
+    first = np.searchsorted(np.cumsum(network.supply[rows[order]]), free, "right")
+    return max(int(value[order[first]]), 0)
+
+
 class _Subnetwork:
     """The machines and the active rows, with their flow. The other rows stay at home."""
 
@@ -78,6 +92,9 @@ class _Subnetwork:
         # In a full cluster, one new machine at price 0 would make every row look misplaced.
         unknown = self._price > _CLOSED // 2
         self._price[unknown] = 0 if unknown[CLUSTER] else self._price[CLUSTER]
+        # The kernel would lower stale prices machine by machine, which activates most rows.
+        if (drop := self._price[CLUSTER] - _marginal_value(network)) > _MIN_DROP:
+            self._price = np.maximum(self._price - drop, 0)
         self._price[SINK] = 0
         self._price[~self._usable] = _CLOSED
         self._update_aggregators()

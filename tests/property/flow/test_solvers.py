@@ -6,9 +6,12 @@ import networkx as nx
 import numpy as np
 import pytest
 
+from bench.flow.driver import Driver
+from bench.flow.workload import Workload
 from frameworks.flow.core.arrays import ints
 from frameworks.flow.core.extraction import extract
 from frameworks.flow.core.network import CLUSTER, SINK
+from frameworks.flow.core.policies.quincy import Quincy
 from frameworks.flow.solvers import from_scratch, incremental, kernel
 from frameworks.flow.solvers.dimacs import write_dimacs
 from tests.kit.flow.networks import RandomCell, arcs_of, lower_bound, networkx_cost
@@ -93,3 +96,19 @@ def test_a_dimacs_dump_has_the_same_optimum():
                 graph.add_edge(tail, head, capacity=capacity, weight=weight)
         assert problem == ["p", "min", str(len(graph)), str(graph.number_of_edges())]
         assert nx.network_simplex(graph)[0] == cost == int(comment[-1])
+
+
+def test_prices_that_are_far_too_high_activate_few_rows(monkeypatch):
+    driver = Driver(Quincy(), Workload(machines=200), lambda n, _: incremental.solve(n, ints()))
+    driver.fill(1.05)
+    driver.churn(16, keep=True)
+    (network, cost), added, add = driver.whole, [], incremental._Subnetwork.add
+    prices = incremental.solve(network, ints()).prices + 2_000_000
+
+    def record(self, rows):
+        added.extend(rows)
+        add(self, rows)
+
+    monkeypatch.setattr(incremental._Subnetwork, "add", record)
+    assert incremental.solve(network, prices).cost == cost
+    assert len(added) < len(network.supply) // 4
