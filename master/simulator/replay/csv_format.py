@@ -7,6 +7,7 @@ import difflib
 import io
 import math
 import re
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final
@@ -26,6 +27,11 @@ from mesos_py.errors import InvalidValue
 REQUIRED: Final = ("submit", "duration", "cpus")
 COLUMNS: Final = (*REQUIRED, "mem", "disk", "gpus", "role", "count", "gang", "start", "time_limit")
 _CLOCK_TIME: Final = re.compile(r"([0-9]{1,7}):([0-5][0-9]):([0-5][0-9](?:\.[0-9]+)?)")
+# Slurm writes longer durations as 2-12:00:00.
+_DAYS_AND_TIME: Final = re.compile(r"([0-9]{1,5})-([01][0-9]|2[0-3]):([0-5][0-9]):([0-5][0-9])")
+_TWO_PART_TIME: Final = re.compile(r"[0-9]+:[0-9]{2}")
+_THOUSANDS: Final = re.compile(r"[1-9][0-9]{0,2}([,'\s][0-9]{3})+([.,][0-9]+)?")
+_NO_LIMIT: Final = frozenset({"", "-1", "unlimited", "infinite", "inf", "none"})
 _NUMBER: Final = re.compile(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?")
 # In a file with decimal commas, 4.096 may have a thousands separator.
 _GROUPED: Final = re.compile(r"[1-9][0-9]{0,2}(\.[0-9]{3})+(,[0-9]+)?")
@@ -50,7 +56,7 @@ def read_csv(name: str, text: str) -> Trace:
         records.append((where, dict(zip(columns, cells, strict=False))))
     dates = DateReader(cells.get(key, "") for _, cells in records for key in ("submit", "start"))
     dialect = _Dialect(delimiter == ";", dates)
-    trace.jobs = [_Row(where, cells, dialect).job() for where, cells in records]
+    trace.jobs = [_Row(where, cells, dialect).job(trace.notes) for where, cells in records]
     times = [job.submit_s for job in trace.jobs]
     if all(_SERIAL_DAYS[0] < each < _SERIAL_DAYS[1] for each in times) and any(
         t % 1 for t in times
@@ -85,15 +91,15 @@ def _rows(name: str, text: str, delimiter: str, skipped: int) -> Iterator[tuple[
 
 
 def _check_header(where: str, header: list[str], trace: Trace) -> list[str]:
-    columns = [cell.lower() for cell in header]
-    for column in columns:
+    columns = [re.sub(r"^time[\s-]*limit", "time_limit", cell.lower()) for cell in header]
+    for cell, column in zip(header, columns, strict=True):
         if column in COLUMNS and columns.count(column) > 1:
             raise InvalidValue(where, column, "is in the header twice")
         if column and column not in COLUMNS:
-            absent = [each for each in COLUMNS[:-1] if each not in columns]
+            absent = [each for each in COLUMNS if each not in columns]
             near = [each for each in absent if column.startswith(each)]
             if near := near or difflib.get_close_matches(column, absent, n=1, cutoff=0.8):
-                raise InvalidValue(where, column, f"is not a column; did you mean {near[0]}?")
+                raise InvalidValue(where, cell, f"is not a column; did you mean {near[0]}?")
             trace.notes[f"ignored the column {column!r}"] = 0
     if missing := [column for column in REQUIRED if column not in columns]:
         reason = f"lacks the column {missing[0]}; known columns: {', '.join(COLUMNS)}"
@@ -118,7 +124,7 @@ class _Row:
         self._cells = cells
         self._dialect = dialect
 
-    def job(self) -> TraceJob:
+    def job(self, notes: Counter[str]) -> TraceJob:
         for column in REQUIRED:
             if not self._text(column):
                 raise self._invalid(column, "must not be empty")
@@ -139,7 +145,10 @@ class _Row:
             raise self._invalid("start", "is before the submit time")
         role = check_role(f"{self._where}: role", self._cells.get("role") or "*")
         run_s = self._duration("duration")
-        limit_s = max(run_s, self._duration("time_limit")) if self._text("time_limit") else math.inf
+        if (limit_s := self._limit()) < run_s:
+            # Many of these suggest limits in minutes or hours.
+            notes["jobs whose time_limit was shorter than their duration and was raised to it"] += 1
+            limit_s = run_s
         return TraceJob(self._where, role, submit_s, run_s, each, int(count), gang, wait_s, limit_s)
 
     def _text(self, column: str) -> str:
@@ -180,11 +189,26 @@ class _Row:
         seconds = self._seconds(column)
         if seconds is not None:
             return seconds
+        text = self._text(column)
+        if long := _DAYS_AND_TIME.fullmatch(text):
+            return 86_400 * int(long[1]) + 3600 * int(long[2]) + 60 * int(long[3]) + int(long[4])
+        if _TWO_PART_TIME.fullmatch(text):
+            raise self._invalid(column, "may be hours or minutes; write it as H:MM:SS")
+        if _THOUSANDS.fullmatch(text):
+            raise self._invalid(column, "must be written without a thousands separator")
         try:
-            seconds = duration_s.read(self._text(column))
+            seconds = duration_s.read(text)
         except ValueError:
-            raise self._invalid(column, "must be seconds, H:MM:SS or such as 5m") from None
+            reason = "must be seconds, H:MM:SS or a duration such as 5m"
+            reason += ", or empty for no limit" if column == "time_limit" else ""
+            raise self._invalid(column, reason) from None
         return checked_seconds(f"{self._where}: {column}", seconds)
+
+    def _limit(self) -> float:
+        if self._text("time_limit").lower() in _NO_LIMIT:
+            return math.inf
+        # As in the Standard Workload Format, 0 means that no limit was set.
+        return self._duration("time_limit") or math.inf
 
     def _time(self, column: str) -> float:
         seconds = self._seconds(column)

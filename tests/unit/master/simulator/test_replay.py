@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import math
 import random
 
 import pytest
@@ -119,6 +120,52 @@ def test_dates_in_a_spreadsheet_locale(write, first, second, days):
 def test_spreadsheet_day_numbers_are_pointed_out(write):
     assert "spreadsheet dates" in str(read_trace(write(HEADER + "45717.6,1,1\n")).notes)
     assert not read_trace(write(CSV)).notes
+
+
+def limited(value, header="time_limit"):
+    return f'submit,duration,cpus,{header}\n0,100,1,"{value}"\n'
+
+
+@pytest.mark.parametrize("header", ["Time Limit", "time-limit", "Timelimit", "TIME_LIMIT"])
+def test_time_limit_header_is_read_in_other_spellings(write, header):
+    assert read_trace(write(limited(120, header))).jobs[0].limit_s == 120
+
+
+@pytest.mark.parametrize("header", ["time_limt", "Time limit (min)", "TimelimitRaw"])
+def test_header_that_resembles_time_limit_is_rejected(write, header):
+    with pytest.raises(InvalidValue, match="did you mean time_limit") as error:
+        read_trace(write(limited(120, header)))
+    assert error.value.value == header
+
+
+@pytest.mark.parametrize(
+    ("value", "limit_s"),
+    [("100", 100), ("5m", 300), ("36:00:00", 129_600), ("1-12:00:01", 129_601)]
+    + [(value, math.inf) for value in ("", "0", "0:00:00", "-1", "UNLIMITED", "inf", "None")],
+)
+def test_time_limit_is_read_as_seconds_or_no_limit(write, value, limit_s):
+    trace = read_trace(write(limited(value)))
+    assert (trace.jobs[0].limit_s, trace.notes) == (limit_s, {})
+
+
+@pytest.mark.parametrize(
+    ("value", "reason"),
+    [
+        ("1,500", "without a thousands separator"),
+        ("1\xa0500", "without a thousands separator"),
+        ("1:30", "may be hours or minutes"),
+        ("n/a", "or empty for no limit"),
+    ],
+)
+def test_unreadable_time_limit_is_rejected_with_its_cause(write, value, reason):
+    with pytest.raises(InvalidValue, match=f"line 2: time_limit: .*{reason}"):
+        read_trace(write(limited(value)))
+
+
+def test_time_limit_below_the_duration_is_raised_and_counted(write):
+    trace = read_trace(write(limited(2) + "1,100,1,3\n"))
+    assert [job.limit_s for job in trace.jobs] == [100, 100]
+    assert list(trace.notes.values()) == [2]
 
 
 def test_swf_is_read_as_gangs(write):
