@@ -557,6 +557,14 @@ class Allocator(ABC):
         """
         return []
 
+    def reduced(self) -> list[tuple[Revocation, Revocation]]:
+        """Return revocations in progress, each with a smaller one to replace it (default: none).
+
+        The master calls this before `called_off`. The replacement has some of the same tasks and
+        keeps the deadline, and `RevocationEnded` names it instead.
+        """
+        return []
+
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
         """Return the guaranteed scalars, in thousandths, by framework id (default: empty).
 

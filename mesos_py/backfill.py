@@ -19,11 +19,13 @@ class Machine(NamedTuple):
     Attributes:
         releases: The end times and sizes of the tasks that the work may wait for. An unknown end is
             infinity.
+        running: The units that already run here, which count against `per_agent`.
     """
 
     agent_id: str
     free: Mapping[str, int]
     releases: Sequence[tuple[float, Mapping[str, int]]]
+    running: int = 0
 
 
 class HoldPlan(NamedTuple):
@@ -47,7 +49,9 @@ def plan_hold(
     places = (
         (ready_s, missing, number, machine.agent_id)
         for number, machine in enumerate(machines)
-        for ready_s, missing in _places(machine, each, min(count, per_agent or count))
+        for ready_s, missing in _places(
+            machine, each, min(count, per_agent - machine.running) if per_agent else count
+        )
     )
     chosen = heapq.nsmallest(count, places)
     if len(chosen) < count:

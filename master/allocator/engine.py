@@ -26,6 +26,7 @@ from master.allocator.failures import Failures
 from master.allocator.filters import Filters
 from master.allocator.headroom import Headroom
 from master.allocator.interest import at_limit, can_use, showed_no_interest
+from master.allocator.revocation import recheck
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.quantities import subtract, whole
 from master.allocator.revocation.revoker import Revoker
@@ -171,12 +172,13 @@ class Engine(Allocator):
             case PolicyChanged(role, policy):
                 self.roster.set_policy(role, policy)
                 self.revoker.reach_index.stale = True
+                self.revoker.progress.excuse()
                 if not self._policies_changed:
                     # Resources that nobody could use may be usable now.
                     self._dirty.update(self._open)
                 self._policies_changed = True
             case RevocationEnded(revocation, freed):
-                self.revoker.progress.ended(revocation, freed)
+                self.revoker.ended(revocation, freed)
 
     def _refused(self, refusal: Refusal) -> None:
         contender = self.roster.contender(refusal.framework_id, refusal.role)
@@ -200,6 +202,8 @@ class Engine(Allocator):
         if known is None or replace(known, why_inactive=agent.why_inactive) != agent:
             self._headroom.admission.touch()
             self.revoker.reach_index.stale = True
+        if known is not None and known.active and not agent.active:
+            self.revoker.progress.excuse()
         if attributes_changed:
             self._forget_refusals(agent.agent_id)
         self._dirty[agent.agent_id] = None
@@ -271,6 +275,9 @@ class Engine(Allocator):
         released = self.revoker.begin_cycle(view, now_s, self._failures.record)
         self.revoker.keep_freed(view, now_s, self._dirty, None)
         self._dirty.update(dict.fromkeys(released))
+        # A rule may have kept a finished hold from its framework, and may have changed since.
+        holds = self.revoker.progress.holds
+        self._dirty.update((hold.agent_id, None) for hold in holds if not hold.in_progress)
         for contender in self.revoker.newly_unmet:
             self._awake[contender] = None
         due = self.revoker.due_offers
@@ -323,6 +330,10 @@ class Engine(Allocator):
 
     def revocations(self, view: ClusterView, now_s: float) -> list[Revocation]:
         self._reload_policies()
+        if self._headroom.quota and self.revoker.is_recheck_due(now_s):
+            recheck.trim_to_quota(
+                self.revoker.progress, view, self._agents, self.roster, self._headroom
+            )
         return self.revoker.plan(
             view,
             now_s,
@@ -355,6 +366,9 @@ class Engine(Allocator):
         self.revoker.progress.granted(
             [grant], lambda pair: subtract(self.revoker.allocated_to(view, pair), claimed)
         )
+
+    def reduced(self) -> list[tuple[Revocation, Revocation]]:
+        return self.revoker.progress.reduced()
 
     def called_off(self) -> list[Revocation]:
         return self.revoker.progress.called_off()

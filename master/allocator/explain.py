@@ -147,6 +147,8 @@ class Explainer:
             return code, agent.why_inactive or "the agent is disconnected"
         if outcome.failed is not None:
             return "error", f"cannot read the agent's free resources: {outcome.failed!r}"
+        if not free and self._is_offered(contender, agent):
+            return "nothing-free", "what is not allocated is on offer to the framework itself"
         if not free:
             return "nothing-free", f"all resources are offered or allocated{holders}"
         code, part = diagnose_skip(contender, agent, free, headroom, self.now_s)
@@ -160,6 +162,10 @@ class Explainer:
             why = self._describe_skip(part.code, contender, agent, free, part, headroom)
             text += f"; only {part.whole} can be offered: {why} ({part.code})" if why else ""
         return (code, text) if text else ("too-small", f"only {free} is free")
+
+    def _is_offered(self, contender: Contender, agent: AgentRow) -> bool:
+        holders = {each.framework_id for each in self.view.on_offer(agent.agent_id)}
+        return holders == {contender.framework_id}
 
     def _describe_skip(
         self,
@@ -185,8 +191,11 @@ class Explainer:
             roles = headroom.reservations.owners(agent) or set(map(role_of, free.names()))
             owners = " and role ".join(map(repr, sorted(roles)))
             return f"reserved for role {owners} and its subroles"
-        if code in ("limit", "quota"):
-            text = cap_reason(headroom, contender, agent, free)
+        if code in ("limit", "quota", "plan"):
+            if code == "plan":
+                text = headroom.explain_plan(contender, agent)
+            else:
+                text = cap_reason(headroom, contender, agent, free)
             if holds := headroom.charged_holds(contender):
                 held = f"free resources are held for {describe_holders(holds, self._names())}"
                 return f"{text}; {held}" if text else held
@@ -194,8 +203,6 @@ class Explainer:
         if code == "held":
             holders = headroom.held.names(agent, contender, self._names())
             return f"free resources are held for {holders}"
-        if code == "plan":
-            return headroom.explain_plan(contender, agent)
         if code == "short-only":
             return short_task_reason(headroom, agent, free)
         return "has gpus, so it is offered only to GPU-capable frameworks"

@@ -164,14 +164,15 @@ class Headroom:
         self._agents_with_holds.clear()
         if not self.quota and not self.options.short_share:
             return
+        earlier: dict[str, dict[str, int]] = {}
         for hold in self._holds.all():
-            agent = self._agents.get(hold.agent_id)
+            agent, kept = self._agents.get(hold.agent_id), earlier.setdefault(hold.agent_id, {})
             try:
-                free = self._view.free(hold.agent_id).scalars
+                free = subtract(self._view.free(hold.agent_id).scalars, kept)
             except Exception:  # Reported when the cycle reaches this agent.
                 continue
+            add(kept, hold.left())
             if self._holds.waiting.get(hold.agent_id) is hold:
-                free = subtract(free, self._holds.total_held(hold.agent_id))
                 # No victim will return what it takes beyond its role's caps.
                 caps = self.caps(hold.role, agent) if agent is not None else {}
                 free = {n: min(m, caps[n].maximum) if n in caps else m for n, m in free.items()}
@@ -447,6 +448,8 @@ class Headroom:
         if self.quota:
             own = bool(self.reservations.owners(agent))
             rest, code = self._within_caps(contender.role, agent, rest, stage, own, code)
+            if code in ("quota", "limit") and self._splits_hold(contender, agent, rest):
+                return Part(EMPTY, code)
         if stage == "needed":
             lacking = self.wanted.get(contender)
             rest = lacking.of(agent, rest) if lacking is not None else EMPTY
@@ -455,6 +458,11 @@ class Headroom:
         if not rest:
             return Part(EMPTY, code)
         return Part(rest, code, max_task_s, taken + rest if taken else rest)
+
+    def _splits_hold(self, contender: Contender, agent: AgentRow, rest: Resources) -> bool:
+        """Return whether a capped offer would be a useless part of the framework's hold."""
+        own = [h for h in self._holds.on(agent.agent_id) if h.is_for(contender) and h.unit is None]
+        return bool(own) and not any(hold.is_ready(rest) for hold in own)
 
     def charge(self, contender: Contender, agent: AgentRow, part: Part, left: Resources) -> None:
         """Account for a grant; `left` is what remains free on the agent."""
@@ -594,6 +602,9 @@ class Headroom:
         caps = self.quota.caps(role, own)
         owed = self.quota.owed(role) if stage == "owed" else {}
         if stage == "owed" and not any(name in rest.scalars for name in owed):
+            return EMPTY, "quota"
+        # Every further task would exceed the guarantee, so needs within a share come first.
+        if stage == "owed" and self.wanted and self.quota.has_met(role, ESSENTIAL):
             return EMPTY, "quota"
         maximum = {}
         exhausted = False

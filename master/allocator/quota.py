@@ -220,6 +220,11 @@ class Quota:
             self._owed[role] = found
         return found
 
+    def has_met(self, role: str, names: Iterable[str]) -> bool:
+        """Return whether the role has all that is guaranteed to it of one of these resources."""
+        chain, owed = self.chain(role), self.owed(role)
+        return any(n not in owed and any(n in node.guarantee for node in chain) for n in names)
+
     @property
     def has_unmet_guarantee(self) -> bool:
         """Whether any guarantee is unmet."""

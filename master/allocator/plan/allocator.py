@@ -331,7 +331,7 @@ class PlanAllocator(Engine):
             if book.accounts:
                 leaf = book.leaf(role)
                 text = f"consumer {leaf.path} in group {name!r} {reasons.position(book, leaf)}"
-                if why := self.why_waiting(state, book, leaf, now_s):
+                if why := waiting.why_waiting(state, book, leaf, self.revoker, now_s, contender):
                     text += f": {why}"
                 if contender and state.demand.state(contender, name, now_s) is State.IDLE:
                     text += "; the framework did not use its last offer, so it counts as idle"

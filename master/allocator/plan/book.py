@@ -199,6 +199,7 @@ class Book:
 
     def available_when_idle(self, leaf: Node) -> Vector:
         """Return how much a leaf could hold under the hard rules if nobody held anything."""
+        self._rebuild()
         if self._idle is None:
             sets, nothing = LenderSets(self.tree), [0] * len(self.tree.nodes)
             pairs = zip(self.rooms, self.size, strict=True)

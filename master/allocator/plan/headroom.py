@@ -12,6 +12,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections.abc import Collection, Iterable, Iterator, Mapping
+from functools import partial
 from itertools import islice
 from operator import gt, lt
 from typing import Final
@@ -35,14 +36,14 @@ from master.allocator.plan.demand import EVIDENCE_S, State
 from master.allocator.plan.groups import Vector
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
-from master.allocator.revocation.holds import Holds
+from master.allocator.revocation.holds import Hold, Holds
 from master.allocator.revocation.needs import Bundle
 from master.allocator.revocation.quantities import add, subtract
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import Sorter
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView
 from mesos_py.resources import Resources
-from mesos_py.resources.vector import EMPTY
+from mesos_py.resources.vector import EMPTY, MILLI, WHOLE_ONLY
 
 _BLOCKED: Final = Part(EMPTY, "plan")
 _PLAN_STAGES: Final = ("poll", "target")
@@ -127,6 +128,15 @@ class PlanHeadroom(Headroom):
             book = self.state.book_of(hold.agent_id)
             if book is not None and hold.unit is not None and hold.is_for(contender):
                 book.refund(hold.agent_id, (hold.framework_id, hold.role))
+
+    def charged_holds(self, contender: Contender) -> list[Hold]:
+        found, state = super().charged_holds(contender), self.state
+        for hold in self._holds.all():
+            book = state.book_of(hold.agent_id) if state is not None else None
+            if book is not None and not hold.is_for(contender):
+                holding = book.accounts[hold.agent_id].holdings.get((hold.framework_id, hold.role))
+                found += [hold] if holding is not None and any(holding.prepaid.values()) else []
+        return found
 
     def is_held_for(self, contender: Contender, agent_id: str) -> bool:
         """Return whether a framework has a hold on an agent."""
@@ -244,20 +254,23 @@ class PlanHeadroom(Headroom):
         book = self.book_for(contender, agent.agent_id, stage == "backfill")
         offered = part.resources
         shared = offered.unreserved if offered.has_reserved else offered
-        cut = self._cut(book, contender, agent.agent_id, shared, stage)
+        cut_for = partial(self._cut, book, contender, agent.agent_id, offered)
+        cut = cut_for(shared, stage)
         if (
             stage == "target"
             and part.code == "limit"
             and cut.scalar("cpus") == shared.scalar("cpus")
         ):
             # The grant may use up the role's limit, so no later stage could add the rest.
-            cut = self._cut(book, contender, agent.agent_id, shared, "long")
+            cut = cut_for(shared, "long")
         if cut is not shared:
             offered = cut if shared is offered else cut + (offered - shared)
             if not (cut if stage in _PLAN_STAGES else offered):
                 return _BLOCKED
             whole = taken + offered if taken and not part.backfill else offered
             part = Part(offered, "plan", part.max_task_s, whole, part.backfill)
+            if stage == "long" and self._holds and self._splits_hold(contender, agent, whole.plain):
+                return _BLOCKED
         if stage == "target" and not state.demand.can_use(contender, agent, part.whole):
             return _BLOCKED
         return part
@@ -267,15 +280,17 @@ class PlanHeadroom(Headroom):
         book: Book,
         contender: Contender,
         agent_id: str,
+        offered: Resources,
         resources: Resources,
         stage: Stage,
     ) -> Resources:
-        """Reduce unreserved resources to what the plan allows a framework in a stage."""
+        """Reduce the unreserved `resources` of an offer to what the plan allows in a stage."""
         account = book.accounts[agent_id]
         leaf, vacant = book.leaf(contender.role), account.vacant
         if book.group.host_choice == "exclusive" and has_other_consumer(book, account, leaf):
             return EMPTY
-        has_leftovers = account.has_leftovers()
+        # Reserved CPUs may need the GPUs or memory beside them.
+        has_leftovers = offered.has_reserved or account.has_leftovers()
         allowed = most = self._allowance(book, contender, leaf, stage, vacant)
         units = tuple(map(min, allowed, vacant))
         if not has_leftovers and _lacks_essential(book, units, vacant):
@@ -287,15 +302,18 @@ class PlanHeadroom(Headroom):
         if account.holdings:
             pair = contender.framework_id, contender.role
             maximum = book.offerable(agent_id, pair, units, most)
-            if not any(units) and any(maximum.get(name) == 0 for name in ESSENTIAL):
+            is_useless = any(maximum.get(name) == 0 for name in ESSENTIAL)
+            if is_useless and not (any(units) or offered.has_reserved):
                 return EMPTY
         if 0 < units[0] < vacant[0]:
             # Leave the next framework its proportion of the resources that the plan ignores.
             assert self.state is not None
             lacking = self.state.demand.lacking.get(contender, ())
+            task = self.state.demand.task_size(contender)
             for name, milli in resources.scalars.items():
                 if name not in maximum and not any(name in b.resources.scalars for b in lacking):
-                    maximum[name] = milli * units[0] // vacant[0]
+                    least = task.get(name, MILLI if name in WHOLE_ONLY else 0)
+                    maximum[name] = max(least, milli * units[0] // vacant[0])
         return cap_scalars(resources, maximum)
 
     def _ceiling(
@@ -434,6 +452,10 @@ class PlanHeadroom(Headroom):
         ):
             book.refund(agent.agent_id, owner)
         book.charge(agent.agent_id, (contender.framework_id, contender.role), resources.scalars)
+        if blocked := self._blocked[book.group.name]:
+            # The allowance has fallen, so even its return to the old level is news.
+            for one in blocked.keys() & state.members_of(book.leaf(contender.role)):
+                blocked[one] = book.zero
         if contender in self.polled[book.group.name]:
             self._end_poll(book, contender)
 

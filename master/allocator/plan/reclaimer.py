@@ -20,6 +20,7 @@ from master.allocator.plan.rounds import Claim, Pace, Round, fraction
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
 from master.allocator.plan.victims import Context
+from master.allocator.revocation.holds import Holds
 from master.allocator.revocation.large_work import Policy
 from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds
 from master.allocator.revocation.progress import Pair, remove_if
@@ -91,6 +92,7 @@ class Reclaimer(Revoker):
         self.state = state
         self.wanted = {}
         self.progress.hold_s = state.plan.rules.hold
+        self.progress.excuse()
         self._deficits.clear()
         state.stuck.clear()
         for revocation in self._rebalancing:
@@ -174,9 +176,6 @@ class Reclaimer(Revoker):
             contender = self._roster.contender(hold.framework_id, hold.role)
             if book is None or contender is None or hold.unit is not None:
                 continue
-            if not any(book.accounts[hold.agent_id].size):
-                # The agent takes no new tasks, so the claimant is not to blame for an unused hold.
-                continue
             kind = state.demand.state(contender, book.group.name, now_s)
             leaf, lacking = book.leaf(hold.role), state.demand.lacking.get(contender, {})
             kept = found.setdefault((hold.framework_id, hold.role), Counter())
@@ -258,6 +257,7 @@ class Reclaimer(Revoker):
         self._check_s = now_s + self._interval_s
         state.sync(view)
         state.retarget(now_s)
+        self._trim_to_hard_rules(state, view)
         due = self._find_due(state, now_s)
         if self.paused or not (due or self._rebalance_due or self._rebalancing):
             return []
@@ -286,6 +286,23 @@ class Reclaimer(Revoker):
         self.progress.note_baselines(partial(self.allocated_to, state.view))
         return found
 
+    def _trim_to_hard_rules(self, state: PlanState, view: ClusterView) -> None:
+        """Drop the bundles that a loss of capacity or a new plan has made impossible."""
+        holds = [hold for hold in self.progress.holds if hold.excused and hold.in_progress]
+        for book in state.books.values() if holds else ():
+            model = book.copy()
+            for each in self.progress:
+                if each.agent_id in book.accounts:
+                    pair = each.framework_id, each.role
+                    model.charge(each.agent_id, pair, each.resources.scalars, -1)
+            for hold in (each for each in holds if each.agent_id in book.accounts):
+                pair = hold.framework_id, hold.role
+                for count, bundle in enumerate(hold.bundles):
+                    if not model.admits(hold.agent_id, pair, bundle.resources.scalars):
+                        self.progress.trim(view, hold, count)
+                        break
+                    model.charge(hold.agent_id, pair, bundle.resources.scalars)
+
     def dry_run(
         self, state: PlanState, view: ClusterView, now_s: float, headroom: Headroom
     ) -> list[Revocation]:
@@ -297,7 +314,7 @@ class Reclaimer(Revoker):
         planned = Round(
             state, context._replace(rules=headroom.planning_copy(view)), Pace(), math.inf
         )
-        planned.assume(found, ())
+        planned.assume(found, Holds())
         claims: dict[Contender, Claim] = {}
         for book, one, _ in _claimants(state, now_s):
             if one not in claims:

@@ -24,8 +24,8 @@ from master.allocator.plan.sites import Site
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.survey import typical_task
 from master.allocator.plan.victims import Context, Placement, Request, Selector
-from master.allocator.revocation.holds import Hold
-from master.allocator.revocation.needs import Bundle, Demand, allocated
+from master.allocator.revocation.holds import Hold, Holds
+from master.allocator.revocation.needs import Bundle, Demand, allocated, running_members
 from master.allocator.revocation.quantities import add
 from master.allocator.roles import Contender
 from mesos_py.allocation import Revocation, Tenant
@@ -111,7 +111,7 @@ class Round:
         self._budget = budget
         self._groups: dict[str, _Group] = {}
         self._revocations: Sequence[Revocation] = ()
-        self._holds: Sequence[Hold] = ()
+        self._holds = Holds()
         # What earlier claims have left of the agents with reservations.
         self._reserved: dict[str, Resources] = {}
         self._is_cut_short = False
@@ -119,9 +119,9 @@ class Round:
         self.gangs: list[list[Hold]] = []
         self.shared: dict[Revocation, float] = {}
 
-    def assume(self, revocations: Iterable[Revocation], holds: Iterable[Hold]) -> None:
+    def assume(self, revocations: Iterable[Revocation], holds: Holds) -> None:
         """Count revocations as finished and holds as granted. Call this first."""
-        self._revocations, self._holds = list(revocations), list(holds)
+        self._revocations, self._holds = list(revocations), holds
 
     def all_holds(self) -> list[Hold]:
         return [*self.holds, *(hold for holds in self.gangs for hold in holds)]
@@ -191,7 +191,7 @@ class Round:
             return 0
         searches = list(self._searches(claim, bundle, count))
         reserved = dict(self._reserved)
-        on_reservations = self._use_reservations(claim.contender, bundle, count)
+        on_reservations = self._use_reservations(claim, bundle, count)
         for search in searches:
             search.request.placed.update(on_reservations)
         # A gang cannot be split over rounds, so the first of a round ignores the pace.
@@ -219,12 +219,18 @@ class Round:
             site = state.surveys[name].site(contender, bundle, count)
             if site is not None and (name in claim.terms or not waits or bundle.gang):
                 request = self._request(claim, site, partial(_exactly, bundle.resources))
-                request.per_agent = bundle.per_agent if bundle.gang else 0
+                request.seats = partial(self._seats, claim, bundle) if bundle.per_agent else None
                 yield _Search(self._group(name), request, site)
 
-    def _use_reservations(self, contender: Contender, bundle: Bundle, count: int) -> Counter[str]:
+    def _seats(self, claim: Claim, bundle: Bundle, agent_id: str) -> int:
+        """Return how many bundles `per_agent` allows on an agent, beside the running ones."""
+        view, demand = self._context.view, claim.demand
+        return bundle.per_agent - running_members(view, claim.contender, demand, bundle, agent_id)
+
+    def _use_reservations(self, claim: Claim, bundle: Bundle, count: int) -> Counter[str]:
         """Place bundles on the role's free reservations, and return their number by agent."""
         view, index, found = self._context.view, self._state.sources.site_index, Counter[str]()
+        contender = claim.contender
         for agent in index.members(index.reserved):
             agent_id = agent.agent_id
             if not can_host(contender, bundle, agent, self._context.rules.reservations):
@@ -233,7 +239,8 @@ class Round:
             if free is None:
                 offered = (each.resources + each.reserved for each in view.on_offer(agent_id))
                 free = total((view.free(agent_id), *offered))
-            while found.total() < count and found[agent_id] < (bundle.per_agent or count):
+            seats = self._seats(claim, bundle, agent_id) if bundle.per_agent else count
+            while found.total() < count and found[agent_id] < seats:
                 mine = for_role(free, contender.role, refines=contender.refines)
                 taken = take_any(mine, bundle.resources)
                 if taken is None or not taken.has_reserved:
@@ -291,6 +298,9 @@ class Round:
         """Return whether a framework could be offered a bundle on an agent."""
         contender, context = claim.contender, self._context
         if not self._state.sources.site_index.contains(site.agents, agent_id):
+            return False
+        if self._holds.is_turn(agent_id):
+            self._is_cut_short = True
             return False
         if not usable(context.rules, contender, context.agents[agent_id]):
             return False
@@ -372,13 +382,24 @@ class Round:
                 for step in entries:
                     add(merged, step.placement.resources.scalars)
                 bundles = [Bundle(Resources(merged))]
-            hold = Hold(*claim.pair, agent_id, bundles)
+            hold = Hold(*claim.pair, agent_id, bundles, withheld=self._withheld(agent_id, entries))
             self._add_revocations(claim.contender, hold, entries)
             holds.append(hold)
         if bundle is not None and bundle.gang:
             self.gangs.append(holds)
         else:
             self.holds += (hold for hold in holds if hold.in_progress)
+
+    def _withheld(self, agent_id: str, steps: list[_Step]) -> Mapping[str, int]:
+        """Return the free resources that the plan keeps from a claim that has victims there."""
+        free = self._context.view.free(agent_id)
+        for placement in (step.placement for step in steps):
+            if not free.contains(placement.resources):
+                break
+            if placement.victims:
+                return free.scalars
+            free -= placement.resources
+        return {}
 
     def _add_revocations(self, contender: Contender, hold: Hold, steps: list[_Step]) -> None:
         victims: dict[tuple[str, str, bool], list[Tenant]] = {}

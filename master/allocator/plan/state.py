@@ -127,6 +127,15 @@ class PlanState:
             )
         return count <= 0
 
+    def most_when_idle(self, contender: Contender, bundle: Bundle) -> int:
+        """Return how many bundles the hard rules of all groups allow if nobody holds anything."""
+        found = 0
+        for name, site in self.sources.site_index.sites(contender, bundle).items():
+            book = self.books[name]
+            most = book.available_when_idle(book.leaf(contender.role))
+            found += fitting(most, site.least, site.room)
+        return found
+
     # --- Changes ---------------------------------------------------------------------------------
 
     def enlist(self, contender: Contender, listed: bool) -> None:
@@ -161,7 +170,7 @@ class PlanState:
             agent, group, meter, size = placed
             held = view.holdings(agent_id)
             if agent.total.has_reserved:
-                held = {**held, **_unused_reservations(agent_id, view)}
+                held = {**held, **_unused_reservations(agent_id, view, self.plan)}
             self.books[group].put(agent_id, meter, size, held)
 
     def _place(
@@ -242,6 +251,15 @@ class PlanState:
         return made
 
 
-def _unused_reservations(agent_id: str, view: ClusterView) -> dict[Pair, Mapping[str, int]]:
-    """Return the free reserved resources, which count as held so that they are never lent."""
-    return {("", role): each for role, each in reserved_scalars(view.free(agent_id)).items()}
+def _unused_reservations(
+    agent_id: str, view: ClusterView, plan: Plan
+) -> dict[Pair, Mapping[str, int]]:
+    """Return the free reserved resources, which count as held so that they are never lent.
+
+    Memory that tasks have left over does not make a further slot.
+    """
+    return {
+        ("", role): each
+        for role, each in reserved_scalars(view.free(agent_id)).items()
+        if plan.rules.units != "slots" or "cpus" in each or "gpus" in each
+    }

@@ -13,7 +13,7 @@ from operator import add, gt, sub
 from typing import Final, NamedTuple
 
 from master.allocator.headroom import Headroom
-from master.allocator.plan.book import Book, Pair
+from master.allocator.plan.book import Book, Pair, exceeds
 from master.allocator.plan.demand import Demand, State
 from master.allocator.plan.groups import Vector
 from master.allocator.plan.members import split
@@ -158,7 +158,11 @@ class Survey:
                 state = demand.state(contender, name, now_s)
                 found: list[tuple[Site, Vector]] = []
                 if state is State.STATED:
-                    found = [(s, _times(s.price, n)) for _, n, s in self.runnable(contender)]
+                    found = [
+                        (site, _times(site.price, count))
+                        for bundle, count, site in self.runnable(contender)
+                        if not bundle.gang or self.may_ever_start(contender, bundle, site)
+                    ]
                 elif state in (State.HUNGRY, State.COMMITTING):
                     if (site := self.guessed_site(contender)) is not None:
                         found = [(site, book.everything(site.price))]
@@ -176,6 +180,14 @@ class Survey:
         if not firsts and (holders := book.holders.get(unplanned)):
             firsts = [min(*holders.values(), (book.scale,))] if len(book.zero) == 1 else []
         book.set_task_sizes(grain, min(firsts, default=()))
+
+    def may_ever_start(self, contender: Contender, gang: Bundle, site: Site) -> bool:
+        """Return whether the hard rules would allow a gang in an otherwise empty cluster."""
+        book, count = self._book, self._demand.waiting.get(contender, {}).get(gang, 0)
+        if len(self._index.sites(contender, gang)) > 1:
+            return True
+        most = book.available_when_idle(book.leaf(contender.role))
+        return not exceeds(_times(site.least, count), most)
 
     def _met(self, contender: Contender) -> Iterator[tuple[Site, int]]:
         """Yield the site and count of each need that a framework's holdings cover."""

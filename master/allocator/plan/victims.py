@@ -50,7 +50,7 @@ class Request:
     Attributes:
         bundle: Returns the resources that are needed on an agent with the given meter.
         accepts: Returns whether the claimant could use the resources on an agent.
-        per_agent: The most bundles on one agent, or 0 for no limit.
+        seats: Returns the most bundles on an agent, if there is such a limit.
         only: The agents to search, if the bundle can run on just a few.
         pack: Whether to prefer the agent of the previous bundle.
     """
@@ -58,7 +58,7 @@ class Request:
     pair: Pair
     bundle: Callable[[Meter], Resources]
     accepts: Callable[[str, Resources], bool]
-    per_agent: int = 0
+    seats: Callable[[str], int] | None = None
     only: Sequence[str] = ()
     pack: bool = False
     last_agent: str = ""
@@ -68,7 +68,7 @@ class Request:
     failed: set[tuple[str, Floor]] = field(default_factory=set)
 
     def allows(self, agent_id: str, bundle: Resources) -> bool:
-        is_full = self.per_agent and self.placed[agent_id] >= self.per_agent
+        is_full = self.seats is not None and self.placed[agent_id] >= self.seats(agent_id)
         return not is_full and self.accepts(agent_id, bundle)
 
 
@@ -216,6 +216,7 @@ class Selector:
     def undo(self, request: Request, placement: Placement) -> None:
         """Take back the latest placement that has not been taken back."""
         self._charge(placement.agent_id, request.pair, placement.resources, -1)
+        self._add_pending(request.pair, tuple([-each for each in placement.price]))
         request.placed[placement.agent_id] -= 1
         request.vacant = None
         request.failed.clear()
@@ -327,6 +328,7 @@ class Selector:
     ) -> Placement:
         price = self.book.price(agent_id, request.pair, bundle.scalars)
         self._charge(agent_id, request.pair, bundle, 1)
+        self._add_pending(request.pair, price)
         request.placed[agent_id] += 1
         request.last_agent = agent_id
         # A large victim may have made room for further bundles.

@@ -40,11 +40,18 @@ class _Work(NamedTuple):
     site: Site | None
 
 
-def why_waiting(state: PlanState, book: Book, leaf: Node, revoker: Reclaimer, now_s: float) -> str:
-    """Return why a leaf does not get more, or "" if it wants no more."""
+def why_waiting(
+    state: PlanState,
+    book: Book,
+    leaf: Node,
+    revoker: Reclaimer,
+    now_s: float,
+    only: Contender | None = None,
+) -> str:
+    """Return why a leaf, or `only` one of its frameworks, does not get more, or ""."""
     if book.group.name not in state.surveys:
         return ""
-    return _Diagnosis(state, book, revoker, now_s).of_leaf(leaf)
+    return _Diagnosis(state, book, revoker, now_s).of_leaf(leaf, only)
 
 
 class _Diagnosis:
@@ -55,7 +62,7 @@ class _Diagnosis:
         self._revoker = revoker
         self._now_s = now_s
 
-    def of_leaf(self, leaf: Node) -> str:
+    def of_leaf(self, leaf: Node, only: Contender | None) -> str:
         book, found = self._book, []
         is_below = book.key(leaf.index)[0] < IDLE_OWNER
         wanted = (each.want[leaf.index] for each in book.targets)
@@ -69,12 +76,14 @@ class _Diagnosis:
                 f"it has work that can run on only {agents} of the group's {book.hosts} agents, "
                 "and wants no more than its share of those"
             )
-        causes = (self._cause(each, is_below) for each in self._work(leaf))
+        causes = (self._cause(each, is_below) for each in self._work(leaf, only))
         return "; ".join([*found, *dict.fromkeys(islice(filter(None, causes), _MAX_FRAMEWORKS))])
 
-    def _work(self, leaf: Node) -> Iterator[_Work]:
+    def _work(self, leaf: Node, only: Contender | None) -> Iterator[_Work]:
         demand = self._state.demand
         for one in self._state.members_of(leaf):
+            if only not in (None, one):
+                continue
             kind = demand.state(one, self._book.group.name, self._now_s)
             if kind is State.STATED:
                 needs = demand.lacking.get(one, {}).items()
@@ -99,6 +108,8 @@ class _Diagnosis:
             obstacle, is_final = self._obstacle(work, site)
             progress = self._revoker.progress_text(self._state, book, one, self._now_s)
             cause = obstacle if is_final else "; ".join(filter(None, (obstacle, progress)))
+        elif not cause and bundle.gang and not self._survey.may_ever_start(one, bundle, site):
+            cause, _ = self._obstacle(work, site)
         if bundle.gang:
             return f"{name} waits for {_gang(bundle, count)}" + (f": {cause}" if cause else "")
         return f"{name}: {cause}" if cause and (has_siblings or not is_below) else cause
@@ -109,8 +120,9 @@ class _Diagnosis:
         room = sum(each.room for each in sites.values())
         if sites and bundle.gang and room < count:
             return f"waits for {_gang(bundle, count)}, but its agents could hold only {room}"
-        where = "of this group " if sites else ""
-        return f"needs {bundle.resources}, but no agent {where}matches its size and placement"
+        if sites:
+            return f"needs {bundle.resources}, which can run only in other groups"
+        return f"needs {bundle.resources}, but no agent matches its size and placement"
 
     def _reclaiming(self, one: Contender) -> str:
         holds = [hold for hold in self._revoker.progress.holds if hold.is_for(one)]
@@ -136,7 +148,8 @@ class _Diagnosis:
         leaf, needed = book.leaf(one.role), work.tasks if work.bundle.gang else 1
         price = tuple([needed * each for each in site.least])
         if len(self._state.sources.site_index.sites(one, work.bundle)) > 1:
-            price = site.least
+            most = self._state.most_when_idle(one, work.bundle)
+            price = site.least if most >= needed else tuple([site.room * p for p in site.least])
         if exceeds(price, book.available_when_idle(leaf)):
             return reasons.why_no_room(book, leaf, price), True
         if exceeds(price, book.available(leaf)):

@@ -9,13 +9,13 @@ from itertools import zip_longest
 
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.needs import Bundle, Demand, allocated
-from master.allocator.revocation.quantities import Quantities, add, covers, repeated, subtract
+from master.allocator.revocation.quantities import Quantities, add, repeated, subtract
 from master.allocator.revocation.reach import Reach
 from master.allocator.revocation.rights import Right, right_of
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import Shares
 from mesos_py.allocation import ClusterView
-from mesos_py.policy import ancestors
+from mesos_py.policy import ancestors, is_under
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,12 +98,18 @@ class FairPolicy:
                 continue
             share = self.guarantees.of(other.framework_id, other.role)
             owed = {name: min(milli, share.get(name, 0)) for name, milli in demand.total.items()}
-            add(anywhere, owed)
+            foreign = [r for r in ancestors(other.role) if not is_under(contender.role, r)]
+            for name, milli in owed.items():
+                # The ceiling below already excludes what an operator has guaranteed to others.
+                if not any(self.guarantees.is_explicit(role, name) for role in foreign):
+                    add(anywhere, {name: milli})
             if self.reach.of_needs(other, demand.bundles) | area == area:
                 add(inside, owed)
         return all(
-            covers(self.reach.capacity(mask), {n: amounts[n] for n in bundle.resources.scalars})
-            for mask, amounts in ((area, inside), (self.reach.everywhere, anywhere))
+            inside[name] <= self.reach.capacity(area).get(name, 0)
+            and anywhere[name] <= self.reach.capacity(self.reach.everywhere).get(name, 0)
+            and anywhere[name] <= self.guarantees.ceiling(contender.role, name, limited=False)
+            for name in bundle.resources.scalars
         )
 
     def owed(self, contender: Contender, waiting: Mapping[Bundle, int]) -> Quantities:

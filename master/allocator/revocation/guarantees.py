@@ -10,6 +10,9 @@ resource only those that hold or need it. A guarantee is thus what a framework w
 them had unlimited demand: the sharing incentive of dominant resource fairness (Ghodsi et al., NSDI
 2011, section 3). Frameworks that can use only some agents divide no more than those agents have,
 and the others get the rest: constrained max-min fairness (Ghodsi et al., EuroSys 2013).
+
+A framework's *share* also includes its part of what the others have declared no need for: max-min
+fairness by demand. It changes with their needs, so only the guarantee is published.
 """
 
 from __future__ import annotations
@@ -17,12 +20,12 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import combinations
+from itertools import combinations, islice
 from typing import Final, TypeAlias
 
 from master.allocator.revocation.needs import Demand, allocated
 from master.allocator.revocation.quantities import Quantities, add, covers, whole
-from master.allocator.revocation.reach import Mask, Reach
+from master.allocator.revocation.reach import MAX_KINDS, Mask, Reach
 from master.allocator.roles import Contender, Role, Roster
 from mesos_py.allocation import AllocatorOptions, ClusterView
 from mesos_py.policy import DEFAULT_POLICY, RolePolicy, ancestors
@@ -35,14 +38,26 @@ _MAX_OVERLAPPING: Final = 12
 
 @dataclass(slots=True, eq=False)
 class _Member:
-    """A framework in one role. `amount`, `cap` and `explicit` describe the current resource."""
+    """A framework in one role.
+
+    `needs` is None if its demand is unknown. The later fields describe the current resource: `cap`
+    comes from where it can run, and `wanted` from its needs.
+    """
 
     contender: Contender
     mask: Mask
     names: Collection[str]
+    needs: Quantities | None = None
     amount: int | None = None
     cap: float = math.inf
+    wanted: float = math.inf
     explicit: bool = False
+    # Its guarantee, once the division by demand has begun.
+    guaranteed: int | None = None
+
+    @property
+    def most(self) -> float:
+        return min(self.cap, self.wanted)
 
 
 @dataclass(slots=True)
@@ -57,6 +72,8 @@ class _Node:
     amounts: dict[str, int] = field(default_factory=dict)
     # The resources of the agents dedicated to it, while it is idle.
     idle_agents: Quantities = field(default_factory=dict)
+    # The most that its limit lets it use of the current resource, when dividing by demand.
+    wanted: float = math.inf
 
     def set_aside(self, name: str) -> int:
         """Return the role's explicit guarantee or, if it has none, the sum over its children."""
@@ -74,15 +91,19 @@ class _Node:
 
     def cap(self, name: str) -> float | None:
         """Return the most that the subtree can use of this role's share; None if it uses none."""
-        caps = [member.cap for member in self.sharing]
+        caps = [member.most for member in self.sharing]
         for child in self.children:
             if name not in child.policy.guarantee and (cap := child.cap(name)) is not None:
                 caps.append(cap)
-        return sum(caps) if caps else None
+        return min(sum(caps), self.wanted) if caps else None
 
 
 class Guarantees:
-    """A snapshot of all guarantees."""
+    """A snapshot of all guarantees or, if `by_demand`, of all shares.
+
+    Attributes:
+        has_redistributed: Whether any share exceeds its guarantee.
+    """
 
     def __init__(
         self,
@@ -92,8 +113,13 @@ class Guarantees:
         demands: Mapping[str, Mapping[str, Demand]],
         reach: Reach,
         on_failure: OnFailure,
+        *,
+        by_demand: bool = False,
     ) -> None:
         """Compute the guarantees. `demands` holds the declared needs by framework and role."""
+        self.has_redistributed = False
+        self._by_demand = by_demand
+        self._is_fair = options.fair_guarantee
         self._view = view
         self._demands = demands
         self._reach = reach
@@ -114,9 +140,9 @@ class Guarantees:
                 self._enlist(node, name, scarce=name in options.unfair)
             left = max(0, totals.get(name, 0) - root.unshared(name))
             left = left if options.fair_guarantee else 0
-            self._distribute(root, name, left, options.fair_guarantee)
-            while _cap_crowded(areas, name):
-                self._distribute(root, name, left, options.fair_guarantee)
+            self._divide_resource(name, left, areas)
+            if by_demand:
+                self._redistribute(name, left, areas, members)
             self._record(members, name)
 
     def of(self, framework_id: str, role: str) -> Quantities:
@@ -138,14 +164,16 @@ class Guarantees:
         """Return whether an operator has guaranteed the resource to this very role."""
         return role in self._nodes and name in self._nodes[role].policy.guarantee
 
-    def ceiling(self, role: str, name: str) -> int:
-        """Return the most that a role can hold, given limits and the guarantees of other roles."""
+    def ceiling(self, role: str, name: str, *, limited: bool = True) -> int:
+        """Return the most that a role can hold, given other roles' guarantees and its limits."""
         amount, parent = self._view.cluster_total().get(name, 0), self._root
         for above in reversed(ancestors(role)):
             node = self._nodes[above]
             amount -= sum(other.set_aside(name) for other in parent.children if other is not node)
             amount = max(amount, node.policy.guarantee.get(name, 0))
-            amount, parent = min(amount, node.policy.limit.get(name, amount)), node
+            if limited:
+                amount = min(amount, node.policy.limit.get(name, amount))
+            parent = node
         return amount
 
     def by_framework(self) -> dict[str, dict[str, int]]:
@@ -199,17 +227,70 @@ class Guarantees:
                 # It runs more than it has declared, so its needs do not say where it can run.
                 mask = reach.of_contender(contender)
             names.update(demand.total)
-            return _Member(contender, mask, names) if mask or running else None
+            needs = self._placeable(contender, demand) if self._by_demand else None
+            return _Member(contender, mask, names, needs) if mask or running else None
         except Exception as error:
             self._on_failure(contender.framework_id, error)
             return None
+
+    def _placeable(self, contender: Contender, demand: Demand) -> Quantities:
+        """Return a framework's needs without the unmet ones that no agents could hold."""
+        found = dict(demand.total)
+        lacking = demand.lacking(allocated(self._view, contender))
+        for bundle, count in islice(lacking.items(), MAX_KINDS):
+            if not self._reach.can_fit(contender, bundle, count if bundle.gang else 1):
+                add(found, bundle.resources.scalars, -count)
+        return found
 
     def _enlist(self, node: _Node, name: str, *, scarce: bool) -> None:
         """Prepare a role's members for the division of a resource."""
         explicit = any(self.is_explicit(role, name) for role in ancestors(node.name))
         node.sharing = [m for m in node.members if explicit or not scarce or name in m.names]
         for member in node.members:
-            member.amount, member.cap, member.explicit = None, math.inf, explicit
+            member.amount, member.guaranteed, member.explicit = None, None, explicit
+            member.cap = member.wanted = math.inf
+        node.wanted = math.inf
+
+    def _divide_resource(self, name: str, amount: int, areas: Sequence[_Area]) -> None:
+        self._distribute(self._root, name, amount, self._is_fair)
+        while _cap_crowded(areas, name):
+            self._distribute(self._root, name, amount, self._is_fair)
+
+    def _redistribute(
+        self, name: str, amount: int, areas: Sequence[_Area], members: Sequence[_Member]
+    ) -> None:
+        """Divide a resource again without what is not needed. Nobody gets less than before."""
+        before = {member: member.amount for member in members if member.amount is not None}
+        for member in before:
+            member.wanted = math.inf if member.needs is None else member.needs.get(name, 0)
+        if not any(m.needs is not None and m.wanted > milli for m, milli in before.items()):
+            return
+        nodes = [(node, node.amounts.get(name)) for node in self._nodes.values()]
+        for node, _ in nodes:
+            node.wanted = node.policy.limit.get(name, math.inf)
+        for member, milli in before.items():
+            member.cap, member.guaranteed = math.inf, milli
+        self._divide_resource(name, amount, areas)
+        self._top_up(name, amount - sum(m.amount or 0 for m in before if not m.explicit))
+        for member, milli in before.items():
+            member.amount = max(milli, member.amount or 0)
+            self.has_redistributed |= member.amount > milli
+        for node, old in nodes:
+            if old is not None:
+                node.amounts[name] = max(old, node.amounts[name])
+
+    def _top_up(self, name: str, amount: int) -> None:
+        """Divide what no fair share needs among the frameworks under an operator's guarantee."""
+        members, claims = [], []
+        for node in self._nodes.values():
+            for member in (each for each in node.sharing if each.explicit):
+                above = (self._nodes[role] for role in ancestors(node.name))
+                most = min(member.most, *(each.wanted / each.population() for each in above))
+                members.append(member)
+                weight = node.policy.weight / len(node.sharing)
+                claims.append((weight, max(0, most - (member.amount or 0))))
+        for member, milli in zip(members, _divide(max(0, amount), claims), strict=True):
+            member.amount = (member.amount or 0) + milli
 
     def _distribute(self, node: _Node, name: str, amount: int, guaranteed: bool) -> None:
         """Divide `amount` among the node's frameworks and subroles without explicit guarantees."""
@@ -223,11 +304,11 @@ class Guarantees:
             if name not in child.policy.guarantee and (cap := child.cap(name)) is not None
         }
         if node.sharing:
-            claims[node.name] = 1.0, sum(member.cap for member in node.sharing)
+            claims[node.name] = 1.0, sum(member.most for member in node.sharing)
         parts = dict(zip(claims, _divide(amount, list(claims.values())), strict=True))
         node.amounts.pop(name, None)
         if node.sharing and guaranteed:
-            own = _divide(parts[node.name], [(1.0, member.cap) for member in node.sharing])
+            own = _divide(parts[node.name], [(1.0, member.most) for member in node.sharing])
             for member, milli in zip(node.sharing, own, strict=True):
                 member.amount = milli
             node.amounts[name] = parts[node.name]
@@ -307,7 +388,9 @@ def _cap_crowded(areas: Sequence[_Area], name: str) -> bool:
         for explicit in (True, False):
             tier = [m for m in members if m.cap == math.inf and m.explicit == explicit]
             wanted = sum(m.amount or 0 for m in tier)
-            for member in tier if wanted > room else ():
-                member.cap = (member.amount or 0) * room // wanted
+            if wanted > room:
+                claims = [(m.guaranteed or m.amount or 0, m.amount or 0) for m in tier]
+                for member, milli in zip(tier, _divide(room, claims), strict=True):
+                    member.cap = milli
             room = max(0, room - wanted)
     return bool(crowded)

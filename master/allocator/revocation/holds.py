@@ -40,10 +40,14 @@ class Hold:
     withheld: Quantities = field(default_factory=dict)
     # Planned while too little was free to cover the unmet guarantees.
     in_deficit: bool = False
+    # Whether a share justified all of its revocations.
+    within_share: bool = False
     # Set if the hold is part of one for a gang or large task.
     unit: Unit | None = None
     # Whether it only keeps what the framework itself has freed. Leaving it unused has no cost.
     brief: bool = False
+    # Whether the capacity or the rules have changed since, so that it may have become unusable.
+    excused: bool = False
     # What the framework held when the hold began, plus what it has taken from it.
     baseline: dict[str, int] | None = None
 
@@ -85,6 +89,9 @@ class Hold:
                 return
             add(self.granted, scalars, -1)
             del self.bundles[0]
+            if not all(self.granted[name] for name in scalars):
+                # Spare memory beside this bundle is not a part of the next one.
+                self.granted.clear()
 
 
 @dataclass(slots=True, eq=False)
@@ -174,7 +181,9 @@ class Holds:
                 known.in_progress |= hold.in_progress
                 known.withheld = hold.withheld
                 known.in_deficit |= hold.in_deficit
+                known.within_share = hold.within_share and (known.within_share or known.brief)
                 known.until_s, known.idle_since_s, known.brief = hold.until_s, None, hold.brief
+                known.excused = known.excused and hold.brief
                 return known
         self._by_agent[hold.agent_id].append(hold)
         return hold
@@ -185,6 +194,11 @@ class Holds:
             holds.remove(hold)
         if not holds:
             self._by_agent.pop(hold.agent_id, None)
+
+    def is_turn(self, agent_id: str) -> bool:
+        """Return whether large work has its turn on an agent, which no revocation may disturb."""
+        hold = self.waiting.get(agent_id)
+        return hold is not None and hold.unit is not None and hold.unit.is_turn
 
     def total_held(self, agent_id: str) -> Quantities:
         """Return the total scalars held on the agent."""

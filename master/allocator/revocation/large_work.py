@@ -17,11 +17,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cmp_to_key
 from itertools import islice
-from typing import Final, NamedTuple, Protocol, TypeAlias
+from typing import Final, Literal, NamedTuple, Protocol, TypeAlias
 
 from master.allocator.placement import can_host, usable_by
 from master.allocator.revocation.holds import Hold, Holds, Unit
-from master.allocator.revocation.needs import Bundle, Demand
+from master.allocator.revocation.needs import Bundle, Demand, running_members
 from master.allocator.revocation.quantities import Quantities, add, covers, subtract
 from master.allocator.revocation.reach import Reach
 from master.allocator.roles import Contender
@@ -30,12 +30,14 @@ from mesos_py.backfill import HoldPlan, Machine, plan_hold
 
 Waiting: TypeAlias = Mapping[Contender, Mapping[Bundle, int]]
 _Key: TypeAlias = tuple[Contender, Bundle]
+# Why work pauses. It then gets no hold at all, no turn, or no hold beyond its share.
+_Pause: TypeAlias = Literal["wasted", "turn", "revoked"]
 
 # How long a turn lasts. Others get twice as long between two turns.
 TURN_S: Final = 8.0
 # A need that waits this long is a backlog: passing or backfilling a hold takes less.
 _BACKLOG_S: Final = 3.0
-# Work that wasted a hold or had a turn pauses for this long, doubling each time.
+# The first pause, which doubles each time.
 _FIRST_PAUSE_S: Final = 30.0
 _MAX_PAUSE_S: Final = 600.0
 # Maximum needs that one pass plans, and agents that it reads for each beyond those of its hold.
@@ -87,8 +89,9 @@ class Inputs(NamedTuple):
 
 @dataclass(slots=True)
 class _Wait:
-    """Since when no unit of a need has started, and how many wait."""
+    """Since when a need has been unmet, since when no unit has started, and how many wait."""
 
+    first_s: float
     since_s: float
     count: int
 
@@ -110,8 +113,8 @@ class LargeWork:
         self.units: dict[_Key, Unit] = {}
         self.changed: dict[str, None] = {}
         self._waits: dict[_Key, _Wait] = {}
-        # The end and length of the latest pause, by framework and whether it applies only to turns.
-        self._pauses: dict[tuple[Contender, bool], tuple[float, float]] = {}
+        # The end and length of the latest pause of each kind.
+        self._pauses: dict[tuple[Contender, _Pause], tuple[float, float]] = {}
         self._next_turn_s = self._planned_s = -math.inf
         self.wake_s = math.inf
         self._cursor = 0
@@ -143,16 +146,27 @@ class LargeWork:
                 # The tasks in its way may outlive the horizon.
                 self.wake_s = min(self.wake_s, now_s + self._horizon_s(key, now_s) / 8)
 
-    def paused_s(self, contender: Contender, now_s: float, *, turn: bool = True) -> float:
-        """Return how much longer a framework gets no turn, or no hold at all."""
-        ends_s = (self._pauses.get((contender, each), (now_s, 0.0))[0] for each in {False, turn})
+    def paused_s(self, contender: Contender, now_s: float, *kinds: _Pause) -> float:
+        """Return how much longer a framework's pauses of these kinds last."""
+        ends_s = (self._pauses.get((contender, each), (now_s, 0.0))[0] for each in kinds)
         return max(0.0, max(ends_s) - now_s)
+
+    def revoked(self, contender: Contender, now_s: float) -> None:
+        """Record that a framework loses tasks. A new hold would only have them revoked again."""
+        if not self.paused_s(contender, now_s, "revoked"):
+            self._pause(contender, "revoked", now_s)
+
+    def _pause(self, contender: Contender, kind: _Pause, now_s: float) -> None:
+        self._pauses = {c: p for c, p in self._pauses.items() if p[0] + _MAX_PAUSE_S > now_s}
+        last_s = self._pauses.get((contender, kind), (0.0, 0.0))[1]
+        pause_s = min(max(_FIRST_PAUSE_S, 2 * last_s), _MAX_PAUSE_S)
+        self._pauses[contender, kind] = now_s + pause_s, pause_s
 
     def _track(self, waiting: Waiting, now_s: float) -> None:
         waits = {}
         for contender, bundles in waiting.items():
             for bundle, count in islice(bundles.items(), _MAX_KINDS):
-                wait = self._waits.get((contender, bundle)) or _Wait(now_s, count)
+                wait = self._waits.get((contender, bundle)) or _Wait(now_s, now_s, count)
                 if count < wait.count and not bundle.gang:
                     wait.since_s = now_s
                 wait.count = count
@@ -173,10 +187,7 @@ class LargeWork:
         if unit.is_turn:
             self._next_turn_s = now_s + 2 * TURN_S
         if wasted or unit.is_turn:
-            self._pauses = {c: p for c, p in self._pauses.items() if p[0] + _MAX_PAUSE_S > now_s}
-            last_s = self._pauses.get((key[0], unit.is_turn), (0.0, 0.0))[1]
-            pause_s = min(max(_FIRST_PAUSE_S, 2 * last_s), _MAX_PAUSE_S)
-            self._pauses[key[0], unit.is_turn] = now_s + pause_s, pause_s
+            self._pause(key[0], "turn" if unit.is_turn else "wasted", now_s)
 
     # --- Planning --------------------------------------------------------------------------------
 
@@ -186,6 +197,8 @@ class LargeWork:
             policy, reach, taken, budget = inputs.policy(), inputs.reach(), 0, _MAX_PLANS
             order = cmp_to_key(policy.compare)
             candidates.sort(key=lambda key: (order(key[0]), self._waits[key].since_s))
+            # A turn that has begun runs to its end.
+            candidates.sort(key=lambda key: key not in self.units or not self.units[key].is_turn)
             for key in candidates:
                 mask = reach.of_bundle(*key)
                 count = self._waits[key].count if key[1].gang else 1
@@ -217,7 +230,7 @@ class LargeWork:
             if not rivals.may_overtake(contender, bundle, wait.count):
                 continue
             due_s = wait.since_s + self._options.revocation_patience_s
-            due_s = max(due_s, inputs.now_s + self.paused_s(contender, inputs.now_s, turn=False))
+            due_s = max(due_s, inputs.now_s + self.paused_s(contender, inputs.now_s, "wasted"))
             if due_s > inputs.now_s and (key not in self.units):
                 self.wake_s = min(self.wake_s, due_s)
             elif not self._is_revoked_for(contender, bundle):
@@ -228,13 +241,15 @@ class LargeWork:
         entitled = policy.is_entitled(contender, bundle, count)
         # What others only run will end. What they keep waiting for will replace it.
         is_contested = (old is not None and old.is_turn) or any(
-            other is not contender and now_s - wait.since_s >= _BACKLOG_S
+            other is not contender and now_s - wait.first_s >= _BACKLOG_S
             for (other, _), wait in self._waits.items()
         )
         is_turn = is_contested and not (entitled or policy.fits_beside_others(*key, count))
-        turn_s = max(self._next_turn_s, now_s + self.paused_s(contender, now_s))
-        if is_turn and now_s < turn_s:
-            self.wake_s = min(self.wake_s, turn_s)
+        due_s = now_s + (0.0 if entitled else self.paused_s(contender, now_s, "revoked"))
+        if is_turn:
+            due_s = max(due_s, self._next_turn_s, now_s + self.paused_s(contender, now_s, "turn"))
+        if now_s < due_s:
+            self.wake_s = min(self.wake_s, due_s)
             return None
         agents = self._window(inputs.reach(), key, count)
         tenants = {agent.agent_id: inputs.view.tenants(agent.agent_id) for agent in agents}
@@ -244,8 +259,11 @@ class LargeWork:
             return None
         horizon_s = TURN_S if is_turn else self._horizon_s(key, now_s)
         latest_s = now_s + TURN_S if is_turn else math.inf
+        demand = inputs.demand_of(contender)
         machines = [
-            self._machine(inputs, contender, agent_id, each, horizon_s, latest_s)
+            self._machine(inputs, contender, agent_id, each, horizon_s, latest_s)._replace(
+                running=running_members(inputs.view, contender, demand, bundle, agent_id)
+            )
             for agent_id, each in tenants.items()
         ]
         plan = plan_hold(machines, bundle.resources.scalars, count, bundle.per_agent)
@@ -348,6 +366,7 @@ def _has_smaller(contender: Contender, bundle: Bundle, tenants: Iterable[Sequenc
     """Return whether one task of another framework would free too little for the bundle."""
     return any(
         each.framework_id != contender.framework_id
+        and each.resources.scalars
         and not covers(each.resources.scalars, bundle.resources.scalars)
         for some in tenants
         for each in some

@@ -122,6 +122,21 @@ def offered(view: ClusterView, framework_id: str, role: str) -> Quantities:
     return view.offered_to(framework_id, role) if hasattr(view, "offered_to") else {}
 
 
+def running_members(
+    view: ClusterView, contender: Contender, demand: Demand | None, bundle: Bundle, agent_id: str
+) -> int:
+    """Count the tasks on an agent that belong to a partly running gang with `per_agent`."""
+    if not bundle.per_agent or demand is None:
+        return 0
+    started = demand.bundles[bundle] - demand.lacking(allocated(view, contender)).get(bundle, 0)
+    same = (
+        (each.framework_id, each.role) == (contender.framework_id, contender.role)
+        and each.resources.scalars == bundle.resources.scalars
+        for each in view.tenants(agent_id)
+    )
+    return started and min(started, sum(same))
+
+
 def demands(row: FrameworkRow) -> dict[str, Demand]:
     """Group a framework's needs by role, ignoring needs without scalar resources."""
     found: dict[str, Demand] = {}

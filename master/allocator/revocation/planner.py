@@ -19,7 +19,7 @@ from master.allocator.headroom import Headroom
 from master.allocator.placement import can_host
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.holds import Holds
-from master.allocator.revocation.needs import Bundle, Demand
+from master.allocator.revocation.needs import Bundle, Demand, running_members
 from master.allocator.revocation.quantities import (
     add,
     common,
@@ -29,7 +29,7 @@ from master.allocator.revocation.quantities import (
     subtract,
     withhold,
 )
-from master.allocator.revocation.rights import Floor, Right, right_of
+from master.allocator.revocation.rights import Floor, Right, level_of, right_of
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import Choice, OnFailure, VictimSelector
 from master.allocator.roles import Contender
@@ -57,12 +57,14 @@ _Queue: TypeAlias = list[tuple[float, int, int, int, Choice]]
 class Claim:
     """A framework's needs in one role, as input to a round.
 
-    If `patient`, the round waits for recent offers to other frameworks to be declined.
+    If `patient`, the round waits for recent offers to other frameworks to be declined. Only with
+    `beyond_share` may it go on to take what others hold above their needs.
     """
 
     contender: Contender
     demand: Demand
     patient: bool = False
+    beyond_share: bool = True
 
 
 @dataclass(slots=True)
@@ -78,6 +80,7 @@ class AgentPlan:
     # See Hold.
     withheld: Mapping[str, int] = field(default_factory=dict)
     in_deficit: bool = False
+    within_share: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +150,8 @@ class _Search:
     plans: dict[str, AgentPlan]
     lowest: Floor
     right: Right | None = None
+    # Beyond its share, the multiple of it that the claimant would hold.
+    level: float | None = None
     found: int = 0
     queue: _Queue = field(default_factory=list)
 
@@ -187,6 +192,7 @@ class Round:
         self._searches = self._steps = 0
         self.plans: list[list[AgentPlan]] = []
         self.retry_s = math.inf
+        self._claim: Claim | None = None
 
     @property
     def exhausted(self) -> bool:
@@ -214,7 +220,7 @@ class Round:
             add(mine, (offer.resources + offer.reserved).plain.scalars)
             self._assume(agent, [offer], -1)
         role = self._spare.claimant = claim.contender.role
-        self.retry_s = math.inf
+        self._claim, self.retry_s = claim, math.inf
         self._spare.use(mine, -1, role)
         self._deficit = self._rules.headroom.quota.deficit()
         try:
@@ -323,6 +329,14 @@ class Round:
         reservations = self._rules.headroom.reservations
         return [agent for agent in agents if can_host(contender, bundle, agent, reservations)]
 
+    def _room(self, plans: Mapping[str, AgentPlan], agent: AgentRow, bundle: Bundle) -> int:
+        """Return how many more bundles `per_agent` allows on an agent, or 1 without it."""
+        claim, plan = self._claim, plans.get(agent.agent_id)
+        if not bundle.per_agent or claim is None:
+            return 1
+        running = running_members(self._view, claim.contender, claim.demand, bundle, agent.agent_id)
+        return max(0, bundle.per_agent - running - (len(plan.bundles) if plan is not None else 0))
+
     def _charge(self, plan: AgentPlan, amounts: Mapping[str, int], sign: int = 1) -> None:
         """Count unreserved resources as granted to the plan's framework."""
         add(plan.charged, amounts, sign)
@@ -343,9 +357,10 @@ class Round:
         found = 0
         for agent in agents:
             state = self._state(agent.agent_id) if agent.total.has_reserved else None
-            while state is not None and found < count and _room(plans, agent, bundle):
+            while state is not None and found < count and self._room(plans, agent, bundle):
                 own = for_role(state.reserved, contender.role, refines=contender.refines)
-                taken = take_any(own + state.total_available(), bundle.resources)
+                usable = self._usable(contender, agent, state.total_available())
+                taken = take_any(own + usable, bundle.resources)
                 if taken is None or not taken.has_reserved:
                     break
                 state.reserved -= taken - taken.unreserved
@@ -378,7 +393,7 @@ class Round:
             if state is None or not available.contains(bundle.resources):
                 continue
             usable = self._usable(contender, agent, available)
-            room = _room(plans, agent, bundle) if bundle.per_agent else count
+            room = self._room(plans, agent, bundle) if bundle.per_agent else count
             fitting = min(count - found, room, count_fitting(usable, bundle.resources))
             if fitting:
                 amounts = repeated(bundle.resources, fitting).scalars
@@ -408,10 +423,14 @@ class Round:
             contender.framework_id, bundle.resources.scalars
         ):
             return 0
+        is_greedy = self._claim is not None and self._claim.beyond_share
         while search.found < count:
             right = whole or self._right(contender, bundle, 1, holdings)
-            if not right.reaches(search.lowest):
+            if not right.reaches(search.lowest) or not (is_greedy or right.entitled or right.first):
                 break
+            if not (right.entitled or right.first):
+                more = count - search.found if whole else 1
+                search.level = self._level(contender, bundle, more, holdings)
             if right != search.right:
                 search.right, search.queue = right, []
                 # Save half the budget for re-evaluation: each victim changes the other costs.
@@ -432,6 +451,7 @@ class Round:
                 break
             self._spent += share
             self._commit_choice(contender, agents[number], bundle, choice, search.plans)
+            search.plans[agents[number].agent_id].within_share &= right.entitled
             add(holdings, bundle.resources.scalars)
             search.found += 1
             self._queue(search, number)
@@ -465,19 +485,30 @@ class Round:
 
     def _choice(self, search: _Search, agent: AgentRow) -> Choice | None:
         contender, bundle, state = search.contender, search.bundle, self._state(agent.agent_id)
-        if state is None or self.exhausted or not _room(search.plans, agent, bundle):
+        if state is None or self.exhausted or not self._room(search.plans, agent, bundle):
+            return None
+        if self._holds.is_turn(agent.agent_id):
+            self.retry_s = min(self.retry_s, self._selector.now_s)
             return None
         self._searches += 1
         # The bundle's resources will not be available to other frameworks.
         self._spare.use(bundle.resources.scalars)
         deficit = self._deficit if search.right is not None and search.right.entitled else {}
+        tenants = self._candidates(contender, state)
+        if (level := search.level) is not None:
+            tenants = (
+                one
+                for one in tenants
+                if self._rules.outranks(contender, one)
+                or not self._spare.ranks_before(one, level, bundle.resources.scalars)
+            )
         try:
             # Only what was revoked here may bypass a deficit: nothing is held elsewhere.
             withheld = self._withheld(contender, state, deficit if state.taken else {})
             found = self._selector.choose(
                 bundle.resources,
                 withhold(state.total_available(), withheld),
-                self._within_limits(contender, agent, bundle, self._candidates(contender, state)),
+                self._within_limits(contender, agent, bundle, tenants),
                 lambda tenant: self._floor(search, tenant),
             )
             if found is None:
@@ -637,6 +668,13 @@ class Round:
             self._assume(agent, [tenant], -1)
             rules.assume(role, agent, planned)
 
+    def _level(
+        self, contender: Contender, bundle: Bundle, count: int, holdings: Mapping[str, int]
+    ) -> float | None:
+        after, share = dict(holdings), self._guarantees.of(contender.framework_id, contender.role)
+        add(after, bundle.resources.scalars, count)
+        return level_of(after, share, bundle.resources.scalars)
+
     def _right(
         self, contender: Contender, bundle: Bundle, count: int, holdings: Mapping[str, int]
     ) -> Right:
@@ -671,11 +709,3 @@ class Round:
         if not covers(available.scalars, kept):
             return None
         return _AgentState(agent, withhold(available, kept), reserved=reserved)
-
-
-def _room(plans: Mapping[str, AgentPlan], agent: AgentRow, bundle: Bundle) -> int:
-    """Return how many more bundles `per_agent` allows on an agent, or 1 without such a limit."""
-    if not bundle.per_agent:
-        return 1
-    plan = plans.get(agent.agent_id)
-    return bundle.per_agent - (len(plan.bundles) if plan is not None else 0)

@@ -12,7 +12,7 @@ from collections.abc import (
     MutableMapping,
     Sequence,
 )
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, TypeAlias, TypeVar
 
 from master.allocator.revocation.holds import Hold, Holds, Unit
@@ -62,6 +62,7 @@ class Progress:
         self.gangs: list[Unit] = []
         self._entries: dict[Revocation, _Entry] = {}
         self._cancelled: list[Revocation] = []
+        self._reduced: list[tuple[Revocation, Revocation]] = []
         # (victim, beneficiary) -> end of the cooldown on revoking in the other direction.
         self._cooldowns: dict[Pair, float] = {}
         # Latest grant of held resources, by (framework, role, agent).
@@ -117,6 +118,7 @@ class Progress:
             found,
             withheld=plan.withheld,
             in_deficit=plan.in_deficit,
+            within_share=plan.within_share,
         )
 
     def track(self, hold: Hold | None, revocations: Iterable[Revocation], now_s: float) -> None:
@@ -172,7 +174,7 @@ class Progress:
                             continue  # The grant only replaces a task of its own that has ended.
                         add(hold.baseline, grant.resources.scalars)
                     hold.take(grant.resources)
-                    if not hold.brief:
+                    if not (hold.brief or hold.excused):
                         key = grant.framework_id, grant.role, grant.agent_id
                         self._granted_from_hold[key] = grant.resources
                     if not hold.bundles:
@@ -205,10 +207,30 @@ class Progress:
             self._release(hold)
         remove_if(self._granted_from_hold, lambda key: key[2] == agent_id)
 
+    def excuse(self) -> None:
+        """Waive the penalty for leaving the current holds unused."""
+        for hold in self.holds:
+            hold.excused = True
+
+    def trim(self, view: ClusterView, hold: Hold, count: int) -> None:
+        """Keep only a hold's first bundles, and cancel what was revoked for the others."""
+        if count < len(hold.bundles):
+            self.released[hold.agent_id] = None
+            if hold.unit is not None:
+                self._release(hold)
+            else:
+                del hold.bundles[count:]
+                self._cancel_unneeded(view, hold)
+
     def has_lost(self, loser: str, winner: str, now_s: float) -> bool:
         """Return whether resources were recently revoked from `loser` for `winner`."""
         # Check the expiry here, because `expire` does not run while nothing is in progress.
         return self._cooldowns.get((loser, winner), -math.inf) > now_s
+
+    def reduced(self) -> list[tuple[Revocation, Revocation]]:
+        """Return and clear the revocations that have shrunk, with their replacements."""
+        found, self._reduced = self._reduced, []
+        return found
 
     def called_off(self) -> list[Revocation]:
         """Return and clear the revocations that are no longer needed."""
@@ -228,16 +250,21 @@ class Progress:
 
     # --- Start of a cycle ------------------------------------------------------------------------
 
+    def release_unusable(self, is_usable: Callable[[Hold], bool]) -> None:
+        """Release the holds on agents that their frameworks can no longer use."""
+        for hold in self.holds:
+            if hold.bundles and not is_usable(hold):
+                self._release(hold)
+
     def update_gangs(
         self,
         view: ClusterView,
         now_s: float,
         waiting: Mapping[Contender, Mapping[Bundle, int]],
-        is_usable: Callable[[Contender, Bundle, str], bool],
     ) -> list[Pair]:
         """Release the gangs that started or cannot be completed. Return those that expired."""
         owners = {(one.framework_id, one.role): one for one in waiting} if self.gangs else {}
-        late = []
+        late, coming = [], self._coming() if self.gangs else {}
         for unit in list(self.gangs):
             first = unit.holds[0]
             pair, bundle = (first.framework_id, first.role), first.bundles[0]
@@ -248,17 +275,14 @@ class Progress:
                 continue
             unit.update(owner, view, now_s, self.hold_s)
             whole = count == sum(unit.counts.values()) and all(
-                hold.in_progress or _is_complete(view, hold) for hold in unit.holds
+                covers(_expected(view, hold, coming), hold.left()) for hold in unit.holds
             )
             # Counts flicker while a scheduler's needs lag behind its tasks.
             unit.wrong_since_s = math.inf if whole else min(unit.wrong_since_s, now_s)
-            if unit.until_s <= now_s:
+            if unit.until_s <= now_s and not first.excused:
                 late.append(pair)
-            elif now_s < unit.wrong_since_s + self._delay_s and all(
-                is_usable(owner, bundle, hold.agent_id) for hold in unit.holds
-            ):
-                continue
-            self._release(first)
+            if min(unit.until_s, unit.wrong_since_s + self._delay_s) <= now_s:
+                self._release(first)
         return late
 
     def expire(
@@ -281,29 +305,39 @@ class Progress:
         remove_if(self._cooldowns, lambda pair: self._cooldowns[pair] <= now_s)
         wanted = {key: dict(what) for key, what in lacking.items()}
         late: list[Pair] = []
-        for hold in self.holds:
+        coming = self._coming()
+        # What is already free serves the needs first.
+        for hold in sorted(self.holds, key=lambda hold: bool(hold.in_progress)):
             if hold.unit is not None:
                 continue
             key = hold.framework_id, hold.role
             delay_s = 0.0 if hold.framework_id in needs_changed else self._delay_s
             try:
                 self._shrink(view, now_s, hold, wanted.setdefault(key, {}), delay_s)
-                if self._has_expired(view, now_s, hold):
+                if self._has_expired(view, now_s, hold) or _is_futile(view, hold, coming):
                     self._release(hold)
-                    if not hold.brief and hold.until_s is not None and now_s >= hold.until_s:
+                    is_late = hold.until_s is not None and now_s >= hold.until_s
+                    if is_late and not (hold.brief or hold.excused):
                         late.append(key)
             except Exception as error:
                 self._release(hold)
                 on_failure(hold.agent_id, error)
         return late
 
+    def _coming(self) -> dict[str, dict[str, int]]:
+        """Return what ongoing revocations will free, by agent."""
+        found: dict[str, dict[str, int]] = {}
+        for revocation in self._entries:
+            add(found.setdefault(revocation.agent_id, {}), revocation.resources.scalars)
+        return found
+
     def _has_expired(self, view: ClusterView, now_s: float, hold: Hold) -> bool:
         if hold.in_progress or not hold.bundles:
             return False
         if hold.until_s is None:
             hold.until_s = now_s + self.hold_s
-        if not hold.freed and not hold.is_ready(_available(view, hold)):
-            # All revocations were cancelled or ended without freeing anything.
+        if not hold.is_ready(view.free(hold.agent_id) if hold.freed else _available(view, hold)):
+            # The revocations freed nothing, or the framework has used a part for other tasks.
             hold.until_s = math.inf
             return True
         return hold.until_s <= now_s
@@ -350,6 +384,29 @@ class Progress:
             if _fits_all(rest, hold.bundles):
                 available = rest
                 self._cancel(hold, one)
+        for one in list(hold.in_progress):
+            available = self._spare_tasks(view, hold, one, available)
+
+    def _spare_tasks(
+        self, view: ClusterView, hold: Hold, revocation: Revocation, available: Resources
+    ) -> Resources:
+        """Drop the tasks that a hold can do without from a revocation. Return what is left."""
+        smaller = revocation
+        for task in view.tenants(hold.agent_id):
+            if task.framework_id != smaller.framework_id or task.task_id not in smaller.task_ids:
+                continue
+            kept = tuple(each for each in smaller.task_ids if each != task.task_id)
+            if kept and _fits_all(available - task.resources, hold.bundles):
+                available -= task.resources
+                smaller = replace(
+                    smaller, resources=smaller.resources - task.resources, task_ids=kept
+                )
+        if smaller is not revocation:
+            del hold.in_progress[revocation]
+            hold.in_progress[smaller] = None
+            self._entries[smaller] = self._entries.pop(revocation)
+            self._reduced.append((revocation, smaller))
+        return available
 
     def _release(self, hold: Hold) -> None:
         if hold.unit in self.gangs:
@@ -374,12 +431,21 @@ def remove_if(known: MutableMapping[K, V], predicate: Callable[[K], bool]) -> No
         del known[key]
 
 
-def _is_complete(view: ClusterView, hold: Hold) -> bool:
-    """Return whether a gang's hold is free, or on offer and about to be."""
+def _expected(view: ClusterView, hold: Hold, coming: Mapping[str, Quantities]) -> Quantities:
+    """Return what is free on a hold's agent, on offer, or being revoked."""
     found = dict(view.free(hold.agent_id).scalars)
+    add(found, coming.get(hold.agent_id, {}))
     for offer in view.on_offer(hold.agent_id):
         add(found, offer.resources.scalars)
-    return covers(found, hold.left())
+    return found
+
+
+def _is_futile(view: ClusterView, hold: Hold, coming: Mapping[str, Quantities]) -> bool:
+    """Return whether no bundle can fit any more, because other tasks took the free part."""
+    if not hold.in_progress or hold.granted:
+        return False
+    expected = _expected(view, hold, coming)
+    return not any(covers(expected, bundle.resources.scalars) for bundle in hold.bundles)
 
 
 def _available(view: ClusterView, hold: Hold) -> Resources:

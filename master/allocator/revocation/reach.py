@@ -18,7 +18,7 @@ from mesos_py.allocation import AgentRow
 Mask: TypeAlias = int
 
 # A framework with more kinds of bundles counts as able to use all agents that it is offered.
-_MAX_KINDS: Final = 16
+MAX_KINDS: Final = 16
 _MAX_CACHED: Final = 2000
 # With more agents, the index may lag by _LAG_S for each, which bounds the time spent rebuilding it.
 _MAX_EXACT_AGENTS: Final = 500
@@ -64,7 +64,7 @@ class Reach:
         """Return the agents on which at least one of the bundles can run."""
         allowed, mask = self.of_contender(contender), 0
         for number, bundle in enumerate(bundles):
-            if mask == allowed or number == _MAX_KINDS:
+            if mask == allowed or number == MAX_KINDS:
                 return allowed
             mask |= self.of_bundle(contender, bundle)
         return mask

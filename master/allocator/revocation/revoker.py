@@ -8,18 +8,19 @@ from __future__ import annotations
 
 import copy
 import math
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Final, TypeAlias
 
 from master.allocator.headroom import Headroom
 from master.allocator.placement import can_host
-from master.allocator.revocation import need_reasons
+from master.allocator.revocation import need_reasons, recheck
 from master.allocator.revocation.due_offers import DueOffers
 from master.allocator.revocation.fair_policy import FairPolicy
 from master.allocator.revocation.guarantees import Guarantees
+from master.allocator.revocation.holds import Hold
 from master.allocator.revocation.large_work import Inputs, LargeWork, Policy, Waiting
 from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, allocated, demands
 from master.allocator.revocation.planner import Claim, Round, RoundInput, Rules
@@ -133,7 +134,7 @@ class Revoker:
         # Current unmet needs, and the contenders whose shortfall just grew.
         self.wanted: dict[Contender, UnmetNeeds] = {}
         self.newly_unmet: list[Contender] = []
-        self._round_s = -math.inf
+        self._round_s = self._recheck_s = -math.inf
         self._now_s = -math.inf
 
     # --- Events ----------------------------------------------------------------------------------
@@ -176,6 +177,13 @@ class Revoker:
         """Return the index of where needs can run."""
         return self.reach_index.at(self._now_s)
 
+    def ended(self, revocation: Revocation, freed: bool) -> None:
+        """Record that the master has ended a revocation."""
+        self.progress.ended(revocation, freed)
+        victim = self._roster.contender(revocation.framework_id, revocation.role)
+        if freed and revocation.task_ids and victim is not None:
+            self.large_work.revoked(victim, self._now_s)
+
     def refused(self, refusal: Refusal) -> None:
         """Record a decline, and back off if it returned resources revoked for the framework."""
         self._refused.add((refusal.framework_id, refusal.role))
@@ -194,7 +202,7 @@ class Revoker:
         self.wanted = self._entitled_to(view, lacking, on_failure) if lacking else {}
         progress = self.progress
         if progress:
-            wanted = {(one.framework_id, one.role): unmet for one, unmet in lacking.items()}
+            wanted = self._still_lacking(view, lacking, on_failure)
             for key in progress.expire(view, now_s, wanted, self._needs_changed, on_failure):
                 self._postpone(key)
         self._needs_changed.clear()
@@ -202,12 +210,34 @@ class Revoker:
         released, progress.released = progress.released, {}
         return [agent_id for agent_id in released if agent_id in self._agents]
 
+    def _still_lacking(
+        self, view: ClusterView, lacking: Waiting, on_failure: OnFailure
+    ) -> dict[Pair, Mapping[Bundle, int]]:
+        """Return the unmet needs for which holds may go on."""
+        holds = self.progress.holds
+        revoking = {(hold.framework_id, hold.role) for hold in holds if hold.in_progress}
+        policy = self._fair_policy(view, on_failure) if revoking else None
+        found = {}
+        for one, unmet in lacking.items():
+            found[pair := (one.framework_id, one.role)] = unmet
+            if policy is not None and pair in revoking:
+                found[pair] = recheck.still_owed(one, unmet, holds, policy)
+        return found
+
+    def is_recheck_due(self, now_s: float) -> bool:
+        """Return whether to check the ongoing revocations again, and note the time if so."""
+        if now_s < self._recheck_s or not any(hold.in_progress for hold in self.progress.holds):
+            return False
+        self._recheck_s = now_s + self._interval_s
+        return True
+
     def hold_for_large_work(
         self, view: ClusterView, now_s: float, waiting: Waiting, on_failure: OnFailure
     ) -> None:
         """Update the holds for gangs and large tasks, adding to `progress.released`."""
         progress, large = self.progress, self.large_work
-        for key in progress.update_gangs(view, now_s, waiting, self._can_host):
+        progress.release_unusable(self._is_usable)
+        for key in progress.update_gangs(view, now_s, waiting):
             self._postpone(key)
         large.update(
             Inputs(
@@ -264,7 +294,7 @@ class Revoker:
             view,
             self._roster,
             self._demands,
-            self.guarantees(view, on_failure),
+            self.guarantees(view, on_failure, by_demand=True),
             self.reach(),
             Shares(view.cluster_total(), self._options.unfair),
             self.has_priority,
@@ -275,6 +305,10 @@ class Revoker:
     def _can_host(self, contender: Contender, bundle: Bundle, agent_id: str) -> bool:
         agent = self._agents.get(agent_id)
         return agent is not None and can_host(contender, bundle, agent, self.reach().reservations)
+
+    def _is_usable(self, hold: Hold) -> bool:
+        owner = self._roster.contender(hold.framework_id, hold.role)
+        return owner is not None and self._can_host(owner, hold.bundles[0], hold.agent_id)
 
     def _demand_of(self, contender: Contender) -> Demand | None:
         return self._demands.get(contender.framework_id, {}).get(contender.role)
@@ -313,7 +347,7 @@ class Revoker:
         on_failure: OnFailure,
     ) -> dict[Contender, UnmetNeeds]:
         """Restrict each contender's unmet needs to its remaining guarantee."""
-        guarantees = self.guarantees(view, on_failure)
+        guarantees = self.guarantees(view, on_failure, by_demand=True)
         found = {}
         for one, unmet in lacking.items():
             if not one.contending:
@@ -394,6 +428,8 @@ class Revoker:
         """Yield the times at which a hold of any kind may change."""
         yield from self.progress.deadlines_s()
         yield from self.due_offers.deadlines_s()
+        if self._recheck_s > self._now_s:
+            yield self._recheck_s
         if self.large_work.wake_s < math.inf:
             yield self.large_work.wake_s
 
@@ -432,55 +468,76 @@ class Revoker:
         required = [hold.agent_id for hold in self.progress.holds.all()]
         required += (bundle.agent_id for one in lacking for bundle in lacking[one])
         window = self._window.select(view, self.reach(), kinds, required)
-        planned = self._round(window, view, now_s, headroom(), outranks, on_failure)
         # Serve claims left over from the last round first, to avoid starvation.
         ranked = order().walk(frozenset(one for one in lacking if one.contending))
         unranked = (one for one in lacking if not one.contending)
         claimants = [one for one in (*ranked, *unranked) if one in due]
         claimants.sort(key=lambda one: (one.framework_id, one.role) not in self._left_over)
-        served = 0
-        for contender in claimants[:_MAX_CLAIMS]:
-            if planned.exhausted:
+        results: dict[Contender, tuple[bool, float]] = {}
+        for shares, beyond_share in self._passes(view, len(lacking) > 1, on_failure):
+            inputs = RoundInput(view, window, shares, self.progress.holds)
+            planned = self._round(inputs, now_s, headroom(), outranks, on_failure)
+            for one in takewhile(lambda _, r=planned: not r.exhausted, claimants[:_MAX_CLAIMS]):
+                retry_s = results[one][1] if one in results else math.inf
+                served = self._serve(planned, self._claim_of(one, beyond_share), view, on_failure)
+                results[one] = served, min(retry_s, planned.retry_s)
+            if planned.plans or planned.exhausted:
                 break
-            served += 1
-            self._serve(planned, contender, view, now_s, on_failure)
-        self._left_over = {(one.framework_id, one.role) for one in claimants[served:]}
+        for one, (served, retry_s) in results.items():
+            self._back_off(one, served, planned.exhausted, retry_s)
+        self._left_over = {(one.framework_id, one.role) for one in claimants if one not in results}
         found = [one for plans in planned.plans for one in self.progress.begin(plans, now_s)]
         if found:
             self._round_s = now_s
             self.progress.note_baselines(partial(self.allocated_to, view))
         return found
 
+    def _passes(
+        self, view: ClusterView, is_contested: bool, on_failure: OnFailure
+    ) -> Iterator[tuple[Guarantees, bool]]:
+        """Yield the shares and `Claim.beyond_share` of each attempt, until one finds victims."""
+        shares = self.guarantees(view, on_failure, by_demand=True)
+        # What a claim took beyond its share could be revoked again for another one.
+        yield shares, not is_contested
+        if shares.has_redistributed:
+            # A guarantee holds even against frameworks that are within their larger share.
+            yield self.guarantees(view, on_failure), False
+        if is_contested:
+            yield shares, True
+
+    def _claim_of(self, one: Contender, beyond_share: bool) -> Claim:
+        waited_s = self._now_s - self._shortfalls[one.framework_id, one.role].since_s
+        patient = waited_s < 2 * self._options.revocation_patience_s
+        return Claim(one, self._demands[one.framework_id][one.role], patient, beyond_share)
+
     def _serve(
-        self,
-        planned: Round,
-        contender: Contender,
-        view: ClusterView,
-        now_s: float,
-        on_failure: OnFailure,
-    ) -> None:
-        shortfall = self._shortfalls[contender.framework_id, contender.role]
-        patient = now_s - shortfall.since_s < 2 * self._options.revocation_patience_s
-        demand = self._demands[contender.framework_id][contender.role]
-        served = False
+        self, planned: Round, claim: Claim, view: ClusterView, on_failure: OnFailure
+    ) -> bool:
+        contender = claim.contender
         try:
-            held = view.held(contender.framework_id, contender.role)
-            served = planned.serve(Claim(contender, demand, patient), held)
+            return planned.serve(claim, view.held(contender.framework_id, contender.role))
         except Exception as error:
             on_failure(contender.framework_id, error)
+            return False
+
+    def _back_off(self, one: Contender, served: bool, exhausted: bool, retry_s: float) -> None:
+        shortfall = self._shortfalls[one.framework_id, one.role]
         if served:
             shortfall.wait_s = self._interval_s
-        shortfall.next_s = min(now_s + shortfall.wait_s, planned.retry_s)
-        if not served and not planned.exhausted:
+        shortfall.next_s = min(self._now_s + shortfall.wait_s, retry_s)
+        if not served and not exhausted:
             shortfall.wait_s = min(2 * shortfall.wait_s, _MAX_BACKOFF * self._interval_s)
 
     def roles(self, framework_id: str) -> Iterable[str]:
         """Return the current and former roles in which the framework may hold resources."""
         return self._roles.get(framework_id, ())
 
-    def guarantees(self, view: ClusterView, on_failure: OnFailure = _ignore) -> Guarantees:
-        reach = self.reach()
-        return Guarantees(self._roster, view, self._options, self._demands, reach, on_failure)
+    def guarantees(
+        self, view: ClusterView, on_failure: OnFailure = _ignore, *, by_demand: bool = False
+    ) -> Guarantees:
+        """Compute the guarantees or, if `by_demand`, the shares that needs are served up to."""
+        inputs = self._roster, view, self._options, self._demands, self.reach(), on_failure
+        return Guarantees(*inputs, by_demand=by_demand)
 
     def total(self, framework_id: str, role: str) -> Quantities:
         """Return the framework's total needs in the role."""
@@ -508,20 +565,19 @@ class Revoker:
 
     def _round(
         self,
-        window: Sequence[AgentRow],
-        view: ClusterView,
+        inputs: RoundInput,
         now_s: float,
         headroom: Headroom,
         outranks: Outranks,
         on_failure: OnFailure,
     ) -> Round:
         assert self._policy is not None
-        guarantees = self.guarantees(view, on_failure)
-        spare = Spare(list(self._roles), view, guarantees, self)
+        view = inputs.view
+        spare = Spare(list(self._roles), view, inputs.guarantees, self)
         patience_s = self._options.revocation_patience_s
         has_lost = self.progress.has_lost
         planned = Round(
-            RoundInput(view, window, guarantees, self.progress.holds),
+            inputs,
             spare,
             VictimSelector(view, spare, self._policy, now_s, on_failure),
             Rules(
@@ -573,8 +629,9 @@ class Revoker:
         if need_reasons.fits_now(view, self.reach(), contender, bundle, count):
             return [need_reasons.guarantee(policy, contender, bundle, count)]
         found = [need_reasons.share(policy, contender, bundle, count)]
+        paused_s = self.large_work.paused_s(contender, now_s, "wasted", "turn")
         wait_s = self._waits.get((contender.framework_id, contender.role), (now_s, 0.0))[0] - now_s
-        if (wait_s := max(wait_s, self.large_work.paused_s(contender, now_s))) > 0:
+        if (wait_s := max(wait_s, paused_s)) > 0:
             found.append(
                 f"resources were set aside for it before; the next attempt is in {wait_s:.0f} s"
             )

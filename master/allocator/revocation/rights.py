@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import IntEnum, auto
 from typing import NamedTuple
 
@@ -77,6 +77,11 @@ def right_of(
     shares = [own[name] for name in more if name in own]
     first = not any(held.values()) and bool(shares) and all(shares)
     return Right(_is_within(more, held, own), roles, explicit, first)
+
+
+def level_of(held: Quantities, share: Quantities, names: Iterable[str]) -> float | None:
+    """Return the largest multiple of its share that a framework holds, or None without a share."""
+    return max((held.get(n, 0) / share[n] for n in names if share.get(n)), default=None)
 
 
 def _is_within(more: Quantities, held: Quantities, guarantee: Quantities) -> bool:

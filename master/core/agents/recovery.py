@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from typing import Final
 
 from google.protobuf.message import DecodeError
 
@@ -37,6 +38,9 @@ from mesos_py.v1 import registry_pb2 as reg
 from mesos_py.v1 import security_pb2
 from mesos_py.v1 import types_pb2 as pb
 from mesos_py.v1.plan_pb2 import Revision
+
+# With limits, offers resume once no agent has re-registered for this long.
+_QUIET_S: Final = 1.0
 
 
 def recover(c: Cluster, records: Mapping[str, bytes], now: Now) -> None:
@@ -168,8 +172,14 @@ def on_timeout(c: Cluster, agent_id: str, now: Now) -> None:
 
 def on_registered(c: Cluster, agent_id: str, now: Now) -> None:
     """Record that an agent registered, and resume offers if enough agents are back."""
-    c.recovery.missing.discard(agent_id)
-    if c.recovery.held and _enough_registered(c):
+    recovery = c.recovery
+    recovery.missing.discard(agent_id)
+    if not (recovery.held and _enough_registered(c)):
+        return
+    if recovery.missing and _has_limits(c):
+        # The tasks of missing agents do not count against limits yet.
+        c.timers.set(("holdoff", ""), min(recovery.held_until_s, now.monotonic_s + _QUIET_S))
+    else:
         resume_offers(c, now)
 
 
@@ -179,8 +189,12 @@ def on_registered(c: Cluster, agent_id: str, now: Now) -> None:
 def _pause_offers(c: Cluster, now: Now) -> None:
     c.recovery.held = not _enough_registered(c)
     if c.recovery.held:
-        until_s = now.monotonic_s + c.options.allocation_recovery_timeout_s
-        c.timers.set(("holdoff", ""), until_s)
+        c.recovery.held_until_s = now.monotonic_s + c.options.allocation_recovery_timeout_s
+        c.timers.set(("holdoff", ""), c.recovery.held_until_s)
+
+
+def _has_limits(c: Cluster) -> bool:
+    return c.plans.plan is not None or any(policy.limit for policy in c.policies.values())
 
 
 def _enough_registered(c: Cluster) -> bool:

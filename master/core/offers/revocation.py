@@ -41,16 +41,30 @@ def apply_plans(c: Cluster, now: Now) -> None:
         c.counters["revocations/planned"] += 1
         begin(c, plan, now)
 
+    for plan, smaller in c.allocator.reduced():
+        for revocation in _active(c, plan):
+            _reduce(c, revocation, smaller, now)
     for plan in c.allocator.called_off():
-        _cancel(c, plan, now)
-
-
-def _cancel(c: Cluster, plan: alloc.Revocation, now: Now) -> None:
-    """Cancel a revocation, unless its deadline has already passed."""
-    account = c.revocations.accounts.get(AccountKey(plan.agent_id, plan.framework_id, plan.role))
-    for revocation in list(account.revocations) if account is not None else ():
-        if revocation.plan == plan:
+        for revocation in _active(c, plan):
             call_off(c, revocation, now)
+
+
+def _active(c: Cluster, plan: alloc.Revocation) -> list[ActiveRevocation]:
+    account = c.revocations.accounts.get(AccountKey(plan.agent_id, plan.framework_id, plan.role))
+    return (
+        [each for each in account.revocations if each.plan == plan] if account is not None else []
+    )
+
+
+def _reduce(c: Cluster, revocation: ActiveRevocation, plan: alloc.Revocation, now: Now) -> None:
+    """Ask for less by the same deadline."""
+    revocation.plan = plan
+    if not revocation.overdue:
+        _rescind_inverse_offer(c, revocation)
+        revocation.answer = ""
+        if (framework := c.frameworks.get(plan.framework_id)) is not None:
+            _send_inverse_offers(c, framework, [revocation])
+    _advance(c, revocation.key, now)
 
 
 def call_off(c: Cluster, revocation: ActiveRevocation, now: Now) -> None:

@@ -548,10 +548,12 @@ class Recovery:
         total: Number of agents expected.
         missing: Expected agents that have not re-registered.
         held: Whether offers are paused until enough agents return.
+        held_until_s: When that pause ends at the latest.
         postponed: Whether too many are missing to mark any as unreachable.
     """
 
     total: int = 0
     missing: set[str] = field(default_factory=set)
     held: bool = False
+    held_until_s: float = 0.0
     postponed: bool = False

@@ -148,6 +148,8 @@ class RevocableHarness(AllocatorHarness):
         self._note_offers()
         found = self.allocator.revocations(self.cluster, self.now_s)
         self.open += found
+        for plan, smaller in self.allocator.reduced():
+            self.open[self.open.index(plan)] = smaller
         self.stopped += self.allocator.called_off()
         return found
 

@@ -10,7 +10,7 @@ _PATTERNS = {
         r"|slots of the agent are in use|there is room for \d+ now|waits for tasks to end"
         r"|tasks in its way|reclaimable tasks"
     ),
-    "limit": r"\(limit\)|\blimit of|its limit|at (a|the) limit|limit is reached",
+    "limit": r"\(limit\)|\blimit of|is limited to|its limit|at (a|the) limit|limit is reached",
     "guarantee": r"\(quota\)|headroom|guaranteed to|guarantees of",
     "plan": r"\(plan\)|share pools|other owners|does not borrow|lenders|reached its target",
     "reserved": r"\(reserved\)|dedicated to|reserved for",
@@ -21,7 +21,9 @@ _PATTERNS = {
         r"|no single agent|fit only|\(inactive\)|\(no-agent\)"
     ),
 }
-_STATISTICS = re.compile(r"holds a share of|^it is asked|being revoked|^rejected claims by")
+_STATISTICS = re.compile(
+    r"holds a share of|^it is asked|being revoked|^rejected claims by|on offer to the framework"
+)
 
 
 def causes(cluster, work):

@@ -189,6 +189,9 @@ class Books:
             and sizes.covers(self.capacity(work, host), work.job.size)
         )
 
+    def capacity_of(self, host):
+        return sizes.plus(self.agents[host].size, self.agents[host].reserved)
+
     def capacity(self, work, host):
         agent = self.agents[host]
         own = agent.reserved if self.may_use_reserved(work, host) else NOTHING

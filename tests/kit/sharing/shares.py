@@ -197,14 +197,34 @@ class Shares:
 
     def below_limit(self, work, held):
         """Return how many more tasks of the work the limits of its roles allow."""
-        extra = self.set_aside(work) if self.books.plan else NOTHING
-        return min(
-            sizes.fitting(
-                sizes.minus(self.books.policy(node).limit, sizes.plus(held[node], extra)),
-                work.job.size,
-            )
-            for node in path_of(work)
+        books, found = self.books, math.inf
+        # Free reservations count against a limit, unless a plan is absent and the work uses them.
+        unusable = (
+            books.free_reserved[host]
+            for host in self.hosts
+            if books.may_use_reserved(work, host) and host not in books.hosts(work)
         )
+        extra = self.set_aside(work) if books.plan else sizes.total(unusable)
+        for node in path_of(work):
+            if (limit := books.policy(node).limit) != sizes.UNLIMITED:
+                used = sizes.plus(sizes.most(held[node], self._slots_under(node)), extra)
+                found = min(found, sizes.fitting(sizes.minus(limit, used), self.price(work)))
+        return found
+
+    def price(self, work):
+        """Return the size of a task. With slots, its CPUs are the most slots that it can cost."""
+        slots = (self._slots(work.job.size, host) for host in self.usable(work))
+        return sizes.most(work.job.size, (max(slots, default=0), 0, 0))
+
+    def _slots(self, size, host):
+        if not (self.books.plan and self.books.plan.slot):
+            return 0
+        whole = self.books.capacity_of(host)
+        return whole[0] * max(size[kind] / whole[kind] for kind in KINDS if whole[kind])
+
+    def _slots_under(self, node):
+        tasks = (task for task in self.books.tasks(self.hosts) if node in path_of(task.work))
+        return sum(self._slots(task.size, task.host) for task in tasks), 0, 0
 
     def spare(self, work, held):
         """Return a lower bound of the free resources that no other role's guarantee covers."""
@@ -220,8 +240,15 @@ class Shares:
                 unused.append(sizes.excess(amount, held[owner]))
         if not unused:
             return sizes.UNLIMITED
-        free = sizes.total(books.free[host] for host in self.hosts if not books.dedicated_to(host))
+        free = sizes.total(self._vacant(h) for h in self.hosts if not books.dedicated_to(h))
         return sizes.minus(free, sizes.total(unused))
+
+    def _vacant(self, host):
+        """Return a host's free resources. With slots, its scarcest resource bounds the others."""
+        free, size = self.books.free[host], self.books.agents[host].size
+        if not (self.books.plan and self.books.plan.slot):
+            return free
+        return sizes.times(size, min(free[kind] / size[kind] for kind in KINDS if size[kind]))
 
 
 class CurrentShares:

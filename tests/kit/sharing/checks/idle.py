@@ -87,7 +87,8 @@ class NothingIdles(Check):
                 for host in hosts
                 if books.may_use_reserved(work, host)
             )
-            spare = sizes.fitting(shares.spare(work, shares.held(unreserved_only=True)), size)
+            spare = shares.spare(work, shares.held(unreserved_only=True))
+            spare = sizes.fitting(spare, shares.price(work))
             count = sum(fitting[host] for host in hosts)
             allowed += min(count, shares.below_limit(work, held), max(spare, reserved))
         return allowed < work.step
@@ -95,6 +96,9 @@ class NothingIdles(Check):
     def _holders(self, work):
         """Return the jobs for which the resources that the work could use may be held."""
         books, hosts = self.books, self.books.fitting(work)
+        if any(each.guarantee != sizes.NOTHING for each in books.policies.values()):
+            # A hold elsewhere can use up what the guarantees leave.
+            hosts = books.agents
         return [
             other
             for other in books.works

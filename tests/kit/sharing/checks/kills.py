@@ -23,7 +23,7 @@ class _Eviction:
     # The beneficiaries' jobs that waited and could run on the host, and their running tasks.
     works: dict
     inactive: frozenset
-    epoch: int
+    noticed_s: float
     victims: list = field(default_factory=list)
     launched: list = field(default_factory=list)
     met_otherwise: bool = False
@@ -62,7 +62,7 @@ class KillsAreUsed(Check):
         if waiting:
             key = task.host, books.now_s, *names
             inactive = frozenset(books.inactive)
-            eviction = _Eviction(task.host, books.now_s, waiting, inactive, books.epoch)
+            eviction = _Eviction(task.host, books.now_s, waiting, inactive, task.noticed_s)
             self._open.setdefault(key, eviction).victims.append(task)
         elif books.now_s - books.changed_s > CANCEL_S:
             message = f"{task.task_id} was killed on {task.host}, where no beneficiary can start"
@@ -79,8 +79,8 @@ class KillsAreUsed(Check):
     def on_launch(self, task):
         work = task.work
         for each in self._open.values():
-            # A framework that arrived while the victims exited may have a better right.
-            is_new = each.epoch != self.books.epoch and work.waiting_since_s > each.at_s
+            # A framework that arrived after the notice may have a better right.
+            is_new = work.job.start_s > each.noticed_s
             each.met_otherwise |= is_new and each.host == task.host
         evictions = [each for each in self._open.values() if work in each.works]
         on_freed_host = any(each.host == task.host for each in evictions)

@@ -40,13 +40,18 @@ class StartsWithinShare(Check):
                 self.applied["1 gpus"] += work.job.size[2] > 0
                 books.log(f"oracle: {count} more of {work.name} are within its {kind}")
             waited_s = books.now_s - min(since_s.values(), default=books.now_s)
-            if waited_s > self._bound_s and waited_s > self._bound_s + self._hold_s(work):
+            if waited_s > self._bound_s and waited_s > self._bound_s + self._extra_s(
+                work, waited_s
+            ):
                 message = f"{work.name} has waited {waited_s:g} s for {count} tasks in its {kind}"
                 self.fail(f"1 starved-{kind}", work.framework.name, message)
                 del self._since_s[work]
 
-    def _hold_s(self, work):
-        return HOLD_S if "held" in answers.causes(self.cluster, work) else 0
+    def _extra_s(self, work, waited_s):
+        """Return the time for a hold, or for a task that started meanwhile to become revocable."""
+        since_s = self.books.now_s - waited_s
+        is_late = any(since_s < task.started_s < task.noticed_s for task in self.books.tasks())
+        return HOLD_S if is_late or "held" in answers.causes(self.cluster, work) else 0
 
 
 class LargeWorkStarts(Check):
