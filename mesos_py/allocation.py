@@ -11,7 +11,8 @@ The master calls it as follows:
   becomes an offer before anything else happens. If the ledger rejects a grant, which indicates a
   bug, the grant is dropped, counted and logged, and its agent is reported as changed.
 - `next_wake_s()` after each cycle, to schedule a cycle for when a filter expires.
-- `revocations(view, now_s)` and `called_off()` after each cycle, to start and cancel revocations.
+- `revocations(view, now_s)`, `reduced()` and `called_off()` after each cycle, to start, shrink and
+  cancel revocations.
   The master notifies the framework, waits and kills tasks. The allocator holds the freed resources
   for the beneficiary.
 - `claim_gate(...)` for each transaction of a shared-state scheduler, between cycles.

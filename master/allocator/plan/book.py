@@ -372,6 +372,8 @@ class Book:
         units = tuple(map(min, self.available(leaf), account.vacant))
         most = self.offerable(agent_id, pair, units, self.ceiling(leaf))
         prepaid = {name: min(milli, most.get(name, milli)) for name, milli in scalars.items()}
+        if len(self.zero) == 1 and not prepaid.get("cpus") and not prepaid.get("gpus"):
+            return  # Memory alone would count as slots that the group does not have.
         known = account.holdings.get(pair) or Holding(_NO_SCALARS, self.zero)
         holding = _with_more(account.meter, known, prepaid)
         self._replace(agent_id, pair, holding._replace(prepaid=prepaid))

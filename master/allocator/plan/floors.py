@@ -90,7 +90,7 @@ class Floors:
             yield from (Floor("fair"), Floor("fair", crosses=True))
         if siblings:
             yield Floor("target", crosses=True, siblings=True)
-            fair = self._share(pair, self._supply(leaf), fair=True)
+            fair = self._share(pair, self._supply(model, leaf), fair=True)
             if _fits(price, tuple(map(add, model.held_by(pair), price)), fair):
                 yield from (Floor("fair", crosses, siblings=True) for crosses in (False, True))
 
@@ -104,7 +104,7 @@ class Floors:
         leaf = self._book.leaf(pair[1])
         price = rounded_down(model, leaf, price)
         after = tuple(map(add, model.held_by(pair), price))
-        return _fits(price, after, self._share(pair, self._supply(leaf)))
+        return _fits(price, after, self._share(pair, self._supply(model, leaf)))
 
     def of_leaf(self, leaf: Node, floor: Floor) -> Vector:
         """Return what a leaf other than the claimant's keeps."""
@@ -130,9 +130,9 @@ class Floors:
         """Return a framework's part of its leaf's target."""
         return self._share(pair, self._book.target(self._book.leaf(pair[1])))
 
-    def of_sibling(self, pair: Pair, floor: Floor) -> Vector:
+    def of_sibling(self, model: Book, pair: Pair, floor: Floor) -> Vector:
         """Return what a framework in the claimant's leaf keeps."""
-        supply = self._supply(self._book.leaf(pair[1]))
+        supply = self._supply(model, self._book.leaf(pair[1]))
         share = self._share(pair, supply)
         if floor.level == "fair":
             return tuple(map(min, share, self._share(pair, supply, fair=True)))
@@ -146,10 +146,10 @@ class Floors:
             return True
         return _fits(price, after, book.exact_target(leaf))
 
-    def _supply(self, leaf: Node) -> Vector:
+    def _supply(self, model: Book, leaf: Node) -> Vector:
         """Return what a leaf's frameworks can expect to hold together."""
-        book = self._book
-        return tuple(map(max, book.target(leaf), map(add, book.held(leaf), book.available(leaf))))
+        reachable = map(add, model.held(leaf), model.available(leaf))
+        return tuple(map(max, self._book.target(leaf), reachable))
 
     def _share(self, pair: Pair, amount: Vector, *, fair: bool = False) -> Vector:
         leaf = self._book.leaf(pair[1])

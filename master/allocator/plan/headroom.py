@@ -33,6 +33,7 @@ from master.allocator.plan.book import (
     exceeds,
 )
 from master.allocator.plan.demand import EVIDENCE_S, State
+from master.allocator.plan.floors import Floors
 from master.allocator.plan.groups import Vector
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
@@ -225,11 +226,23 @@ class PlanHeadroom(Headroom):
         for key in keys:
             found = members[key[-1]]
             if len(found) > 1:
-                yield from sorter.walk(found if only is None else found.keys() & only)
+                ranked = sorter.walk(found if only is None else found.keys() & only)
+                yield from self._by_share(book, ranked) if len(self.state.surveys) > 1 else ranked
                 continue
             for contender in found:
                 if contender.contending and (only is None or contender in only):
                     yield contender
+
+    def _by_share(self, book: Book, siblings: Iterable[Contender]) -> list[Contender]:
+        """Put first those below their share of this group, for which tasks would be reclaimed."""
+        assert self.state is not None
+        floors = Floors(book, self.state.surveys[book.group.name])
+
+        def is_served(one: Contender) -> bool:
+            pair = one.framework_id, one.role
+            return not any(map(lt, book.held_by(pair), floors.of_target(pair)))
+
+        return sorted(siblings, key=is_served)
 
     def _keys_of(self, book: Book, contenders: Collection[Contender]) -> list[Key]:
         return sorted({book.key(book.leaf(one.role).index) for one in contenders if one.contending})

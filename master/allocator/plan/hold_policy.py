@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from operator import add, sub
 
 from master.allocator.plan.book import OWN, Book, fitting
-from master.allocator.plan.floors import Floors
+from master.allocator.plan.floors import Floor, Floors
 from master.allocator.plan.groups import Vector
 from master.allocator.plan.sites import Site
 from master.allocator.plan.state import PlanState
@@ -20,9 +20,18 @@ class PlanPolicy:
     """A `large_work.Policy` that follows the order of offers, the targets and the hard rules.
 
     `base` has the role limits and the order within a leaf. If not `reclaims`, nothing is owed.
+    `claims` are the groups and frameworks for which something may be reclaimed.
     """
 
-    def __init__(self, state: PlanState, base: Policy, *, reclaims: bool) -> None:
+    def __init__(
+        self,
+        state: PlanState,
+        base: Policy,
+        claims: Collection[tuple[str, Contender]],
+        *,
+        reclaims: bool,
+    ) -> None:
+        self._claims = claims
         self._state = state
         self._base = base
         self._reclaims = reclaims
@@ -75,6 +84,21 @@ class PlanPolicy:
                 within = 1
             if within >= (count if bundle.gang else 1):
                 quantities.add(found, bundle.resources.scalars, within)
+        return found
+
+    def replaceable(
+        self, contender: Contender, waiting: Mapping[Bundle, int]
+    ) -> quantities.Quantities:
+        found, pair = self.owed(contender, waiting), (contender.framework_id, contender.role)
+        for bundle in waiting if self._reclaims and not found else ():
+            for book, site, used in self._sites(contender, bundle):
+                # Its leaf is above its target, but only a sibling would take the resources.
+                group, leaf = book.group.name, book.leaf(contender.role)
+                claims = (one for name, one in self._claims if name == group)
+                if book.has_siblings(pair) and all(book.leaf(one.role) is leaf for one in claims):
+                    share = self._floors[group].of_sibling(book, pair, Floor("target"))
+                    count = fitting(tuple(map(sub, share, used)), site.least, waiting[bundle])
+                    found = quantities.repeated(bundle.resources, count).scalars or found
         return found
 
     def _within_share(self, contender: Contender, bundle: Bundle) -> int:

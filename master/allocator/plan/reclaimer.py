@@ -47,13 +47,14 @@ _EPSILON: Final = 1e-9
 class _Deficit:
     """How long a framework has had a claim in a group.
 
-    `started` is true once the deadband was exceeded. `proven` is the part of the capacity that was
-    reclaimed for the framework and then used.
+    `is_claim` is true while a floor allows its next task, and `started` once the deadband was
+    exceeded. `proven` is the part of the capacity that was reclaimed for it and then used.
     """
 
     since_s: float
     retry_s: float = -math.inf
     wait_s: float = 0.0
+    is_claim: bool = False
     started: bool = False
     proven: float = 0.0
 
@@ -154,7 +155,8 @@ class Reclaimer(Revoker):
         base = super().hold_policy(view, on_failure)
         if self.state is None:
             return base
-        return PlanPolicy(self.state, base, reclaims=self._policy is not None)
+        claims = [key for key, deficit in self._deficits.items() if deficit.is_claim]
+        return PlanPolicy(self.state, base, claims, reclaims=self._policy is not None)
 
     def why_not_revoked(
         self, contender: Contender, bundle: Bundle, count: int, view: ClusterView, now_s: float
@@ -259,6 +261,10 @@ class Reclaimer(Revoker):
         state.retarget(now_s)
         self._trim_to_hard_rules(state, view)
         due = self._find_due(state, now_s)
+        if self.progress.is_cancelling:
+            # A round would count on what those revocations free.
+            self._check_s = now_s
+            return []
         if self.paused or not (due or self._rebalance_due or self._rebalancing):
             return []
         state.retarget(now_s, force=True)
@@ -342,14 +348,15 @@ class Reclaimer(Revoker):
             key = book.group.name, one
             deficit = deficits[key] = self._deficits.get(key) or _Deficit(now_s)
             deficit.started = deficit.started or _beyond_deadband(book, one)
-            due_s = self._claim_due_s(book, one, deficit)
-            if due_s > now_s:
-                self._check_s = min(self._check_s, due_s)
-                continue
             terms = _terms(state, deficit.started, last_resort=True)
             # The targets count offers, which the round assumes to be declined.
-            may_claim = _has_offers(state, one) or floors[key[0]].has_any(one, prices, terms)
-            if may_claim and not self.backoff_s(one, now_s):
+            deficit.is_claim = floors[key[0]].has_any(one, prices, terms)
+            if not (deficit.is_claim or _has_offers(state, one)):
+                # The delay starts when it falls below its share, not when it began to want more.
+                deficit.since_s = now_s
+            elif (due_s := self._claim_due_s(book, one, deficit)) > now_s:
+                self._check_s = min(self._check_s, due_s)
+            elif not self.backoff_s(one, now_s):
                 due.setdefault(one, []).append(key[0])
         self._deficits = deficits
         state.stuck &= deficits.keys()

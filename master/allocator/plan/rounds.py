@@ -245,6 +245,8 @@ class Round:
                 taken = take_any(mine, bundle.resources)
                 if taken is None or not taken.has_reserved:
                     break
+                if taken.unreserved and free.unreserved.contains(bundle.resources):
+                    break  # The selector will count these resources.
                 free = self._reserved[agent_id] = free - taken
                 found[agent_id] += 1
         return found

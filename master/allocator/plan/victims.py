@@ -296,17 +296,9 @@ class Selector:
             ]
             others.sort(key=lambda each: self._keys[book.leaf(each.tenant.role).index][:3])
             for each in (seed, *others):
-                if not self._is_eligible(each, floor):
-                    continue
-                if book.leaf(each.tenant.role) is claimant:
-                    released = self._release_sibling(each, request.pair, floor)
-                elif floor.siblings:
-                    released = max(book.deficit(claimant)) > 0 and self._release(
-                        each, Floor("target")
-                    )
-                else:
-                    released = self._release(each, floor)
-                if released:
+                if self._is_eligible(each, floor) and self._try_victim(
+                    each, chosen, request, floor
+                ):
                     chosen.append(each)
                     if fits := self._fits(request, agent_id, bundle):
                         break
@@ -316,6 +308,11 @@ class Selector:
             if fits and not self._fits(request, agent_id, bundle):
                 self._subtract(each)
                 victims.append(each)
+        if floor.siblings and not any(book.leaf(e.tenant.role) is claimant for e in victims):
+            # Only the leaf's target could justify these victims.
+            fits = fits and not victims
+            for each in victims:
+                self._restore(each)
         if not fits:
             request.failed.add((agent_id, floor))
             return None
@@ -361,6 +358,20 @@ class Selector:
         is_young = tenant.task_id and self._now_s - tenant.since_s < min_run_s
         return (floor.for_owner or not is_young) and not self._is_taken(each)
 
+    def _try_victim(
+        self, each: Candidate, chosen: Sequence[Candidate], request: Request, floor: Floor
+    ) -> bool:
+        """Count a further victim as ended, if the floor that applies to its leaf allows that."""
+        claimant = self.book.leaf(request.pair[1])
+        if self.book.leaf(each.tenant.role) is claimant:
+            return self._release_sibling(each, request.pair, floor)
+        if not floor.siblings:
+            return self._release(each, floor)
+        is_short = (
+            any(one.tenant.task_id for one in chosen) and max(self.book.deficit(claimant)) > 0
+        )
+        return is_short and self._release(each, Floor("target"))
+
     def _release(self, each: Candidate, floor: Floor) -> bool:
         """Count a candidate of another leaf as ended, if its leaf's floor allows that."""
         leaf, pair = self.book.leaf(each.tenant.role), _pair(each)
@@ -377,7 +388,7 @@ class Selector:
         # A task with precedence would preempt the claimant in turn.
         if not floor.siblings or pair[0] == claimant[0] or each.tenant.precedence > 0:
             return False
-        kept = self._floors.of_sibling(pair, floor)
+        kept = self._floors.of_sibling(self.book, pair, floor)
         return self._release_above(
             each, floor, kept, lambda: self._settled(pair, self.book.held_by(pair))
         )

@@ -90,20 +90,18 @@ class FairPolicy:
         add(anywhere, allocated(self.view, contender))
         for other in self.roster.all_contenders():
             demand = self.demands.get(other.framework_id, {}).get(other.role)
-            if (
-                demand is None
-                or other is contender
-                or not demand.lacking(allocated(self.view, other))
-            ):
+            held = allocated(self.view, other)
+            if other is contender or (demand is not None and not demand.lacking(held)):
                 continue
             share = self.guarantees.of(other.framework_id, other.role)
-            owed = {name: min(milli, share.get(name, 0)) for name, milli in demand.total.items()}
+            wanted = held if demand is None else demand.total
+            owed = {name: min(milli, share.get(name, 0)) for name, milli in wanted.items()}
             foreign = [r for r in ancestors(other.role) if not is_under(contender.role, r)]
             for name, milli in owed.items():
                 # The ceiling below already excludes what an operator has guaranteed to others.
                 if not any(self.guarantees.is_explicit(role, name) for role in foreign):
                     add(anywhere, {name: milli})
-            if self.reach.of_needs(other, demand.bundles) | area == area:
+            if demand is not None and self.reach.of_needs(other, demand.bundles) | area == area:
                 add(inside, owed)
         return all(
             inside[name] <= self.reach.capacity(area).get(name, 0)
@@ -111,6 +109,9 @@ class FairPolicy:
             and anywhere[name] <= self.guarantees.ceiling(contender.role, name, limited=False)
             for name in bundle.resources.scalars
         )
+
+    def replaceable(self, contender: Contender, waiting: Mapping[Bundle, int]) -> Quantities:
+        return self.owed(contender, waiting)
 
     def owed(self, contender: Contender, waiting: Mapping[Bundle, int]) -> Quantities:
         found: dict[str, int] = {}

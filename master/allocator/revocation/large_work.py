@@ -74,6 +74,10 @@ class Policy(Protocol):
         """Return the part of its unmet needs that resources could be revoked for."""
         ...
 
+    def replaceable(self, contender: Contender, waiting: Mapping[Bundle, int]) -> Quantities:
+        """Return the part of its unmet needs for which it keeps what its own tasks free."""
+        ...
+
 
 class Inputs(NamedTuple):
     """The state for one pass. `waiting` is the unmet needs, without counting offers."""

@@ -8,11 +8,9 @@ from collections.abc import Iterable
 from master.allocator.placement import usable_by
 from master.allocator.revocation.fair_policy import FairPolicy
 from master.allocator.revocation.holds import Hold, Holds, describe_holders
-from master.allocator.revocation.needs import Bundle
+from master.allocator.revocation.needs import Bundle, running_members
 from master.allocator.revocation.quantities import count_fitting, repeated
-from master.allocator.revocation.reach import Reach
 from master.allocator.roles import Contender
-from mesos_py.allocation import ClusterView
 from mesos_py.policy import ancestors, is_under
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import milli_text
@@ -64,16 +62,17 @@ def limit(policy: FairPolicy, contender: Contender, bundle: Bundle, count: int) 
     return ""
 
 
-def fits_now(
-    view: ClusterView, reach: Reach, contender: Contender, bundle: Bundle, count: int
-) -> bool:
+def fits_now(policy: FairPolicy, contender: Contender, bundle: Bundle, count: int) -> bool:
     """Return whether `count` units fit into resources that are free or on offer."""
+    view, reach = policy.view, policy.reach
+    demand = policy.demands[contender.framework_id][contender.role]
     for agent in reach.agents(reach.of_bundle(contender, bundle)):
         free = view.free(agent.agent_id)
         for offer in view.on_offer(agent.agent_id):
             free += offer.resources + offer.reserved
         fitting = count_fitting(usable_by(contender, free), bundle.resources)
-        count -= min(fitting, bundle.per_agent or fitting)
+        running = running_members(view, contender, demand, bundle, agent.agent_id)
+        count -= min(fitting, max(0, bundle.per_agent - running)) if bundle.per_agent else fitting
         if count <= 0:
             return True
     return False

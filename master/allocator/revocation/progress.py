@@ -13,6 +13,8 @@ from collections.abc import (
     Sequence,
 )
 from dataclasses import dataclass, replace
+from functools import partial
+from itertools import chain
 from typing import Final, TypeAlias, TypeVar
 
 from master.allocator.revocation.holds import Hold, Holds, Unit
@@ -30,6 +32,7 @@ from mesos_py.allocation import (
     Tenant,
 )
 from mesos_py.resources import Resources
+from mesos_py.resources.vector import total
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -77,6 +80,11 @@ class Progress:
 
     def __bool__(self) -> bool:
         return bool(self._entries or self.holds)
+
+    @property
+    def is_cancelling(self) -> bool:
+        """Whether the master has yet to learn of a cancellation."""
+        return bool(self._cancelled)
 
     # --- Events ----------------------------------------------------------------------------------
 
@@ -307,7 +315,7 @@ class Progress:
         late: list[Pair] = []
         coming = self._coming()
         # What is already free serves the needs first.
-        for hold in sorted(self.holds, key=lambda hold: bool(hold.in_progress)):
+        for hold in sorted(self.holds, key=partial(is_cancellable, view)):
             if hold.unit is not None:
                 continue
             key = hold.framework_id, hold.role
@@ -376,37 +384,37 @@ class Progress:
         if not hold.bundles:
             self._release(hold)
             return
+        # The other holds on the agent may count on what these victims leave over.
+        holds, tenants = self.holds.on(hold.agent_id), view.tenants(hold.agent_id)
+        victims = {one: _victims(one, tenants) for each in holds for one in each.in_progress}
         available = _available(view, hold)
-        for one in hold.in_progress:
-            available = available + one.resources
+        for task in chain.from_iterable(victims.values()):
+            available += task.resources
+        for other in (each for each in holds if each is not hold):
+            available = withhold(available, other.left())
         for one in list(hold.in_progress):
-            rest = available - one.resources
-            if _fits_all(rest, hold.bundles):
-                available = rest
+            spared = []
+            for task in victims[one]:
+                rest = withhold(available, task.resources.scalars)
+                if _fits_all(rest, hold.bundles):
+                    available = rest
+                    spared.append(task)
+            if len(spared) == len(victims[one]) and _fits_all(available, hold.bundles):
                 self._cancel(hold, one)
-        for one in list(hold.in_progress):
-            available = self._spare_tasks(view, hold, one, available)
+            elif spared:
+                self._reduce(hold, one, spared)
 
-    def _spare_tasks(
-        self, view: ClusterView, hold: Hold, revocation: Revocation, available: Resources
-    ) -> Resources:
-        """Drop the tasks that a hold can do without from a revocation. Return what is left."""
-        smaller = revocation
-        for task in view.tenants(hold.agent_id):
-            if task.framework_id != smaller.framework_id or task.task_id not in smaller.task_ids:
-                continue
-            kept = tuple(each for each in smaller.task_ids if each != task.task_id)
-            if kept and _fits_all(available - task.resources, hold.bundles):
-                available -= task.resources
-                smaller = replace(
-                    smaller, resources=smaller.resources - task.resources, task_ids=kept
-                )
-        if smaller is not revocation:
-            del hold.in_progress[revocation]
-            hold.in_progress[smaller] = None
-            self._entries[smaller] = self._entries.pop(revocation)
-            self._reduced.append((revocation, smaller))
-        return available
+    def _reduce(self, hold: Hold, revocation: Revocation, spared: Sequence[Tenant]) -> None:
+        names = {task.task_id for task in spared}
+        smaller = replace(
+            revocation,
+            resources=revocation.resources - total(task.resources for task in spared),
+            task_ids=tuple(each for each in revocation.task_ids if each not in names),
+        )
+        del hold.in_progress[revocation]
+        hold.in_progress[smaller] = None
+        self._entries[smaller] = self._entries.pop(revocation)
+        self._reduced.append((revocation, smaller))
 
     def _release(self, hold: Hold) -> None:
         if hold.unit in self.gangs:
@@ -446,6 +454,21 @@ def _is_futile(view: ClusterView, hold: Hold, coming: Mapping[str, Quantities]) 
         return False
     expected = _expected(view, hold, coming)
     return not any(covers(expected, bundle.resources.scalars) for bundle in hold.bundles)
+
+
+def _victims(revocation: Revocation, tenants: Iterable[Tenant]) -> list[Tenant]:
+    """Return the tasks of a revocation that are still running."""
+    return [
+        each
+        for each in tenants
+        if each.framework_id == revocation.framework_id and each.task_id in revocation.task_ids
+    ]
+
+
+def is_cancellable(view: ClusterView, hold: Hold) -> bool:
+    """Return whether any victim of a hold has yet to be killed."""
+    tenants = view.tenants(hold.agent_id) if hold.in_progress else ()
+    return any(_victims(revocation, tenants) for revocation in hold.in_progress)
 
 
 def _available(view: ClusterView, hold: Hold) -> Resources:

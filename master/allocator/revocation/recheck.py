@@ -10,7 +10,7 @@ from master.allocator.headroom import Headroom
 from master.allocator.revocation.fair_policy import FairPolicy
 from master.allocator.revocation.holds import Holds
 from master.allocator.revocation.needs import Bundle, offered
-from master.allocator.revocation.progress import Progress
+from master.allocator.revocation.progress import Progress, is_cancellable
 from master.allocator.revocation.quantities import subtract
 from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import AgentRow, ClusterView
@@ -24,9 +24,10 @@ def still_owed(
     The framework may have reached its share on other agents, or the share may have shrunk.
     """
     own = [hold for hold in holds if hold.is_for(contender) and hold.unit is None]
-    if not all(hold.within_share for hold in own if hold.in_progress):
+    pending = [hold for hold in own if is_cancellable(policy.view, hold)]
+    if not all(hold.within_share for hold in pending):
         return unmet
-    found = Counter(bundle for hold in own if not hold.in_progress for bundle in hold.bundles)
+    found = Counter(bundle for hold in own if hold not in pending for bundle in hold.bundles)
     for bundle in {bundle for hold in own for bundle in hold.bundles}:
         owed = policy.owed(contender, {bundle: unmet.get(bundle, 0)})
         count = min(owed.get(name, 0) // milli for name, milli in bundle.resources.scalars.items())

@@ -54,7 +54,7 @@ class Replacements:
         """Yield brief holds on the changed agents. The caller must add each before the next."""
         for contender, amounts in released.items():
             bundles = dict(waiting.get(contender, {}))
-            owed = policy.owed(contender, bundles) if bundles else {}
+            owed = policy.replaceable(contender, bundles) if bundles else {}
             left = {name: min(milli, owed.get(name, 0)) for name, milli in amounts.items()}
             for agent_id in agent_ids:
                 if not any(covers(left, bundle.resources.scalars) for bundle in bundles):

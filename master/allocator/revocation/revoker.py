@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial
-from itertools import islice, takewhile
+from itertools import islice
 from typing import Final, TypeAlias
 
 from master.allocator.headroom import Headroom
@@ -477,7 +477,9 @@ class Revoker:
         for shares, beyond_share in self._passes(view, len(lacking) > 1, on_failure):
             inputs = RoundInput(view, window, shares, self.progress.holds)
             planned = self._round(inputs, now_s, headroom(), outranks, on_failure)
-            for one in takewhile(lambda _, r=planned: not r.exhausted, claimants[:_MAX_CLAIMS]):
+            for one in claimants[:_MAX_CLAIMS]:
+                if planned.exhausted:
+                    break
                 retry_s = results[one][1] if one in results else math.inf
                 served = self._serve(planned, self._claim_of(one, beyond_share), view, on_failure)
                 results[one] = served, min(retry_s, planned.retry_s)
@@ -626,7 +628,7 @@ class Revoker:
         policy = self._fair_policy(view, _ignore)
         if limit := need_reasons.limit(policy, contender, bundle, count):
             return [limit]
-        if need_reasons.fits_now(view, self.reach(), contender, bundle, count):
+        if need_reasons.fits_now(policy, contender, bundle, count):
             return [need_reasons.guarantee(policy, contender, bundle, count)]
         found = [need_reasons.share(policy, contender, bundle, count)]
         paused_s = self.large_work.paused_s(contender, now_s, "wasted", "turn")

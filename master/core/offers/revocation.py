@@ -197,6 +197,8 @@ def on_deadline(c: Cluster, name: str, now: Now) -> None:
     """Enforce a revocation whose deadline has passed."""
     revocation = c.revocations.by_name[name]
     revocation.overdue = True
+    # What its kills free must be credited to it, not to one whose victims still run.
+    c.revocations.accounts[revocation.key].revocations.sort(key=lambda each: not each.overdue)
     _rescind_inverse_offer(c, revocation)
     _advance(c, revocation.key, now)
 

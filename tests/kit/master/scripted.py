@@ -27,6 +27,7 @@ class Scripted(Allocator):
         self.grants: list[Grant] = []
         self.plans: list[Revocation] = []
         self.needless: list[Revocation] = []
+        self.smaller: list[tuple[Revocation, Revocation]] = []
         self.guaranteed: dict[str, dict[str, int]] = {}
         self.turned_away: dict[str, str] = {}
         self.heard: list[Event] = []
@@ -43,6 +44,10 @@ class Scripted(Allocator):
     def revocations(self, view: ClusterView, now_s: float) -> list[Revocation]:
         plans, self.plans = self.plans, []
         return plans
+
+    def reduced(self) -> list[tuple[Revocation, Revocation]]:
+        pairs, self.smaller = self.smaller, []
+        return pairs
 
     def called_off(self) -> list[Revocation]:
         plans, self.needless = self.needless, []

@@ -51,6 +51,7 @@ class Task:
     shared: tuple = NOTHING
     started_s: float = 0.0
     noticed_s: float = -math.inf
+    deadline: int = 0
     dying: bool = False
 
     @property

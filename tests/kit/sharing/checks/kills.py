@@ -131,6 +131,10 @@ class VictimsExceedShare(Check):
         shares = next((each for each in self.shares if task.host in each.hosts), None)
         if shares is None or shares.guarantees or not work.wanted:
             return
+        if any(
+            each.work is work and each.host in self.books.inactive for each in self.books.tasks()
+        ):
+            return  # Tasks on draining agents count towards what it holds.
         self.applied["2 victim"] += 1
         leaf = path_of(work)[-1]
         held, floor = shares.held()[leaf], shares.floors(work, by_demand=False)[leaf]

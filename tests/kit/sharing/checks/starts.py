@@ -17,12 +17,17 @@ class StartsWithinShare(Check):
         super().__init__(*args)
         # The time since which a job has been entitled to each number of tasks.
         self._since_s = {}
+        self._inactive = set()
         plan = self.books.plan
         self._bound_s = START_S + self.books.scenario.exit_s
         self._bound_s += plan.delay_s + plan.grace_s if plan else 0
 
     def sample(self):
         books = self.books
+        if books.inactive - self._inactive:
+            # A drain can void a revocation, whose replacement gets a new grace period.
+            self._since_s.clear()
+        self._inactive = set(books.inactive)
         for work in books.works:
             before = self._since_s.pop(work, {})
             if not (work.declared and work.waiting) or books.recovering:

@@ -107,7 +107,11 @@ class ModelScheduler:
         elif event.type == Event.INVERSE_OFFERS:
             for revocation in (each.revocation for each in event.inverse_offers.inverse_offers):
                 for task_id in revocation.task_ids:
-                    self.books.noticed(self.tasks[task_id.value], revocation.reason)
+                    # A reduced revocation repeats the notice, perhaps for a task that has ended.
+                    task = self.tasks.get(task_id.value)
+                    if task is not None and task.deadline != revocation.deadline.nanoseconds:
+                        task.deadline = revocation.deadline.nanoseconds
+                        self.books.noticed(task, revocation.reason)
         elif event.type == Event.REFUSED:
             raise AssertionError(f"the master refused a call: {event.refused}")
         else:

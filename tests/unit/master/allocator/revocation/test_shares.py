@@ -115,3 +115,14 @@ def test_declining_spare_memory_does_not_cancel_a_revocation():
             h.decline(grant, 0.0)
         h.round()
     assert h.stopped == []
+
+
+def test_share_that_a_framework_does_not_need_is_divided_among_the_others():
+    h = cluster("cpus:11", "cpus:1", revocation_cap=1.0)
+    hog(h, "a0", "cpus:1", 11)
+    h.framework("small", "small", needs=(need("cpus:1", 1, "small"),))
+    h.fill("small", "a1", "cpus:1", 1, role="small")
+    h.framework("f", needs=(need("cpus:1", 12),))
+
+    assert h.guaranteed("f") == 4
+    assert len(victims(h.round())) == 5

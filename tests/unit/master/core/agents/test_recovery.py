@@ -4,6 +4,7 @@ import pytest
 
 from master.core.explain import findings
 from mesos_py.base.clock import Now
+from mesos_py.policy import RolePolicy
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import maintenance_pb2 as maintenance
 from mesos_py.v1 import registry_pb2 as reg
@@ -298,6 +299,19 @@ def test_nothing_is_offered_before_most_agents_are_back():
     assert len(framework.offers()) == 8
     scene.back(8)
     assert len(framework.offers()) == 1
+
+
+def test_offers_wait_for_late_agents_while_a_role_has_a_limit():
+    scene = LeaderScene(10)
+    scene.cluster.policies["batch"] = RolePolicy(limit={"cpus": 1000})
+    framework = scene.world.framework()
+    scene.back(*range(8))
+    scene.world.advance(0.9)
+    scene.back(8)
+    scene.world.advance(0.9)
+    assert framework.offers() == []
+    scene.world.advance(0.2)
+    assert len(framework.offers()) == 9
 
 
 def test_after_a_while_what_is_there_is_offered():

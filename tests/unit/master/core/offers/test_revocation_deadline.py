@@ -1,9 +1,12 @@
 """Taking back: when it is over, what goes wrong on the way, what is called off."""
 
+from dataclasses import replace
+
 import pytest
 
 from master.core.state.cluster import Options
 from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
+from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from tests.kit.master.revoking import PREEMPTED, Call, Event, Scene
 
@@ -167,3 +170,35 @@ def test_calling_off_what_is_over_or_unknown_is_harmless(scene):
     scene.world.call_off(plan)
     scene.world.call_off(plan)
     assert scene.ends() == []
+
+
+def test_reduced_revocation_keeps_its_deadline_and_kills_fewer_tasks(scene):
+    plan = scene.take_back()
+    (first,) = scene.asked()
+    scene.world.advance(3)
+    smaller = replace(plan, resources=Resources.parse("cpus:1"), task_ids=("t2",))
+    scene.world.script.smaller.append((plan, smaller))
+    scene.world.cluster.request_allocation(scene.world.clock.now())
+    scene.world.settle()
+
+    (second,) = scene.asked()
+    assert [each.value for each in second.revocation.task_ids] == ["t2"]
+    assert second.revocation.deadline == first.revocation.deadline
+    scene.world.advance(2)
+    assert scene.killed() == ["t2"]
+    scene.end("t2")
+    assert scene.ends() == [(("t2",), True)]
+
+
+def test_kill_for_a_later_revocation_does_not_satisfy_an_earlier_one(scene):
+    slow = scene.take_back("cpus:1", "t1")
+    scene.world.script.plans.append(replace(slow, task_ids=("t2",), grace_s=1.0))
+    scene.world.cluster.request_allocation(scene.world.clock.now())
+    scene.world.settle()
+
+    scene.world.advance(1.5)
+    assert scene.killed() == ["t2"]
+    scene.end("t2")
+    assert scene.ends() == [(("t2",), True)]
+    scene.world.advance(4)
+    assert scene.killed() == ["t1"]
