@@ -102,6 +102,9 @@ class Cycle:
         Yields one outcome per grant, then one without a winner for each agent visited.
         """
         unrestricted = self._headroom.is_unrestricted()
+        if self._headroom.wanted:
+            # Leftover memory would use up a share or limit that a whole bundle needs.
+            agents = sorted(agents, key=lambda item: not self._has_cpus(item[0]))
         for agent, contenders in agents:
             if contenders is None:
                 self._headroom.clear_constrained(agent.agent_id)
@@ -132,6 +135,12 @@ class Cycle:
                     free = self._record_grant(agent, free, *found)
                     served.add(found[0])
             yield Outcome(agent, free)
+
+    def _has_cpus(self, agent: AgentRow) -> bool:
+        try:
+            return "cpus" in self._free(agent).plain.scalars
+        except Exception:  # Reported when the cycle reaches this agent.
+            return False
 
     def _free(self, agent: AgentRow) -> Resources:
         if not agent.active:

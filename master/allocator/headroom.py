@@ -171,12 +171,12 @@ class Headroom:
                 free = subtract(self._view.free(hold.agent_id).scalars, kept)
             except Exception:  # Reported when the cycle reaches this agent.
                 continue
-            add(kept, hold.left())
+            add(kept, hold.uncovered())
             if self._holds.waiting.get(hold.agent_id) is hold:
                 # No victim will return what it takes beyond its role's caps.
                 caps = self.caps(hold.role, agent) if agent is not None else {}
                 free = {n: min(m, caps[n].maximum) if n in caps else m for n, m in free.items()}
-            amounts = {name: min(m, free.get(name, 0)) for name, m in hold.left().items()}
+            amounts = {name: min(m, free.get(name, 0)) for name, m in hold.uncovered().items()}
             # Inactive agents are not included in the free totals.
             if agent is not None and agent.active:
                 key = hold.agent_id, hold.framework_id, hold.role

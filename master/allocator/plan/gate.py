@@ -113,12 +113,16 @@ class PlanGate:
         agent = self._headroom.agent(agent_id)
         for other in book.below_target():
             members = self._state.members_of(other) if other is not leaf else ()
-            wanted = any(self._wants(book, one, agent, free) for one in members)
+            # Two leaves whose next tasks both exceed their targets must not wait for each other.
+            is_ahead = book.key(other.index) < book.key(leaf.index)
+            wanted = any(self._wants(book, one, agent, free, is_ahead) for one in members)
             if wanted and book.available(other)[0]:
                 return other
         return None
 
-    def _wants(self, book: Book, contender: Contender, agent: AgentRow, free: Resources) -> bool:
+    def _wants(
+        self, book: Book, contender: Contender, agent: AgentRow, free: Resources, is_ahead: bool
+    ) -> bool:
         demand, now_s = self._state.demand, self._headroom.now_s
         survey = self._state.surveys.get(book.group.name)
         if survey is None:
@@ -133,7 +137,10 @@ class PlanGate:
                 for bundle, count, site in survey.runnable(contender)
                 if mine.contains(bundle.resources)
                 and book.admits(agent.agent_id, pair, bundle.resources.scalars)
-                and (not bundle.gang or self._state.covers(contender, bundle, count))
+                and (
+                    (is_ahead and not bundle.gang)
+                    or self._state.covers(contender, bundle, count if bundle.gang else 1)
+                )
             ]
         index = self._state.sources.site_index
         refusals = contender.refusals.get(agent.agent_id, ())

@@ -61,6 +61,14 @@ class PlanPolicy:
             total += fitting(tuple(map(sub, most, used)), site.least, site.room)
         return total >= count and self._base.allows(contender, bundle, count)
 
+    def excluded(self, contender: Contender, bundle: Bundle) -> Collection[str]:
+        return {
+            agent_id
+            for book, site, _ in self._sites(contender, bundle)
+            if not fitting(book.available_when_idle(book.leaf(contender.role)), site.least, 1)
+            for agent_id in book.accounts
+        }
+
     def is_entitled(self, contender: Contender, bundle: Bundle, count: int) -> bool:
         return self._within_share(contender, bundle) >= count
 

@@ -22,8 +22,8 @@ from master.allocator.plan.tree import Node
 from master.allocator.plan.victims import Context
 from master.allocator.revocation.holds import Holds
 from master.allocator.revocation.large_work import Policy
-from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds
-from master.allocator.revocation.progress import Pair, remove_if
+from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, offered
+from master.allocator.revocation.progress import Pair, is_cancellable, remove_if
 from master.allocator.revocation.revoker import Revoker
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
@@ -145,7 +145,8 @@ class Reclaimer(Revoker):
             for pair in progress.expire(view, now_s, wanted, self._needs_changed, on_failure):
                 self._postpone(pair)
         self._needs_changed.clear()
-        self.hold_for_large_work(view, now_s, state.demand.waiting, on_failure)
+        policy = partial(self.hold_policy, view, on_failure)
+        self.hold_for_large_work(view, now_s, state.demand.waiting, policy)
         if not progress.released:
             return []
         released, progress.released = progress.released, {}
@@ -183,7 +184,8 @@ class Reclaimer(Revoker):
             kept = found.setdefault((hold.framework_id, hold.role), Counter())
             # A reclaim within a leaf does not depend on its target, and a finished one is paid for.
             is_exempt = kind is State.STATED and (
-                not hold.in_progress or any(book.leaf(r.role) is leaf for r in hold.in_progress)
+                not is_cancellable(state.view, hold)
+                or any(book.leaf(r.role) is leaf for r in hold.in_progress)
             )
             for bundle in hold.bundles:
                 deficit = deficits.get(leaf) or book.deficit(leaf)
@@ -350,10 +352,14 @@ class Reclaimer(Revoker):
             deficit.started = deficit.started or _beyond_deadband(book, one)
             terms = _terms(state, deficit.started, last_resort=True)
             # The targets count offers, which the round assumes to be declined.
-            deficit.is_claim = floors[key[0]].has_any(one, prices, terms)
-            if not (deficit.is_claim or _has_offers(state, one)):
+            was_claim, deficit.is_claim = (
+                deficit.is_claim,
+                floors[key[0]].has_any(one, prices, terms),
+            )
+            if not (deficit.is_claim or offered(state.view, one.framework_id, one.role)):
                 # The delay starts when it falls below its share, not when it began to want more.
-                deficit.since_s = now_s
+                # One check is not enough to tell, because an offer to a sibling counts as held.
+                deficit.since_s = deficit.since_s if was_claim else now_s
             elif (due_s := self._claim_due_s(book, one, deficit)) > now_s:
                 self._check_s = min(self._check_s, due_s)
             elif not self.backoff_s(one, now_s):

@@ -112,7 +112,7 @@ class Selector:
         self._unread: dict[int, list[str]] = {}
         self._candidates: dict[int, dict[Pair, list[Candidate]]] = {}
         self._shares: dict[Pair, float] = {}
-        # By framework and by leaf index, the units in new offers and holds that the book counts.
+        # By framework and by leaf index, the units in new offers; by framework, also in holds.
         self._pending: dict[Pair | int, Vector] = {}
         self._keys: dict[int, _Key] = {}
         self._order: list[_Key] = []
@@ -129,7 +129,7 @@ class Selector:
 
     def assume_taken(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> None:
         """Count resources as granted to a claimant."""
-        self._add_pending(pair, self.book.price(agent_id, pair, scalars))
+        self._add_pending(self.book.price(agent_id, pair, scalars), pair)
         self._charge(agent_id, pair, Resources(dict(scalars)), 1)
 
     def assume_declined(self, pair: Pair) -> None:
@@ -165,10 +165,11 @@ class Selector:
         if is_over:
             book.charge(agent_id, pair, scalars, -1)
             return
-        self._add_pending(pair, book.accounts[agent_id].meter.cost(scalars))
+        price = book.accounts[agent_id].meter.cost(scalars)
+        self._add_pending(price, pair, book.leaf(offer.role).index)
 
-    def _add_pending(self, pair: Pair, price: Vector) -> None:
-        for key in (pair, self.book.leaf(pair[1]).index):
+    def _add_pending(self, price: Vector, *keys: Pair | int) -> None:
+        for key in keys:
             self._pending[key] = tuple(map(add, self._pending.get(key, self.book.zero), price))
 
     def _is_new(self, offer: Tenant) -> bool:
@@ -216,7 +217,7 @@ class Selector:
     def undo(self, request: Request, placement: Placement) -> None:
         """Take back the latest placement that has not been taken back."""
         self._charge(placement.agent_id, request.pair, placement.resources, -1)
-        self._add_pending(request.pair, tuple([-each for each in placement.price]))
+        self._add_pending(tuple([-each for each in placement.price]), request.pair)
         request.placed[placement.agent_id] -= 1
         request.vacant = None
         request.failed.clear()
@@ -325,7 +326,7 @@ class Selector:
     ) -> Placement:
         price = self.book.price(agent_id, request.pair, bundle.scalars)
         self._charge(agent_id, request.pair, bundle, 1)
-        self._add_pending(request.pair, price)
+        self._add_pending(price, request.pair)
         request.placed[agent_id] += 1
         request.last_agent = agent_id
         # A large victim may have made room for further bundles.

@@ -72,6 +72,9 @@ class FairPolicy:
             for name, milli in bundle.resources.scalars.items()
         )
 
+    def excluded(self, contender: Contender, bundle: Bundle) -> Collection[str]:
+        return ()
+
     def right(self, contender: Contender, bundle: Bundle, count: int) -> Right:
         """Return the shares that would cover the contender with that much more."""
         more, held = repeated(bundle.resources, count).scalars, allocated(self.view, contender)

@@ -63,6 +63,13 @@ class Hold:
             add(wanted, bundle.resources.scalars)
         return subtract(wanted, self.granted)
 
+    def uncovered(self) -> Quantities:
+        """Return what must come from free resources, because no ongoing revocation supplies it."""
+        found = self.left()
+        for revocation in self.in_progress:
+            found = subtract(found, revocation.resources.scalars)
+        return found
+
     def is_for(self, contender: Contender) -> bool:
         return self.framework_id == contender.framework_id and self.role == contender.role
 

@@ -13,7 +13,7 @@ Work that cannot run beside what others are entitled to only gets a short turn n
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cmp_to_key
 from itertools import islice
@@ -26,7 +26,7 @@ from master.allocator.revocation.quantities import Quantities, add, covers, subt
 from master.allocator.revocation.reach import Reach
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, AllocatorOptions, ClusterView, Tenant
-from mesos_py.backfill import HoldPlan, Machine, plan_hold
+from mesos_py.backfill import Machine, plan_hold
 
 Waiting: TypeAlias = Mapping[Contender, Mapping[Bundle, int]]
 _Key: TypeAlias = tuple[Contender, Bundle]
@@ -37,6 +37,8 @@ _Pause: TypeAlias = Literal["wasted", "turn", "revoked"]
 TURN_S: Final = 8.0
 # A need that waits this long is a backlog: passing or backfilling a hold takes less.
 _BACKLOG_S: Final = 3.0
+# Work that still waits after this long may get a turn instead of an ordinary hold.
+_PASSED_S: Final = 30.0
 # The first pause, which doubles each time.
 _FIRST_PAUSE_S: Final = 30.0
 _MAX_PAUSE_S: Final = 600.0
@@ -60,6 +62,10 @@ class Policy(Protocol):
 
     def allows(self, contender: Contender, bundle: Bundle, count: int) -> bool:
         """Return whether limits and others' guarantees would ever let it have that much more."""
+        ...
+
+    def excluded(self, contender: Contender, bundle: Bundle) -> Collection[str]:
+        """Return the agents on which it could never have even one more."""
         ...
 
     def is_entitled(self, contender: Contender, bundle: Bundle, count: int) -> bool:
@@ -157,7 +163,9 @@ class LargeWork:
 
     def revoked(self, contender: Contender, now_s: float) -> None:
         """Record that a framework loses tasks. A new hold would only have them revoked again."""
-        if not self.paused_s(contender, now_s, "revoked"):
+        until_s, length_s = self._pauses.get((contender, "revoked"), (-math.inf, 0.0))
+        # Tasks that are revoked at about the same time count once.
+        if now_s >= until_s - length_s + TURN_S:
             self._pause(contender, "revoked", now_s)
 
     def _pause(self, contender: Contender, kind: _Pause, now_s: float) -> None:
@@ -244,26 +252,59 @@ class LargeWork:
         (contender, bundle), now_s, old = key, inputs.now_s, self.units.get(key)
         entitled = policy.is_entitled(contender, bundle, count)
         # What others only run will end. What they keep waiting for will replace it.
-        is_contested = (old is not None and old.is_turn) or any(
+        is_contested = any(
             other is not contender and now_s - wait.first_s >= _BACKLOG_S
             for (other, _), wait in self._waits.items()
         )
-        is_turn = is_contested and not (entitled or policy.fits_beside_others(*key, count))
+        needs_turn = (old is not None and old.is_turn) or (
+            is_contested and not (entitled or policy.fits_beside_others(*key, count))
+        )
         due_s = now_s + (0.0 if entitled else self.paused_s(contender, now_s, "revoked"))
-        if is_turn:
-            due_s = max(due_s, self._next_turn_s, now_s + self.paused_s(contender, now_s, "turn"))
-        if now_s < due_s:
+        turn_s = max(due_s, self._next_turn_s, now_s + self.paused_s(contender, now_s, "turn"))
+        if now_s < (due_s := turn_s if needs_turn else due_s):
             self.wake_s = min(self.wake_s, due_s)
             return None
         agents = self._window(inputs.reach(), key, count)
-        tenants = {agent.agent_id: inputs.view.tenants(agent.agent_id) for agent in agents}
+        excluded = policy.excluded(*key)
+        tenants = {
+            agent.agent_id: inputs.view.tenants(agent.agent_id)
+            for agent in agents
+            if agent.agent_id not in excluded
+        }
         is_raced = entitled and not contender.contending
         is_large = count > 1 or old is not None or _has_smaller(contender, bundle, tenants.values())
         if not (is_large or is_raced):
             return None
-        horizon_s = TURN_S if is_turn else self._horizon_s(key, now_s)
-        latest_s = now_s + TURN_S if is_turn else math.inf
-        demand = inputs.demand_of(contender)
+        # If tasks in its way are still young after so long, others keep passing the hold.
+        is_passed = (
+            old is not None and not old.ready and now_s - self._waits[key].since_s >= _PASSED_S
+        )
+        unit = None
+        if needs_turn or (is_passed and now_s >= turn_s):
+            unit = self._place(inputs, key, count, tenants, is_turn=True)
+        if unit is None and not needs_turn:
+            unit = self._place(inputs, key, count, tenants, is_turn=False)
+        if unit is None:
+            return None
+        if old is not None and old.is_turn == unit.is_turn and (old.is_turn or old.ready):
+            unit.until_s = old.until_s
+        unit.is_entitled = entitled
+        unit.passes = self._passes(inputs, policy, contender, entitled, unit.is_turn)
+        return unit
+
+    def _place(
+        self,
+        inputs: Inputs,
+        key: _Key,
+        count: int,
+        tenants: Mapping[str, Sequence[Tenant]],
+        *,
+        is_turn: bool,
+    ) -> Unit | None:
+        """Choose the agents for a hold, or return None if it would wait for too long."""
+        (contender, bundle), demand = key, inputs.demand_of(key[0])
+        horizon_s = TURN_S if is_turn else self._horizon_s(key, inputs.now_s)
+        latest_s = inputs.now_s + TURN_S if is_turn else math.inf
         machines = [
             self._machine(inputs, contender, agent_id, each, horizon_s, latest_s)._replace(
                 running=running_members(inputs.view, contender, demand, bundle, agent_id)
@@ -273,14 +314,11 @@ class LargeWork:
         plan = plan_hold(machines, bundle.resources.scalars, count, bundle.per_agent)
         if plan is None:
             return None
-        unit = _unit(key, plan)
-        if old is not None and old.is_turn == is_turn:
-            unit.until_s = old.until_s if is_turn or old.ready else math.inf
-        elif is_turn:
-            unit.until_s = now_s + TURN_S
-        unit.is_turn, unit.is_entitled = is_turn, entitled
-        unit.passes = self._passes(inputs, policy, contender, entitled, is_turn)
-        return unit
+        holds = [
+            Hold(contender.framework_id, contender.role, agent_id, [bundle] * units)
+            for agent_id, units in plan.counts.items()
+        ]
+        return Unit(holds, start_s=plan.start_s, until_s=latest_s, is_turn=is_turn)
 
     def _window(self, reach: Reach, key: _Key, count: int) -> list[AgentRow]:
         """Return the agents of the current hold, followed by a rotating sample of the others."""
@@ -375,12 +413,3 @@ def _has_smaller(contender: Contender, bundle: Bundle, tenants: Iterable[Sequenc
         for some in tenants
         for each in some
     )
-
-
-def _unit(key: _Key, plan: HoldPlan) -> Unit:
-    contender, bundle = key
-    holds = [
-        Hold(contender.framework_id, contender.role, agent_id, [bundle] * count)
-        for agent_id, count in plan.counts.items()
-    ]
-    return Unit(holds, start_s=plan.start_s)

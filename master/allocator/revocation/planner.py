@@ -29,7 +29,7 @@ from master.allocator.revocation.quantities import (
     subtract,
     withhold,
 )
-from master.allocator.revocation.rights import Floor, Right, level_of, right_of
+from master.allocator.revocation.rights import Floor, Right, Scope, level_of, right_of
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import Choice, OnFailure, VictimSelector
 from master.allocator.roles import Contender
@@ -57,14 +57,13 @@ _Queue: TypeAlias = list[tuple[float, int, int, int, Choice]]
 class Claim:
     """A framework's needs in one role, as input to a round.
 
-    If `patient`, the round waits for recent offers to other frameworks to be declined. Only with
-    `beyond_share` may it go on to take what others hold above their needs.
+    If `patient`, the round waits for recent offers to other frameworks to be declined.
     """
 
     contender: Contender
     demand: Demand
     patient: bool = False
-    beyond_share: bool = True
+    scope: Scope = Scope.ALL
 
 
 @dataclass(slots=True)
@@ -160,7 +159,8 @@ class Round:
     """One revocation round, which collects its result in `plans`: a list per agent or per gang.
 
     The round is `exhausted` once its search budget is spent, even if needs remain unmet. `retry_s`
-    is when a task that was too young for the last claim can be revoked.
+    is when a task that was too young for the last claim can be revoked. `next_scope` is the
+    narrowest scope that would have served more.
     """
 
     def __init__(
@@ -192,6 +192,7 @@ class Round:
         self._searches = self._steps = 0
         self.plans: list[list[AgentPlan]] = []
         self.retry_s = math.inf
+        self.next_scope: Scope | None = None
         self._claim: Claim | None = None
 
     @property
@@ -423,10 +424,12 @@ class Round:
             contender.framework_id, bundle.resources.scalars
         ):
             return 0
-        is_greedy = self._claim is not None and self._claim.beyond_share
         while search.found < count:
             right = whole or self._right(contender, bundle, 1, holdings)
-            if not right.reaches(search.lowest) or not (is_greedy or right.entitled or right.first):
+            if not right.reaches(search.lowest):
+                break
+            if self._claim is not None and right.scope > self._claim.scope:
+                self.next_scope = min(self.next_scope or right.scope, right.scope)
                 break
             if not (right.entitled or right.first):
                 more = count - search.found if whole else 1

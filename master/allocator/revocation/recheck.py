@@ -59,7 +59,10 @@ def trim_to_quota(
             with rules.quota.tolerating(deficit if hold.in_deficit else {}):
                 caps = rules.caps(hold.role, agent)
             is_revoking = any(h.in_progress for h in (hold.unit.holds if hold.unit else [hold]))
-            if is_revoking and any(cap.maximum < size.get(n, 0) for n, cap in caps.items()):
+            is_paid = (hold.freed or hold.unit is not None) and not hold.excused
+            if (is_revoking or not is_paid) and any(
+                cap.maximum < size.get(n, 0) for n, cap in caps.items()
+            ):
                 progress.trim(view, hold, count)
                 break
             rules.assume(hold.role, agent, size)

@@ -17,8 +17,8 @@ from master.allocator.revocation.quantities import Quantities, add, covers, subt
 from master.allocator.roles import Contender
 from mesos_py.allocation import ClusterView
 
-# Long enough for a scheduler to see the change and commit a transaction.
-KEEP_S: Final = 2.0
+# Long enough for a scheduler to see the change and commit a transaction, even after a retry.
+KEEP_S: Final = 3.0
 
 
 class Replacements:

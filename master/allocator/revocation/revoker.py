@@ -28,6 +28,7 @@ from master.allocator.revocation.progress import Pair, Progress, remove_if
 from master.allocator.revocation.quantities import Quantities, add, covers, repeated, subtract
 from master.allocator.revocation.reach import Reach, ReachIndex
 from master.allocator.revocation.replacements import Replacements
+from master.allocator.revocation.rights import Scope
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import VictimSelector
 from master.allocator.revocation.window import Window
@@ -199,40 +200,48 @@ class Revoker:
         self._track_shortfalls(lacking)
         waiting = self.waiting_needs(view, on_failure)
         self._start_shortfalls(waiting, now_s)
-        self.wanted = self._entitled_to(view, lacking, on_failure) if lacking else {}
+        fair: FairPolicy | None = None
+
+        def policy() -> FairPolicy:
+            return fair or self._fair_policy(view, on_failure)
+
+        self.wanted = {}
+        if lacking:
+            fair = self._fair_policy(view, on_failure)
+            self.wanted = self._entitled_to(view, lacking, fair.guarantees, on_failure)
         progress = self.progress
         if progress:
-            wanted = self._still_lacking(view, lacking, on_failure)
+            wanted = self._still_lacking(lacking, policy)
             for key in progress.expire(view, now_s, wanted, self._needs_changed, on_failure):
                 self._postpone(key)
         self._needs_changed.clear()
-        self.hold_for_large_work(view, now_s, waiting, on_failure)
+        self.hold_for_large_work(view, now_s, waiting, policy)
         released, progress.released = progress.released, {}
         return [agent_id for agent_id in released if agent_id in self._agents]
 
     def _still_lacking(
-        self, view: ClusterView, lacking: Waiting, on_failure: OnFailure
+        self, lacking: Waiting, policy: Callable[[], FairPolicy]
     ) -> dict[Pair, Mapping[Bundle, int]]:
         """Return the unmet needs for which holds may go on."""
         holds = self.progress.holds
         revoking = {(hold.framework_id, hold.role) for hold in holds if hold.in_progress}
-        policy = self._fair_policy(view, on_failure) if revoking else None
         found = {}
         for one, unmet in lacking.items():
             found[pair := (one.framework_id, one.role)] = unmet
-            if policy is not None and pair in revoking:
-                found[pair] = recheck.still_owed(one, unmet, holds, policy)
+            if pair in revoking:
+                found[pair] = recheck.still_owed(one, unmet, holds, policy())
         return found
 
     def is_recheck_due(self, now_s: float) -> bool:
         """Return whether to check the ongoing revocations again, and note the time if so."""
-        if now_s < self._recheck_s or not any(hold.in_progress for hold in self.progress.holds):
+        is_open = any(hold.in_progress or hold.excused for hold in self.progress.holds)
+        if now_s < self._recheck_s or not is_open:
             return False
         self._recheck_s = now_s + self._interval_s
         return True
 
     def hold_for_large_work(
-        self, view: ClusterView, now_s: float, waiting: Waiting, on_failure: OnFailure
+        self, view: ClusterView, now_s: float, waiting: Waiting, policy: Callable[[], Policy]
     ) -> None:
         """Update the holds for gangs and large tasks, adding to `progress.released`."""
         progress, large = self.progress, self.large_work
@@ -247,7 +256,7 @@ class Revoker:
                 self._roster.all_contenders,
                 self._demand_of,
                 self.reach,
-                lambda: self.hold_policy(view, on_failure),
+                policy,
             )
         )
         progress.released.update(large.changed)
@@ -274,11 +283,17 @@ class Revoker:
             for one, amounts in self._replacements.released(view, contenders).items()
             if one is not claimant and (is_raced or not one.contending)
         }
-        if released and agent_ids:
+        if released and agent_ids and not self._turn_needs_headroom():
             waiting = self.waiting_needs(view, _ignore)
             policy = self.hold_policy(view, _ignore)
             for hold in self._replacements.holds(view, now_s, released, waiting, agent_ids, policy):
                 self.progress.track(hold, (), now_s)
+
+    def _turn_needs_headroom(self) -> bool:
+        """Return whether a turn may depend on what is freed on other agents than its own."""
+        return any(unit.is_turn for unit in self.large_work.units.values()) and any(
+            role.policy.guarantee for role in self._roster.roles.values()
+        )
 
     def allocated_to(self, view: ClusterView, pair: Pair) -> Quantities:
         """Return what a framework's tasks and executors hold in a role."""
@@ -319,7 +334,7 @@ class Revoker:
         trial._ignoring_filters, trial._refused = set(self._ignoring_filters), set(self._refused)
         lacking = trial._find_unmet(view, _ignore)
         trial._track_shortfalls(lacking)
-        return trial._entitled_to(view, lacking, _ignore) if lacking else {}
+        return trial._entitled_to(view, lacking, self.guarantees(view, by_demand=True), _ignore)
 
     def _track_shortfalls(self, lacking: Mapping[Contender, Mapping[Bundle, int]]) -> None:
         """Find contenders whose shortfall grew without a decline.
@@ -344,10 +359,10 @@ class Revoker:
         self,
         view: ClusterView,
         lacking: Mapping[Contender, Mapping[Bundle, int]],
+        guarantees: Guarantees,
         on_failure: OnFailure,
     ) -> dict[Contender, UnmetNeeds]:
-        """Restrict each contender's unmet needs to its remaining guarantee."""
-        guarantees = self.guarantees(view, on_failure, by_demand=True)
+        """Restrict each contender's unmet needs to its remaining share."""
         found = {}
         for one, unmet in lacking.items():
             if not one.contending:
@@ -452,7 +467,8 @@ class Revoker:
     ) -> list[Revocation]:
         """Run a round if one is due, and return the new revocations."""
         self._now_s = now_s
-        if self._policy is None or not self._demands:
+        # A round would count on cancelled revocations. The master's answer starts another cycle.
+        if self._policy is None or not self._demands or self.progress.is_cancelling:
             return []
         lacking = self.waiting_needs(view, on_failure)
         self._start_shortfalls(lacking, now_s)
@@ -474,17 +490,26 @@ class Revoker:
         claimants = [one for one in (*ranked, *unranked) if one in due]
         claimants.sort(key=lambda one: (one.framework_id, one.role) not in self._left_over)
         results: dict[Contender, tuple[bool, float]] = {}
-        for shares, beyond_share in self._passes(view, len(lacking) > 1, on_failure):
+
+        def attempt(shares: Guarantees, scope: Scope) -> Round:
             inputs = RoundInput(view, window, shares, self.progress.holds)
             planned = self._round(inputs, now_s, headroom(), outranks, on_failure)
             for one in claimants[:_MAX_CLAIMS]:
                 if planned.exhausted:
                     break
                 retry_s = results[one][1] if one in results else math.inf
-                served = self._serve(planned, self._claim_of(one, beyond_share), view, on_failure)
+                served = self._serve(planned, self._claim_of(one, scope), view, on_failure)
                 results[one] = served, min(retry_s, planned.retry_s)
-            if planned.plans or planned.exhausted:
-                break
+            return planned
+
+        shares = self.guarantees(view, on_failure, by_demand=True)
+        # What a claim took beyond its own share could be revoked again for another one.
+        planned = attempt(shares, Scope.OWN_SHARE if len(lacking) > 1 else Scope.ALL)
+        while not (planned.plans or planned.exhausted) and planned.next_scope:
+            planned = attempt(shares, planned.next_scope)
+        if not (planned.plans or planned.exhausted) and shares.has_redistributed:
+            # A guarantee holds even against frameworks that are within their larger share.
+            planned = attempt(self.guarantees(view, on_failure), Scope.ROLE_SHARE)
         for one, (served, retry_s) in results.items():
             self._back_off(one, served, planned.exhausted, retry_s)
         self._left_over = {(one.framework_id, one.role) for one in claimants if one not in results}
@@ -494,23 +519,10 @@ class Revoker:
             self.progress.note_baselines(partial(self.allocated_to, view))
         return found
 
-    def _passes(
-        self, view: ClusterView, is_contested: bool, on_failure: OnFailure
-    ) -> Iterator[tuple[Guarantees, bool]]:
-        """Yield the shares and `Claim.beyond_share` of each attempt, until one finds victims."""
-        shares = self.guarantees(view, on_failure, by_demand=True)
-        # What a claim took beyond its share could be revoked again for another one.
-        yield shares, not is_contested
-        if shares.has_redistributed:
-            # A guarantee holds even against frameworks that are within their larger share.
-            yield self.guarantees(view, on_failure), False
-        if is_contested:
-            yield shares, True
-
-    def _claim_of(self, one: Contender, beyond_share: bool) -> Claim:
+    def _claim_of(self, one: Contender, scope: Scope) -> Claim:
         waited_s = self._now_s - self._shortfalls[one.framework_id, one.role].since_s
         patient = waited_s < 2 * self._options.revocation_patience_s
-        return Claim(one, self._demands[one.framework_id][one.role], patient, beyond_share)
+        return Claim(one, self._demands[one.framework_id][one.role], patient, scope)
 
     def _serve(
         self, planned: Round, claim: Claim, view: ClusterView, on_failure: OnFailure

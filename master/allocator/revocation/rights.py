@@ -24,6 +24,14 @@ class Floor(IntEnum):
     EXPLICIT = auto()
 
 
+class Scope(IntEnum):
+    """Which of a framework's needs a round serves, from the best claim to the weakest."""
+
+    OWN_SHARE = auto()
+    ROLE_SHARE = auto()
+    ALL = auto()
+
+
 class Right(NamedTuple):
     """The shares that would still cover a framework if it got more resources.
 
@@ -43,6 +51,13 @@ class Right(NamedTuple):
     def entitled(self) -> bool:
         """Whether any share covers the framework."""
         return self.own or bool(self.roles)
+
+    @property
+    def scope(self) -> Scope:
+        """The narrowest scope that includes the need."""
+        if self.own or self.first:
+            return Scope.OWN_SHARE
+        return Scope.ROLE_SHARE if self.roles else Scope.ALL
 
     def reaches(self, floor: Floor) -> bool:
         """Return whether any victim could be taken down to a floor."""

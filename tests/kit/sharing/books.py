@@ -82,6 +82,7 @@ class Books:
         self.epoch = 0
         self.changed_s = 0.0
         self.recovering = False
+        self.failed_over_s = -math.inf
         self.observers = []
         self.timeline = []
         self._hosts = {}

@@ -157,7 +157,7 @@ class Cluster:
 
     def fail_over(self):
         """Replace the master. Schedulers reconnect first, so that they miss no status update."""
-        self.books.recovering = True
+        self.books.recovering, self.books.failed_over_s = True, self.loop.now_s
         self.books.changed("the master fails over")
         for peer in self._peers.values():
             peer.link = None

@@ -42,6 +42,9 @@ def promised(shares, work):
     floors, paced = shares.floors(work), books.plan and books.plan.paced
     for kind, node in (("fair-share", path[-1]), ("role-share", path[-2])):
         share = floors[node]
+        has_subroles = any(each.framework.role.startswith(path[-3] + "/") for each in books.works)
+        if kind == "role-share" and has_subroles and not books.plan:
+            continue  # Only a plan gives a role's own frameworks a share in common.
         if paced and held[path[-2]] != NOTHING:
             # The deadband tolerates a deficit of one slot, or a part of the target.
             share = sizes.minus(sizes.times(share, 1 - _DEFAULT_DEADBAND), (1, 2, 0))

@@ -35,9 +35,15 @@ class KillsAreUsed(Check):
     def __init__(self, *args):
         super().__init__(*args)
         self._open = {}
-        self._running_at_notice = {}
+        self._running_at_notice, self._inactive_at_notice = {}, {}
+        # Victims chosen while a plan's pools were overdrawn, which they must also repay.
+        self._overdrawn = set()
 
     def on_notice(self, task):
+        for shares in self.shares if self.books.plan else ():
+            if shares.spare(task.work, shares.held())[0] < 0:
+                self._overdrawn.add(task)
+        self._inactive_at_notice[task] = frozenset(self.books.inactive)
         self._running_at_notice[task] = {work: work.running for work in self.books.works}
 
     def on_kill(self, task, reason):
@@ -61,7 +67,7 @@ class KillsAreUsed(Check):
             return
         if waiting:
             key = task.host, books.now_s, *names
-            inactive = frozenset(books.inactive)
+            inactive = self._inactive_at_notice.get(task, frozenset(books.inactive))
             eviction = _Eviction(task.host, books.now_s, waiting, inactive, task.noticed_s)
             self._open.setdefault(key, eviction).victims.append(task)
         elif books.now_s - books.changed_s > CANCEL_S:
@@ -94,7 +100,7 @@ class KillsAreUsed(Check):
         books = self.books
         plan_s = books.plan.grace_s if books.plan and books.plan.paced else 0
         for key, each in list(self._open.items()):
-            gone = books.recovering or any(
+            gone = books.failed_over_s >= each.noticed_s or any(
                 not work.wanted
                 or each.host not in books.hosts(work)
                 or not books.is_placeable(work)
@@ -117,6 +123,8 @@ class KillsAreUsed(Check):
             return
         if len({each.job.size for each in eviction.works}) > 1:
             return  # The scheduler chooses which of its jobs gets the room.
+        if self._overdrawn.intersection(victims):
+            return
         used, freed = sizes.total(eviction.launched), sizes.total(task.size for task in victims)
         if any(sizes.covers(sizes.minus(freed, task.size), used) for task in victims):
             message += f", which used only {sizes.text(used)}"

@@ -3,6 +3,7 @@
 from tests.kit.sharing import answers, sizes
 from tests.kit.sharing.checks.base import Check
 from tests.kit.sharing.entitlement import promised
+from tests.kit.sharing.shares import path_of
 
 START_S = 20
 HOLD_S = 10
@@ -92,11 +93,12 @@ class LargeWorkStarts(Check):
         return sum(self._allowed(shares, work, fitting) for shares in self.shares) >= work.step
 
     def _is_outranked(self, work, others):
-        def priority(each):
-            policy = self.books.policies.get(each.framework.role.partition("/")[0])
-            return policy.priority if policy else 0
-
-        return any(priority(each) > priority(work) for each in others)
+        for other in others:
+            pairs = zip(path_of(work), path_of(other), strict=False)
+            mine, theirs = next(((a, b) for a, b in pairs if a != b), ("", ""))
+            if self.books.policy(theirs).priority > self.books.policy(mine).priority:
+                return True
+        return False
 
     def _allowed(self, shares, work, fitting):
         """Return how many tasks the limits and guarantees allow in the otherwise empty group."""
