@@ -89,6 +89,8 @@ class Headroom:
         self.now_s = -math.inf
         # Free scalars under holds, by (agent, framework, role).
         self._held_free: dict[tuple[str, str, str], dict[str, int]] = {}
+        # By agent, the part of that which is held for large work.
+        self._passable: dict[str, dict[str, int]] = {}
         self._agents_with_holds: set[str] = set()
         self._free_totals = FreeTotals()
         self._reserved = ReservedTotals()
@@ -161,6 +163,7 @@ class Headroom:
         Otherwise other frameworks could use up the shared headroom on other agents.
         """
         self._held_free.clear()
+        self._passable.clear()
         self._agents_with_holds.clear()
         if not self.quota and not self.options.short_share:
             return
@@ -169,18 +172,21 @@ class Headroom:
             agent, kept = self._agents.get(hold.agent_id), earlier.setdefault(hold.agent_id, {})
             try:
                 free = subtract(self._view.free(hold.agent_id).scalars, kept)
+                uncovered = hold.uncovered(self._view)
             except Exception:  # Reported when the cycle reaches this agent.
                 continue
-            add(kept, hold.uncovered())
+            add(kept, uncovered)
             if self._holds.waiting.get(hold.agent_id) is hold:
                 # No victim will return what it takes beyond its role's caps.
                 caps = self.caps(hold.role, agent) if agent is not None else {}
                 free = {n: min(m, caps[n].maximum) if n in caps else m for n, m in free.items()}
-            amounts = {name: min(m, free.get(name, 0)) for name, m in hold.uncovered().items()}
+            amounts = {name: min(m, free.get(name, 0)) for name, m in uncovered.items()}
             # Inactive agents are not included in the free totals.
             if agent is not None and agent.active:
                 key = hold.agent_id, hold.framework_id, hold.role
                 add(self._held_free.setdefault(key, {}), amounts)
+                if self._holds.waiting.get(hold.agent_id) is hold:
+                    self._passable[hold.agent_id] = amounts
                 self._agents_with_holds.add(hold.agent_id)
                 self.assume(hold.role, agent, amounts)
 
@@ -406,7 +412,7 @@ class Headroom:
             assert hold.unit is not None
             if self.held.may_pass(contender, hold.unit):
                 role = hold.role
-                held_free = self._held_free.get((agent.agent_id, hold.framework_id, role))
+                held_free = self._passable.get(agent.agent_id)
         if not held_free or not any(held_free.values()):
             return self._part(contender, agent, free, stage, taken)
         transfer = stage != "short" and any(
@@ -533,6 +539,7 @@ class Headroom:
             self.assume(contender.role, agent, used, -1)
             for name, milli in used.items():
                 held_free[name] -= milli
+            self._passable.pop(agent.agent_id, None)
 
     # --- Rules -----------------------------------------------------------------------------------
 
@@ -613,7 +620,9 @@ class Headroom:
             if name in owed:
                 # Beyond its guarantee, the role competes normally in a later stage.
                 amount = min(amount, owed[name])
-            nothing = not amount and name in ESSENTIAL
+            # A reservation may supply what the agent has no more of.
+            is_needed = name in rest.scalars or not agent.total.has_reserved
+            nothing = not amount and name in ESSENTIAL and is_needed
             exhausted = exhausted or nothing
             if nothing or amount < rest.scalars.get(name, 0):
                 maximum[name] = amount

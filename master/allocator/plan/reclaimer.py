@@ -23,7 +23,7 @@ from master.allocator.plan.victims import Context
 from master.allocator.revocation.holds import Holds
 from master.allocator.revocation.large_work import Policy
 from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, offered
-from master.allocator.revocation.progress import Pair, is_cancellable, remove_if
+from master.allocator.revocation.progress import Pair, remove_if
 from master.allocator.revocation.revoker import Revoker
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import OnFailure
@@ -184,7 +184,7 @@ class Reclaimer(Revoker):
             kept = found.setdefault((hold.framework_id, hold.role), Counter())
             # A reclaim within a leaf does not depend on its target, and a finished one is paid for.
             is_exempt = kind is State.STATED and (
-                not is_cancellable(state.view, hold)
+                not hold.is_cancellable(state.view)
                 or any(book.leaf(r.role) is leaf for r in hold.in_progress)
             )
             for bundle in hold.bundles:

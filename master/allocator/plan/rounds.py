@@ -166,9 +166,8 @@ class Round:
                     selector.assume_released(each.agent_id, pair, scalars, each.task_ids)
             for hold in self._holds:
                 if hold.agent_id in book.accounts:
-                    selector.assume_taken(
-                        hold.agent_id, (hold.framework_id, hold.role), hold.left()
-                    )
+                    pair, roles = (hold.framework_id, hold.role), (r.role for r in hold.in_progress)
+                    selector.assume_taken(hold.agent_id, pair, hold.left(), roles)
             group = self._groups[name] = _Group(book, floors, selector)
         return group
 
@@ -206,6 +205,8 @@ class Round:
                 step.search.group.selector.undo(step.search.request, step.placement)
                 self._spend(step, -1)
             return 0
+        for step in steps[:-1]:
+            step.search.group.selector.prune(step.placement)
         self._record(claim, steps, bundle, on_reservations)
         return on_reservations.total() + len(steps)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, insort
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from operator import add, sub
 from typing import Final, NamedTuple, TypeAlias
@@ -112,7 +112,7 @@ class Selector:
         self._unread: dict[int, list[str]] = {}
         self._candidates: dict[int, dict[Pair, list[Candidate]]] = {}
         self._shares: dict[Pair, float] = {}
-        # By framework and by leaf index, the units in new offers; by framework, also in holds.
+        # By framework and by leaf index, the units in new offers and holds that the book counts.
         self._pending: dict[Pair | int, Vector] = {}
         self._keys: dict[int, _Key] = {}
         self._order: list[_Key] = []
@@ -127,9 +127,12 @@ class Selector:
         self._charge(agent_id, pair, Resources(dict(scalars)), -1)
         self._taken.update((agent_id, pair[0], task_id) for task_id in task_ids)
 
-    def assume_taken(self, agent_id: str, pair: Pair, scalars: Mapping[str, int]) -> None:
+    def assume_taken(
+        self, agent_id: str, pair: Pair, scalars: Mapping[str, int], victim_roles: Iterable[str]
+    ) -> None:
         """Count resources as granted to a claimant."""
-        self._add_pending(self.book.price(agent_id, pair, scalars), pair)
+        price = self.book.price(agent_id, pair, scalars)
+        self._add_pending(price, *self._gainers(pair, victim_roles))
         self._charge(agent_id, pair, Resources(dict(scalars)), 1)
 
     def assume_declined(self, pair: Pair) -> None:
@@ -168,6 +171,12 @@ class Selector:
         price = book.accounts[agent_id].meter.cost(scalars)
         self._add_pending(price, pair, book.leaf(offer.role).index)
 
+    def _gainers(self, pair: Pair, victim_roles: Iterable[str]) -> tuple[Pair | int, ...]:
+        """Return a claimant and its leaf, which gains nothing if the victims are its own."""
+        leaf = self.book.leaf(pair[1])
+        is_swap = any(self.book.leaf(role) is leaf for role in victim_roles)
+        return (pair,) if is_swap else (pair, leaf.index)
+
     def _add_pending(self, price: Vector, *keys: Pair | int) -> None:
         for key in keys:
             self._pending[key] = tuple(map(add, self._pending.get(key, self.book.zero), price))
@@ -187,7 +196,7 @@ class Selector:
         while request.vacant:
             agent_id = request.vacant[-1]
             bundle = request.bundle(book.accounts[agent_id].meter)
-            if self._fits(request, agent_id, bundle) and request.allows(agent_id, bundle):
+            if self._fits(request.pair, agent_id, bundle) and request.allows(agent_id, bundle):
                 return self._take(request, agent_id, bundle, [])
             request.vacant.pop()
         return None
@@ -217,18 +226,30 @@ class Selector:
     def undo(self, request: Request, placement: Placement) -> None:
         """Take back the latest placement that has not been taken back."""
         self._charge(placement.agent_id, request.pair, placement.resources, -1)
-        self._add_pending(tuple([-each for each in placement.price]), request.pair)
+        gainers = self._gainers(request.pair, (each.tenant.role for each in placement.victims))
+        self._add_pending(tuple([-each for each in placement.price]), *gainers)
         request.placed[placement.agent_id] -= 1
         request.vacant = None
         request.failed.clear()
         for each in placement.victims:
-            self._restore(each)
-            self._note(each, -1)
-            queues = self._candidates.get(self.book.leaf(each.tenant.role).index, {})
-            queue = queues.get(_pair(each))
-            if queue is not None and each not in queue:
-                queue.append(each)
-                queue.sort(key=_preference, reverse=True)
+            self._put_back(each)
+
+    def prune(self, placement: Placement) -> None:
+        """Spare the victims that a later, larger one has made unnecessary."""
+        for each in list(placement.victims):
+            pair, resources = _pair(each), each.tenant.resources
+            if self._fits(pair, each.agent_id, resources):
+                self._put_back(each)
+                placement.victims.remove(each)
+
+    def _put_back(self, each: Candidate) -> None:
+        self._restore(each)
+        self._note(each, -1)
+        queues = self._candidates.get(self.book.leaf(each.tenant.role).index, {})
+        queue = queues.get(_pair(each))
+        if queue is not None and each not in queue:
+            queue.append(each)
+            queue.sort(key=_preference, reverse=True)
 
     def surplus(self, leaf: Node) -> list[Candidate]:
         """Choose the tasks that bring a leaf down to its target, and count them as ended."""
@@ -301,12 +322,12 @@ class Selector:
                     each, chosen, request, floor
                 ):
                     chosen.append(each)
-                    if fits := self._fits(request, agent_id, bundle):
+                    if fits := self._fits(request.pair, agent_id, bundle):
                         break
         victims = []
         for each in reversed(chosen):
             self._restore(each)
-            if fits and not self._fits(request, agent_id, bundle):
+            if fits and not self._fits(request.pair, agent_id, bundle):
                 self._subtract(each)
                 victims.append(each)
         if floor.siblings and not any(book.leaf(e.tenant.role) is claimant for e in victims):
@@ -326,7 +347,7 @@ class Selector:
     ) -> Placement:
         price = self.book.price(agent_id, request.pair, bundle.scalars)
         self._charge(agent_id, request.pair, bundle, 1)
-        self._add_pending(price, request.pair)
+        self._add_pending(price, *self._gainers(request.pair, (e.tenant.role for e in victims)))
         request.placed[agent_id] += 1
         request.last_agent = agent_id
         # A large victim may have made room for further bundles.
@@ -335,14 +356,14 @@ class Selector:
                 vacant.append(agent_id)
         return Placement(agent_id, bundle, price, victims)
 
-    def _fits(self, request: Request, agent_id: str, bundle: Resources) -> bool:
+    def _fits(self, pair: Pair, agent_id: str, bundle: Resources) -> bool:
         book = self.book
         if not self._free_on(agent_id).contains(bundle):
             return False
-        account, leaf = book.accounts[agent_id], book.leaf(request.pair[1])
+        account, leaf = book.accounts[agent_id], book.leaf(pair[1])
         if book.group.host_choice == "exclusive" and has_other_consumer(book, account, leaf):
             return False
-        pair, scalars = request.pair, bundle.scalars
+        scalars = bundle.scalars
         caps = self._rules.caps(pair[1], self._agents[agent_id])
         if any(cap.maximum < scalars.get(name, 0) for name, cap in caps.items()):
             return False

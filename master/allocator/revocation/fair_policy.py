@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from functools import partial
-from itertools import zip_longest
+from itertools import islice, zip_longest
 
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.needs import Bundle, Demand, allocated
 from master.allocator.revocation.quantities import Quantities, add, repeated, subtract
-from master.allocator.revocation.reach import Reach
+from master.allocator.revocation.reach import MAX_KINDS, Reach
 from master.allocator.revocation.rights import Right, right_of
 from master.allocator.roles import Contender, Roster
 from master.allocator.sorter import Shares
@@ -114,7 +114,20 @@ class FairPolicy:
         )
 
     def replaceable(self, contender: Contender, waiting: Mapping[Bundle, int]) -> Quantities:
+        # A first task beyond its share must not keep out work that is within its own.
+        if not self._has_claim(contender) and any(
+            map(self._has_claim, self.roster.all_contenders())
+        ):
+            return {}
         return self.owed(contender, waiting)
+
+    def _has_claim(self, contender: Contender) -> bool:
+        demand = self.demands.get(contender.framework_id, {}).get(contender.role)
+        lacking = demand.lacking(allocated(self.view, contender)) if demand is not None else {}
+        return any(
+            self.is_entitled(contender, bundle, count if bundle.gang else 1)
+            for bundle, count in islice(lacking.items(), MAX_KINDS)
+        )
 
     def owed(self, contender: Contender, waiting: Mapping[Bundle, int]) -> Quantities:
         found: dict[str, int] = {}

@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 
 from master.allocator.placement import usable_by
 from master.allocator.revocation.needs import Bundle
 from master.allocator.revocation.quantities import Quantities, add, covers, subtract, withhold
 from master.allocator.roles import Contender
-from mesos_py.allocation import AgentRow, ClusterView, Revocation
+from mesos_py.allocation import AgentRow, ClusterView, Revocation, Tenant
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
@@ -63,11 +64,26 @@ class Hold:
             add(wanted, bundle.resources.scalars)
         return subtract(wanted, self.granted)
 
-    def uncovered(self) -> Quantities:
-        """Return what must come from free resources, because no ongoing revocation supplies it."""
+    def victims(self, view: ClusterView) -> dict[Revocation, list[Tenant]]:
+        """Return the tasks of each ongoing revocation that have yet to be killed."""
+        tenants = view.tenants(self.agent_id) if self.in_progress else ()
+        return {
+            one: [
+                each
+                for each in tenants
+                if each.framework_id == one.framework_id and each.task_id in one.task_ids
+            ]
+            for one in self.in_progress
+        }
+
+    def is_cancellable(self, view: ClusterView) -> bool:
+        return any(self.victims(view).values())
+
+    def uncovered(self, view: ClusterView) -> Quantities:
+        """Return what must come from free resources, because no running victim supplies it."""
         found = self.left()
-        for revocation in self.in_progress:
-            found = subtract(found, revocation.resources.scalars)
+        for task in chain.from_iterable(self.victims(view).values()):
+            found = subtract(found, task.resources.scalars)
         return found
 
     def is_for(self, contender: Contender) -> bool:

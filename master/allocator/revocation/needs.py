@@ -10,7 +10,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple, TypeAlias
 
-from master.allocator.revocation.quantities import Quantities, add, covers, subtract, whole
+from master.allocator.revocation.quantities import (
+    Quantities,
+    add,
+    count_fitting,
+    covers,
+    repeated,
+    subtract,
+    whole,
+)
 from master.allocator.roles import Contender
 from mesos_py.allocation import AgentRow, ClusterView, FrameworkRow, Need
 from mesos_py.constraints import ANYWHERE, Where
@@ -102,8 +110,12 @@ class UnmetNeeds:
         return part if fits else EMPTY
 
     def take(self, resources: Resources) -> bool:
-        """Deduct a grant, reserved or not, and return whether another bundle may be granted."""
-        granted = resources.plain.scalars
+        """Deduct the whole bundles in a grant, and return whether another may be granted."""
+        plain = resources.plain
+        sizes = (one.resources for one in self.bundles if plain.contains(one.resources))
+        # Spare memory beside a task must not use up what the next agent could be offered.
+        size = next(sizes, EMPTY)
+        granted = repeated(size, count_fitting(plain, size)).scalars if size else {}
         for name in self.maximum:
             self.maximum[name] = max(0, self.maximum[name] - granted.get(name, 0))
         return any(covers(self.maximum, one.resources.scalars) for one in self.bundles)

@@ -13,7 +13,6 @@ from collections.abc import (
     Sequence,
 )
 from dataclasses import dataclass, replace
-from functools import partial
 from itertools import chain
 from typing import Final, TypeAlias, TypeVar
 
@@ -315,7 +314,7 @@ class Progress:
         late: list[Pair] = []
         coming = self._coming()
         # What is already free serves the needs first.
-        for hold in sorted(self.holds, key=partial(is_cancellable, view)):
+        for hold in sorted(self.holds, key=lambda hold: hold.is_cancellable(view)):
             if hold.unit is not None:
                 continue
             key = hold.framework_id, hold.role
@@ -385,14 +384,15 @@ class Progress:
             self._release(hold)
             return
         # The other holds on the agent may count on what these victims leave over.
-        holds, tenants = self.holds.on(hold.agent_id), view.tenants(hold.agent_id)
-        victims = {one: _victims(one, tenants) for each in holds for one in each.in_progress}
+        holds = self.holds.on(hold.agent_id)
+        victims = {one: tasks for each in holds for one, tasks in each.victims(view).items()}
         available = _available(view, hold)
         for task in chain.from_iterable(victims.values()):
             available += task.resources
         for other in (each for each in holds if each is not hold):
             available = withhold(available, other.left())
-        for one in list(hold.in_progress):
+        # The newest goes first, because the oldest is closest to its deadline.
+        for one in reversed(list(hold.in_progress)):
             spared = []
             for task in victims[one]:
                 rest = withhold(available, task.resources.scalars)
@@ -454,21 +454,6 @@ def _is_futile(view: ClusterView, hold: Hold, coming: Mapping[str, Quantities]) 
         return False
     expected = _expected(view, hold, coming)
     return not any(covers(expected, bundle.resources.scalars) for bundle in hold.bundles)
-
-
-def _victims(revocation: Revocation, tenants: Iterable[Tenant]) -> list[Tenant]:
-    """Return the tasks of a revocation that are still running."""
-    return [
-        each
-        for each in tenants
-        if each.framework_id == revocation.framework_id and each.task_id in revocation.task_ids
-    ]
-
-
-def is_cancellable(view: ClusterView, hold: Hold) -> bool:
-    """Return whether any victim of a hold has yet to be killed."""
-    tenants = view.tenants(hold.agent_id) if hold.in_progress else ()
-    return any(_victims(revocation, tenants) for revocation in hold.in_progress)
 
 
 def _available(view: ClusterView, hold: Hold) -> Resources:

@@ -10,7 +10,7 @@ from master.allocator.headroom import Headroom
 from master.allocator.revocation.fair_policy import FairPolicy
 from master.allocator.revocation.holds import Holds
 from master.allocator.revocation.needs import Bundle, offered
-from master.allocator.revocation.progress import Progress, is_cancellable
+from master.allocator.revocation.progress import Progress
 from master.allocator.revocation.quantities import subtract
 from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import AgentRow, ClusterView
@@ -24,7 +24,7 @@ def still_owed(
     The framework may have reached its share on other agents, or the share may have shrunk.
     """
     own = [hold for hold in holds if hold.is_for(contender) and hold.unit is None]
-    pending = [hold for hold in own if is_cancellable(policy.view, hold)]
+    pending = [hold for hold in own if hold.is_cancellable(policy.view)]
     if not all(hold.within_share for hold in pending):
         return unmet
     found = Counter(bundle for hold in own if hold not in pending for bundle in hold.bundles)
