@@ -620,8 +620,8 @@ class Headroom:
             if name in owed:
                 # Beyond its guarantee, the role competes normally in a later stage.
                 amount = min(amount, owed[name])
-            # A reservation may supply what the agent has no more of.
-            is_needed = name in rest.scalars or not agent.total.has_reserved
+            # A claim may take from a reservation what the agent has no more of.
+            is_needed = stage != "claim" or name in rest.scalars
             nothing = not amount and name in ESSENTIAL and is_needed
             exhausted = exhausted or nothing
             if nothing or amount < rest.scalars.get(name, 0):

@@ -93,7 +93,9 @@ def failed(s: AgentState, executor: Executor, message: str, now: Now) -> None:
 def ended(s: AgentState, executor: Executor, exit: Exit, now: Now) -> None:
     """Send the terminal update for a task whose processes have all exited."""
     for task in list(executor.tasks.values()):
-        if executor.cause is not None:
+        # After a stall of the agent, the deadline can fire before an earlier exit is noticed.
+        in_time = exit.status == 0 and executor.cause == completion_deadline.cause(task.info)
+        if executor.cause is not None and not in_time:
             s.report_cause(task, executor.cause, now, exit)
             continue
         if executor.killed:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
-from operator import add, sub
+from itertools import compress
+from operator import add, gt, sub
 
-from master.allocator.plan.book import OWN, Book, fitting
+from master.allocator.plan.book import BORROW, OWN, Book, fitting
 from master.allocator.plan.floors import Floor, Floors
 from master.allocator.plan.groups import Vector
 from master.allocator.plan.sites import Site
@@ -51,7 +52,11 @@ class PlanPolicy:
         return self._position(one)[0] == OWN != self._position(other)[0]
 
     def _position(self, contender: Contender) -> tuple[int, int, float]:
-        keys = (book.key(book.leaf(contender.role).index)[:3] for book in self._books)
+        keys = [book.key(book.leaf(contender.role).index)[:3] for book in self._books]
+        waiting = self._state.demand.waiting.get(contender, ())
+        if any(bundle.gang and self._within_share(contender, bundle) for bundle in waiting):
+            # The offers that a gang collects do not bring it to its target.
+            keys.append((BORROW, 1, 0.0))
         return min(keys, default=(OWN, 0, 0.0))
 
     def allows(self, contender: Contender, bundle: Bundle, count: int) -> bool:
@@ -77,8 +82,16 @@ class PlanPolicy:
             return True
         total = 0
         for book, site, used in self._sites(contender, bundle):
-            pairs = zip(book.capacity, book.targets, strict=True)
-            spare = (capacity - sum(each.total) - sum(each.kept) for capacity, each in pairs)
+            # What other leaves only run will end. What they keep waiting for will replace it.
+            own = book.leaf(contender.role).index
+            wants = zip(*(each.want for each in book.targets), strict=True)
+            held = zip(*(room.held for room in book.rooms), strict=True)
+            waits = [any(map(gt, want, has)) for want, has in zip(wants, held, strict=True)]
+            waits[own] = True
+            spare = (
+                capacity - sum(compress(each.total, waits)) - sum(each.kept)
+                for capacity, each in zip(book.capacity, book.targets, strict=True)
+            )
             left = map(sub, map(add, spare, self._share(book, contender)), used)
             total += fitting(tuple(left), site.least, site.room)
         return total >= count

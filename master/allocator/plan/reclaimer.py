@@ -20,6 +20,7 @@ from master.allocator.plan.rounds import Claim, Pace, Round, fraction
 from master.allocator.plan.state import PlanState
 from master.allocator.plan.tree import Node
 from master.allocator.plan.victims import Context
+from master.allocator.revocation import need_reasons
 from master.allocator.revocation.holds import Holds
 from master.allocator.revocation.large_work import Policy
 from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, offered
@@ -164,8 +165,10 @@ class Reclaimer(Revoker):
     ) -> list[str]:
         if self.state is None:
             return super().why_not_revoked(contender, bundle, count, view, now_s)
-        # The findings about the framework's consumer give these reasons.
-        return []
+        # The findings about the framework's consumer give the other reasons.
+        return [
+            need_reasons.next_attempt(self.large_work.paused_s(contender, now_s, "wasted", "turn"))
+        ]
 
     def preview(self, view: ClusterView, now_s: float) -> dict[Contender, UnmetNeeds]:
         return super().preview(view, now_s) if self.state is None else {}

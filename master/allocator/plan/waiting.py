@@ -103,10 +103,15 @@ class _Diagnosis:
         if waits := self._state.sources.rules.admission.waiting.get(one.framework_id):
             return f"{name} is not admitted: {waits}"
         cause = self._reclaiming(one) or self._role_limit(work)
+        is_kept = any(h.is_for(one) for h in self._revoker.progress.holds.waiting.values())
         has_siblings = book.has_siblings((one.framework_id, one.role))
         if not cause and (is_below or (has_siblings and one in self._state.demand.lacking)):
             obstacle, is_final = self._obstacle(work, site)
             progress = self._revoker.progress_text(self._state, book, one, self._now_s)
+            if bundle.gang and not (has_siblings or self._state.covers(one, bundle, count)):
+                progress = "the whole gang would exceed its target, so it waits for tasks to end"
+            if is_kept:
+                obstacle, is_final = "freed units are kept for it until it fits", False
             cause = obstacle if is_final else "; ".join(filter(None, (obstacle, progress)))
         elif not cause and bundle.gang and not self._survey.may_ever_start(one, bundle, site):
             cause, _ = self._obstacle(work, site)
@@ -128,8 +133,6 @@ class _Diagnosis:
         holds = [hold for hold in self._revoker.progress.holds if hold.is_for(one)]
         if tasks := sum(len(each.task_ids) for hold in holds for each in hold.in_progress):
             return f"{tasks} {'task is' if tasks == 1 else 'tasks are'} being reclaimed for it"
-        if any(hold.is_for(one) for hold in self._revoker.progress.holds.waiting.values()):
-            return "freed units are kept for it until it fits"
         return ""
 
     def _role_limit(self, work: _Work) -> str:

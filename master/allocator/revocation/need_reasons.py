@@ -98,11 +98,22 @@ def guarantee(policy: FairPolicy, contender: Contender, bundle: Bundle, count: i
     return ""
 
 
-def share(policy: FairPolicy, contender: Contender, bundle: Bundle, count: int) -> str:
-    """Say why no task is revoked for a need that does not fit."""
+def next_attempt(wait_s: float) -> str:
+    """Describe a framework's backoff, or return "" if it has none."""
+    if wait_s <= 0:
+        return ""
+    return f"resources were set aside for it before; the next attempt is in {wait_s:.0f} s"
+
+
+def share(
+    policy: FairPolicy, contender: Contender, bundle: Bundle, count: int, *, tried: bool
+) -> str:
+    """Say why no task is revoked for a need that does not fit, if a round has `tried`."""
     if not policy.revokes:
         return "it waits for tasks to end, because the master runs with --revocation off"
     if policy.is_entitled(contender, bundle, count):
+        if not tried:
+            return "it is within its share, so the master is about to look for tasks to revoke"
         return (
             "it is within its share, but the tasks in its way are within their own shares, cannot "
             "be revoked or have only just started"

@@ -479,7 +479,7 @@ class Round:
         contender, rules = search.contender, self._rules
         assert search.right is not None
         floor = search.right.floor(tenant.role, search.lowest)
-        if rules.has_lost(contender, tenant) and not (search.right.own or search.right.explicit):
+        if rules.has_lost(contender, tenant) and not search.right.entitled:
             floor = Floor.NEEDS
         elif floor is Floor.CROSSED and tenant.since_s + MIN_RUN_S > self._selector.now_s:
             self.retry_s = min(self.retry_s, tenant.since_s + MIN_RUN_S)

@@ -71,6 +71,7 @@ class _Shortfall:
     since_s: float
     next_s: float
     wait_s: float
+    was_unserved: bool = False
 
 
 def policy_of(options: AllocatorOptions) -> VictimPolicy | None:
@@ -536,6 +537,7 @@ class Revoker:
 
     def _back_off(self, one: Contender, served: bool, exhausted: bool, retry_s: float) -> None:
         shortfall = self._shortfalls[one.framework_id, one.role]
+        shortfall.was_unserved = not served
         if served:
             shortfall.wait_s = self._interval_s
         shortfall.next_s = min(self._now_s + shortfall.wait_s, retry_s)
@@ -623,6 +625,9 @@ class Revoker:
                 continue
             if own := need_reasons.own_holds(holds, contender, bundle, now_s):
                 reasons = [own]
+                if not any(hold.is_for(contender) for hold in holds):
+                    # Nothing is revoked for a hold for large work.
+                    reasons += self.why_not_revoked(contender, bundle, count, view, now_s)
             else:
                 others = (hold for hold in holds.all() if not hold.is_for(contender))
                 in_the_way = (h for h in others if self._can_host(contender, bundle, h.agent_id))
@@ -642,11 +647,11 @@ class Revoker:
             return [limit]
         if need_reasons.fits_now(policy, contender, bundle, count):
             return [need_reasons.guarantee(policy, contender, bundle, count)]
-        found = [need_reasons.share(policy, contender, bundle, count)]
+        pair = contender.framework_id, contender.role
+        tried = pair in self._shortfalls and self._shortfalls[pair].was_unserved
         paused_s = self.large_work.paused_s(contender, now_s, "wasted", "turn")
-        wait_s = self._waits.get((contender.framework_id, contender.role), (now_s, 0.0))[0] - now_s
-        if (wait_s := max(wait_s, paused_s)) > 0:
-            found.append(
-                f"resources were set aside for it before; the next attempt is in {wait_s:.0f} s"
-            )
-        return found
+        wait_s = max(paused_s, self._waits.get(pair, (now_s, 0.0))[0] - now_s)
+        return [
+            need_reasons.share(policy, contender, bundle, count, tried=tried or wait_s > 0),
+            need_reasons.next_attempt(wait_s),
+        ]

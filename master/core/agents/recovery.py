@@ -217,6 +217,8 @@ def findings(c: Cluster) -> list[str]:
     back = recovery.total - len(recovery.missing)
     if recovery.held:
         found.append(f"offers are paused until agents re-register: {back} of {recovery.total}")
+    elif recovery.missing and not recovery.postponed:
+        found.append(f"only {back} of {recovery.total} agents have re-registered with this leader")
     if recovery.postponed:
         found.append(
             f"{len(recovery.missing)} of {recovery.total} agents have not re-registered since the "

@@ -45,7 +45,7 @@ def run(scenario, **allocator_options):
 def _run(cluster, result):
     books, shares = cluster.books, CurrentShares(cluster.books)
     books.observers = [each(cluster, shares, result) for each in _CHECKS]
-    _set_up(cluster, result.scenario)
+    set_up(cluster, result.scenario)
     cluster.run_for(_FIRST_SAMPLE_S)
     while books.now_s < result.scenario.length_s:
         for check in books.observers:
@@ -57,7 +57,9 @@ def _run(cluster, result):
     CausesAreTrue(cluster, shares, result).probe()
 
 
-def _set_up(cluster, scenario):
+def set_up(cluster, scenario):
+    """Add the agents and policies, and schedule the jobs and events."""
+
     def at(at_s, action):
         def act():
             if cluster.books.recovering:

@@ -21,6 +21,14 @@ def test_max_completion_time_kills_without_grace_and_fails_the_task():
     assert last.reason == pb.TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
 
 
+def test_task_that_succeeded_before_a_late_deadline_is_finished():
+    world = AgentWorld()
+    running(world, max_completion_time=pb.DurationInfo(nanoseconds=5 * 10**9))
+    world.advance(8)
+    world.ended("t", 0)
+    assert world.last("t").state == pb.TASK_FINISHED
+
+
 def test_a_kill_before_max_completion_time_stands():
     world = AgentWorld()
     running(world, max_completion_time=pb.DurationInfo(nanoseconds=10**9))
