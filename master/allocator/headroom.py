@@ -371,6 +371,10 @@ class Headroom:
         if stage in ("long", "claim"):
             # A role's own reservations are exempt from all rules.
             own = free.only(partial(_is_reserved_for, contender))
+            for hold in self._holds.on(agent.agent_id) if own else ():
+                if hold.unit is not None and not hold.is_for(contender):
+                    # Tasks have been revoked for a gang that counts on these too.
+                    own = own - own.only(partial(is_for, role=hold.role))
         rest = free.unreserved
         if not enough:
             part = _TOO_SMALL

@@ -397,7 +397,8 @@ class Selector:
     def _release(self, each: Candidate, floor: Floor) -> bool:
         """Count a candidate of another leaf as ended, if its leaf's floor allows that."""
         leaf, pair = self.book.leaf(each.tenant.role), _pair(each)
-        if not any(is_above(self.book.held_by(pair), self._floors.of_member(pair, floor))):
+        held = self._settled(pair, self.book.held_by(pair))
+        if not any(is_above(held, self._floors.of_member(pair, floor))):
             return False
         kept = self._floors.of_leaf(leaf, floor)
         return self._release_above(

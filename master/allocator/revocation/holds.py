@@ -43,6 +43,8 @@ class Hold:
     in_deficit: bool = False
     # Whether a share justified all of its revocations.
     within_share: bool = False
+    # Whether a grant has reduced it since its victims were last reviewed.
+    has_shrunk: bool = False
     # Set if the hold is part of one for a gang or large task.
     unit: Unit | None = None
     # Whether it only keeps what the framework itself has freed. Leaving it unused has no cost.
@@ -112,6 +114,7 @@ class Hold:
                 return
             add(self.granted, scalars, -1)
             del self.bundles[0]
+            self.has_shrunk = True
             if not all(self.granted[name] for name in scalars):
                 # Spare memory beside this bundle is not a part of the next one.
                 self.granted.clear()

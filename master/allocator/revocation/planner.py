@@ -90,6 +90,7 @@ class Rules:
         headroom: Quota and reservation restrictions.
         outranks: Whether a contender may preempt a tenant regardless of the tenant's needs.
         has_lost: Whether resources were recently revoked from a contender for a tenant's framework.
+        is_in_truce: Whether those two frameworks may not take each other below their shares.
         old_enough: Whether an offer has been outstanding long enough to rescind.
         cap: Maximum fraction of the cluster to revoke in the round.
     """
@@ -97,6 +98,7 @@ class Rules:
     headroom: Headroom
     outranks: Callable[[Contender, Tenant], bool]
     has_lost: Callable[[Contender, Tenant], bool]
+    is_in_truce: Callable[[Contender, Tenant], bool]
     old_enough: Callable[[Tenant], bool]
     cap: float
 
@@ -481,6 +483,8 @@ class Round:
         floor = search.right.floor(tenant.role, search.lowest)
         if rules.has_lost(contender, tenant) and not search.right.entitled:
             floor = Floor.NEEDS
+        elif floor is Floor.CROSSED and rules.is_in_truce(contender, tenant):
+            floor = Floor.GUARANTEE
         elif floor is Floor.CROSSED and tenant.since_s + MIN_RUN_S > self._selector.now_s:
             self.retry_s = min(self.retry_s, tenant.since_s + MIN_RUN_S)
             floor = Floor.GUARANTEE

@@ -18,7 +18,7 @@ from typing import Final, TypeAlias, TypeVar
 
 from master.allocator.revocation.holds import Hold, Holds, Unit
 from master.allocator.revocation.needs import Bundle
-from master.allocator.revocation.planner import AgentPlan
+from master.allocator.revocation.planner import MIN_RUN_S, AgentPlan
 from master.allocator.revocation.quantities import Quantities, add, covers, withhold
 from master.allocator.revocation.victim_selection import OnFailure
 from master.allocator.roles import Contender
@@ -40,6 +40,7 @@ Pair: TypeAlias = tuple[str, str]
 # A revocation that has not ended after this many hold periods is abandoned.
 _ABANDON_AFTER_HOLDS: Final = 10.0
 _MIN_ABANDON_S: Final = 600.0
+_MAX_TRUCE_S: Final = 600.0
 
 
 @dataclass(slots=True)
@@ -67,6 +68,8 @@ class Progress:
         self._reduced: list[tuple[Revocation, Revocation]] = []
         # (victim, beneficiary) -> end of the cooldown on revoking in the other direction.
         self._cooldowns: dict[Pair, float] = {}
+        # By pair of frameworks: how often one has revoked straight back, and the last time.
+        self._reversals: dict[frozenset[str], tuple[int, float]] = {}
         # Latest grant of held resources, by (framework, role, agent).
         self._granted_from_hold: dict[tuple[str, str, str], Resources] = {}
 
@@ -117,6 +120,8 @@ class Progress:
             )
             found[revocation] = None
             self._cooldowns[framework_id, beneficiary] = now_s + self.hold_s
+            if task_ids and self.has_lost(beneficiary, framework_id, now_s):
+                self._count_reversal(frozenset((beneficiary, framework_id)), now_s)
         return Hold(
             contender.framework_id,
             contender.role,
@@ -127,6 +132,12 @@ class Progress:
             in_deficit=plan.in_deficit,
             within_share=plan.within_share,
         )
+
+    def _count_reversal(self, pair: frozenset[str], now_s: float) -> None:
+        remove_if(self._reversals, lambda key: self._reversals[key][1] + 2 * _MAX_TRUCE_S < now_s)
+        count, last_s = self._reversals.get(pair, (0, -math.inf))
+        # Revocations within one grace period belong together.
+        self._reversals[pair] = count + (now_s - last_s > MIN_RUN_S), now_s
 
     def track(self, hold: Hold | None, revocations: Iterable[Revocation], now_s: float) -> None:
         """Follow new revocations. Without a hold, what they free goes to anyone."""
@@ -234,6 +245,13 @@ class Progress:
         # Check the expiry here, because `expire` does not run while nothing is in progress.
         return self._cooldowns.get((loser, winner), -math.inf) > now_s
 
+    def is_in_truce(self, one: str, other: str, now_s: float) -> bool:
+        """Return whether two frameworks have kept revoking from each other, and must pause."""
+        count, last_s = self._reversals.get(frozenset((one, other)), (0, 0.0))
+        return count > 1 and now_s < last_s + min(
+            self.hold_s * 2 ** min(count - 1, 20), _MAX_TRUCE_S
+        )
+
     def reduced(self) -> list[tuple[Revocation, Revocation]]:
         """Return and clear the revocations that have shrunk, with their replacements."""
         found, self._reduced = self._reduced, []
@@ -321,6 +339,9 @@ class Progress:
             delay_s = 0.0 if hold.framework_id in needs_changed else self._delay_s
             try:
                 self._shrink(view, now_s, hold, wanted.setdefault(key, {}), delay_s)
+                if hold.has_shrunk and hold.bundles:
+                    hold.has_shrunk = False
+                    self._cancel_unneeded(view, hold)
                 if self._has_expired(view, now_s, hold) or _is_futile(view, hold, coming):
                     self._release(hold)
                     is_late = hold.until_s is not None and now_s >= hold.until_s

@@ -591,7 +591,7 @@ class Revoker:
         view = inputs.view
         spare = Spare(list(self._roles), view, inputs.guarantees, self)
         patience_s = self._options.revocation_patience_s
-        has_lost = self.progress.has_lost
+        has_lost, is_in_truce = self.progress.has_lost, self.progress.is_in_truce
         planned = Round(
             inputs,
             spare,
@@ -600,6 +600,7 @@ class Revoker:
                 headroom,
                 outranks,
                 lambda one, other: has_lost(one.framework_id, other.framework_id, now_s),
+                lambda one, other: is_in_truce(one.framework_id, other.framework_id, now_s),
                 lambda tenant: now_s - tenant.since_s >= patience_s,
                 self._options.revocation_cap,
             ),

@@ -123,7 +123,8 @@ class KillsAreUsed(Check):
             return
         if len({each.job.size for each in eviction.works}) > 1:
             return  # The scheduler chooses which of its jobs gets the room.
-        if self._overdrawn.intersection(victims):
+        # A gang that collapses frees more than was planned, and the beneficiary may prefer that.
+        if self._overdrawn.intersection(victims) or any(task.work.job.rigid for task in victims):
             return
         used, freed = sizes.total(eviction.launched), sizes.total(task.size for task in victims)
         if any(sizes.covers(sizes.minus(freed, task.size), used) for task in victims):
