@@ -10,16 +10,13 @@ from __future__ import annotations
 
 import heapq
 import math
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final, TypeAlias
 
 from master.allocator.filters import blocked_until
-from master.allocator.headroom import Headroom
 from master.allocator.placement import can_host
-from master.allocator.revocation.guarantees import Guarantees
-from master.allocator.revocation.holds import Holds
-from master.allocator.revocation.needs import Bundle, Demand, running_members
+from master.allocator.revocation.needs import Bundle, running_members
 from master.allocator.revocation.quantities import (
     add,
     common,
@@ -30,10 +27,11 @@ from master.allocator.revocation.quantities import (
     withhold,
 )
 from master.allocator.revocation.rights import Floor, Right, Scope, level_of, right_of
+from master.allocator.revocation.round_types import AgentPlan, Claim, RoundInput, Rules
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import Choice, OnFailure, VictimSelector
 from master.allocator.roles import Contender
-from mesos_py.allocation import AgentRow, ClusterView, Tenant
+from mesos_py.allocation import AgentRow, Tenant
 from mesos_py.policy import is_under
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import for_role, take_any
@@ -49,68 +47,10 @@ _TARGET_CANDIDATES: Final = 100
 _SEARCHES_PER_MEMBER: Final = 6
 # A task that takes its framework below its guarantee is revoked only after running this long.
 MIN_RUN_S: Final = 8.0
+# How soon to try again on an agent where large work has its turn.
+_TURN_RETRY_S: Final = 1.0
 # Heap of (cost, victim count, agent index, bundles placed when evaluated, choice).
 _Queue: TypeAlias = list[tuple[float, int, int, int, Choice]]
-
-
-@dataclass(slots=True)
-class Claim:
-    """A framework's needs in one role, as input to a round.
-
-    If `patient`, the round waits for recent offers to other frameworks to be declined.
-    """
-
-    contender: Contender
-    demand: Demand
-    patient: bool = False
-    scope: Scope = Scope.ALL
-
-
-@dataclass(slots=True)
-class AgentPlan:
-    """The victims chosen on one agent for one claim, and the bundles that will then fit."""
-
-    contender: Contender
-    agent: AgentRow
-    bundles: list[Bundle] = field(default_factory=list)
-    victims: list[tuple[float, Tenant]] = field(default_factory=list)
-    # The unreserved resources of the bundles.
-    charged: dict[str, int] = field(default_factory=dict)
-    # See Hold.
-    withheld: Mapping[str, int] = field(default_factory=dict)
-    in_deficit: bool = False
-    within_share: bool = True
-
-
-@dataclass(frozen=True, slots=True)
-class Rules:
-    """The policy inputs of a revocation round.
-
-    Attributes:
-        headroom: Quota and reservation restrictions.
-        outranks: Whether a contender may preempt a tenant regardless of the tenant's needs.
-        has_lost: Whether resources were recently revoked from a contender for a tenant's framework.
-        is_in_truce: Whether those two frameworks may not take each other below their shares.
-        old_enough: Whether an offer has been outstanding long enough to rescind.
-        cap: Maximum fraction of the cluster to revoke in the round.
-    """
-
-    headroom: Headroom
-    outranks: Callable[[Contender, Tenant], bool]
-    has_lost: Callable[[Contender, Tenant], bool]
-    is_in_truce: Callable[[Contender, Tenant], bool]
-    old_enough: Callable[[Tenant], bool]
-    cap: float
-
-
-@dataclass(frozen=True, slots=True)
-class RoundInput:
-    """The cluster state for a round; `agents` is the subset to examine."""
-
-    view: ClusterView
-    agents: Sequence[AgentRow]
-    guarantees: Guarantees
-    holds: Holds
 
 
 @dataclass(slots=True)
@@ -495,7 +435,7 @@ class Round:
         if state is None or self.exhausted or not self._room(search.plans, agent, bundle):
             return None
         if self._holds.is_turn(agent.agent_id):
-            self.retry_s = min(self.retry_s, self._selector.now_s)
+            self.retry_s = min(self.retry_s, self._selector.now_s + _TURN_RETRY_S)
             return None
         self._searches += 1
         # The bundle's resources will not be available to other frameworks.

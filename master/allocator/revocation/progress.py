@@ -18,8 +18,9 @@ from typing import Final, TypeAlias, TypeVar
 
 from master.allocator.revocation.holds import Hold, Holds, Unit
 from master.allocator.revocation.needs import Bundle
-from master.allocator.revocation.planner import MIN_RUN_S, AgentPlan
+from master.allocator.revocation.planner import MIN_RUN_S
 from master.allocator.revocation.quantities import Quantities, add, covers, withhold
+from master.allocator.revocation.round_types import AgentPlan
 from master.allocator.revocation.victim_selection import OnFailure
 from master.allocator.roles import Contender
 from mesos_py.allocation import (

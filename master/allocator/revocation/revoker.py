@@ -23,12 +23,13 @@ from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.holds import Hold
 from master.allocator.revocation.large_work import Inputs, LargeWork, Policy, Waiting
 from master.allocator.revocation.needs import Bundle, Demand, UnmetNeeds, allocated, demands
-from master.allocator.revocation.planner import Claim, Round, RoundInput, Rules
+from master.allocator.revocation.planner import Round
 from master.allocator.revocation.progress import Pair, Progress, remove_if
 from master.allocator.revocation.quantities import Quantities, add, covers, repeated, subtract
 from master.allocator.revocation.reach import Reach, ReachIndex
 from master.allocator.revocation.replacements import Replacements
 from master.allocator.revocation.rights import Scope
+from master.allocator.revocation.round_types import Claim, RoundInput, Rules
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import VictimSelector
 from master.allocator.revocation.window import Window
