@@ -388,11 +388,22 @@ class Selector:
         if self.book.leaf(each.tenant.role) is claimant:
             return self._release_sibling(each, request.pair, floor)
         if not floor.siblings:
-            return self._release(each, floor)
+            return not self._is_gpu_work(each, request, floor) and self._release(each, floor)
         is_short = (
             any(one.tenant.task_id for one in chosen) and max(self.book.deficit(claimant)) > 0
         )
         return is_short and self._release(each, Floor("target"))
+
+    def _is_gpu_work(self, each: Candidate, request: Request, floor: Floor) -> bool:
+        """Return whether only GPUs that the claimant does not want put a leaf above its share."""
+        book, tenant = self.book, each.tenant
+        if not floor.crosses or floor.for_owner or "gpus" not in tenant.resources.scalars:
+            return False
+        if "gpus" in request.bundle(book.accounts[each.agent_id].meter).scalars:
+            return False
+        leaf = book.leaf(tenant.role)
+        held = {name: m for name, m in self._view.held_under(leaf.path).items() if name != "gpus"}
+        return bool(held) and self._share(held) <= leaf.fraction
 
     def _release(self, each: Candidate, floor: Floor) -> bool:
         """Count a candidate of another leaf as ended, if its leaf's floor allows that."""

@@ -26,7 +26,7 @@ from master.allocator.revocation.quantities import (
     subtract,
     withhold,
 )
-from master.allocator.revocation.rights import Floor, Right, Scope, level_of, right_of
+from master.allocator.revocation.rights import Floor, Level, Right, Scope, level_of, right_of
 from master.allocator.revocation.round_types import AgentPlan, Claim, RoundInput, Rules
 from master.allocator.revocation.spare import Spare
 from master.allocator.revocation.victim_selection import Choice, OnFailure, VictimSelector
@@ -92,7 +92,7 @@ class _Search:
     lowest: Floor
     right: Right | None = None
     # Beyond its share, the multiple of it that the claimant would hold.
-    level: float | None = None
+    level: Level | None = None
     found: int = 0
     queue: _Queue = field(default_factory=list)
 
@@ -446,8 +446,7 @@ class Round:
             tenants = (
                 one
                 for one in tenants
-                if self._rules.outranks(contender, one)
-                or not self._spare.ranks_before(one, level, bundle.resources.scalars)
+                if self._rules.outranks(contender, one) or not self._spare.ranks_before(one, level)
             )
         try:
             # Only what was revoked here may bypass a deficit: nothing is held elsewhere.
@@ -617,7 +616,7 @@ class Round:
 
     def _level(
         self, contender: Contender, bundle: Bundle, count: int, holdings: Mapping[str, int]
-    ) -> float | None:
+    ) -> Level | None:
         after, share = dict(holdings), self._guarantees.of(contender.framework_id, contender.role)
         add(after, bundle.resources.scalars, count)
         return level_of(after, share, bundle.resources.scalars)

@@ -94,9 +94,16 @@ def right_of(
     return Right(_is_within(more, held, own), roles, explicit, first)
 
 
-def level_of(held: Quantities, share: Quantities, names: Iterable[str]) -> float | None:
-    """Return the largest multiple of its share that a framework holds, or None without a share."""
-    return max((held.get(n, 0) / share[n] for n in names if share.get(n)), default=None)
+class Level(NamedTuple):
+    """The multiple of its share of a resource that a framework holds."""
+
+    multiple: float
+    name: str
+
+
+def level_of(held: Quantities, share: Quantities, names: Iterable[str]) -> Level | None:
+    """Return a framework's highest level, or None if it has no share of these resources."""
+    return max((Level(held.get(n, 0) / share[n], n) for n in names if share.get(n)), default=None)
 
 
 def _is_within(more: Quantities, held: Quantities, guarantee: Quantities) -> bool:

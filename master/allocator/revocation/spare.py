@@ -8,7 +8,7 @@ from typing import Protocol
 from master.allocator.revocation.guarantees import Guarantees
 from master.allocator.revocation.needs import offered
 from master.allocator.revocation.quantities import Quantities, add, dominant, subtract
-from master.allocator.revocation.rights import Floor, level_of
+from master.allocator.revocation.rights import Floor, Level, level_of
 from mesos_py.allocation import ClusterView, Tenant
 from mesos_py.policy import ancestors, is_under
 
@@ -124,7 +124,7 @@ class Spare:
                 return False
         return True
 
-    def ranks_before(self, tenant: Tenant, level: float, names: Collection[str]) -> bool:
+    def ranks_before(self, tenant: Tenant, level: Level) -> bool:
         """Return whether losing a task would put a framework without needs below a level.
 
         It would be offered whatever the claimant frees next, only to lose that again.
@@ -133,7 +133,7 @@ class Spare:
             return False
         held = self._holdings(tenant.framework_id).get(tenant.role, {})
         left = subtract(held, tenant.resources.scalars)
-        own = level_of(left, self._guarantees.of(tenant.framework_id, tenant.role), names)
+        own = level_of(left, self._guarantees.of(tenant.framework_id, tenant.role), [level.name])
         return own is not None and own < level
 
     def _is_above(self, tenant: Tenant, name: str, floor: Floor) -> bool:

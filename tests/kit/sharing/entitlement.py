@@ -29,8 +29,9 @@ def promised(shares, work):
 
     def attempt(kind, node, share, victims, at_most=wanted):
         nonlocal best
-        room = sizes.minus(share, sizes.plus(held[node], extra))
-        count = min(wanted, at_most, sizes.fitting(room, work.job.size))
+        used = sizes.most(held[node], shares.slots_under(node))
+        room = sizes.minus(share, sizes.plus(used, extra))
+        count = min(wanted, at_most, sizes.fitting(room, shares.price(work)))
         if count >= work.step and count > best[0]:
             count = _make_room(shares, work, count, victims(shares, work, node), held)
             if count >= work.step and count > best[0]:

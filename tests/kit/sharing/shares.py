@@ -207,7 +207,7 @@ class Shares:
         extra = self.set_aside(work) if books.plan else sizes.total(unusable)
         for node in path_of(work):
             if (limit := books.policy(node).limit) != sizes.UNLIMITED:
-                used = sizes.plus(sizes.most(held[node], self._slots_under(node)), extra)
+                used = sizes.plus(sizes.most(held[node], self.slots_under(node)), extra)
                 found = min(found, sizes.fitting(sizes.minus(limit, used), self.price(work)))
         return found
 
@@ -222,7 +222,8 @@ class Shares:
         whole = self.books.capacity_of(host)
         return whole[0] * max(size[kind] / whole[kind] for kind in KINDS if whole[kind])
 
-    def _slots_under(self, node):
+    def slots_under(self, node):
+        """Return the slots that a node's tasks cost, as CPUs. Without slots, that is nothing."""
         tasks = (task for task in self.books.tasks(self.hosts) if node in path_of(task.work))
         return sum(self._slots(task.size, task.host) for task in tasks), 0, 0
 

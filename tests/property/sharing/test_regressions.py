@@ -25,6 +25,8 @@ SEEDS = {
     "reservation-combines-with-free-cpus": 5244,
     "limit-holds-across-a-failover": 6594,
     "passed-hold-becomes-a-turn": 5276,
+    "old-scheduler-is-not-revoked-repeatedly": 9408,
+    "mutual-revocation-ends": 6965,
     "revoked-gang-pauses": 7230,
     "plan-rounds-do-not-alternate": 3274,
     "plan-transactions-do-not-deadlock": 8500,

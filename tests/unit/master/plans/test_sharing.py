@@ -249,3 +249,11 @@ def test_role_limit_from_another_allocator_is_shown():
     assert plans.effective_policies(cluster.core.cluster)["a"].limit == {"cpus": 1000}
     assert "role 'a' has a role limit of 1 cpus" in consumer(cluster, "a").reason
     assert "`mesos-py roles set a --no-limit`" in read_status(cluster).warnings[0]
+
+
+def test_gpu_task_is_not_reclaimed_for_cpus_while_its_consumer_holds_few():
+    cluster = cluster_of(["cpus:6;mem:12288;gpus:2"], EQUALS)
+    training = start(cluster, "a", 2, GPU)
+    batch = start(cluster, "b", 6)
+    cluster.run_for(300)
+    assert (counts(training, batch), training.killed) == ((2, 4), [])
