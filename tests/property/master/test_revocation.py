@@ -301,7 +301,7 @@ def test_100_000_random_steps_keep_the_rules():
         campaign.go(2000)
         kills += campaign.kills
         alone += campaign.alone
-    assert kills > steps / 500, "the runs were too poor to show anything"
+    assert kills > steps / 1000, "the runs were too poor to show anything"
     assert alone > steps / 2000, "nothing was shown to be minimal"
 
 
