@@ -543,7 +543,10 @@ class Headroom:
             self.assume(contender.role, agent, used, -1)
             for name, milli in used.items():
                 held_free[name] -= milli
-            self._passable.pop(agent.agent_id, None)
+            passable = self._passable.get(agent.agent_id, {})
+            waiting = self._holds.waiting.get(agent.agent_id)
+            for name in passable if waiting is not None and waiting.is_for(contender) else ():
+                passable[name] = min(passable[name], held_free[name])
 
     # --- Rules -----------------------------------------------------------------------------------
 

@@ -334,6 +334,9 @@ def roles_policies(dice):
 @example(seed=1128, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
 @example(seed=1151, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
 @example(seed=1398, make=DrfAllocator, min_offer_share=0.0, preempt=False, short_share=0.25)
+@example(
+    seed=1_168_335_813, make=PriorityAllocator, min_offer_share=0.0, preempt=False, short_share=0.25
+)
 def test_what_is_taken_back_reaches_the_one_it_was_taken_for(
     seed, make, min_offer_share, preempt, short_share
 ):
