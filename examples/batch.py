@@ -10,7 +10,6 @@ lines that start with # are ignored.
 from __future__ import annotations
 
 import sys
-import threading
 import time
 from collections import deque
 from collections.abc import Sequence
@@ -32,16 +31,6 @@ from mesos_py import (
     TaskStatus,
 )
 
-# States caused by the cluster rather than the command; they do not use up a retry.
-CLUSTER_FAILURES = frozenset(
-    {
-        mesos_py.TASK_LOST,
-        mesos_py.TASK_DROPPED,
-        mesos_py.TASK_GONE,
-        mesos_py.TASK_GONE_BY_OPERATOR,
-    }
-)
-
 
 @dataclass
 class Job:
@@ -57,7 +46,6 @@ class Job:
     message: str = ""
     started_s: float | None = None
     seconds: float = 0.0
-    timed_out: bool = False
 
 
 class Batch(mesos_py.Scheduler):
@@ -68,8 +56,9 @@ class Batch(mesos_py.Scheduler):
     ) -> None:
         self.jobs = jobs
         self.need = need
-        self.retries = retries
+        self.policy = mesos_py.RetryPolicy(retries, restartable=True)
         self.limit_s = limit_s
+        self.unfinished = len(jobs)
         self.waiting = deque(jobs)
         self.running: dict[str, Job] = {}
 
@@ -82,7 +71,8 @@ class Batch(mesos_py.Scheduler):
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
         # Reconciliation reports state changes missed while disconnected.
-        driver.reconcile_tasks((job.task_id, job.agent_id) for job in self.running.values())
+        known = [(job.task_id, job.agent_id) for job in self.running.values()]
+        driver.reconcile_tasks(known, until_answered=True)
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         placed, left = mesos_py.match_offers(offers, self.waiting, lambda _: self.need)
@@ -94,10 +84,11 @@ class Batch(mesos_py.Scheduler):
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         job = self.running.get(status.task_id.value)
         if job is None:
-            return  # an earlier attempt or a duplicate update
+            if not mesos_py.is_terminal(status.state):
+                driver.kill_task(status.task_id)  # A lost attempt has reappeared.
+            return
         if status.state == mesos_py.TASK_RUNNING and job.started_s is None:
             job.started_s = time.monotonic()
-            self._start_timer(driver, job)
         if mesos_py.is_terminal(status.state):
             self._on_terminal(driver, job, status)
 
@@ -109,7 +100,6 @@ class Batch(mesos_py.Scheduler):
         job.task_id = f"job-{job.number}-{job.attempts}"
         job.agent_id = offer.agent_id.value
         job.started_s = None
-        job.timed_out = False
         self.running[job.task_id] = job
         return mesos_py.command_task(
             job.command[:60],
@@ -118,46 +108,31 @@ class Batch(mesos_py.Scheduler):
             job.command,
             resources=self.need,
             env={"BATCH_JOB": str(job.number), "BATCH_ATTEMPT": str(job.attempts)},
+            kill_grace_s=1,
+            max_completion_s=self.limit_s,
         )
-
-    def _start_timer(self, driver: SchedulerDriver, job: Job) -> None:
-        if self.limit_s is None:
-            return
-
-        def on_timeout(task_id: str) -> None:
-            # This runs on the timer thread. Driver calls are thread-safe; job fields are not.
-            driver.kill_task(task_id, grace_s=1)
-
-        timer = threading.Timer(self.limit_s, on_timeout, [job.task_id])
-        timer.daemon = True
-        timer.start()
 
     def _on_terminal(self, driver: SchedulerDriver, job: Job, status: TaskStatus) -> None:
         del self.running[job.task_id]
         if job.started_s is not None:
             job.seconds = time.monotonic() - job.started_s
-        job.timed_out = (
-            self.limit_s is not None
-            and status.state == mesos_py.TASK_KILLED
-            and job.seconds >= self.limit_s
-        )
-        job.ended = "TIMED OUT" if job.timed_out else mesos_py.short_name(status.state)
+        overdue = mesos_py.is_overdue(status)
+        job.ended = "TIMED OUT" if overdue else mesos_py.short_name(status.state)
         job.message = status.message
-        if status.state != mesos_py.TASK_FINISHED and self._should_retry(job, status):
-            self.waiting.append(job)
-            # Offers were declined or suppressed while the queue was empty.
-            driver.set_needs_offers(True)
+        if retry := self.policy.after(status, job.failures):
+            job.failures = retry.failures
+            driver.call_later(retry.delay_s, self._requeue, driver, job)
+        else:
+            self.unfinished -= 1
         self._report_demand(driver)
-        if not self.waiting and not self.running:
+        if not self.unfinished:
             driver.stop()
 
-    def _should_retry(self, job: Job, status: TaskStatus) -> bool:
-        if status.state in CLUSTER_FAILURES or mesos_py.is_preempted(status):
-            return True
-        if status.state == mesos_py.TASK_ERROR:
-            return False  # the task is invalid, so a retry would fail too
-        job.failures += 1
-        return job.failures <= self.retries
+    def _requeue(self, driver: SchedulerDriver, job: Job) -> None:
+        self.waiting.append(job)
+        # Offers were declined or suppressed while the queue was empty.
+        driver.set_needs_offers(True)
+        self._report_demand(driver)
 
     def _report_demand(self, driver: SchedulerDriver) -> None:
         """Declare the total demand, and suppress offers if no job waits."""

@@ -128,14 +128,17 @@ class Counter(mesos_py.Scheduler):
         """Reconcile the task and volume creation, whose updates may have been lost."""
         if not self.state.agent_id:
             return
-        driver.reconcile_tasks([(self.task_id, self.state.agent_id)])
-        if not self.state.made:
+        driver.reconcile_tasks([(self.task_id, self.state.agent_id)], until_answered=True)
+        self._reconcile_volume(driver)
+
+    def _reconcile_volume(self, driver: SchedulerDriver) -> None:
+        if self.state.agent_id and not self.state.made:
             driver.reconcile_operations([(f"make-{self.state.attempt}", self.state.agent_id)])
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         if self.running is None:
             # Repeat the request: a new leader cannot respond until the agent re-registers.
-            self._reconcile(driver)
+            self._reconcile_volume(driver)
         for offer in offers:
             operations = [] if self.running is not False else self._operations_for(offer)
             if operations:

@@ -5,7 +5,7 @@ mesos-py local --agents 2 -- python -m examples.hello
 
 from __future__ import annotations
 
-import os
+import sys
 from collections.abc import Sequence
 
 import mesos_py
@@ -20,6 +20,7 @@ class Hello(mesos_py.Scheduler):
     def __init__(self, count: int) -> None:
         self.waiting = [f"hello-{number}" for number in range(count)]
         self.running: set[str] = set()
+        self.failed = False
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         placed, self.waiting = mesos_py.match_offers(offers, self.waiting, lambda _: NEED)
@@ -39,12 +40,14 @@ class Hello(mesos_py.Scheduler):
         print(f"{name}: {state} on {status.agent_id.value} {status.message}".rstrip())
         if mesos_py.is_terminal(status.state):
             self.running.discard(name)
+            self.failed |= status.state != mesos_py.TASK_FINISHED
             if not self.waiting and not self.running:
                 driver.stop()
 
 
 if __name__ == "__main__":
-    master = os.environ.get("MESOS_PY_MASTER", "127.0.0.1:5060")
+    hello = Hello(5)
     SchedulerDriver(
-        Hello(5), FrameworkInfo(name="hello"), master, connect_timeout_s=10, election_timeout_s=120
+        hello, FrameworkInfo(name="hello"), connect_timeout_s=10, election_timeout_s=120
     ).run()
+    sys.exit(1 if hello.failed else 0)

@@ -237,7 +237,6 @@ class JobScheduler(mesos_py.Scheduler):
     def _launch_jobs(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         if self.unreconciled:
             # Launch nothing until reconciliation shows which jobs are running.
-            self._reconcile(driver)
             for offer in offers:
                 driver.decline_offers(offer, filters=1.0)
             return
@@ -277,9 +276,9 @@ class JobScheduler(mesos_py.Scheduler):
 
     def _reconcile(self, driver: SchedulerDriver) -> None:
         tasks = [(task_id, self.jobs[task_id].agent_id) for task_id in sorted(self.unreconciled)]
-        if tasks:  # an empty list would reconcile all tasks
+        if tasks:
             self._log(f"reconciling {', '.join(task_id for task_id, _ in tasks)}")
-            driver.reconcile_tasks(tasks)
+            driver.reconcile_tasks(tasks, until_answered=True)
 
     def _stop_when_done(self, driver: SchedulerDriver) -> None:
         if self.jobs and all(job.state == "done" for job in self.jobs.values()):

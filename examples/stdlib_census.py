@@ -26,9 +26,7 @@ from rich.table import Table
 import mesos_py
 from examples import census_count
 from mesos_py import (
-    TASK_DROPPED,
     TASK_FINISHED,
-    TASK_LOST,
     FrameworkInfo,
     MesosPyError,
     Offer,
@@ -71,8 +69,8 @@ class Census(mesos_py.Scheduler):
         if not mesos_py.is_terminal(status.state) or task_id not in self.launched:
             return
         files = self.launched.pop(task_id)
-        if status.state in (TASK_LOST, TASK_DROPPED):
-            # The offer or agent was lost, which is not the task's fault, so retry.
+        if mesos_py.RetryPolicy(restartable=True).after(status, failures=0):
+            # The task was preempted, or its offer or agent was lost.
             self.waiting[task_id] = files
             driver.set_needs_offers(True)
         else:

@@ -56,6 +56,7 @@ if TYPE_CHECKING:
         AlreadyExists,
         Conflict,
         Forbidden,
+        FrameworkRemoved,
         InsufficientResources,
         InternalError,
         InvalidResources,
@@ -100,6 +101,17 @@ if TYPE_CHECKING:
     from mesos_py.scheduler.api import Scheduler
     from mesos_py.scheduler.driver import SchedulerDriver
     from mesos_py.scheduler.needs import AskedBack, Need, asked_back
+    from mesos_py.scheduler.outcomes import (
+        code_of,
+        describe_status,
+        has_ended,
+        is_fault,
+        is_overdue,
+        is_retryable,
+        is_unhealthy,
+        never_arrived,
+    )
+    from mesos_py.scheduler.retry import Backoff, Retry, RetryPolicy
     from mesos_py.security.identity import Identity
     from mesos_py.v1.cell_pb2 import CommitResult, Rejection
     from mesos_py.v1.types_pb2 import (
@@ -147,7 +159,7 @@ _HOMES = {
     "errors": (
         "AlreadyExists Conflict InsufficientResources InternalError InvalidResources "
         "InvalidValue MasterUnreachable MesosPyError NotFound NotLeader PortInUse Refused "
-        "Forbidden TooLarge Unauthenticated Unavailable UnsupportedProtocol"
+        "Forbidden FrameworkRemoved TooLarge Unauthenticated Unavailable UnsupportedProtocol"
     ),
     "security.identity": "Identity",
     "executor.aio": "ExecutorClient",
@@ -161,6 +173,11 @@ _HOMES = {
     "scheduler.api": "Scheduler",
     "scheduler.driver": "SchedulerDriver",
     "scheduler.needs": "AskedBack Need asked_back",
+    "scheduler.outcomes": (
+        "code_of describe_status has_ended is_fault is_overdue is_retryable "
+        "is_unhealthy never_arrived"
+    ),
+    "scheduler.retry": "Backoff Retry RetryPolicy",
     "model.task_states": (
         "TASK_DROPPED TASK_ERROR TASK_FAILED TASK_FINISHED TASK_GONE TASK_GONE_BY_OPERATOR "
         "TASK_KILLED TASK_KILLING TASK_LOST TASK_RUNNING TASK_STAGING TASK_STARTING "
@@ -215,6 +232,7 @@ __all__ = [
     "AlreadyExists",
     "AskedBack",
     "Attribute",
+    "Backoff",
     "CellAgent",
     "CellTask",
     "CellView",
@@ -234,6 +252,7 @@ __all__ = [
     "Forbidden",
     "FrameworkID",
     "FrameworkInfo",
+    "FrameworkRemoved",
     "HealthCheck",
     "Identity",
     "InsufficientResources",
@@ -261,6 +280,8 @@ __all__ = [
     "Rejection",
     "Resource",
     "Resources",
+    "Retry",
+    "RetryPolicy",
     "Room",
     "Scheduler",
     "SchedulerClient",
@@ -277,23 +298,31 @@ __all__ = [
     "UnsupportedProtocol",
     "__version__",
     "asked_back",
+    "code_of",
     "command_info",
     "command_task",
     "create_volume",
     "custom_executor",
     "default_executor",
+    "describe_status",
     "destroy_volume",
     "disk_of_volume",
     "docker_container",
     "executor_task",
     "grow_volume",
+    "has_ended",
     "health_command",
     "health_http",
     "health_tcp",
+    "is_fault",
+    "is_overdue",
     "is_preempted",
+    "is_retryable",
     "is_terminal",
+    "is_unhealthy",
     "launch",
     "match_offers",
+    "never_arrived",
     "plain_container",
     "reserve",
     "reserved_for",

@@ -11,6 +11,7 @@ MesosPyError
 ├── Refused
 │   ├── Unauthenticated
 │   ├── Forbidden
+│   ├── FrameworkRemoved
 │   ├── UnsupportedProtocol
 │   └── Superseded
 ├── NotLeader
@@ -151,6 +152,13 @@ class Forbidden(Refused):
     """The ACLs deny the request. The message names the principal, action and rule."""
 
     code = "forbidden"
+
+
+class FrameworkRemoved(Refused):
+    """The framework was torn down or its failover timeout expired. Subscribe with a new id.
+
+    Its `code` is that of `Refused`, which earlier releases raised.
+    """
 
 
 class UnsupportedProtocol(Refused):

@@ -13,7 +13,6 @@ from typing import ClassVar, Final
 
 from frameworks.common.demand import WAITING
 from frameworks.common.pool import Member, Phase, Pool, PoolRules, held_needs
-from frameworks.common.task_outcomes import AGENT_LOST, describe_status, has_ended, is_fault
 from mesos_py import (
     AskedBack,
     InvalidResources,
@@ -24,13 +23,13 @@ from mesos_py import (
     resources_of,
 )
 from mesos_py.resources.usable import take_any
+from mesos_py.scheduler.outcomes import AGENT_LOST, describe_status, has_ended, is_fault
 
 # Refusal period for declined offers. New demand revives them sooner.
 REFUSE_S: Final = 5.0
 # Give up after this many consecutive failed launches if no executor has ever registered. Concurrent
 # launches count once, because one bad machine can fail them all.
 MAX_FAILED_STARTS: Final = 3
-RECONCILE_EVERY_S: Final = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +84,6 @@ class PoolCommands:
     leaving: list[str] = field(default_factory=list)
     needs_offers: bool | None = None
     fatal_error: str = ""
-    reconcile: list[tuple[str, str]] = field(default_factory=list)
 
 
 class ExecutorPool:
@@ -107,9 +105,6 @@ class ExecutorPool:
         self._failures_at_launch: dict[str, int] = {}
         self._joined = False
         self._last_failure = ""
-        # Executor id -> agent id, for those that the current master has not reported yet.
-        self._unconfirmed: dict[str, str] = {}
-        self._reconcile_at_s = 0.0
 
     # --- Events ----------------------------------------------------------------------------------
 
@@ -124,15 +119,9 @@ class ExecutorPool:
         self._offers.pop(offer_id, None)
 
     def disconnected(self) -> None:
-        """Discard offers and reconciliation state after disconnecting from the master."""
+        """Discard offers after disconnecting from the master."""
         self._offers.clear()
         self._needs_offers = None
-        self._unconfirmed.clear()
-
-    def subscribed(self, now_s: float) -> None:
-        """Reconcile explicitly: a new master does not know agents that died in the failover."""
-        self._unconfirmed = {member.task_id: member.agent_id for member in self._pool}
-        self._reconcile_at_s = now_s
 
     def joined(self, executor_id: str, now_s: float) -> bool:
         """Register an executor. Returns False if it is unknown or being stopped."""
@@ -149,7 +138,6 @@ class ExecutorPool:
         """Handle a task status update, which may be duplicated, late or for an unknown task."""
         commands = PoolCommands()
         task_id = status.task_id.value
-        self._unconfirmed.pop(task_id, None)
         if not has_ended(status):
             if task_id not in self._pool:
                 # Its agent returned after being marked lost, or an earlier kill was dropped.
@@ -172,9 +160,13 @@ class ExecutorPool:
         self._failures_at_launch.pop(task_id, None)
         return commands
 
-    def asked_back(self, asked: AskedBack) -> PoolCommands:
+    def revoked(self, revocation: AskedBack, now_s: float) -> PoolCommands:
         """Handle a revocation by draining the selected executors."""
-        return PoolCommands(leaving=[name for name in asked.task_ids if name in self._pool])
+        return PoolCommands(leaving=[name for name in revocation.task_ids if name in self._pool])
+
+    def evacuate(self, agent_id: str, now_s: float) -> PoolCommands:
+        """Drain all executors on an agent."""
+        return PoolCommands(leaving=[m.task_id for m in self._pool if m.agent_id == agent_id])
 
     def avoid(self, agent_id: str, until_s: float) -> None:
         """Keep an agent out of the declared needs, because its offers would be declined."""
@@ -193,9 +185,6 @@ class ExecutorPool:
     def schedule(self, now_s: float) -> PoolCommands:
         """Launch missing executors and handle timeouts. Call after each event and at `wake_s`."""
         commands = PoolCommands()
-        if self._unconfirmed and now_s >= self._reconcile_at_s:
-            commands.reconcile = list(self._unconfirmed.items())
-            self._reconcile_at_s = now_s + RECONCILE_EVERY_S
         for member in self._pool.overdue(now_s):
             if self._pool.give_up(member.task_id, now_s):
                 start_s = self._pool.rules.start_s
@@ -232,8 +221,11 @@ class ExecutorPool:
 
     def wake_s(self, now_s: float) -> float | None:
         """Return the time at which `schedule` must next be called, or None."""
-        wakes = (self._pool.wake_s(now_s), self._reconcile_at_s if self._unconfirmed else None)
-        return min((at_s for at_s in wakes if at_s is not None), default=None)
+        return self._pool.wake_s(now_s)
+
+    def tasks(self) -> list[tuple[str, str]]:
+        """Return the task and agent ids of all executors, for reconciliation."""
+        return [(member.task_id, member.agent_id) for member in self._pool]
 
     def waiting(self, now_s: float) -> str:
         """Explain why there are fewer executors than needed, or return "" if there are enough."""

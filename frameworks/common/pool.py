@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from enum import IntEnum
 
-from mesos_py import InvalidValue, Need, Resources
+from mesos_py import Backoff, InvalidValue, Need, Resources
 
 
 class Phase(IntEnum):
@@ -79,27 +79,6 @@ class PoolRules:
         for name in ("start_s", "idle_s", "backoff_first_s", "backoff_cap_s", "settled_s"):
             if not 0 <= getattr(self, name) < 2**33:
                 raise InvalidValue(name, getattr(self, name), "must be zero or more seconds")
-
-
-class Backoff:
-    """Exponential backoff after consecutive failures."""
-
-    __slots__ = ("_cap_s", "_first_s", "failures", "until_s")
-
-    def __init__(self, first_s: float, cap_s: float) -> None:
-        self._first_s = first_s
-        self._cap_s = cap_s
-        self.failures = 0
-        self.until_s = 0.0
-
-    def failed(self, now_s: float) -> None:
-        """Record a failure, resetting the count first if the last backoff ended long ago."""
-        if now_s > self.until_s + self._cap_s:
-            self.failures = 0
-        # Bound the exponent to avoid float overflow; the cap applies long before that.
-        pause_s = min(self._first_s * 2 ** min(self.failures, 60), self._cap_s)
-        self.failures += 1
-        self.until_s = now_s + pause_s
 
 
 class Pool:

@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from frameworks.common.executor_pool import ExecutorPool, ExecutorSize, PoolCommands
-from frameworks.common.pool import Backoff, Phase, PoolRules
-from mesos_py import TASK_FINISHED, TASK_KILLING, AskedBack, TaskStatus
+from frameworks.common.pool import Phase, PoolRules
+from mesos_py import TASK_FINISHED, TASK_KILLING, AskedBack, Backoff, TaskStatus
 
 MAX_WORKERS: Final = 2000
 # Long enough for an engine to restart a worker's process within its task.

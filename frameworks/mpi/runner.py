@@ -54,7 +54,6 @@ REFUSE_S: Final = 3600.0
 PARTIAL_REFUSE_S: Final = 2.0
 KILL_TIMEOUT_S: Final = 8.0
 EXIT_TIMEOUT_S: Final = 3.0
-RECONCILE_EVERY_S: Final = 3.0
 MAX_ATTEMPTS: Final = 10
 _REFINES: Final = FrameworkInfo.Capability(type=FrameworkInfo.Capability.RESERVATION_REFINEMENT)
 
@@ -93,7 +92,6 @@ class Runner:
         self._not_admitted = ""
         self._wants_offers = True
         # Agents by task, for tasks that the master has not confirmed since we resubscribed.
-        self._unconfirmed: dict[str, str] = {}
 
     async def run(self) -> int:
         """Run the job and return its exit code. Raises MesosPyError if it cannot be submitted."""
@@ -121,7 +119,6 @@ class Runner:
                 helpers = [
                     asyncio.create_task(self._handle_events()),
                     asyncio.create_task(self._explain()),
-                    asyncio.create_task(self._reconcile()),
                 ]
                 try:
                     await self._wait_for_result(helpers)
@@ -157,15 +154,6 @@ class Runner:
             if recovering := await self._master.awaits_agents():
                 await asyncio.sleep(failover.POLL_S)
 
-    async def _reconcile(self) -> None:
-        """Reconcile unconfirmed tasks, since a new master does not report those lost in
-        failover.
-        """
-        while True:
-            await asyncio.sleep(RECONCILE_EVERY_S)
-            if self._unconfirmed and self._client.connected:
-                self._client.reconcile_tasks(list(self._unconfirmed.items()))
-
     async def _wait_for_result(self, helpers: Sequence[asyncio.Task[None]]) -> None:
         while not self._poll():
             for helper in [*helpers, self._starting]:
@@ -188,12 +176,10 @@ class Runner:
                     case Event.RESCIND:
                         self._rescinded(event.rescind.offer_id.value)
                     case Event.SUBSCRIBED if self._attempt and self._attempt.job:
-                        live = self._attempt.job.live_tasks
-                        self._unconfirmed = {host.task_id: host.agent_id for host in live}
-                    case Event.UPDATE:
-                        self._unconfirmed.pop(event.update.status.task_id.value, None)
-                        if self._attempt is not None:
-                            self._attempt.status(event.update.status)
+                        live = [(t.task_id, t.agent_id) for t in self._attempt.job.live_tasks]
+                        self._client.reconcile_tasks(live, until_answered=True)
+                    case Event.UPDATE if self._attempt is not None:
+                        self._attempt.status(event.update.status)
                     case Event.CELL:
                         await self._on_cell()
                     case Event.COMMIT_RESULT:

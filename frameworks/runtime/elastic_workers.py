@@ -3,33 +3,26 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import threading
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from frameworks.common.demand import DemandReporter
-from frameworks.common.executor_pool import REFUSE_S, ExecutorSize, LaunchExecutor, PoolCommands
+from frameworks.common.executor_pool import ExecutorSize, LaunchExecutor, LostExecutor
 from frameworks.common.worker_pool import WorkerPool, WorkerView
-from frameworks.runtime.core_thread import CoreThread
+from frameworks.runtime.pool_scheduler import PoolScheduler
 from mesos_py import (
     TASK_FAILED,
     FrameworkInfo,
-    InverseOffer,
     MasterInfo,
     MesosPyError,
-    Offer,
-    Scheduler,
     SchedulerDriver,
     TaskInfo,
     TaskStatus,
-    asked_back,
     command_task,
 )
 from mesos_py.config import textfiles
-from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import default_master, default_user
 from mesos_py.security.identity import Identity
@@ -41,8 +34,6 @@ log = logs.get("workers")
 GRACE_S: Final = 30.0
 # With a target of zero, no worker remains to take over the work.
 _LAST_GRACE_S: Final = 3.0
-# Leave this long before a maintenance window. It covers the grace and the inverse offer's period.
-_MAINTENANCE_LEAD_S: Final = GRACE_S + 10.0
 # Short, because the engine's coordinator runs in this process and cannot be recovered.
 _FAILOVER_S: Final = 60.0
 _CONNECT_S: Final = 10.0
@@ -79,7 +70,7 @@ def resolve_master(master: str | None) -> str:
     return textfiles.expand_file_uri("master", given)
 
 
-class ElasticWorkers(Scheduler):
+class ElasticWorkers(PoolScheduler[WorkerPool]):
     """Runs a `WorkerPool` on the cluster. Methods may be called from any thread.
 
     `command` is called on an internal thread with a worker's name, host and size. `failed` is
@@ -101,12 +92,8 @@ class ElasticWorkers(Scheduler):
     ) -> None:
         """Create the framework without connecting. Raises InvalidValue."""
         self.view = PoolView()
-        self._master = master
-        self._identity = identity
         self._command = command
         self._failed = failed
-        self._pool = WorkerPool(f"{engine}-worker", size)
-        self._core = CoreThread(self._settle, self._crashed, f"{engine} worker pool")
         framework = FrameworkInfo(
             name=name,
             user=user or identity.defaults.user or default_user(),
@@ -116,19 +103,17 @@ class ElasticWorkers(Scheduler):
         )
         # Lets replacements start while drained workers are still retiring.
         framework.capabilities.add(type=FrameworkInfo.Capability.TASK_KILLING_STATE)
-        self._driver = SchedulerDriver(
-            self,
+        super().__init__(
+            WorkerPool(f"{engine}-worker", size),
             framework,
             master,
+            identity,
             connect_timeout_s=_CONNECT_S,
-            election_timeout_s=ELECTION_TIMEOUT_S,
-            identity=identity,
+            thread_name=f"{engine} worker pool",
         )
         self._answered = threading.Event()
         self._master_host: str | None = None
         self._started = False
-        self._stopping = False
-        self._demand = DemandReporter(self._driver.request_resources)
         self._last_failed = ""
         self._warn_at_s: float | None = None
 
@@ -201,37 +186,10 @@ class ElasticWorkers(Scheduler):
         self._master_host = address.hostname if is_wildcard else address.ip
         self._answered.set()
 
-    def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        driver.reconcile_tasks()
-        self._core.post(lambda: self._pool.subscribed(time.monotonic()))
-
-    def disconnected(self, driver: SchedulerDriver) -> None:
-        self._core.post(self._pool.disconnected)
-
-    def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
-        if closing := [offer for offer in offers if _maintenance_is_due(offer)]:
-            driver.decline_offers(closing, REFUSE_S)
-        for offer in closing:
-            self._avoid(offer.agent_id.value)
-        usable = [offer for offer in offers if offer not in closing]
-        self._core.post(lambda: self._pool.offered(usable))
-
-    def offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
-        self._core.post(lambda: self._pool.rescinded(offer_id))
-
-    def inverse_offers(self, driver: SchedulerDriver, offers: Sequence[InverseOffer]) -> None:
-        for offer in offers:
-            if (revocation := asked_back(offer)) is not None:
-                self._post(functools.partial(self._pool.revoked, revocation))
-            elif _maintenance_is_due(offer):
-                self._avoid(offer.agent_id.value)
-                self._post(functools.partial(self._pool.evacuate, offer.agent_id.value))
-            driver.accept_inverse_offers(offer)
-
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         if status.state == TASK_FAILED:
             self._last_failed = status.task_id.value
-        self._post(functools.partial(self._pool.status, status))
+        super().status_update(driver, status)
 
     def error(self, driver: SchedulerDriver, message: str) -> None:
         if self._answered.is_set():
@@ -240,51 +198,25 @@ class ElasticWorkers(Scheduler):
 
     # --- Core thread -----------------------------------------------------------------------------
 
-    def _post(self, event: Callable[[float], PoolCommands]) -> None:
-        self._core.post(lambda: self._execute(event(time.monotonic())))
-
-    def _avoid(self, agent_id: str) -> None:
-        self._core.post(lambda: self._pool.avoid(agent_id, time.monotonic() + _MAINTENANCE_LEAD_S))
-
-    def _settle(self) -> float | None:
-        if self._stopping:
-            return None
-        now_s = time.monotonic()
-        pool = self._pool
-        self._execute(pool.schedule(now_s))
-        wakes = [pool.wake_s(now_s)]
+    def _on_round(self, now_s: float) -> None:
         if not self._stopping:
-            wakes.append(self._demand.update(lambda: pool.needs(now_s), now_s))
-        self.view = PoolView(pool.workers(), pool.waiting(now_s))
-        self._warn_if_starved(now_s)
-        return min((at_s - now_s for at_s in wakes if at_s is not None), default=None)
+            self.view = PoolView(self._pool.workers(), self._pool.waiting(now_s))
+            self._warn_if_starved(now_s)
 
-    def _execute(self, commands: PoolCommands) -> None:
-        if self._stopping:
-            return
-        driver = self._driver
-        for gone in commands.gone:
-            report = log.warning if gone.blame or gone.outputs_lost else log.info
-            report("worker ended", worker=gone.executor_id, reason=gone.reason)
-        for offer in {start.offer.id.value: start.offer for start in commands.starts}.values():
-            starts = [start for start in commands.starts if start.offer is offer]
-            driver.launch_tasks(offer, [self._task(start) for start in starts])
-            names = ",".join(start.executor_id for start in starts)
-            log.info("launching workers", workers=names, host=offer.hostname)
-        if commands.declined:
-            driver.decline_offers(commands.declined, REFUSE_S)
-        for name, agent_id in commands.kills:
-            grace_s = GRACE_S if self._pool.target else _LAST_GRACE_S
-            driver.kill_task(name, agent_id or None, grace_s=grace_s)
-        if commands.reconcile:
-            driver.reconcile_tasks(commands.reconcile)
-        if commands.needs_offers is not None:
-            driver.set_needs_offers(commands.needs_offers)
-        if commands.fatal_error:
-            self._fail(commands.fatal_error + self._last_output())
+    def _on_lost(self, lost: LostExecutor) -> None:
+        if not self._stopping:
+            report = log.warning if lost.blame or lost.outputs_lost else log.info
+            report("worker ended", worker=lost.executor_id, reason=lost.reason)
+
+    def _kill_grace_s(self) -> float:
+        return GRACE_S if self._pool.target else _LAST_GRACE_S
+
+    def _give_up(self, message: str) -> None:
+        self._fail(message + self._last_output())
 
     def _task(self, start: LaunchExecutor) -> TaskInfo:
         name, offer = start.executor_id, start.offer
+        log.info("launching worker", worker=name, host=offer.hostname)
         command = self._command(name, offer.hostname, self._pool.shape)
         return command_task(
             name,
@@ -331,13 +263,3 @@ class ElasticWorkers(Scheduler):
             self._stopping = True
             self._driver.stop()
             self._failed(MesosPyError(message))
-
-
-def _maintenance_is_due(offer: Offer | InverseOffer) -> bool:
-    """Return whether the agent's maintenance window is open or about to open."""
-    if not offer.HasField("unavailability"):
-        return False
-    window = offer.unavailability
-    since_s = time.time() - window.start.nanoseconds / 1e9
-    is_over = window.HasField("duration") and since_s > window.duration.nanoseconds / 1e9
-    return since_s >= -_MAINTENANCE_LEAD_S and not is_over

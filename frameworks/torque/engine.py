@@ -12,8 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from frameworks.common.demand import DemandReporter
-from frameworks.common.pool import Backoff, Member, Phase, Pool, held_needs
-from frameworks.common.task_outcomes import describe_status, has_ended, is_fault
+from frameworks.common.pool import Member, Phase, Pool, held_needs
 from frameworks.torque.backend import Backend, BatchError
 from frameworks.torque.cluster import (
     NO_LIMIT,
@@ -32,6 +31,8 @@ from frameworks.torque.options import TorqueOptions
 from frameworks.torque.state_file import NodeEntry, WrapperState
 from frameworks.torque.views import NodeView, View
 from mesos_py import Need, Offer, Resources, Room, TaskStatus
+from mesos_py.scheduler.outcomes import describe_status, has_ended, is_fault
+from mesos_py.scheduler.retry import Backoff
 from mesos_py.telemetry import logs
 
 log = logs.get("torque")
@@ -40,8 +41,6 @@ log = logs.get("torque")
 HOLD_S: Final = 3.0
 # Filter duration for unusable offers. A new job shape revives them earlier.
 REFUSE_S: Final = 10.0
-# Interval between reconciliation requests for unconfirmed tasks.
-RECONCILE_INTERVAL_S: Final = 15.0
 # Size of a node started only for --min-nodes. With one node per agent, it fills the offer.
 _MIN_NODE_CPUS: Final = 1
 COMMENT_PREFIX: Final = "mesos-py: "
@@ -88,8 +87,6 @@ class Engine:
         # The job shapes for which offers were requested, or None while offers are suppressed.
         self._wanted: frozenset[tuple[int, Size]] | None = None
         self._refused_until_s = 0.0
-        self._unconfirmed: set[str] = set()
-        self._reconcile_at_s = now_s
         self._down_since_s: dict[str, float] = {}
         self._restart_backoff = Backoff(first_s=1.0, cap_s=60.0)
         self._connected = False
@@ -119,7 +116,7 @@ class Engine:
 
     # --- Master events ---------------------------------------------------------------------------
 
-    def subscribed(self, framework_id: str, now_s: float) -> None:
+    def subscribed(self, framework_id: str) -> None:
         """Handle a subscription or resubscription: drop stale offers and reconcile tasks."""
         self._connected = True
         self._offers.clear()
@@ -128,10 +125,10 @@ class Engine:
         if framework_id != self._state.framework_id:
             self._state.framework_id = framework_id
             self._state.save()
-        self._unconfirmed = {member.task_id for member in self._pool}
-        self._reconcile_at_s = now_s
         # Implicit reconciliation finds tasks that are missing from the state file.
         self._cluster.reconcile_tasks()
+        known = [(member.task_id, member.agent_id) for member in self._pool]
+        self._cluster.reconcile_tasks(known, until_answered=True)
 
     def disconnected(self) -> None:
         self._connected = False
@@ -168,7 +165,6 @@ class Engine:
     def status(self, status: TaskStatus, now_s: float) -> None:
         """Apply a status update, which may be a duplicate, late or for an unknown task."""
         task_id = status.task_id.value
-        self._unconfirmed.discard(task_id)
         if not has_ended(status):
             if task_id not in self._pool:
                 log.warning("killing task that belongs to no known node", task=task_id)
@@ -192,7 +188,6 @@ class Engine:
         try:
             jobs, nodes = self._backend.jobs(), self._backend.nodes()
             self._sync_nodes(nodes, now_s)
-            self._reconcile(now_s)
             node_plan, infeasible = self._plan(jobs, nodes, now_s, wall_s)
             self._update_drains(nodes, node_plan, now_s, wall_s)
             self._start(node_plan.starts, now_s, wall_s)
@@ -270,12 +265,6 @@ class Engine:
     def _kill(self, member: Member, now_s: float) -> None:
         if self._pool.ending(member.task_id, now_s):
             self._cluster.kill_task(member.task_id, member.agent_id)
-
-    def _reconcile(self, now_s: float) -> None:
-        if self._unconfirmed and now_s >= self._reconcile_at_s:
-            self._reconcile_at_s = now_s + RECONCILE_INTERVAL_S
-            members = [m for m in self._pool if m.task_id in self._unconfirmed]
-            self._cluster.reconcile_tasks([(m.task_id, m.agent_id) for m in members])
 
     # --- Planning --------------------------------------------------------------------------------
 

@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.torque import state_file
 from frameworks.torque.backend import Backend
 from frameworks.torque.cluster import reserved_size, role_limit, to_size
@@ -29,6 +28,7 @@ from mesos_py import (
 )
 from mesos_py.operator import OperatorClient
 from mesos_py.resources.usable import for_role, usable
+from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.telemetry import logs
 
 log = logs.get("torque")
@@ -54,11 +54,11 @@ class _Callbacks(Scheduler):
         self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
     ) -> None:
         self.was_registered = True
-        self._events.put(lambda engine, now_s: engine.subscribed(framework_id, now_s))
+        self._events.put(lambda engine, _: engine.subscribed(framework_id))
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
         framework_id = driver.framework_id
-        self._events.put(lambda engine, now_s: engine.subscribed(framework_id, now_s))
+        self._events.put(lambda engine, _: engine.subscribed(framework_id))
 
     def disconnected(self, driver: SchedulerDriver) -> None:
         self._events.put(lambda engine, now_s: engine.disconnected())

@@ -13,7 +13,6 @@ from dataclasses import dataclass
 from typing import Final, cast
 
 from frameworks.common.demand import DemandReporter
-from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.webfarm.cluster_queries import ClusterQueries
 from frameworks.webfarm.core.balancer import Balancer, Reading
 from frameworks.webfarm.core.farm import Action, Farm, FarmRules, Instance
@@ -42,11 +41,11 @@ from mesos_py.model.task_states import (
     TASK_ERROR,
     TASK_FAILED,
     TASK_FINISHED,
-    TASK_KILLED,
     TASK_KILLING,
     TASK_RUNNING,
 )
 from mesos_py.resources.usable import usable
+from mesos_py.scheduler.outcomes import code_of, is_framework_removed, is_unhealthy
 from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkID, FrameworkInfo
@@ -241,9 +240,8 @@ class Wrapper:
     def _reconcile(self) -> None:
         """Request the status of all instances, to detect those that have terminated."""
         self._reconcile_s = self._now_s() + _RECONCILE_S
-        asked = [(each.task_id, each.agent_id) for each in self._farm.instances]
-        if asked:
-            self._client.reconcile_tasks(asked)
+        known = [(each.task_id, each.agent_id) for each in self._farm.instances]
+        self._client.reconcile_tasks(known, until_answered=True)
 
     async def _on_offers(self, offers: Sequence[Offer]) -> None:
         for offer in sorted(offers, key=lambda each: self._farm.is_used(each.agent_id.value)):
@@ -332,12 +330,9 @@ class Wrapper:
             elif status.state == TASK_KILLING:
                 await self._evict([task_id], LINGER_S / 2, status.message or "task is being killed")
             return
-        unhealthy = (
-            status.state == TASK_KILLED and status.HasField("healthy") and not status.healthy
-        )
-        fault = (status.state in _FAULTS or unhealthy) and not is_preempted(status)
+        fault = (status.state in _FAULTS or is_unhealthy(status)) and not is_preempted(status)
         why = status.message or short_name(status.state)
-        port_in_use = status.state == TASK_FAILED and why.endswith(f" status {PORT_IN_USE}")
+        port_in_use = status.state == TASK_FAILED and code_of(status) == PORT_IN_USE
         if port_in_use:
             why = "its port is in use"
         gone = self._farm.ended(task_id, now_s, fault=fault, why=why, site=not port_in_use)

@@ -61,6 +61,8 @@ def command_task(
     check: CheckInfo | None = None,
     secret_env: Mapping[str, str] | None = None,
     secret_files: Mapping[str, bytes | str] | None = None,
+    max_completion_s: float | None = None,
+    revocation_cost: float | None = None,
 ) -> TaskInfo:
     """Build a task that runs a command.
 
@@ -82,6 +84,10 @@ def command_task(
         check: General check whose results the agent reports.
         secret_env: Like `env`, but the values are left out of listings and logs.
         secret_files: File contents by path in the sandbox, readable only by the task's user.
+        max_completion_s: Time limit (`max_completion_time`), after which the task is killed and
+            ends as TASK_FAILED; see `is_overdue`.
+        revocation_cost: Cost of revoking the task, for `--revocation cost`. Defaults to its run
+            time in seconds.
 
     Raises:
         InvalidValue: An id or quantity is invalid, or the command or resources are empty.
@@ -101,6 +107,12 @@ def command_task(
         task.health_check.CopyFrom(health)
     if check is not None:
         task.check.CopyFrom(check)
+    if max_completion_s is not None:
+        task.max_completion_time.nanoseconds = _nanoseconds("max_completion_s", max_completion_s)
+    if revocation_cost is not None:
+        if not revocation_cost >= 0:  # or NaN
+            raise InvalidValue("revocation_cost", revocation_cost, "must be 0 or more")
+        task.revocation_cost = revocation_cost
     return task
 
 

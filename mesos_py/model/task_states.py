@@ -50,8 +50,8 @@ REPORTED: Final = TERMINAL.union(_PROGRESS)
 # States that a task record may have. TASK_UNKNOWN occurs only in reconciliation responses.
 STORED: Final = REPORTED | {TASK_UNREACHABLE}
 
-# Ends the message of a reconciliation answer if the agent is registered but lacks the task.
-# Frameworks that are not partition-aware get TASK_LOST for this and for a lost agent alike.
+# Ends the message of a reconciliation answer that has `not_on_agent`. Masters and schedulers before
+# 0.3.0 have only this text.
 NOT_ON_AGENT: Final = "its agent does not have it"
 
 

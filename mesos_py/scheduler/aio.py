@@ -30,6 +30,7 @@ from mesos_py.version import VERSION
 STOP_TIMEOUT_S: Final = 5.0
 # Flush interval, so that a slow batch does not delay acknowledgements of handled updates.
 ACKNOWLEDGE_AFTER_S: Final = 0.05
+_RECONCILE_POLL_S: Final = 0.25
 
 
 class SchedulerClient(SchedulerCalls):
@@ -127,6 +128,7 @@ class SchedulerClient(SchedulerCalls):
         self._wakeup = Doorbell(self._flush)
         self._shared.wake = self._wakeup.ring
         self._recheck: asyncio.TimerHandle | None = None
+        self._reconcile_timer: asyncio.TimerHandle | None = None
         self._shared.notify_later = lambda s: self._wakeup.call(lambda: self._recheck_in(s))
 
     # --- Lifecycle -------------------------------------------------------------------------------
@@ -202,8 +204,9 @@ class SchedulerClient(SchedulerCalls):
         except Exception as error:
             failure = error  # re-raised by the event iterator
         finally:
-            if self._recheck is not None:
-                self._recheck.cancel()
+            for timer in (self._recheck, self._reconcile_timer):
+                if timer is not None:
+                    timer.cancel()
             # Calls do nothing from now on.
             with self._shared.lock:
                 self._shared.session.close(teardown=False)
@@ -271,9 +274,19 @@ class SchedulerClient(SchedulerCalls):
             self._shared.session.notify_cell()
         self._flush()
 
+    def _repeat_reconciliation(self) -> None:
+        self._reconcile_timer = None
+        with self._shared.lock:
+            self._shared.session.repeat_reconciliation()
+        self._flush()
+
     def _flush(self) -> None:
-        if self._link is not None:
-            self._link.awake()
+        if self._link is None:
+            return
+        self._link.awake()
+        if self._reconcile_timer is None and self._shared.session.reconciling:
+            loop = asyncio.get_running_loop()
+            self._reconcile_timer = loop.call_later(_RECONCILE_POLL_S, self._repeat_reconciliation)
 
 
 class Acknowledgements:

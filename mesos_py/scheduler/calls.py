@@ -421,16 +421,27 @@ class SchedulerCalls:
         with self._shared as session:
             session.kill(kill)
 
-    def reconcile_tasks(self, tasks: Iterable[ReconcileLike] = ()) -> None:
+    def reconcile_tasks(
+        self, tasks: Iterable[ReconcileLike] = (), *, until_answered: bool = False
+    ) -> None:
         """Request the current state of tasks. Results arrive through `status_update`.
 
-        Identify each task by id, `(task_id, agent_id)` or its last status. By default, all tasks
-        known to the master are reported. After a master failover, a task gets no response until its
-        agent re-registers, so retry with backoff.
+        After each resubscription, call this with `until_answered` for the tasks that you consider
+        active. A new master reports nothing about a task whose agent died during the failover,
+        and does not answer while that agent may still re-register.
+
+        Args:
+            tasks: Task ids, `(task_id, agent_id)` pairs or last statuses. If empty, all tasks known
+                to the master are reported, except with `until_answered`.
+            until_answered: Ask after 1 s, and again with backoff up to every 10 s, until each task
+                has had a status update. This continues across reconnects, but not as a standby.
         """
         items = list(tasks)
         with self._shared as session:
-            session.reconcile(items)
+            if until_answered:
+                session.reconcile_until_answered(items)
+            else:
+                session.reconcile(items)
 
     def acknowledge(self, status: TaskStatus | Iterable[TaskStatus]) -> None:
         """Acknowledge one or more status updates, which releases each task's next update.

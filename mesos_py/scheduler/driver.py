@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import functools
+from collections.abc import Callable, Sequence
 
+from mesos_py.base.callback_names import warn_of_misspelled_callbacks
 from mesos_py.base.clock import Clock
 from mesos_py.cell.view import CellView
 from mesos_py.election import Detector
-from mesos_py.errors import MesosPyError
+from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.resources import Resources
+from mesos_py.scheduler import validation
 from mesos_py.scheduler.aio import STOP_TIMEOUT_S, Acknowledgements, SchedulerClient
 from mesos_py.scheduler.calls import SchedulerCalls
 from mesos_py.scheduler.session import Disconnected, Item
@@ -36,6 +39,7 @@ class Scheduler:
     Callbacks run one at a time on the driver's callback thread, in the order of the master's
     events. Do long work on your own threads, which may call the driver at any time. No callback
     runs before `SchedulerDriver.start` or after `stop`, `abort` or `error`. Ids are strings.
+    The driver logs a warning if a method looks like a misspelled callback.
 
     An exception from a callback is logged, stops the driver, and is re-raised by
     `SchedulerDriver.run` and `join`. The framework stays registered for its failover timeout, so a
@@ -58,8 +62,8 @@ class Scheduler:
         """Handle resubscription, with the same or a new master, after `disconnected`.
 
         All earlier offers are invalid. The driver has already resent suppressed roles, filters,
-        needs and pending kills. Call `driver.reconcile_tasks` to catch up on task states, which a
-        new master may take a while to learn.
+        needs and pending kills. Call `driver.reconcile_tasks(tasks, until_answered=True)` to catch
+        up on task states, which a new master may take a while to learn.
 
         With standby instances, another one may have been active in the meantime even if `standby`
         was never called, so reload persistent state.
@@ -297,6 +301,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         )
         SchedulerCalls.__init__(self, self._client._shared, implicit_acknowledgements)
         CallbackDriver.__init__(self, f"scheduler {framework.name}")
+        warn_of_misspelled_callbacks(scheduler, Scheduler)
         self._scheduler = scheduler
         self._registered = False
         self._acks = Acknowledgements(self._client._acknowledge)
@@ -327,6 +332,16 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         """Disconnect without sending queued calls. Tasks keep running, as with `failover`."""
         self._stopping = True
         self._client.abort()
+
+    def call_later(self, delay_s: float, function: Callable[..., object], *args: object) -> None:
+        """Call `function(*args)` on the callback thread after a delay, such as `Retry.delay_s`.
+
+        It is treated like a callback: it needs no lock, an exception stops the driver, and it is
+        not called once the driver has stopped. Raises InvalidValue for an invalid argument.
+        """
+        if not callable(function):
+            raise InvalidValue("function", function, "must be callable")
+        self._schedule(validation.seconds("delay_s", delay_s), functools.partial(function, *args))
 
     # --- CallbackDriver hooks --------------------------------------------------------------------
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from mesos_py.errors import (
+    FrameworkRemoved,
     InvalidResources,
     InvalidValue,
     MesosPyError,
@@ -92,4 +93,14 @@ def error_of(refusal: pb.Event.Refused) -> MesosPyError:
     return Refused(refusal.message)
 
 
-__all__ = ["error_of", "lost_launches", "lost_others", "refused", "subject_of"]
+def fatal_error(error: pb.Event.Error) -> Refused:
+    """Convert an ERROR event to an exception."""
+    if error.HasField("reason"):
+        removed = error.reason == pb.Event.Error.FRAMEWORK_REMOVED
+    else:
+        # Apache Mesos and masters before 0.3.0 send only the text.
+        removed = error.message.endswith("Framework has been removed")
+    return FrameworkRemoved(error.message) if removed else Refused(error.message)
+
+
+__all__ = ["error_of", "fatal_error", "lost_launches", "lost_others", "refused", "subject_of"]

@@ -14,6 +14,8 @@ from mesos_py.v1.types_pb2 import InverseOffer, Request
 # The master's limits for one REQUEST, counting needs and waiting work together.
 MAX_NEEDS: Final = 1000
 MAX_BYTES: Final = 1024 * 1024
+# The shortest time limit that commands accept for a task.
+MIN_TIME_LIMIT_S: Final = 0.001
 
 
 @dataclass(frozen=True, slots=True)

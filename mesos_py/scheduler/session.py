@@ -9,7 +9,7 @@ One session spans all reconnects:
 - A launch that may have been lost is reconciled until an update for the task arrives.
 - Kills are resent until the task is known to have ended.
 - Acknowledgements and reconciliations are queued while disconnected. Reconciliations that may have
-  been lost are resent (see `unconfirmed_calls`).
+  been lost are resent (see `unconfirmed_calls`), and on request also unanswered ones.
 - Needs, suppressed roles and filters are resent on each subscription (see `preferences`).
 - The cell is watched again on each subscription, and commits without a final result are resent.
 - A duplicate of an acknowledged update is acknowledged again but not delivered.
@@ -34,7 +34,6 @@ from mesos_py.errors import (
     InvalidResources,
     InvalidValue,
     MesosPyError,
-    Refused,
     Unavailable,
     UnsupportedProtocol,
 )
@@ -44,6 +43,7 @@ from mesos_py.scheduler import local_updates, needs, validation
 from mesos_py.scheduler.kinds import KEPT, SHOWN, STATE
 from mesos_py.scheduler.offers import OfferBook
 from mesos_py.scheduler.preferences import Wants
+from mesos_py.scheduler.reconciliation import Reconciliation
 from mesos_py.scheduler.tasks import News, TaskBook
 from mesos_py.scheduler.unconfirmed_calls import Written
 from mesos_py.transport import rpc
@@ -56,6 +56,7 @@ from mesos_py.v1.types_pb2 import (
     OfferID,
     Request,
     Resource,
+    TaskInfo,
     TaskStatus,
 )
 
@@ -130,6 +131,7 @@ class SchedulerSession:
         self._outgoing: deque[tuple[pb.Call, int]] = deque()
         self._items: list[Item] = []
         self._unconfirmed = Written()
+        self._reconciliation = Reconciliation()
         self._tasks = TaskBook(implicit_acknowledgements)
         self._heartbeats = 0
         self._cell = CellSession()
@@ -175,7 +177,7 @@ class SchedulerSession:
             elif kind == Event.STANDBY:
                 self._receive_standby(event)
             elif kind == Event.ERROR:
-                self.fatal = Refused(event.error.message)
+                self.fatal = local_updates.fatal_error(event.error)
             elif kind == Event.REFUSED and (error := self._fatal_error_of(event.refused)):
                 self.fatal = error
             elif kind == Event.CELL:
@@ -245,6 +247,7 @@ class SchedulerSession:
         self.subscribed = self.was_active = True
         self.standing_by = False
         self._heartbeats = 0
+        self._reconciliation.restart(self._clock.now().monotonic_s)
         waiting, self._outgoing = self._outgoing, deque()
         if self.tearing_down:
             self._outgoing.append((self._call(Call.TEARDOWN), _BASE_CALL_BYTES))
@@ -285,6 +288,7 @@ class SchedulerSession:
         self.subscribed = self.was_active = self.tearing_down = False
         waiting, self._outgoing = self._outgoing, deque()
         kills, self._tasks.kills = self._tasks.kills, {}
+        self._reconciliation.clear()
         queued_ids = {id(call) for call, _ in waiting}
         for call in [
             *(c for c in kills.values() if id(c) not in queued_ids),
@@ -301,12 +305,15 @@ class SchedulerSession:
             self._acknowledge(status)
         elif kind is News.NEW:
             self._resolve_pending(status)
+        elif kind is News.OBSOLETE:
+            self._reconciliation.discard(status.task_id.value)
         return kind is News.NEW
 
     def _resolve_pending(self, status: TaskStatus) -> None:
         """Clear the pending launch, kill and reconciliation that `status` resolves."""
         self._tasks.heard(status)
         self._unconfirmed.heard(status)
+        self._reconciliation.discard(status.task_id.value)
 
     def _track_event(self, event: pb.Event) -> None:
         if event.type == Event.OFFERS:
@@ -359,7 +366,7 @@ class SchedulerSession:
         call = self._call(Call.ACCEPT, accept=accept)
         size = validation.checked_size("the call", call.ByteSize(), self._max_call_bytes)
         self.offers.use(offer_ids, "accepted")
-        self._tasks.launching(tasks)
+        self._launching(tasks)
         self._send(call, size)
 
     def decline(self, offer_ids: list[str], filters: Filters | None) -> None:
@@ -417,7 +424,7 @@ class SchedulerSession:
         size = validation.checked_size("the transaction", call.ByteSize(), self._max_call_bytes)
         if not self.closed:
             self._cell.open(call, size)
-            self._tasks.launching(claim.task for claim in commit.claims)
+            self._launching([claim.task for claim in commit.claims])
             self._send(call, size)
             if self.standing_by:
                 self._fail_commits()
@@ -441,6 +448,10 @@ class SchedulerSession:
         if found is None:
             return
         self._tasks.answered(found.call.commit, result)
+        for rejection in result.rejections:
+            # An invalid claim may have repeated the ID of a running task.
+            if rejection.reason != Rejection.INVALID:
+                self._reconciliation.discard(rejection.task_id)
         if result.outcome == CommitResult.UNKNOWN and self.subscribed:
             task_ids = (claim.task.task_id.value for claim in found.call.commit.claims)
             doubtful = self._tasks.doubtful
@@ -457,6 +468,12 @@ class SchedulerSession:
             self._receive_result(Event(type=Event.COMMIT_RESULT, commit_result=result))
 
     # ---- Calls about tasks --------------------------------------------------
+
+    def _launching(self, tasks: Sequence[TaskInfo]) -> None:
+        """Forget what is pending for earlier tasks with the same ids."""
+        self._tasks.launching(tasks)
+        for task in tasks if self._reconciliation else ():
+            self._reconciliation.discard(task.task_id.value)
 
     def kill(self, kill: pb.Call.Kill) -> None:
         call = self._call(Call.KILL, kill=kill)
@@ -484,6 +501,26 @@ class SchedulerSession:
             part = entries[start : start + RECONCILE_AT_ONCE]
             call = self._call(Call.RECONCILE, reconcile=Call.Reconcile(tasks=part))
             self._send(call, 64 + 160 * len(part))
+
+    def reconcile_until_answered(self, tasks: Sequence[validation.ReconcileLike]) -> None:
+        """Add tasks for `repeat_reconciliation`. An empty list does nothing."""
+        entries = validation.reconcile_entries(tasks)
+        pairs = [(each.task_id.value, each.agent_id.value) for each in entries]
+        if pairs and self.standing_by:
+            self.reconcile(pairs)  # Reports the refusal.
+        elif pairs:
+            self._reconciliation.add(pairs, self._clock.now().monotonic_s)
+
+    @property
+    def reconciling(self) -> bool:
+        """Whether the shell should keep calling `repeat_reconciliation`."""
+        return bool(self._reconciliation) and not self.closed
+
+    def repeat_reconciliation(self) -> None:
+        """Queue RECONCILE calls for the unanswered tasks, if a request is due."""
+        now_s = self._clock.now().monotonic_s
+        if self.subscribed and (due := self._reconciliation.take_due(now_s)):
+            self.reconcile(due)
 
     def message(self, message: pb.Call.Message) -> None:
         size = validation.checked_size("data", len(message.data), self._max_call_bytes)

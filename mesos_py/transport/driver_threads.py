@@ -7,10 +7,13 @@ callbacks, so that a slow callback does not delay heartbeats.
 from __future__ import annotations
 
 import asyncio
+import heapq
+import itertools
 import threading
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from queue import SimpleQueue
+from queue import Empty, SimpleQueue
 from typing import Any, Final, Generic, TypeVar
 
 from mesos_py.telemetry import logs
@@ -22,6 +25,8 @@ Item = TypeVar("Item")
 MAX_WAITING: Final = 50_000
 # How long run() waits for a callback in progress when it is interrupted.
 INTERRUPTED_S: Final = 10.0
+# Longer timeouts can overflow.
+_MAX_WAIT_S: Final = 3600.0
 
 
 class CallbackDriver(ABC, Generic[Item]):
@@ -40,6 +45,10 @@ class CallbackDriver(ABC, Generic[Item]):
         self._stopping = False
         self._callback_thread: int | None = None
         self._after_callback: list[Callable[[], None]] = []
+        # A heap of (monotonic time, sequence number, function), guarded by its lock.
+        self._timers: list[tuple[float, int, Callable[[], object]]] = []
+        self._timers_lock = threading.Lock()
+        self._timer_numbers = itertools.count()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._drained: asyncio.Event | None = None
 
@@ -121,6 +130,13 @@ class CallbackDriver(ABC, Generic[Item]):
         else:
             work()
 
+    def _schedule(self, delay_s: float, function: Callable[[], object]) -> None:
+        """Run `function` on the callback thread after a delay."""
+        with self._timers_lock:
+            timer = (time.monotonic() + delay_s, next(self._timer_numbers), function)
+            heapq.heappush(self._timers, timer)
+        self._inbox.put([])  # Wakes the callback thread.
+
     def _run_deferred(self) -> None:
         """Run the work that `_run_or_defer` postponed."""
         while self._after_callback:
@@ -147,15 +163,39 @@ class CallbackDriver(ABC, Generic[Item]):
     def _run_callbacks(self) -> None:
         self._callback_thread = threading.get_ident()
         try:
-            while (batch := self._inbox.get()) is not None:
+            while (batch := self._next_batch()) is not None:
                 if not self._stopping:
                     self._call_guarded(self._dispatch, batch)
                 self._mark_dispatched(len(batch))
+                if self._timers and not self._stopping:
+                    self._call_guarded(self._run_timers, time.monotonic())
             if not self._stopping:
                 self._call_guarded(self._link_ended, self._failure)
         finally:
             self._callback_thread = None
             self._ended.set()
+
+    def _next_batch(self) -> list[Item] | None:
+        """Wait for events. Return an empty batch when a timer is due, and None at the end."""
+        with self._timers_lock:
+            due_s = self._timers[0][0] if self._timers and not self._stopping else None
+        if due_s is None:
+            return self._inbox.get()
+        try:
+            return self._inbox.get(timeout=min(max(0.0, due_s - time.monotonic()), _MAX_WAIT_S))
+        except Empty:
+            return []
+
+    def _run_timers(self, now_s: float) -> None:
+        while not self._stopping:
+            with self._timers_lock:
+                if not self._timers or self._timers[0][0] > now_s:
+                    return
+                function = heapq.heappop(self._timers)[2]
+            try:
+                function()
+            finally:
+                self._run_deferred()
 
     def _call_guarded(self, callbacks: Callable[[Any], None], argument: Any) -> None:
         try:

@@ -1301,18 +1301,38 @@ class Event(_message.Message):
     class Error(_message.Message):
         DESCRIPTOR: _descriptor.Descriptor
 
+        class _Reason:
+            ValueType = _typing.NewType("ValueType", _builtins.int)
+            V: _TypeAlias = ValueType  # noqa: Y015
+
+        class _ReasonEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Event.Error._Reason.ValueType], _builtins.type):
+            DESCRIPTOR: _descriptor.EnumDescriptor
+            UNKNOWN: Event.Error._Reason.ValueType  # 0
+            FRAMEWORK_REMOVED: Event.Error._Reason.ValueType  # 1
+            """The framework was torn down, or its failover timeout expired. Its ID cannot be used again."""
+
+        class Reason(_Reason, metaclass=_ReasonEnumTypeWrapper): ...
+        UNKNOWN: Event.Error.Reason.ValueType  # 0
+        FRAMEWORK_REMOVED: Event.Error.Reason.ValueType  # 1
+        """The framework was torn down, or its failover timeout expired. Its ID cannot be used again."""
+
         MESSAGE_FIELD_NUMBER: _builtins.int
+        REASON_FIELD_NUMBER: _builtins.int
         message: _builtins.str
+        reason: Global___Event.Error.Reason.ValueType
         def __init__(
             self,
             *,
             message: _builtins.str = ...,
+            reason: Global___Event.Error.Reason.ValueType | None = ...,
         ) -> None: ...
-        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        _HasFieldArgType: _TypeAlias = _typing.Literal["_reason", b"_reason", "reason", b"reason"]  # noqa: Y015
         def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-        _ClearFieldArgType: _TypeAlias = _typing.Literal["message", b"message"]  # noqa: Y015
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["_reason", b"_reason", "message", b"message", "reason", b"reason"]  # noqa: Y015
         def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-        def WhichOneof(self, oneof_group: _Never) -> None: ...
+        _WhichOneofReturnType__reason: _TypeAlias = _typing.Literal["reason"]  # noqa: Y015
+        _WhichOneofArgType__reason: _TypeAlias = _typing.Literal["_reason", b"_reason"]  # noqa: Y015
+        def WhichOneof(self, oneof_group: _WhichOneofArgType__reason) -> _WhichOneofReturnType__reason | None: ...
 
     @_typing.final
     class Refused(_message.Message):

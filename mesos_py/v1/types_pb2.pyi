@@ -2804,6 +2804,7 @@ class TaskStatus(_message.Message):
     CHECK_STATUS_FIELD_NUMBER: _builtins.int
     LIMITATION_FIELD_NUMBER: _builtins.int
     EXIT_STATUS_FIELD_NUMBER: _builtins.int
+    NOT_ON_AGENT_FIELD_NUMBER: _builtins.int
     state: Global___TaskState.ValueType
     data: _builtins.bytes
     message: _builtins.str
@@ -2813,6 +2814,10 @@ class TaskStatus(_message.Message):
     reason: Global___TaskStatus.Reason.ValueType
     uuid: _builtins.bytes
     """A 16-byte RFC 4122 UUID, set if and only if the update must be acknowledged."""
+    not_on_agent: _builtins.bool
+    """Set in a reconciliation answer if the agent is registered but does not have the task. Without
+    PARTITION_AWARE, the state is TASK_LOST both for this and for a lost agent.
+    """
     @_builtins.property
     def task_id(self) -> Global___TaskID: ...
     @_builtins.property
@@ -2851,10 +2856,11 @@ class TaskStatus(_message.Message):
         check_status: Global___CheckStatusInfo | None = ...,
         limitation: Global___TaskResourceLimitation | None = ...,
         exit_status: Global___TaskStatus.ExitStatus | None = ...,
+        not_on_agent: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "reason", b"reason", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "reason", b"reason", "source", b"source", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "reason", b"reason", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_data", b"_data", "_healthy", b"_healthy", "_message", b"_message", "_not_on_agent", b"_not_on_agent", "_reason", b"_reason", "_source", b"_source", "_timestamp", b"_timestamp", "_uuid", b"_uuid", "agent_id", b"agent_id", "check_status", b"check_status", "container_status", b"container_status", "data", b"data", "executor_id", b"executor_id", "exit_status", b"exit_status", "healthy", b"healthy", "labels", b"labels", "limitation", b"limitation", "message", b"message", "not_on_agent", b"not_on_agent", "reason", b"reason", "source", b"source", "state", b"state", "task_id", b"task_id", "timestamp", b"timestamp", "unreachable_time", b"unreachable_time", "uuid", b"uuid"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__data: _TypeAlias = _typing.Literal["data"]  # noqa: Y015
     _WhichOneofArgType__data: _TypeAlias = _typing.Literal["_data", b"_data"]  # noqa: Y015
@@ -2862,6 +2868,8 @@ class TaskStatus(_message.Message):
     _WhichOneofArgType__healthy: _TypeAlias = _typing.Literal["_healthy", b"_healthy"]  # noqa: Y015
     _WhichOneofReturnType__message: _TypeAlias = _typing.Literal["message"]  # noqa: Y015
     _WhichOneofArgType__message: _TypeAlias = _typing.Literal["_message", b"_message"]  # noqa: Y015
+    _WhichOneofReturnType__not_on_agent: _TypeAlias = _typing.Literal["not_on_agent"]  # noqa: Y015
+    _WhichOneofArgType__not_on_agent: _TypeAlias = _typing.Literal["_not_on_agent", b"_not_on_agent"]  # noqa: Y015
     _WhichOneofReturnType__reason: _TypeAlias = _typing.Literal["reason"]  # noqa: Y015
     _WhichOneofArgType__reason: _TypeAlias = _typing.Literal["_reason", b"_reason"]  # noqa: Y015
     _WhichOneofReturnType__source: _TypeAlias = _typing.Literal["source"]  # noqa: Y015
@@ -2876,6 +2884,8 @@ class TaskStatus(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__healthy) -> _WhichOneofReturnType__healthy | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__message) -> _WhichOneofReturnType__message | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__not_on_agent) -> _WhichOneofReturnType__not_on_agent | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__reason) -> _WhichOneofReturnType__reason | None: ...
     @_typing.overload

@@ -14,7 +14,10 @@ PREEMPTED = TaskStatus.REASON_CONTAINER_PREEMPTED
 
 
 class Deaf:
-    """A driver whose calls do nothing."""
+    """A driver whose calls do nothing, and whose timers fire at once."""
+
+    def call_later(self, delay_s, function, *args):
+        function(*args)
 
     def __getattr__(self, name):
         return lambda *args, **kw: None
@@ -26,10 +29,10 @@ class Deaf:
 )
 def test_a_job_whose_room_was_taken_back_has_not_failed(state, reason, failures):
     job = Job(1, "true", task_id="t1")
-    batch = Batch([], Resources.of(cpus=1), retries=0, limit_s=None)
+    batch = Batch([], Resources.of(cpus=1), retries=1, limit_s=None)
     batch.running["t1"] = job
     deaf: Any = Deaf()
     more = {} if reason is None else {"reason": reason}
     batch.status_update(deaf, make_status("t1", state, **more))
     assert job.failures == failures
-    assert (job in batch.waiting) is (failures == 0)
+    assert job in batch.waiting

@@ -10,11 +10,11 @@ from difflib import get_close_matches
 from typing import Any, Final, NamedTuple, TypeVar
 
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.cli.running.job import MIN_TIME_LIMIT_S
 from mesos_py.config.types import duration_s, megabytes
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import NAME, to_milli
+from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 
 T = TypeVar("T")
 

@@ -13,7 +13,6 @@ from typing import Final
 
 import numpy as np
 
-from frameworks.common.task_outcomes import describe_status, is_fault
 from frameworks.flow.core.arrays import Ints
 from frameworks.flow.core.claims import Launch, add_claims, template_of, use_reservations
 from frameworks.flow.core.jobs import JobSpec
@@ -25,16 +24,16 @@ from frameworks.flow.core.tasks import COMMITTING, RUNNING, STARTING, STOPPING, 
 from mesos_py.cell.transaction import CONFLICTS, Transaction
 from mesos_py.cell.view import CellView
 from mesos_py.cli.exit_codes import Exit
-from mesos_py.cli.running.job import code_of, is_overdue, is_retryable, never_arrived
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_states import (
     TASK_FINISHED,
     TASK_KILLING,
     TASK_RUNNING,
     TERMINAL,
-    is_preempted,
 )
 from mesos_py.resources import Resources
+from mesos_py.scheduler.outcomes import code_of, describe_status, is_overdue
+from mesos_py.scheduler.retry import RetryPolicy
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.types_pb2 import TaskStatus
 
@@ -56,7 +55,6 @@ class Queue:
     Attributes:
         jobs: The jobs by ID, including finished ones until they are forgotten.
         launched: The tasks that may exist on an agent, by Mesos task ID.
-        unconfirmed: The IDs of launched tasks that the current master has not reported.
         preemptions: The number of tasks killed to make room.
         migrations: The number of tasks killed to run elsewhere.
     """
@@ -66,7 +64,6 @@ class Queue:
         self.planner = planner
         self.jobs: dict[str, Job] = {}
         self.launched: dict[str, Task] = {}
-        self.unconfirmed: set[str] = set()
         self.preemptions = self.migrations = 0
         self._table = planner.tasks
         self._of_row: dict[int, Task] = {}
@@ -129,10 +126,6 @@ class Queue:
             rows = rows[count:]
         return transactions
 
-    def on_subscribed(self) -> None:
-        """Start confirming all launched tasks with a master that may be new."""
-        self.unconfirmed = set(self.launched)
-
     def agent_of(self, task_id: str) -> str:
         """Return the agent of a launched task."""
         return self._table.agent_ids[self.launched[task_id].row]
@@ -142,7 +135,7 @@ class Queue:
         if result.outcome == CommitResult.PENDING or result.transaction_id not in self._open:
             return
         for rejection in result.rejections:
-            if (task := self._take(rejection.task_id)) is not None:
+            if (task := self.launched.pop(rejection.task_id, None)) is not None:
                 self._on_rejected(task, rejection, now_s)
         launched, state = self.launched, self._table.state
         task_ids = self._open.pop(result.transaction_id)
@@ -159,10 +152,9 @@ class Queue:
                 # The task was given up for lost, and its agent has returned.
                 self._kills.append((task_id, status.agent_id.value))
         elif state in TERMINAL:
-            self._take(task_id)
+            del self.launched[task_id]
             self._on_exit(task, status, now_s)
         else:
-            self.unconfirmed.discard(task_id)
             if state in (TASK_RUNNING, TASK_KILLING) and not task.ran:
                 task.ran, self._changed[task] = True, None
             if state == TASK_KILLING:
@@ -227,10 +219,6 @@ class Queue:
             self._table.state[task.row] = STOPPING
         self._kills.append((task.task_id, self._table.agent_ids[task.row]))
 
-    def _take(self, task_id: str) -> Task | None:
-        self.unconfirmed.discard(task_id)
-        return self.launched.pop(task_id, None)
-
     def _on_rejected(self, task: Task, rejection: Rejection, now_s: float) -> None:
         if task.job.killed or rejection.reason == Rejection.WITHDRAWN:
             self._finish(task, Exit.NOT_RUN, "killed while waiting")
@@ -258,12 +246,9 @@ class Queue:
             self._finish(task, code_of(status, ran=ran), note)
         elif task.evicted:
             self._requeue(task, now_s, task.note)
-        elif never_arrived(status, ran=ran) or _may_restart(spec, status):
-            self._requeue(task, now_s, note)
-        elif task.attempt < spec.retries and is_retryable(status):
-            task.attempt += 1
-            delay_s = min(FIRST_RETRY_S * 2.0 ** min(task.attempt - 1, 16), MAX_RETRY_S)
-            self._requeue(task, now_s, note, delay_s)
+        elif retry := _retry_policy(spec).after(status, task.attempt, ran=ran):
+            task.attempt = retry.failures
+            self._requeue(task, now_s, note, retry.delay_s)
         else:
             self._finish(task, code_of(status, ran=ran), note)
 
@@ -310,7 +295,5 @@ def _env_bytes(env: Iterable[tuple[str, str]]) -> int:
     return sum(len((name + value).encode()) + 16 for name, value in env)
 
 
-def _may_restart(spec: JobSpec, status: TaskStatus) -> bool:
-    """Return whether a launch that ended through no fault of its own is repeated for free."""
-    blameless = not is_fault(status) and not is_overdue(status)
-    return is_preempted(status) or (spec.restartable and blameless)
+def _retry_policy(spec: JobSpec) -> RetryPolicy:
+    return RetryPolicy(spec.retries, FIRST_RETRY_S, MAX_RETRY_S, spec.restartable)

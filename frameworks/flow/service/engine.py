@@ -112,8 +112,6 @@ class Engine:
                 queue.on_status(event.update.status, now_s)
             elif event.type == Event.COMMIT_RESULT:
                 queue.on_result(event.commit_result, now_s)
-            elif event.type == Event.SUBSCRIBED:
-                queue.on_subscribed()
         self._save()
         return queue.take_kills()
 
@@ -135,9 +133,9 @@ class Engine:
         self._save()
         return transactions, self.queue.take_kills()
 
-    def unconfirmed(self) -> list[tuple[str, str]]:
+    def launched(self) -> list[tuple[str, str]]:
         """Return the task and agent IDs to reconcile."""
-        return [(task_id, self.queue.agent_of(task_id)) for task_id in self.queue.unconfirmed]
+        return [(task_id, self.queue.agent_of(task_id)) for task_id in self.queue.launched]
 
     def needs(self) -> list[Need]:
         """Return the demand of the running and waiting tasks, for `request_resources`."""

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.policies.base import Policy
 from frameworks.flow.service.api import listening
@@ -24,6 +23,7 @@ from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.errors import Conflict, InvalidValue, Refused
 from mesos_py.scheduler import SchedulerClient
+from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo
@@ -34,8 +34,6 @@ log = logs.get("flow")
 FAILOVER_S: Final = 7 * 24 * 3600.0
 # Costs and backoffs change with time, so rounds also run without events.
 TICK_S: Final = 1.0
-FIRST_RECONCILE_S: Final = 1.0
-MAX_RECONCILE_S: Final = 30.0
 
 
 @dataclass(frozen=True)
@@ -95,8 +93,7 @@ class _Server:
         self._wake = asyncio.Event()
         self._stopping = asyncio.Event()
         self._subscribed = False
-        self._reconcile_at_s = self._needs_at_s = 0.0
-        self._reconcile_pause_s = FIRST_RECONCILE_S
+        self._needs_at_s = 0.0
 
     async def run(self) -> None:
         settings = self._settings
@@ -176,8 +173,7 @@ class _Server:
             elif event.type == Event.REFUSED:
                 log.warning("the master refused a call", error=event.refused.message)
             elif event.type == Event.SUBSCRIBED:
-                self._subscribed, self._reconcile_pause_s = True, FIRST_RECONCILE_S
-                self._reconcile_at_s = time.monotonic() + FIRST_RECONCILE_S
+                self._subscribed = True
             self._events.append(event)
             self._wake.set()
 
@@ -191,25 +187,21 @@ class _Server:
             kills = await self._call(self._engine.apply, events)
             client.acknowledge(each.update.status for each in events if each.type == Event.UPDATE)
             _kill(client, kills)
+            if any(each.type == Event.SUBSCRIBED for each in events):
+                client.reconcile_tasks(await self._call(self._engine.launched), until_answered=True)
             if (view := client.cell()) is not None:
                 transactions, kills = await self._call(self._engine.schedule, view)
                 _kill(client, kills)
                 for transaction in transactions:
                     client.commit(transaction)
             if client.connected:
-                await self._report(client)
+                await self._declare_needs(client)
 
-    async def _report(self, client: SchedulerClient) -> None:
-        """State the queue's needs, and ask about tasks that the master has not confirmed."""
+    async def _declare_needs(self, client: SchedulerClient) -> None:
         now_s = time.monotonic()
         if now_s >= self._needs_at_s:
             self._needs_at_s = now_s + TICK_S
             client.request_resources(await self._call(self._engine.needs))
-        if now_s >= self._reconcile_at_s:
-            self._reconcile_pause_s = min(2 * self._reconcile_pause_s, MAX_RECONCILE_S)
-            self._reconcile_at_s = now_s + self._reconcile_pause_s
-            if unconfirmed := await self._call(self._engine.unconfirmed):
-                client.reconcile_tasks(unconfirmed)
 
 
 def _kill(client: SchedulerClient, tasks: list[tuple[str, str]]) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from frameworks.common.task_outcomes import NO_FAULT, has_ended
 from frameworks.mapreduce.core.effects import (
     AttemptOutcome,
     Failed,
@@ -24,6 +23,7 @@ from mesos_py import (
     is_preempted,
     short_name,
 )
+from mesos_py.scheduler.outcomes import NO_FAULT, has_ended
 
 
 def attempt_outcome(name: AttemptName, status: TaskStatus) -> AttemptOutcome | None:

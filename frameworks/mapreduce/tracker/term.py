@@ -36,7 +36,6 @@ from frameworks.mapreduce.tracker.metrics import TrackerMetrics
 from frameworks.mapreduce.tracker.offers import convert_offer
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.output.commit_jobs import CommitRunner
-from frameworks.mapreduce.tracker.reconciliation import Reconciliation
 from frameworks.mapreduce.tracker.state import journal as journals
 from frameworks.mapreduce.tracker.state.job_index import build_index
 from frameworks.mapreduce.tracker.state.store import (
@@ -156,7 +155,6 @@ class LeaderTerm:
         # Attempt reported as ended by reconciliation -> deadline for the agent to resend its
         # result.
         self._awaiting_result: dict[str, float] = {}
-        self._reconciliation = Reconciliation()
         self._report_waiting_s = 0.0
         self._demand = DemandReporter(driver.request_resources)
         self._capacity = CapacityWatch(driver, self._core)
@@ -218,8 +216,8 @@ class LeaderTerm:
         self._core.link(True, self._now())
         self._held.clear()
         self._shutdowns.connected(self._now())
-        self._reconciliation.connected(self._core.attempts(), self._now())
         self._driver.reconcile_tasks()
+        self._driver.reconcile_tasks(self._core.attempts(), until_answered=True)
 
     def disconnected(self) -> None:
         self._held.clear()
@@ -258,7 +256,6 @@ class LeaderTerm:
         task_id = status.task_id.value
         log.debug("status", task=task_id, state=short_name(status.state), why=status.message)
         self._acknowledged.append(status)
-        self._reconciliation.seen(task_id)
         name = parse_attempt(task_id)
         if name is None:
             self._status_of_other(status)
@@ -350,9 +347,6 @@ class LeaderTerm:
         self._runner.execute(effects)
         if self._finalized:
             self._drop()
-        unreconciled = self._reconciliation.due(self._index.live, now_s)
-        if unreconciled:
-            self._driver.reconcile_tasks(unreconciled)
         self._report_waiting(now_s)
         declare_s = self._demand.update(self._core.needs, now_s)
         if self._journal.needs_compaction:
@@ -363,7 +357,7 @@ class LeaderTerm:
             *self._awaiting_result.values(),
             *(at_s for at_s, _ in self._exited_workers.values()),
         ]
-        times += [self._reconciliation.next_s(), self._report_waiting_s, self._capacity.next_s]
+        times += [self._report_waiting_s, self._capacity.next_s]
         return max(0.0, min(at_s for at_s in times if at_s is not None) - self._now())
 
     def _write(self, effects: Sequence[Effect]) -> None:

@@ -12,7 +12,6 @@ from typing import Final, TypeVar
 
 import msgspec
 
-from frameworks.common.task_outcomes import is_framework_removed
 from frameworks.mapreduce.core.views import JobView, TaskState, TaskView
 from frameworks.mapreduce.data import files
 from frameworks.mapreduce.data.input.splits import plan
@@ -41,6 +40,7 @@ from mesos_py.errors import (
     Superseded,
     Unavailable,
 )
+from mesos_py.scheduler.outcomes import is_framework_removed
 from mesos_py.telemetry import logs
 
 log = logs.get("mapreduce.tracker")

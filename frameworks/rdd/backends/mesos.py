@@ -11,16 +11,14 @@ import secrets
 import sys
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping
 from typing import Final
 
-from frameworks.common.demand import DemandReporter
 from frameworks.common.executor_pool import (
-    REFUSE_S,
     ExecutorPool,
     ExecutorSize,
     LaunchExecutor,
-    PoolCommands,
+    LostExecutor,
 )
 from frameworks.common.pool import PoolRules
 from frameworks.rdd import properties
@@ -38,26 +36,19 @@ from frameworks.rdd.protocol.messages import FromDriver, FromExecutor, Hello, Sh
 from frameworks.rdd.protocol.transport import TLS_NAME
 from frameworks.runtime import sandbox_access
 from frameworks.runtime.addresses import address_of, own_address
-from frameworks.runtime.core_thread import CoreThread
 from frameworks.runtime.job_certificate import JobCertificate
+from frameworks.runtime.pool_scheduler import PoolScheduler
 from frameworks.runtime.task_secrets import add_secrets, is_secure
 from mesos_py import (
-    AskedBack,
     FrameworkInfo,
-    InverseOffer,
     MasterInfo,
     MesosPyError,
-    Offer,
-    Scheduler,
     SchedulerDriver,
     TaskInfo,
-    TaskStatus,
-    asked_back,
     command_task,
     docker_container,
 )
 from mesos_py.base.local_hosts import LOOPBACK, is_local_agent
-from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.operator import OperatorClient
 from mesos_py.security.defaults import default_role, default_user
 from mesos_py.security.identity import Identity
@@ -106,50 +97,7 @@ def pool_options(conf: Mapping[str, str]) -> PoolRules:
     )
 
 
-class _Callbacks(Scheduler):
-    """Scheduler callbacks that forward events to the backend's core thread without blocking."""
-
-    def __init__(self, backend: MesosBackend) -> None:
-        self._backend = backend
-
-    def registered(
-        self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
-    ) -> None:
-        self.reregistered(driver, master_info)
-
-    def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
-        where = master_info.address.ip or master_info.address.hostname
-        self._backend.post(lambda: self._backend.subscribed(where))
-
-    def disconnected(self, driver: SchedulerDriver) -> None:
-        self._backend.post(self._backend.disconnected)
-
-    def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
-        listed = list(offers)
-        self._backend.post(lambda: self._backend.pool.offered(listed))
-
-    def offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
-        self._backend.post(lambda: self._backend.pool.rescinded(offer_id))
-
-    def inverse_offers(self, driver: SchedulerDriver, offers: Sequence[InverseOffer]) -> None:
-        for offer in offers:
-            if (revocation := asked_back(offer)) is not None:
-                driver.accept_inverse_offers([revocation.offer_id])
-                self._backend.post(functools.partial(self._backend.asked_back, revocation))
-
-    def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        copy = TaskStatus()
-        copy.CopyFrom(status)
-        self._backend.post(lambda: self._backend.ended(copy))
-
-    def agent_lost(self, driver: SchedulerDriver, agent_id: str) -> None:
-        self._backend.listener.agent_lost(agent_id, "its agent is lost")
-
-    def error(self, driver: SchedulerDriver, message: str) -> None:
-        self._backend.listener.refused(message)
-
-
-class MesosBackend:
+class MesosBackend(PoolScheduler[ExecutorPool]):
     """A `Backend` that runs executors as cluster tasks. Also implements `LinkHandler`."""
 
     elastic = True
@@ -160,7 +108,6 @@ class MesosBackend:
         name = properties.APP_NAME.of(conf) or "rdd"
         self._conf = conf
         self._secret = secrets.token_hex(32)
-        self._master = master
         self._size = executor_size(conf)
         self._bind = properties.BIND_ADDRESS.of(conf)
         bound = "" if self._bind in ("0.0.0.0", "::") else self._bind
@@ -171,13 +118,10 @@ class MesosBackend:
         self._python = properties.PYTHON.of(conf) or own
         self._uris = properties.URIS.of(conf)
         prefix = "".join(letter if letter.isalnum() else "-" for letter in name)[:40].strip("-")
-        # Task ids only need to be unique within the framework.
-        self.pool = ExecutorPool(prefix or "rdd", self._size, pool_options(conf))
-        self._identity = identity = Identity.from_environment()
+        identity = Identity.from_environment()
         self.is_secure = is_secure(identity)
         tls = JobCertificate.create(TLS_NAME) if identity.uses_tls else None
         self._link = Link(self._secret, self, tls)
-        self._core_thread = CoreThread(self._settle, self._failed, "rdd cluster")
         framework = FrameworkInfo(
             name=name,
             user=properties.USER.of(conf) or default_user(),
@@ -185,13 +129,14 @@ class MesosBackend:
             failover_timeout=_FAILOVER_S,
             checkpoint=True,
         )
-        self._driver = SchedulerDriver(
-            _Callbacks(self),
+        super().__init__(
+            # Task ids only need to be unique within the framework.
+            ExecutorPool(prefix or "rdd", self._size, pool_options(conf)),
             framework,
             master,
+            identity,
             connect_timeout_s=_CONNECT_S,
-            election_timeout_s=ELECTION_TIMEOUT_S,
-            identity=identity,
+            thread_name="rdd cluster",
         )
         self._env = properties.executor_environment(conf)
         self._secret_env: dict[str, str] = {}
@@ -207,12 +152,10 @@ class MesosBackend:
         self._joined: dict[str, float | None] = {}
         self._disconnect_reasons: dict[str, str] = {}
         self._master_host = ""
-        self._demand = DemandReporter(self._driver.request_resources)
         self._wait_reason = ""
         self._explanation = ""
         self._explain_at_s = 0.0
         self._started = False
-        self._stopping = False
         self._all_exited = threading.Event()
         self._all_exited.set()
 
@@ -230,18 +173,18 @@ class MesosBackend:
             # `_listen_for` binds the port later, but a mistake should be reported now.
             transport.check_port(LOOPBACK, self._port)
         self._started = True
-        self._core_thread.start()
+        self._core.start()
         self._driver.start()
 
     def send(self, executor_id: str, message: FromDriver) -> None:
         self._link.send(executor_id, message)
 
     def request_slots(self, slots: int) -> None:
-        self.post(lambda: self.pool.request_slots(slots))
+        self._core.post(lambda: self._pool.request_slots(slots))
 
     def drop(self, executor_id: str, reason: str) -> None:
         self._link.send(executor_id, Shutdown(reason))
-        self.post(lambda: self.execute(self.pool.drop(executor_id, time.monotonic())))
+        self._post(functools.partial(self._pool.drop, executor_id))
 
     def stop(self) -> None:
         if self._stopping:
@@ -257,8 +200,8 @@ class MesosBackend:
             self._driver.stop()
             with contextlib.suppress(MesosPyError):
                 self._driver.join()
-            self._core_thread.stop()
-            self._core_thread.join()
+            self._core.stop()
+            self._core.join()
         self._link.stop()
 
     # --- LinkHandler: called on the link thread --------------------------------------------------
@@ -267,92 +210,67 @@ class MesosBackend:
         if self._stopping:
             return "the context was stopped"
         self._all_exited.clear()
-        self.post(lambda: self._join(hello))
+        self._core.post(lambda: self._join(hello))
         return ""
 
     def on_message(self, executor_id: str, message: FromExecutor) -> None:
         # Queue it, so that it cannot overtake the executor's registration.
-        self.post(lambda: self.listener.on_message(executor_id, message))
+        self._core.post(lambda: self.listener.on_message(executor_id, message))
 
     def on_disconnect(self, executor_id: str, reason: str) -> None:
-        self.post(lambda: self._handle_disconnect(executor_id, reason))
+        self._core.post(lambda: self._handle_disconnect(executor_id, reason))
+
+    # --- Scheduler callbacks ---------------------------------------------------------------------
+
+    def registered(
+        self, driver: SchedulerDriver, framework_id: str, master_info: MasterInfo
+    ) -> None:
+        self._master_host = master_info.address.ip or master_info.address.hostname
+
+    def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
+        self.registered(driver, driver.framework_id, master_info)
+        super().reregistered(driver, master_info)
+
+    def agent_lost(self, driver: SchedulerDriver, agent_id: str) -> None:
+        self.listener.agent_lost(agent_id, "its agent is lost")
+
+    def error(self, driver: SchedulerDriver, message: str) -> None:
+        self.listener.refused(message)
 
     # --- Core thread -----------------------------------------------------------------------------
 
-    def post(self, work: Callable[[], object]) -> None:
-        self._core_thread.post(work)
+    def _on_lost(self, lost: LostExecutor) -> None:
+        if lost.executor_id in self._joined:
+            self._report_lost(lost.executor_id, lost.reason, lost.outputs_lost, lost.blame)
 
-    def subscribed(self, master_host: str) -> None:
-        self._master_host = master_host
-        # Catch up on status updates missed while disconnected.
-        self._driver.reconcile_tasks()
-        self.pool.subscribed(time.monotonic())
+    def _on_leaving(self, name: str) -> None:
+        self.listener.executor_leaving(name, "revocation or maintenance is due")
 
-    def disconnected(self) -> None:
-        self.pool.disconnected()
+    def _give_up(self, message: str) -> None:
+        self.listener.refused("; ".join(filter(None, (self._link.version_error, message))))
 
-    def ended(self, status: TaskStatus) -> None:
-        self.execute(self.pool.status(status, time.monotonic()))
-
-    def asked_back(self, revocation: AskedBack) -> None:
-        self.execute(self.pool.asked_back(revocation))
-
-    def execute(self, commands: PoolCommands) -> None:
-        driver = self._driver
-        for gone in commands.gone:
-            if gone.executor_id in self._joined:
-                self._report_lost(gone.executor_id, gone.reason, gone.outputs_lost, gone.blame)
-        by_offer: dict[str, list[LaunchExecutor]] = {}
-        for start in commands.starts:
-            by_offer.setdefault(start.offer.id.value, []).append(start)
-        for starts in by_offer.values():
-            tasks = [self._task(start) for start in starts]
-            driver.launch_tasks(starts[0].offer, tasks)
-            for task in tasks:
-                log.info(
-                    "launching executor", executor=task.task_id.value, host=starts[0].offer.hostname
-                )
-        if commands.declined:
-            driver.decline_offers(commands.declined, REFUSE_S)
-        for task_id, agent_id in commands.kills:
-            driver.kill_task(task_id, agent_id or None)
-        if commands.reconcile:
-            driver.reconcile_tasks(commands.reconcile)
-        for executor_id in commands.leaving:
-            self.listener.executor_leaving(executor_id, "its resources are being revoked")
-        if commands.needs_offers is not None:
-            driver.set_needs_offers(commands.needs_offers)
-        if commands.fatal_error:
-            reasons = (self._link.version_error, commands.fatal_error)
-            self.listener.refused("; ".join(filter(None, reasons)))
-
-    def _settle(self) -> float | None:
-        now_s = time.monotonic()
-        if not self._stopping:
-            self.execute(self.pool.schedule(now_s))
+    def _on_round(self, now_s: float) -> float | None:
         for executor_id, since_s in list(self._joined.items()):
             if since_s is not None and now_s >= since_s + _STATUS_TIMEOUT_S:
                 # No status update arrived; the executor may still be running.
-                self.execute(self.pool.drop(executor_id, now_s))
+                self._execute(self._pool.drop(executor_id, now_s))
                 self._report_lost(executor_id, self._disconnect_reasons[executor_id], False, False)
         self._report_waiting(now_s)
-        wakes = [self.pool.wake_s(now_s)]
-        wakes.append(self._demand.update(lambda: self.pool.needs(now_s), now_s))
-        wakes += [
+        wakes = [
             since_s + _STATUS_TIMEOUT_S for since_s in self._joined.values() if since_s is not None
         ]
         if self._wait_reason:
             wakes.append(now_s + 1)
-        return min((at_s - now_s for at_s in wakes if at_s is not None), default=None)
+        return min(wakes, default=None)
 
-    def _failed(self, error: BaseException) -> None:
+    def _crashed(self, error: BaseException) -> None:
         if isinstance(error, MesosPyError):
             self.listener.refused(error.message)
         else:
             self.listener.refused(f"internal error: {error!r}")
 
     def _join(self, hello: Hello) -> None:
-        if not self.pool.joined(hello.executor_id, time.monotonic()):
+        if not self._pool.joined(hello.executor_id, time.monotonic()):
             self._link.send(hello.executor_id, Shutdown("the executor is no longer needed"))
             if not self._joined:
                 self._all_exited.set()
@@ -383,8 +301,8 @@ class MesosBackend:
     # --- Unmet demand ----------------------------------------------------------------------------
 
     def _report_waiting(self, now_s: float) -> None:
-        text = self.pool.waiting(now_s)
-        if not self.pool.needs_offers:
+        text = self._pool.waiting(now_s)
+        if not self._pool.needs_offers:
             self._explanation = ""
         elif now_s >= self._explain_at_s and self._driver.framework_id:
             self._explain_at_s = now_s + _EXPLAIN_EVERY_S
@@ -410,7 +328,7 @@ class MesosBackend:
         def store() -> None:
             self._explanation = found
 
-        self.post(store)
+        self._core.post(store)
 
     # --- Executor tasks --------------------------------------------------------------------------
 
@@ -421,6 +339,7 @@ class MesosBackend:
 
     def _task(self, start: LaunchExecutor) -> TaskInfo:
         offer, shape = start.offer, self._size
+        log.info("launching executor", executor=start.executor_id, host=offer.hostname)
         settings = Settings(
             executor_id=start.executor_id,
             driver=self._address_for(offer.hostname),

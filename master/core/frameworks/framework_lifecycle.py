@@ -26,9 +26,9 @@ from mesos_py.base.clock import Now
 from mesos_py.base.ids import check_id
 from mesos_py.constraints import Constraint
 from mesos_py.errors import (
+    FrameworkRemoved,
     InvalidValue,
     MesosPyError,
-    Refused,
     UnsupportedProtocol,
     shortened,
 )
@@ -97,6 +97,8 @@ def _reject(c: Cluster, link: int, error: MesosPyError) -> None:
     message = shortened(error.message)
     c.drop("subscription-refused", why=message)
     event = sched.Event(type=sched.Event.ERROR, error=sched.Event.Error(message=message))
+    if isinstance(error, FrameworkRemoved):
+        event.error.reason = sched.Event.Error.FRAMEWORK_REMOVED
     c.outbox.to_framework(link, event)
     c.outbox.close(link, message)
 
@@ -164,7 +166,7 @@ def _validate(c: Cluster, call: sched.Call, caller: Caller) -> _Subscription:
         check_id("framework_info.id", framework_id)
         adopts = permissions.authorize_takeover(c, caller, info)
         if framework_id in c.completed_frameworks:
-            raise Refused(f"framework {framework_id}: Framework has been removed")
+            raise FrameworkRemoved(f"framework {framework_id}: Framework has been removed")
         if framework_id in c.frameworks:
             _keep_immutable_fields(info, c.frameworks[framework_id].info, adopts)
         elif (user := c.owners.user_of(framework_id)) is not None:

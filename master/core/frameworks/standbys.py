@@ -106,6 +106,7 @@ def disconnect_all(c: Cluster, framework_id: str, message: str) -> None:
     """Send ERROR to all standbys of a removed framework and disconnect them."""
     for standby in c.standbys.get(framework_id, ()):
         event = sched.Event(type=sched.Event.ERROR, error=sched.Event.Error(message=message))
+        event.error.reason = sched.Event.Error.FRAMEWORK_REMOVED
         c.outbox.to_framework(standby.link, event)
         _close(c, standby, message)
     c.standbys.pop(framework_id, None)

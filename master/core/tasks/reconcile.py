@@ -134,6 +134,8 @@ def _send(
         f"reconciliation: {why}",
         now,
     )
+    if state == TASK_GONE:
+        status.not_on_agent = True
     if agent_id in c.agents:
         master_updates.set_unreachable_time(status, c.agents[agent_id])
     master_updates.send(c, framework, status)

@@ -13,26 +13,24 @@ from enum import Enum
 from itertools import product
 from typing import Final
 
-from mesos_py.cli.exit_codes import Exit, of_signal
+from mesos_py.cli.exit_codes import Exit
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_states import (
-    NOT_ON_AGENT,
-    TASK_DROPPED,
-    TASK_ERROR,
     TASK_FAILED,
     TASK_FINISHED,
-    TASK_KILLED,
     TASK_KILLING,
-    TASK_LOST,
     TASK_RUNNING,
     TERMINAL,
-    is_preempted,
     short_name,
 )
 from mesos_py.resources import Resources, ranges
 from mesos_py.resources.usable import take_any, usable
 from mesos_py.scheduler.needs import Need
+from mesos_py.scheduler.outcomes import code_of, is_overdue
+from mesos_py.scheduler.outcomes import is_retryable as is_retryable  # noqa: PLC0414
+from mesos_py.scheduler.outcomes import never_arrived as never_arrived  # noqa: PLC0414
+from mesos_py.scheduler.retry import Retry, RetryPolicy
 from mesos_py.v1.types_pb2 import (
     CommandInfo,
     ContainerInfo,
@@ -43,20 +41,9 @@ from mesos_py.v1.types_pb2 import (
     TaskStatus,
 )
 
-_SIGTERM: Final = 15
 MAX_RETRY_DELAY_S: Final = 60.0
-MIN_TIME_LIMIT_S: Final = 0.001
 # A time limit comes back from the master through two conversions between seconds and nanoseconds.
 _ROUNDING_S: Final = 1e-6
-
-# Reasons that mean the offer became invalid before the task reached its agent.
-_STALE_OFFER_REASONS: Final = frozenset(
-    {
-        TaskStatus.REASON_INVALID_OFFERS,
-        TaskStatus.REASON_AGENT_DISCONNECTED,
-        TaskStatus.REASON_AGENT_REMOVED,
-    }
-)
 
 
 @dataclass(frozen=True)
@@ -161,6 +148,8 @@ class Job:
         ]
         self._by_task = {each.task_id: each for each in self.instances}
         self._agents: dict[str, str] = {}
+        first_s = self.spec.retry_delay_s
+        self._policy = RetryPolicy(self.spec.retries, first_s, max(first_s, MAX_RETRY_DELAY_S))
         # Waiting instances, except those that are backing off.
         self._queue = deque(self.instances)
         self._counts = Counter({Stage.WAITING: len(self.instances)})
@@ -320,7 +309,7 @@ class Job:
             instance.ran = True
         elif status.HasField("exit_status") or status.state == TASK_FINISHED:
             instance.ran = True
-        ran, attempt = instance.ran, instance.attempt
+        ran = instance.ran
         if status.state not in TERMINAL:
             text = f"out of memory: {status.message}" if oom else short_name(status.state)
             return Heard(
@@ -334,8 +323,8 @@ class Job:
             )
         oom = instance.out_of_memory and status.state != TASK_FINISHED
         text = self._describe_status(status) + (" (out of memory; raise --mem)" if oom else "")
-        again = self._prepare_retry(instance, status)
-        delay_s = self._retry_delay_s(attempt) if instance.attempt > attempt else 0.0
+        retry = self._prepare_retry(instance, status)
+        again, delay_s = retry is not None, retry.delay_s if retry else 0.0
         if not again:
             self._finish(instance, code_of(status, ran=ran), text)
         elif not delay_s:
@@ -354,31 +343,23 @@ class Job:
             delay_s=delay_s,
         )
 
-    def _retry_delay_s(self, attempt: int) -> float:
-        first_s = self.spec.retry_delay_s
-        return max(first_s, min(first_s * 2.0 ** min(attempt, 64), MAX_RETRY_DELAY_S))
-
     def release(self, instance: Instance) -> None:
         """End an instance's backoff, so that it takes the next offer."""
         if instance.stage is Stage.WAITING:
             self._queue.appendleft(instance)
 
-    def _prepare_retry(self, instance: Instance, status: TaskStatus) -> bool:
-        if self.given_up is not None:
-            return False
-        if never_arrived(status, ran=instance.ran) or is_preempted(status):
-            pass  # An invalid offer or a preemption does not count as an attempt.
-        elif instance.attempt < self.spec.retries and is_retryable(status):
-            instance.attempt += 1
-        else:
-            return False
+    def _prepare_retry(self, instance: Instance, status: TaskStatus) -> Retry | None:
+        retry = self._policy.after(status, instance.attempt, ran=instance.ran)
+        if retry is None or self.given_up is not None:
+            return None
+        instance.attempt = retry.failures
         # Use a new id so that late updates for the old task cannot affect the new one.
         instance.launches += 1
         self._set_stage(instance, Stage.WAITING)
         instance.ran = instance.out_of_memory = False
         instance.task_id = self._task_id(instance.index, instance.launches)
         self._by_task[instance.task_id] = instance
-        return True
+        return retry
 
     def _describe_status(self, status: TaskStatus) -> str:
         if is_overdue(status) and self.spec.time_limit_s is not None:
@@ -451,52 +432,3 @@ class _OfferCapacity:
         assert taken is not None
         self.remaining = self.remaining - taken
         return taken, ports
-
-
-def never_arrived(status: TaskStatus, *, ran: bool) -> bool:
-    """Return whether a launch was dropped before the task started, so repeating it is safe."""
-    if ran or status.state not in (TASK_LOST, TASK_DROPPED):
-        return False
-    if status.reason == TaskStatus.REASON_RECONCILIATION:
-        # A restart dropped the launch: an agent checkpoints a task before starting it.
-        return status.source == TaskStatus.SOURCE_AGENT or status.message.endswith(NOT_ON_AGENT)
-    return status.source == TaskStatus.SOURCE_MASTER and status.reason in _STALE_OFFER_REASONS
-
-
-def is_overdue(status: TaskStatus) -> bool:
-    """Return whether a task was killed at its time limit."""
-    return status.reason == TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
-
-
-def is_retryable(status: TaskStatus) -> bool:
-    """Return False for tasks that finished, were killed on request or were invalid."""
-    if status.state == TASK_KILLED and status.HasField("healthy"):
-        return not status.healthy  # Retry if the health check killed the task.
-    return status.state not in (TASK_FINISHED, TASK_KILLED, TASK_ERROR)
-
-
-def code_of(status: TaskStatus, *, ran: bool) -> int:
-    """Convert a terminal task status to an exit code.
-
-    Use the process's exit code or 128 plus its signal. If neither is known, return 1 for a task
-    that ran and failed, and NOT_RUN for one that never ran or was lost. A task that reached its
-    time limit has TIMED_OUT.
-    """
-    if is_overdue(status):
-        return Exit.TIMED_OUT
-    ended = status.exit_status
-    if ended.HasField("signal"):
-        return of_signal(ended.signal)
-    code = ended.exit_code if ended.HasField("exit_code") else None
-    match status.state:
-        case _ if code:
-            return code
-        case state if state == TASK_FINISHED:
-            return Exit.OK
-        case state if state == TASK_FAILED and ran:
-            return Exit.NEGATIVE
-        case state if state == TASK_KILLED and ran:
-            # The task exited cleanly on SIGTERM, but it did not finish its work.
-            return of_signal(_SIGTERM)
-        case _:
-            return Exit.NOT_RUN

@@ -45,7 +45,6 @@ SAME_SIGNAL_S: Final = 0.5
 REFUSE_S: Final = 3600.0
 # Each change of needs costs the master an allocation, so changes are coalesced.
 RESTATE_S: Final = 0.25
-RECONCILE_S: Final = 2.0
 # How long new work waits for other offers before it uses a machine that is due for maintenance.
 LAST_RESORT_S: Final = 1.0
 # How often to check whether a gang is too large. Agents that start together join within this time.
@@ -100,8 +99,6 @@ class Runner:
         self._signalled_at: float | None = None
         self._launched_at = 0.0
         self._last_wait_reason = ""
-        # Live tasks that the current master has not confirmed, with their agents.
-        self._unconfirmed: dict[str, str] = {}
         self._needs_timer: asyncio.TimerHandle | None = None
         # Offers of machines that are due for maintenance, kept until the timer fires.
         self._last_resort: dict[str, Offer] = {}
@@ -121,7 +118,6 @@ class Runner:
             with on_ending_signals(self._on_signal):
                 async with self._client:
                     helpers.append(asyncio.create_task(self._explain()))
-                    helpers.append(asyncio.create_task(self._reconcile()))
                     if self._settings.shared is not None and self._settings.shared.gang:
                         helpers.append(asyncio.create_task(self._reject_oversized_gang()))
                     if self._settings.timeout_s is not None:
@@ -163,7 +159,8 @@ class Runner:
             async for event in events:
                 match event.type:
                     case Event.SUBSCRIBED:
-                        self._unconfirmed = {each.task_id: each.agent_id for each in self._job.live}
+                        live = [(each.task_id, each.agent_id) for each in self._job.live]
+                        self._client.reconcile_tasks(live, until_answered=True)
                         self._last_resort.clear()
                         self._await_better_offers()
                     case Event.OFFERS:
@@ -226,12 +223,8 @@ class Runner:
         invalid = self._placement.on_result(result, now_s, random.random())
         if result.launched:
             self._launched_at = now_s
-        if result.outcome == CommitResult.PENDING:
-            if self._placement.preempting:
-                self._info("preempting tasks of lower precedence")
-        else:
-            for rejection in result.rejections:
-                self._unconfirmed.pop(rejection.task_id, None)
+        if result.outcome == CommitResult.PENDING and self._placement.preempting:
+            self._info("preempting tasks of lower precedence")
         if invalid:
             self._fail(invalid, Exit.NOT_RUN)
         elif self._job.done:
@@ -264,23 +257,11 @@ class Runner:
         self._job.release(instance)
         self._revive()
 
-    async def _reconcile(self) -> None:
-        """Ask about unconfirmed tasks until the master answers.
-
-        A new master never reports the tasks of an agent that died during the failover, and
-        does not answer while that agent may still reconnect.
-        """
-        while True:
-            await asyncio.sleep(RECONCILE_S)
-            if self._unconfirmed and self._client.connected:
-                self._client.reconcile_tasks(self._unconfirmed.items())
-
     def _on_update(self, status: TaskStatus) -> None:
         if self._job.is_stray(status):
             self._client.kill_task(status.task_id, status.agent_id)
             return
         task_id = status.task_id.value
-        self._unconfirmed.pop(task_id, None)
         outcome = self._job.on_status(status)
         if outcome is None:
             return

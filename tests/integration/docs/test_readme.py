@@ -96,6 +96,28 @@ def test_the_framework_runs(cluster, env, tmp_path):
     assert re.search(r"^hello-\d FINISHED Command exited with status 0$", ended.stdout, re.M)
 
 
+def test_scheduler_guide_example_retries_a_failure_and_returns_its_exit_code(env, tmp_path):
+    code = blocks("python", "docs/sdk/schedulers.md")[0]
+    assert len(code.splitlines()) < 50
+    flaky = f"test -e {tmp_path}/ran || {{ touch {tmp_path}/ran; exit 1; }}"
+    ended = subprocess.run(
+        [sys.executable, "-c", code, "true", flaky, "exit 3"],
+        cwd=tmp_path,
+        env=env,
+        capture_output=True,
+        text=True,
+        timeout=LIMIT_S,
+    )
+    assert (ended.returncode, ended.stderr) == (3, "")
+    outcomes = sorted(line.split(": ")[:2] for line in ended.stdout.splitlines())
+    assert outcomes == [
+        *[["exit 3", "failed"]] * 3,
+        [flaky, "failed"],
+        [flaky, "finished"],
+        ["true", "finished"],
+    ]
+
+
 def test_the_first_command_of_the_readme_runs(env, tmp_path):
     script = next(each for each in blocks("sh", "README.md") if each.startswith("mesos-py "))
     output = subprocess.check_output(

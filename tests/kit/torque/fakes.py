@@ -142,8 +142,10 @@ class FakeCluster:
     def state_waiting(self, waiting: Iterable[Need]) -> None:
         self.waiting = list(waiting)
 
-    def reconcile_tasks(self, tasks: Iterable[tuple[str, str]] = ()) -> None:
-        self.asked.append(list(tasks))
+    def reconcile_tasks(
+        self, tasks: Iterable[tuple[str, str]] = (), *, until_answered=False
+    ) -> None:
+        self.asked.append((list(tasks), until_answered))
 
     def guaranteed_share(self) -> Resources:
         return self.share
@@ -167,7 +169,7 @@ class Scene:
         self.cluster = FakeCluster(self.share)
         self.book: WrapperState = read(self.path)
         self.engine = Engine(self.options, self.batch, self.book, self.cluster, self.now_s)
-        self.engine.subscribed("framework-1", self.now_s)
+        self.engine.subscribed("framework-1")
 
     def round(self, after_s: float = 1.0) -> None:
         self.now_s += after_s

@@ -43,6 +43,7 @@ def test_an_error_survives_pickling(error):
 
 def test_every_error_has_its_own_code():
     found = [e for e in vars(errors).values() if isinstance(e, type)]
+    found.remove(errors.FrameworkRemoved)  # It keeps the code that earlier releases gave it.
     codes = [error.code for error in found if issubclass(error, MesosPyError)]
     # InvalidResources is an InvalidValue, and says so more precisely.
     assert len(codes) == len(set(codes)) > 10

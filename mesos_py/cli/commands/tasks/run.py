@@ -265,8 +265,9 @@ def execute(master: str | None, job: Job, settings: Settings) -> int:
 def spec_of(options: dict[str, Any]) -> Spec:
     """Build the job specification from the options. Raises InvalidValue naming the option."""
     from mesos_py.builders.containers import fit
-    from mesos_py.cli.running.job import MIN_TIME_LIMIT_S, Spec
+    from mesos_py.cli.running.job import Spec
     from mesos_py.resources import Resources
+    from mesos_py.scheduler.needs import MIN_TIME_LIMIT_S
 
     words: Sequence[str] = options["command"]
     shell = options["shell"] if options["shell"] is not None else len(words) == 1

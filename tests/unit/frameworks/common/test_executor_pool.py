@@ -227,21 +227,22 @@ def test_room_that_is_wanted_back_is_left(scene):
     scene.pool.request_slots(4)
     first, _ = scene.started(cpus=4, mem=2000)
     asked = AskedBack("o", "a", SHAPE.resources, (first, "other"), 5.0, "for others", "*")
-    assert scene.pool.asked_back(asked).leaving == [first]
+    assert scene.pool.revoked(asked, scene.now_s).leaving == [first]
 
 
-def test_executors_are_reconciled_until_a_new_master_reports_them(scene):
+def test_executors_are_listed_for_reconciliation_until_they_end(scene):
     scene.pool.request_slots(2)
     [executor] = scene.started()
-    scene.join(executor)
-    scene.pool.subscribed(scene.now_s)
-    assert scene.schedule().reconcile == [(executor, "a")]
-    assert scene.schedule().reconcile == []
-    assert scene.schedule(scene.pool.wake_s(scene.now_s) - scene.now_s).reconcile == [
-        (executor, "a")
-    ]
+    assert scene.pool.tasks() == [(executor, "a")]
     assert scene.status(executor, TASK_LOST).gone
-    assert scene.schedule(60).reconcile == []
+    assert scene.pool.tasks() == []
+
+
+def test_evacuation_drains_only_the_executors_on_that_agent(scene):
+    scene.pool.request_slots(2)
+    [executor] = scene.started()
+    assert scene.pool.evacuate("b", scene.now_s).leaving == []
+    assert scene.pool.evacuate("a", scene.now_s).leaving == [executor]
 
 
 def declared(scene):

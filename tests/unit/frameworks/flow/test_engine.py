@@ -89,8 +89,7 @@ def test_a_commit_that_was_stored_but_never_sent_is_repeated(service):
     job = service.submit("j")
     assert service.engine.schedule(service.cell.view())[0]
     service.restart()
-    service.engine.apply([Event(type=Event.SUBSCRIBED)])
-    assert service.engine.unconfirmed() == [("j-1.0", "a")]
+    assert service.engine.launched() == [("j-1.0", "a")]
     lost = TaskStatus(
         state=TASK_LOST, reason=TaskStatus.REASON_RECONCILIATION, message=NOT_ON_AGENT
     )

@@ -332,7 +332,7 @@ def test_the_next_wrapper_goes_on_with_what_is_there(scene):
     assert scene.book.framework_id == "framework-1"
     # All that the master knows, and each one by name.
     scene.round()
-    assert scene.cluster.asked == [[], [(name, "a")]]
+    assert scene.cluster.asked == [([], False), ([(name, "a")], True)]
     scene.status(name, TASK_RUNNING)
     scene.round()
     assert scene.batch.lost == []
@@ -357,15 +357,6 @@ def test_a_launch_that_was_never_made_is_forgotten(scene):
     scene.round()
     assert scene.book.nodes == {}
     assert scene.cluster.wants
-
-
-def test_who_is_not_heard_of_is_asked_for_again(scene):
-    scene.node()
-    scene.restart()
-    scene.round()
-    scene.round(after_s=10.0)
-    scene.round(after_s=5.0)
-    assert len(scene.cluster.asked) == 3
 
 
 def test_a_task_that_is_no_node_is_killed(scene):
@@ -407,7 +398,7 @@ def test_a_new_subscription_makes_offers_void(scene):
     scene.batch.submit("1")
     scene.round()
     scene.offer()
-    scene.engine.subscribed("framework-1", scene.now_s)
+    scene.engine.subscribed("framework-1")
     scene.round()
     assert scene.cluster.launched == []
     assert scene.cluster.wants

@@ -56,6 +56,19 @@ def test_command_task_has_all_that_was_said():
     assert task.labels.labels[0].key == "kind"
 
 
+def test_command_task_sets_its_time_limit_and_revocation_cost():
+    task = command_task("n", "t", None, "true", cpus=1, max_completion_s=1.5, revocation_cost=0)
+    assert task.max_completion_time.nanoseconds == 1_500_000_000
+    assert task.HasField("revocation_cost")
+
+
+@pytest.mark.parametrize("value", [-1, float("nan")])
+@pytest.mark.parametrize("field", ["max_completion_s", "revocation_cost"])
+def test_invalid_time_limit_or_revocation_cost_is_named(field, value):
+    with pytest.raises(InvalidValue, match=field):
+        command_task("n", "t", None, "true", cpus=1, **{field: value})
+
+
 def test_list_is_executed_as_it_is():
     info = command_info(["printf", "%s", "a b"])
     assert not info.shell

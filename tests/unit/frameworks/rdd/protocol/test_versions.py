@@ -31,7 +31,7 @@ def test_driver_rejects_another_protocol_before_unpickling(version):
             connect: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
             call = connect(iter([b"not a pickle"]), metadata=metadata)
             code, message = call.code(), call.details()
-        backend.execute(PoolCommands(fatal_error="executors failed to start"))
+        backend._execute(PoolCommands(fatal_error="executors failed to start"))
     finally:
         backend.stop()
     assert code is grpc.StatusCode.FAILED_PRECONDITION

@@ -39,6 +39,8 @@ def attempt(world, info=None, **fields):
         return None
     assert len(events) == 1
     message = events[0].error.message
+    removed = events[0].error.reason == sched.Event.Error.FRAMEWORK_REMOVED
+    assert removed == message.endswith("Framework has been removed")
     assert world.outbox.closed[framework.link] == message
     assert framework.link not in world.cluster.framework_of_link
     return message

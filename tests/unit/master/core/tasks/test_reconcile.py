@@ -111,6 +111,12 @@ def test_unknown_on_an_agent_that_is_registered_is_gone(aware):
     assert scene.states(("x", scene.agent.id)) == [("x", told(pb.TASK_GONE, aware))]
 
 
+def test_only_a_task_missing_from_a_registered_agent_has_not_on_agent(aware):
+    scene = Scene(aware)
+    answers = scene.ask(("x", scene.agent.id), ("y", "unknown-agent"))
+    assert [status.not_on_agent for status in answers] == [True, False]
+
+
 def test_unknown_on_an_agent_that_is_away_for_a_moment_is_gone_too(aware):
     scene = Scene(aware)
     scene.agent.disconnect()

@@ -1,6 +1,5 @@
 import pytest
 
-from frameworks.common.task_outcomes import describe_status, has_ended, is_fault
 from mesos_py import (
     TASK_DROPPED,
     TASK_FAILED,
@@ -12,6 +11,7 @@ from mesos_py import (
     TASK_UNREACHABLE,
     TaskStatus,
 )
+from mesos_py.scheduler.outcomes import describe_status, has_ended, is_fault
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,181 @@
+"""The scheduler shell that connects an `ExecutorPool` to the cluster."""
+
+from __future__ import annotations
+
+import functools
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from typing import Final, Generic, TypeVar
+
+from frameworks.common.demand import DemandReporter
+from frameworks.common.executor_pool import (
+    REFUSE_S,
+    ExecutorPool,
+    LaunchExecutor,
+    LostExecutor,
+    PoolCommands,
+)
+from frameworks.runtime.core_thread import CoreThread
+from mesos_py import (
+    FrameworkInfo,
+    InverseOffer,
+    MasterInfo,
+    Offer,
+    Scheduler,
+    SchedulerDriver,
+    TaskInfo,
+    TaskStatus,
+    asked_back,
+)
+from mesos_py.election import ELECTION_TIMEOUT_S
+from mesos_py.security.identity import Identity
+
+# Leave this long before a maintenance window. It covers the longest grace period and the inverse
+# offer's period.
+MAINTENANCE_LEAD_S: Final = 40.0
+
+PoolT = TypeVar("PoolT", bound=ExecutorPool)
+
+
+class PoolScheduler(Scheduler, ABC, Generic[PoolT]):
+    """A scheduler that feeds events to a pool and executes its commands.
+
+    The pool and the hooks are used only on the core thread.
+    """
+
+    def __init__(
+        self,
+        pool: PoolT,
+        framework: FrameworkInfo,
+        master: str,
+        identity: Identity,
+        *,
+        connect_timeout_s: float,
+        thread_name: str,
+    ) -> None:
+        self._pool = pool
+        self._master = master
+        self._identity = identity
+        self._core = CoreThread(self._settle, self._crashed, thread_name)
+        self._driver = SchedulerDriver(
+            self,
+            framework,
+            master,
+            connect_timeout_s=connect_timeout_s,
+            election_timeout_s=ELECTION_TIMEOUT_S,
+            identity=identity,
+        )
+        self._demand = DemandReporter(self._driver.request_resources)
+        self._stopping = False
+
+    # --- Hooks -----------------------------------------------------------------------------------
+
+    @abstractmethod
+    def _task(self, start: LaunchExecutor) -> TaskInfo:
+        """Build the task of a new member."""
+
+    @abstractmethod
+    def _on_lost(self, lost: LostExecutor) -> None:
+        """Handle the end of a member's task."""
+
+    @abstractmethod
+    def _on_round(self, now_s: float) -> float | None:
+        """Do the subclass's periodic work, and return when it is next due."""
+
+    @abstractmethod
+    def _give_up(self, message: str) -> None:
+        """Handle repeated failures to start a member."""
+
+    @abstractmethod
+    def _crashed(self, error: BaseException) -> None:
+        """Handle an exception that ended the core thread."""
+
+    def _on_leaving(self, name: str) -> None:
+        """Let a member finish its work, if the pool does not kill it at once."""
+
+    def _kill_grace_s(self) -> float | None:
+        """Return the grace period for a kill, or None for the task's own."""
+        return None
+
+    # --- Scheduler callbacks ---------------------------------------------------------------------
+
+    def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
+        # The first request finds tasks that the pool has given up on, the second lost members.
+        driver.reconcile_tasks()
+        self._core.post(lambda: driver.reconcile_tasks(self._pool.tasks(), until_answered=True))
+
+    def disconnected(self, driver: SchedulerDriver) -> None:
+        self._core.post(self._pool.disconnected)
+
+    def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
+        if closing := [offer for offer in offers if _maintenance_is_due(offer)]:
+            driver.decline_offers(closing, REFUSE_S)
+        for offer in closing:
+            self._avoid(offer.agent_id.value)
+        usable = [offer for offer in offers if offer not in closing]
+        self._core.post(lambda: self._pool.offered(usable))
+
+    def offer_rescinded(self, driver: SchedulerDriver, offer_id: str) -> None:
+        self._core.post(lambda: self._pool.rescinded(offer_id))
+
+    def inverse_offers(self, driver: SchedulerDriver, offers: Sequence[InverseOffer]) -> None:
+        for offer in offers:
+            if (revocation := asked_back(offer)) is not None:
+                self._post(functools.partial(self._pool.revoked, revocation))
+            elif _maintenance_is_due(offer):
+                self._avoid(offer.agent_id.value)
+                self._post(functools.partial(self._pool.evacuate, offer.agent_id.value))
+            driver.accept_inverse_offers(offer)
+
+    def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
+        self._post(functools.partial(self._pool.status, status))
+
+    # --- Core thread -----------------------------------------------------------------------------
+
+    def _post(self, event: Callable[[float], PoolCommands]) -> None:
+        """Apply an event to the pool on the core thread, and execute the resulting commands."""
+        self._core.post(lambda: self._execute(event(time.monotonic())))
+
+    def _avoid(self, agent_id: str) -> None:
+        self._core.post(lambda: self._pool.avoid(agent_id, time.monotonic() + MAINTENANCE_LEAD_S))
+
+    def _settle(self) -> float | None:
+        now_s, pool = time.monotonic(), self._pool
+        if not self._stopping:
+            self._execute(pool.schedule(now_s))
+        wakes = [self._on_round(now_s)]
+        # The commands may have stopped the framework.
+        if not self._stopping:
+            wakes += [pool.wake_s(now_s), self._demand.update(lambda: pool.needs(now_s), now_s)]
+        return min((at_s - now_s for at_s in wakes if at_s is not None), default=None)
+
+    def _execute(self, commands: PoolCommands) -> None:
+        for lost in commands.gone:
+            self._on_lost(lost)
+        if self._stopping:
+            return
+        driver = self._driver
+        for offer in {start.offer.id.value: start.offer for start in commands.starts}.values():
+            starts = [start for start in commands.starts if start.offer is offer]
+            driver.launch_tasks(offer, [self._task(start) for start in starts])
+        if commands.declined:
+            driver.decline_offers(commands.declined, REFUSE_S)
+        for name, agent_id in commands.kills:
+            driver.kill_task(name, agent_id or None, grace_s=self._kill_grace_s())
+        for name in commands.leaving:
+            self._on_leaving(name)
+        if commands.needs_offers is not None:
+            driver.set_needs_offers(commands.needs_offers)
+        if commands.fatal_error:
+            self._give_up(commands.fatal_error)
+
+
+def _maintenance_is_due(offer: Offer | InverseOffer) -> bool:
+    """Return whether the agent's maintenance window is open or about to open."""
+    if not offer.HasField("unavailability"):
+        return False
+    window = offer.unavailability
+    since_s = time.time() - window.start.nanoseconds / 1e9
+    is_over = window.HasField("duration") and since_s > window.duration.nanoseconds / 1e9
+    return since_s >= -MAINTENANCE_LEAD_S and not is_over

@@ -1,0 +1,49 @@
+"""Detection of misspelled callbacks, which a driver would never call."""
+
+from __future__ import annotations
+
+import difflib
+import inspect
+from collections.abc import Callable
+from typing import Final
+
+from mesos_py.telemetry import logs
+
+log = logs.get("driver")
+
+_MIN_SIMILARITY: Final = 0.8
+
+
+def warn_of_misspelled_callbacks(receiver: object, interface: type) -> None:
+    """Log a warning for each method that resembles a callback that is not overridden."""
+    kind = type(receiver)
+    methods = dict(inspect.getmembers_static(kind, inspect.isfunction))
+    inherited = {
+        _normalized(name): name
+        for name, callback in vars(interface).items()
+        if name in methods
+        and methods[name] is callback
+        and name not in getattr(receiver, "__dict__", ())
+    }
+    for name, method in methods.items():
+        if name.startswith("_") or hasattr(interface, name):
+            continue
+        spelling = _normalized(name)
+        for match in difflib.get_close_matches(spelling, inherited, 1, _MIN_SIMILARITY):
+            # A helper such as `register(self, job)` is similar too, but takes no driver.
+            if match == spelling or _takes_driver(method):
+                log.warning(
+                    "this method is not a callback, so the driver will never call it",
+                    method=f"{kind.__name__}.{name}",
+                    did_you_mean=inherited[match],
+                )
+
+
+def _normalized(name: str) -> str:
+    """Remove the differences between our names and those of other Mesos libraries."""
+    return name.lower().replace("_", "").removeprefix("on").replace("slave", "agent")
+
+
+def _takes_driver(method: Callable[..., object]) -> bool:
+    names = list(inspect.signature(method).parameters)
+    return len(names) > 1 and names[1].lstrip("_") in ("", "d", "drv", "driver")

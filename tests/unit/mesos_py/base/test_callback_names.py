@@ -1,0 +1,62 @@
+"""Warnings about misspelled callbacks."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from mesos_py import Executor, FrameworkInfo, Scheduler, SchedulerDriver
+from mesos_py.base import callback_names
+
+
+@pytest.fixture
+def warnings(monkeypatch):
+    found = []
+    log = SimpleNamespace(warning=lambda _, **fields: found.append(fields))
+    monkeypatch.setattr(callback_names, "log", log)
+    return found
+
+
+def callback(self, driver, argument):
+    pass
+
+
+def helper(self, job):
+    pass
+
+
+@pytest.mark.parametrize(
+    ("interface", "name", "meant"),
+    [
+        (Scheduler, "resourceOffers", "resource_offers"),
+        (Scheduler, "resource_offer", "resource_offers"),
+        (Scheduler, "on_status_update", "status_update"),
+        (Scheduler, "status_udpate", "status_update"),
+        (Scheduler, "slaveLost", "agent_lost"),
+        (Scheduler, "registerd", "registered"),
+        (Executor, "launchTask", "launch_task"),
+    ],
+)
+def test_near_miss_is_reported_with_the_right_name(warnings, interface, name, meant):
+    receiver = type("Mine", (interface,), {name: callback})()
+    callback_names.warn_of_misspelled_callbacks(receiver, interface)
+    assert warnings == [{"method": f"Mine.{name}", "did_you_mean": meant}]
+
+
+@pytest.mark.parametrize(
+    "methods",
+    [
+        {"register": helper},
+        {"_resource_offers": callback},
+        {"requeue": callback},
+        {"resourceOffers": callback, "resource_offers": callback},
+    ],
+)
+def test_helpers_and_adapters_are_not_reported(warnings, methods):
+    callback_names.warn_of_misspelled_callbacks(type("Mine", (Scheduler,), methods)(), Scheduler)
+    assert warnings == []
+
+
+def test_driver_checks_methods_from_a_mixin(warnings):
+    mixin = type("Mixin", (), {"statusUpdate": callback})
+    SchedulerDriver(type("Mine", (mixin, Scheduler), {})(), FrameworkInfo(name="n"), "127.0.0.1:1")
+    assert [each["did_you_mean"] for each in warnings] == ["status_update"]
