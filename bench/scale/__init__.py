@@ -1,4 +1,8 @@
-"""Benchmark of a new framework's scheduling delay and the master's load on a full cluster."""
+"""Benchmark of a new framework's scheduling delay and the master's load on a full cluster.
+
+These targets are not part of the verdict: at most 250 µs of CPU per task and 800 MB with 50,000
+agents, and a twentieth of the delay and a tenth of the CPU per task of Apache Mesos with 10,000.
+"""
 
 from __future__ import annotations
 
