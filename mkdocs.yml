@@ -40,6 +40,7 @@ nav:
       - concepts/allocation.md
       - concepts/revocation.md
       - concepts/promise.md
+      - concepts/plans.md
       - concepts/shared-state.md
       - concepts/high-availability.md
       - concepts/glossary.md
