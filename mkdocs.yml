@@ -94,6 +94,7 @@ nav:
       - reference/plan-file.md
       - reference/http-api.md
       - reference/v0-protocol.md
+      - reference/protocol-limits.md
       - reference/mesos-differences.md
       - reference/stability.md
   - Python API:

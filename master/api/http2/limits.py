@@ -1,4 +1,4 @@
-"""Limits on the work that one connection can cause. See docs/operations/threat-model.md.
+"""Limits on the work that one connection can cause. See docs/reference/protocol-limits.md.
 
 Legitimate overhead is proportional to useful work: clients send window updates and BDP pings in
 response to data, and busy ones cancel more calls. Useful work therefore adds to the budgets.
