@@ -95,6 +95,7 @@ nav:
       - reference/http-api.md
       - reference/v0-protocol.md
       - reference/protocol-limits.md
+      - reference/metrics.md
       - reference/mesos-differences.md
       - reference/stability.md
   - Python API:
