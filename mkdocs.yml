@@ -72,6 +72,8 @@ nav:
       - tasks/task-groups.md
       - tasks/nested-containers.md
       - tasks/volumes.md
+      - tasks/gpus.md
+      - tasks/services.md
   - Frameworks:
       - frameworks/spark.md
       - frameworks/dask.md
