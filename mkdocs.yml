@@ -37,6 +37,7 @@ nav:
   - quickstart.md
   - Concepts:
       - concepts/overview.md
+      - concepts/alternatives.md
       - concepts/allocation.md
       - concepts/revocation.md
       - concepts/promise.md
