@@ -37,9 +37,11 @@ nav:
   - quickstart.md
   - Concepts:
       - concepts/overview.md
+      - concepts/alternatives.md
       - concepts/allocation.md
       - concepts/revocation.md
       - concepts/promise.md
+      - concepts/plans.md
       - concepts/shared-state.md
       - concepts/high-availability.md
       - concepts/glossary.md
@@ -71,6 +73,8 @@ nav:
       - tasks/task-groups.md
       - tasks/nested-containers.md
       - tasks/volumes.md
+      - tasks/gpus.md
+      - tasks/services.md
   - Frameworks:
       - frameworks/spark.md
       - frameworks/dask.md
@@ -93,6 +97,8 @@ nav:
       - reference/plan-file.md
       - reference/http-api.md
       - reference/v0-protocol.md
+      - reference/protocol-limits.md
+      - reference/metrics.md
       - reference/mesos-differences.md
       - reference/stability.md
   - Python API:
