@@ -11,6 +11,7 @@ from master.core.state.cluster import Options
 from master.security import MasterSecurityFlags
 from master.transaction_flags import TransactionFlags, limits_of
 from mesos_py.base.ids import check_role
+from mesos_py.base.master_address import MASTER_PORT
 from mesos_py.config import flags as config
 from mesos_py.config.flags import at_least, between, flag
 from mesos_py.errors import InvalidValue
@@ -31,7 +32,7 @@ class MasterFlags(TransactionFlags, AllocationFlags, MasterSecurityFlags):
         help="Address to listen on; agents and schedulers must be able to reach it",
     )
     port: int = flag(
-        5060,
+        MASTER_PORT,
         kind=config.port_number,
         group="Network",
         help="gRPC port for agents, SDK schedulers and the CLI; 0 picks a free port",

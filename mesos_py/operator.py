@@ -21,6 +21,7 @@ from typing import Final, NamedTuple, TypeVar, cast
 import grpc
 
 from mesos_py.base.address import Address, parse_address
+from mesos_py.base.master_address import DEFAULT_MASTER as DEFAULT_MASTER
 from mesos_py.builders import volumes
 from mesos_py.election.parse import parse_where
 from mesos_py.election.search import new_search
@@ -43,7 +44,6 @@ from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 
 T = TypeVar("T")
 
-DEFAULT_MASTER: Final = "127.0.0.1:5060"
 # How long `read_log` retries during a master or agent outage when following a log.
 FOLLOW_PATIENCE_S: Final = 30.0
 _FIRST_PAUSE_S: Final = 0.1
@@ -67,8 +67,8 @@ class OperatorClient:
     Not thread-safe. Use it as a context manager or call `close`.
 
     Args:
-        master: `host:port[,host:port...]` or `zk[+tls]://host:port[,...]/path`. Defaults to the
-            identity's master, which MESOS_PY_MASTER overrides, or else to 127.0.0.1:5060.
+        master: `host:port[,host:port...]` or `zk[+tls]://host:port[,...]/path`. Defaults to
+            MESOS_PY_MASTER, the identity's master, or 127.0.0.1:5060.
         timeout_s: Timeout for each call, including finding the leader.
         election_timeout_s: Extra time to wait if an election is in progress, that is, if the leader
             in ZooKeeper does not respond or only standby masters do.
@@ -85,8 +85,7 @@ class OperatorClient:
     ) -> None:
         self.identity = identity or Identity.from_environment()
         if master is None:
-            defaults = self.identity.defaults
-            master = default_master(defaults) if defaults.master else DEFAULT_MASTER
+            master = default_master(self.identity.defaults)
         self._masters = parse_where(master, identity=self.identity)
         self.timeout_s = timeout_s
         self.election_timeout_s = election_timeout_s

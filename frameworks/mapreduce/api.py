@@ -23,7 +23,7 @@ Streaming command line. Functions are serialized with cloudpickle: by value if d
 with `files=["module.py"]`.
 
 Choose where a job runs with `local`, `master` or `tracker`. The default is the cluster named by
-`MESOS_PY_MASTER`, or 127.0.0.1:5050.
+`MESOS_PY_MASTER` or by the identity, or else the master on 127.0.0.1, port 5060 or 5050.
 """
 
 from __future__ import annotations

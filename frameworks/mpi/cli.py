@@ -169,10 +169,10 @@ def run(master: str | None, **options: Any) -> None:
     import asyncio
 
     from frameworks.mpi.runner import Runner
-    from mesos_py.operator import DEFAULT_MASTER
+    from mesos_py.security.defaults import default_master
     from mesos_py.telemetry import logs
 
-    settings = build_settings(master or DEFAULT_MASTER, options)
+    settings = build_settings(master or default_master(), options)
 
     async def go() -> int:
         return await Runner(settings).run()

@@ -15,7 +15,7 @@ import click
 
 from frameworks.common.spark_types import split_list
 from frameworks.runtime.java_properties import read_properties
-from mesos_py.cli.options import MASTER_VARIABLE
+from mesos_py.cli.options import MASTER_VARIABLE, expand_file_uri
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.config.types import parse_megabytes
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -94,6 +94,7 @@ def _options(function: F) -> F:
             "--master",
             metavar="local[N]|HOST:PORT[,...]|zk://...",
             envvar=MASTER_VARIABLE,
+            callback=expand_file_uri,
             help="Where to run: on this machine in N processes, or on a cluster.  "
             f"[environment: {MASTER_VARIABLE}; default: the identity's, or local[*]]",
         ),

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
 import click
 from click.core import ParameterSource
 
+from mesos_py.base.master_address import DEFAULT_MASTER
+from mesos_py.base.master_address import MASTER_VARIABLE as MASTER_VARIABLE
 from mesos_py.config import textfiles
 from mesos_py.config.types import Kind, duration_s, megabytes, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
@@ -22,7 +24,6 @@ P = ParamSpec("P")
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
-MASTER_VARIABLE: Final = "MESOS_PY_MASTER"
 DEFAULT_TIMEOUT: Final = "10s"
 
 
@@ -75,15 +76,24 @@ def _identity_role() -> str:
     return default_role()
 
 
-master_option: Final = click.option(
-    "--master",
-    metavar="HOST:PORT[,...]|zk[+tls]://...",
-    envvar=MASTER_VARIABLE,
-    default=_identity_master,
-    callback=expand_file_uri,
-    help=f"Master address.  [environment: {MASTER_VARIABLE}; default: the identity's, or "
-    "127.0.0.1:5060]",
-)
+def master_option_with(fallback: str) -> Callable[[F], F]:
+    """Return the --master option. Its value is None if the command should use `fallback`."""
+    return click.option(
+        "--master",
+        metavar="HOST:PORT[,...]|zk[+tls]://...",
+        envvar=MASTER_VARIABLE,
+        default=_identity_master,
+        callback=expand_file_uri,
+        help=f"Master address.  [environment: {MASTER_VARIABLE}; default: the identity's, or "
+        f"{fallback}]",
+    )
+
+
+def master_option(function: F) -> F:
+    """Add --master to a command. Its value is None if nothing names a master."""
+    return master_option_with(DEFAULT_MASTER)(function)
+
+
 role_option: Final = click.option(
     "--role", default=_identity_role, help="Role to run under.  [default: the identity's, or *]"
 )
@@ -109,7 +119,7 @@ def environ_with_master(env_prefix: str) -> dict[str, str]:
     This is for commands that declare their flags with `mesos_py.config.flags`.
     """
     environ = dict(os.environ)
-    if MASTER_VARIABLE in environ:
+    if environ.get(MASTER_VARIABLE):
         master = textfiles.expand_file_uri(MASTER_VARIABLE, environ[MASTER_VARIABLE])
         environ.setdefault(f"{env_prefix}MASTER", master)
     return environ

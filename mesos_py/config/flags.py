@@ -399,7 +399,7 @@ def _option(each: Flag[Any], env_prefix: str) -> Callable[[F], F]:
     notes = []
     if each.required:
         notes.append("required")
-    elif each.default is not None and each.default_text:
+    elif each.default is not None and each.default_text and not each.secret:
         notes.append(f"default: {each.default_text}")
     if env_prefix:
         notes.append(f"environment: {variable_of(env_prefix, each.name)}")

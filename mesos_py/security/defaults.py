@@ -14,6 +14,8 @@ from typing import Final, NamedTuple
 
 from mesos_py.base.address import parse_address
 from mesos_py.base.ids import check_role
+from mesos_py.base.master_address import DEFAULT_MASTER
+from mesos_py.base.master_address import MASTER_VARIABLE as MASTER_VARIABLE
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
@@ -22,8 +24,7 @@ from mesos_py.security.documents import as_object, as_text, parse_document
 DEFAULTS_FILE: Final = "defaults.json"
 FORMAT: Final = 1
 IDENTITY_VARIABLE: Final = "MESOS_PY_IDENTITY"
-MASTER_VARIABLE: Final = "MESOS_PY_MASTER"
-LOCAL_MASTER: Final = "127.0.0.1:5060"
+LOCAL_MASTER: Final = DEFAULT_MASTER
 
 
 class Defaults(NamedTuple):

@@ -8,7 +8,7 @@ from frameworks.flow.cli.loading import load_policy
 from frameworks.flow.service.server import Settings, serve
 from mesos_py.base.ids import check_role
 from mesos_py.errors import InvalidValue
-from mesos_py.operator import DEFAULT_MASTER
+from mesos_py.security.defaults import default_master
 from mesos_py.telemetry import logs
 
 
@@ -19,7 +19,7 @@ def run_server(master: str | None, options: dict[str, Any]) -> None:
     if not options["name"].strip():
         raise InvalidValue("--name", options["name"], "must not be empty")
     settings = Settings(
-        master=master or DEFAULT_MASTER,
+        master=master or default_master(),
         state_dir=options["state_dir"],
         policy_name=options["policy"],
         policy=load_policy(options["policy"]),

@@ -29,10 +29,10 @@ from mesos_py.cli.commands.tasks.run import execute, settings_of, spec_of
 from mesos_py.cli.running.job import Job
 from mesos_py.cli.running.shared import MAX_BATCH, SharedOptions, SharedPlacement
 from mesos_py.errors import InvalidValue
-from mesos_py.operator import DEFAULT_MASTER
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import MILLI
 from mesos_py.scheduler.needs import Need
+from mesos_py.security.defaults import default_master
 from mesos_py.v1.types_pb2 import AgentID, Offer
 
 PROGRAM = "mesos-py flow run"
@@ -43,7 +43,7 @@ SOLVER_TIMEOUT_S = 10.0
 def run_job(master: str | None, options: dict[str, Any]) -> int:
     """Run the job that the options describe, and return its exit code."""
     job = Job(spec_of(options))
-    settings = settings_of(master or DEFAULT_MASTER, job, options)
+    settings = settings_of(master or default_master(), job, options)
     planner = Planner(load_policy(options["policy"]), options["role"], options["rack_attribute"])
     ports = Resources({"ports": job.spec.ports * MILLI} if job.spec.ports else {})
     try:

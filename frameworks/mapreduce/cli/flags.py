@@ -9,8 +9,10 @@ from typing import Final
 
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from mesos_py import Resources
+from mesos_py.base.master_address import DEFAULT_MASTER, MASTER_VARIABLE
 from mesos_py.config import flags as config
 from mesos_py.config.flags import at_least, flag
+from mesos_py.config.textfiles import expand_file_uri
 from mesos_py.errors import InvalidValue
 from mesos_py.security.flags import GROUP, SecurityFlags
 from mesos_py.security.identity import Identity
@@ -30,13 +32,14 @@ class TrackerFlags(SecurityFlags):
     """Command-line configuration of a standalone tracker."""
 
     master: str = flag(
-        config.REQUIRED,
+        DEFAULT_MASTER,
         kind=config.text,
         check=config.not_empty,
         secret=True,
         help=(
             "Master address: HOST:PORT, a comma-separated list, or a ZooKeeper URL: "
-            "zk://[user:pass@]h1:p1,h2:p2/path"
+            "zk://[user:pass@]h1:p1,h2:p2/path "
+            f"(default: {MASTER_VARIABLE}, the identity's, or {DEFAULT_MASTER})"
         ),
     )
     state: str = flag(
@@ -138,7 +141,7 @@ def options_of(flags: TrackerFlags, identity: Identity | None = None) -> Tracker
     """Convert flags to tracker options. Raises InvalidValue naming the flag."""
     try:
         return TrackerOptions(
-            master=flags.master,
+            master=expand_file_uri("master", flags.master),
             state=flags.state,
             name=flags.name,
             role=flags.role,

@@ -9,12 +9,13 @@ import click
 
 from frameworks.mapreduce.client import (
     LOCAL_VARIABLE,
-    MASTER_VARIABLE,
     TRACKER_VARIABLE,
     Target,
     from_environment,
 )
 from mesos_py.base.ids import check_role
+from mesos_py.base.master_address import DEFAULT_OR_OLD_MASTER, MASTER_VARIABLE
+from mesos_py.cli.options import expand_file_uri
 from mesos_py.errors import InvalidValue
 from mesos_py.security.defaults import default_role
 
@@ -48,10 +49,12 @@ def target_options(function: F) -> F:
         ),
         click.option(
             "--master",
-            metavar="HOST:PORT[,...]|zk://...",
+            metavar="HOST:PORT[,...]|zk[+tls]://...",
+            # Not `master_option`: the variable must not conflict with --local or --tracker.
+            callback=expand_file_uri,
             help=(
                 "Run on this cluster with an embedded tracker.  [environment: "
-                f"{MASTER_VARIABLE}; default: the identity's, or 127.0.0.1:5050]"
+                f"{MASTER_VARIABLE}; default: the identity's, or {DEFAULT_OR_OLD_MASTER}]"
             ),
         ),
         tracker_option,

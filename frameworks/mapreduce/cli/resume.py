@@ -6,7 +6,8 @@ import time
 
 import click
 
-from frameworks.mapreduce.client import MASTER_VARIABLE
+from mesos_py.base.master_address import DEFAULT_OR_OLD_MASTER
+from mesos_py.cli.options import master_option_with, naming_the_default
 from mesos_py.security.defaults import default_master, default_role
 
 
@@ -14,12 +15,7 @@ from mesos_py.security.defaults import default_master, default_role
 @click.option(
     "--state", metavar="URL", required=True, help="State directory of the stopped tracker."
 )
-@click.option(
-    "--master",
-    metavar="HOST:PORT[,...]|zk://...",
-    envvar=MASTER_VARIABLE,
-    help=f"Master address.  [environment: {MASTER_VARIABLE}; default: 127.0.0.1:5050]",
-)
+@master_option_with(DEFAULT_OR_OLD_MASTER)
 @click.option(
     "--role",
     default=default_role,
@@ -35,20 +31,19 @@ def command(state: str, master: str | None, role: str, quiet: bool, job: str | N
     """
     from frameworks.mapreduce import api
     from frameworks.mapreduce.cli.display import choose_display
-    from frameworks.mapreduce.client import DEFAULT_MASTER, Target
+    from frameworks.mapreduce.client import Target
     from frameworks.mapreduce.client.base import has_ended
     from frameworks.mapreduce.client.embedded import EmbeddedClient, check_master
     from frameworks.mapreduce.client.watch import interrupts, watch
     from frameworks.mapreduce.tracker.state.directory import is_temporary_state
-    from mesos_py.cli.options import naming_the_default
     from mesos_py.errors import NotFound
     from mesos_py.telemetry import logs
 
     logs.setup("error")
-    master = master or default_master(fallback=DEFAULT_MASTER)
-    target = Target(master=master, state=state, role=role)
+    where = master or default_master(fallback=DEFAULT_OR_OLD_MASTER)
+    target = Target(master=where, state=state, role=role)
     with naming_the_default(master):
-        check_master(master)
+        check_master(where)
     with (
         interrupts() as signals,
         EmbeddedClient(target, state, temporary=is_temporary_state(state)) as client,

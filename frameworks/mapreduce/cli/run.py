@@ -9,8 +9,9 @@ from typing import Any, Final
 import click
 
 from frameworks.mapreduce.cli.options import target_of, target_options
-from frameworks.mapreduce.client import MASTER_VARIABLE, streaming_options
+from frameworks.mapreduce.client import streaming_options
 from frameworks.mapreduce.client.streaming_options import HelpRequested
+from mesos_py.base.master_address import MASTER_VARIABLE
 from mesos_py.errors import InvalidValue
 
 # mesos-py options that take a value. Other "--" arguments may be Hadoop options.

@@ -8,10 +8,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from frameworks.mapreduce.client import LOCAL_VARIABLE, MASTER_VARIABLE, TRACKER_VARIABLE
+from frameworks.mapreduce.client import LOCAL_VARIABLE, TRACKER_VARIABLE
 from frameworks.mapreduce.data.files import DEFAULT_FS
 from frameworks.mapreduce.hadoop.main import HADOOP_VERSION
 from frameworks.mapreduce.hadoop.streamjob import HOME_VARIABLE
+from mesos_py.base.master_address import MASTER_VARIABLE
 
 # Tools search for the jar by name and never open it.
 JAR: Final = f"share/hadoop/tools/lib/hadoop-streaming-{HADOOP_VERSION}.jar"

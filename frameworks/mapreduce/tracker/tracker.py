@@ -55,7 +55,7 @@ class Tracker:
     """A job tracker. Call its methods from any thread except its engine thread.
 
     ```python
-    tracker = Tracker(TrackerOptions(master="127.0.0.1:5050", state="/shared/mapreduce"))
+    tracker = Tracker(TrackerOptions(master="127.0.0.1:5060", state="/shared/mapreduce"))
     tracker.start()
     tracker.submit(spec)
     ...

@@ -9,8 +9,10 @@ from typing import Final
 
 from frameworks.torque.options import TorqueOptions
 from mesos_py.base.ids import check_role
+from mesos_py.base.master_address import DEFAULT_OR_OLD_MASTER, MASTER_VARIABLE
 from mesos_py.config import flags as config
 from mesos_py.config.flags import at_least, flag
+from mesos_py.config.textfiles import expand_file_uri
 from mesos_py.errors import InvalidValue
 from mesos_py.scheduler import transports
 from mesos_py.telemetry import logs
@@ -28,13 +30,14 @@ class UpFlags:
         help="Directory for the queue and other state; each batch server needs its own",
     )
     master: str = flag(
-        "127.0.0.1:5050",
+        DEFAULT_OR_OLD_MASTER,
         kind=config.text,
         check=config.not_empty,
         secret=True,
         help=(
             "Master address: HOST:PORT, a comma-separated list, or "
-            "zk://[user:pass@]h1:p1,h2:p2/path"
+            "zk://[user:pass@]h1:p1,h2:p2/path "
+            f"(default: {MASTER_VARIABLE}, the identity's, or {DEFAULT_OR_OLD_MASTER})"
         ),
     )
     backend: str = flag(
@@ -124,10 +127,11 @@ class UpFlags:
 def build_options(flags: UpFlags) -> TorqueOptions:
     """Convert the flags to validated options. Raises InvalidValue naming the flag."""
     try:
+        master = expand_file_uri("master", flags.master)
         # Checked before the batch server starts, because it would be left running.
-        transports.parse(flags.master)
+        transports.parse(master)
         return TorqueOptions(
-            master=flags.master,
+            master=master,
             state_dir=flags.state_dir.absolute(),
             backend=flags.backend,  # type: ignore[arg-type]
             name=flags.name,

@@ -24,8 +24,9 @@ from mesos_py.base.ids import check_role
 from mesos_py.base.local_hosts import LOOPBACK
 from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Unavailable
-from mesos_py.operator import DEFAULT_MASTER, OperatorClient
+from mesos_py.operator import OperatorClient
 from mesos_py.scheduler.aio import default_user
+from mesos_py.security.defaults import default_master
 
 POLL_INTERVAL_S: Final = 0.1
 MASTER_TIMEOUT_S: Final = 10.0
@@ -37,7 +38,7 @@ def run_farm(master: str | None, flags: FarmFlags) -> None:
     try:
         limits = flags.limits()
         settings = Settings(
-            master=master or DEFAULT_MASTER,
+            master=master or default_master(),
             name=flags.name,
             role=check_role("--role", flags.role),
             user=flags.user or _server_user(),

@@ -5,17 +5,15 @@ from __future__ import annotations
 import ipaddress
 import json
 from collections.abc import Sequence
-from typing import Final
 
 from mesos_py.base.address import Address, parse_address
-
-_MASTER_PORT: Final = 5060
+from mesos_py.base.master_address import MASTER_PORT
 
 
 def master_at(hosts: Sequence[str]) -> str:
     """Return the location of masters on `hosts`, or "" if there are only wildcards."""
     named = dict.fromkeys(host for host in hosts if "*" not in host)
-    return ",".join(str(Address(host, _MASTER_PORT)) for host in named)
+    return ",".join(str(Address(host, MASTER_PORT)) for host in named)
 
 
 def daemon_config(kind: str, hosts: Sequence[str], master: str) -> str:
@@ -30,7 +28,7 @@ def daemon_config(kind: str, hosts: Sequence[str], master: str) -> str:
         lines.append(f"# Set zk to {master}, with the masters' password.")
     elif master:
         ports = {parse_address(each).port for each in master.split(",")}
-        if len(ports) == 1 and ports != {_MASTER_PORT}:
+        if len(ports) == 1 and ports != {MASTER_PORT}:
             lines.append(f"port = {ports.pop()}")
     lines.append(f'work-dir = "/var/lib/mesos-py/{kind}"')
     lines += ["# Relative to the work directory.", 'audit-log = "audit.log"']

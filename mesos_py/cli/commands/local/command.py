@@ -274,6 +274,9 @@ class Cluster:
         self._wait_for_port_files()
         master = f"{LOOPBACK}:{_read_port(self._port_file('master'))}"
         if self._supervisor.asked is None:
+            if self._plan.secure:
+                # With --port 0, the port is known only now.
+                identities.record_master(self._security_dir, master)
             for number, part in enumerate(parts, 1):
                 first = self._plan.agent_http_port
                 flags = ["--port", "0", "--http-port", str(first + number - 1 if first else 0)]

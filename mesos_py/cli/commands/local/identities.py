@@ -10,6 +10,7 @@ from typing import Final
 from mesos_py.base.local_hosts import LOOPBACK, local_hostname
 from mesos_py.security.authority import ADMIN, MASTER, Authority
 from mesos_py.security.authorization import grants
+from mesos_py.security.defaults import DEFAULTS_FILE, Defaults
 from mesos_py.security.flags import CRL_FILE
 from mesos_py.security.identity import CERT_FILE
 from mesos_py.security.tls import certificates
@@ -41,6 +42,24 @@ def prepare(directory: Path, agents: int) -> None:
         elif _is_usable(path, revoked):
             continue
         authority.issue_certificate(name, hosts)
+
+
+def record_master(directory: Path, master: str) -> None:
+    """Make `master` the default of the identities in `directory` and of those issued later.
+
+    A location other than one loopback port was chosen with `security issue --master`, and stays.
+    """
+    authority = Authority(directory)
+    if _is_stale(authority.master, master):
+        authority.set_master(master)
+    for path in sorted(directory.glob(f"*/{DEFAULTS_FILE}")):
+        defaults = Defaults.from_directory(path.parent)
+        if _is_stale(defaults.master, master):
+            authority.set_defaults(path.parent.name, defaults._replace(master=master))
+
+
+def _is_stale(recorded: str, master: str) -> bool:
+    return recorded != master and recorded.rpartition(":")[0] == LOOPBACK
 
 
 def _is_usable(path: Path, revoked: frozenset[int]) -> bool:

@@ -233,10 +233,10 @@ def command(master: str | None, **options: Any) -> int:
     Ctrl-C kills the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
     from mesos_py.cli.running.job import Job
-    from mesos_py.operator import DEFAULT_MASTER
+    from mesos_py.security.defaults import default_master
 
     job = Job(spec_of(options))
-    return execute(master, job, settings_of(master or DEFAULT_MASTER, job, options))
+    return execute(master, job, settings_of(master or default_master(), job, options))
 
 
 def execute(master: str | None, job: Job, settings: Settings) -> int:

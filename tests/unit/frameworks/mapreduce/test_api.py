@@ -137,7 +137,7 @@ def test_one_place_at_a_time():
 def test_the_environment_counts_where_nothing_is_given(monkeypatch):
     for name in ("MESOS_PY_MAPREDUCE_LOCAL", "MESOS_PY_MAPREDUCE_TRACKER", "MESOS_PY_MASTER"):
         monkeypatch.delenv(name, raising=False)
-    assert from_environment(Target()).master == "127.0.0.1:5050"
+    assert from_environment(Target()).master == "127.0.0.1:5060,127.0.0.1:5050"
     monkeypatch.setenv("MESOS_PY_MASTER", "m:1")
     assert from_environment(Target(state="s")) == Target(master="m:1", state="s")
     monkeypatch.setenv("MESOS_PY_MAPREDUCE_TRACKER", "http://t:1")
