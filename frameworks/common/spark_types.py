@@ -29,6 +29,16 @@ def _size(default_unit: str) -> Kind[int]:
     return Kind("jvm_size", "SIZE", allowed, parse, show, (int,))
 
 
+def size_option(option: str, given: str) -> str:
+    """Translate the value of a memory option to a size that Spark and the JVM accept.
+
+    Spark has no fractions and no "MiB", and -Xmx has no "MB". Raises InvalidValue naming `option`.
+    """
+    if match := _JVM_SIZE.fullmatch(given.strip()):
+        return match[1] + (match[2] or "")
+    return f"{math.ceil(types.megabytes.read_field(option, given))}m"
+
+
 def _duration(default_unit: str) -> Kind[float]:
     def parse(given: str) -> float:
         text = given.strip().lower()

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from frameworks.common.properties import Property
-from mesos_py.config.types import Kind, parse_megabytes
+from mesos_py.config.types import Kind, megabytes
 from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
@@ -46,10 +46,7 @@ def _integer(minimum: int, maximum: int = 2**62) -> Callable[[str, str], int]:
 
 def _megabytes(maximum: int = 2**62) -> Callable[[str, str], int]:
     def parse(name: str, text: str) -> int:
-        try:
-            size = math.ceil(parse_megabytes(text))
-        except ValueError:
-            size = 0
+        size = math.ceil(megabytes.read_field(name, text))
         if not 1 <= size <= maximum:
             raise InvalidValue(name, text, f"must be from 1 to {maximum} MB, such as 512 or 2GB")
         return size

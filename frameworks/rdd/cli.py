@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
 import importlib.util
-import math
 import os
 import sys
 from collections.abc import Callable, Sequence
@@ -13,11 +11,10 @@ from typing import Any, Final, TypeVar
 
 import click
 
-from frameworks.common.spark_types import split_list
+from frameworks.common.spark_types import size_option, split_list
 from frameworks.runtime.java_properties import read_properties
 from mesos_py.cli.options import MASTER_VARIABLE, expand_file_uri
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.config.types import parse_megabytes
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.security.defaults import Defaults
 from mesos_py.version import VERSION
@@ -253,10 +250,8 @@ def _option_properties(options: dict[str, Any]) -> dict[str, str]:
         "spark.driver.supervise": "true" if options["supervise"] else None,
         "spark.log.level": "INFO" if options["verbose"] else None,
     }
-    if "." in (memory := options["executor_memory"] or ""):
-        # Other commands take 1.5GB; Spark's syntax has no fractions.  Errors are reported later.
-        with contextlib.suppress(ValueError):
-            conf["spark.executor.memory"] = f"{math.ceil(parse_megabytes(memory))}m"
+    if memory := options["executor_memory"]:
+        conf["spark.executor.memory"] = size_option("--executor-memory", memory)
     return {name: str(value) for name, value in conf.items() if value is not None}
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import click
 from click.core import ParameterSource
 
+from frameworks.common.spark_types import size_option
 from mesos_py.cli.options import DURATION, json_option, master_option
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
@@ -38,7 +39,8 @@ _PROPERTY_OPTIONS: Final = {
     ),
     "--python": ("spark.mesos_py.python", "PATH", "Python on the agents.  [default: this one]"),
 }
-# spark-submit options that are passed on unchanged.
+_SIZE_OPTIONS: Final = ("--driver-memory", "--executor-memory")
+# spark-submit options that are passed on.
 _PASSED: Final = (
     *("--archives", "--class", "--driver-class-path", "--driver-cores", "--driver-java-options"),
     *("--driver-library-path", "--driver-memory", "--exclude-packages", "--files", "--jars"),
@@ -163,7 +165,7 @@ def submit(application: str, arguments: Sequence[str], **options: Any) -> int:
     passed = ["--verbose"] if options["verbose"] else []
     for option in _PASSED:
         if (value := options[_key(option)]) is not None:
-            passed += [option, value]
+            passed += [option, _for_spark(option, value)]
     passed += [application, *arguments]
     if state_dir is not None:
         if options["host"]:
@@ -272,6 +274,10 @@ def _master(given: str | None) -> str:
     return resolve_master(given).removeprefix("mesos://")
 
 
+def _for_spark(option: str, value: str) -> str:
+    return size_option(option, value) if value and option in _SIZE_OPTIONS else value
+
+
 def _properties(
     spark: Installation, options: dict[str, Any], *, use_defaults: bool
 ) -> dict[str, str]:
@@ -298,7 +304,7 @@ def _properties(
     names = {option: each[0] for option, each in _PROPERTY_OPTIONS.items()}
     for option, name in (names | {"--deploy-mode": "spark.submit.deployMode"}).items():
         if (value := options.get(_key(option))) is not None:
-            conf[name] = value
+            conf[name] = _for_spark(option, value)
     for name in ignored_properties(conf):
         logs.get("spark").warning("property has no effect", name=name)
     return conf

@@ -7,10 +7,12 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from decimal import Decimal
+from fractions import Fraction
 from pathlib import Path
 from typing import Any, Final, Generic, TypeVar
 
 from mesos_py.base.address import Address, parse_address
+from mesos_py.errors import InvalidValue
 
 T = TypeVar("T")
 
@@ -35,6 +37,15 @@ class Kind(Generic[T]):
     show: Callable[[T], str]
     # Non-string types that are accepted from TOML and click.
     native: tuple[type, ...] = ()
+
+    def read_field(self, field: str, given: object) -> T:
+        """Parse like `read`. Raises InvalidValue with the field, the value and the valid input."""
+        try:
+            return self.read(given)
+        except InvalidValue as error:
+            raise InvalidValue(field, given, error.reason) from None
+        except ValueError as error:
+            raise InvalidValue(field, given, f"{error}; allowed: {self.allowed}") from None
 
     def read(self, given: object) -> T:
         """Parse a string, or a TOML value of one of the `native` types."""
@@ -164,32 +175,33 @@ _SIZE_UNITS: Final[dict[str, int]] = {
     "PB": 2**50,
 }
 _SIZE = re.compile(
-    r"([0-9]{1,40}(?:\.[0-9]{1,400})?)\s*((?:[KMGTP]I?)?B)", re.ASCII | re.IGNORECASE
+    r"\+?((?:\d{1,40}(?:\.\d{0,400})?|\.\d{1,400})(?:E[+-]?\d{1,3})?)\s*(?:([KMGTP])I?B?|(B))?",
+    re.ASCII,
 )
 
 
-def parse_size(given: str) -> int:
-    """Convert "512MB" or "512MiB" (both powers of 1024) to bytes.
-
-    A bare number is in bytes. Raises ValueError, including for a fractional number of bytes.
-    """
-    compact = given.strip()
-    if _PLAIN_AMOUNT.fullmatch(compact):
-        amount, unit = compact, "B"
-    elif match := _SIZE.fullmatch(compact):
-        amount, unit = match[1], match[2].upper().replace("I", "")
-    elif compact.startswith("-"):
-        raise ValueError("must not be negative")
-    else:
-        raise ValueError("is not a size")
-    whole, _, fraction = amount.partition(".")
-    scaled = int(whole + fraction) * _SIZE_UNITS[unit]
-    value, rest = divmod(scaled, int("1" + "0" * len(fraction)))
-    if rest:
-        raise ValueError("is not a whole number of bytes")
-    if value > MAX_INTEGER:
+def _read_size(given: str, bare_unit: str) -> tuple[Fraction, str]:
+    """Return the exact number of bytes and the unit that was used. Raises ValueError."""
+    compact = given.strip().upper()
+    match = _SIZE.fullmatch(compact)
+    if match is None:
+        raise ValueError("must not be negative" if compact.startswith("-") else "is not a size")
+    unit = f"{match[2]}B" if match[2] else match[3] or bare_unit
+    size = Fraction(Decimal(match[1])) * _SIZE_UNITS[unit]
+    if size > MAX_INTEGER:
         raise ValueError(f"is larger than {MAX_INTEGER} bytes")
-    return value
+    return size, unit
+
+
+def parse_size(given: str) -> int:
+    """Convert "512M", "512MB" or "1.1GiB" (powers of 1024) to bytes, rounding up.
+
+    A bare number is in bytes. Raises ValueError, including for a fraction without a larger unit.
+    """
+    size, unit = _read_size(given, "B")
+    if unit == "B" and size.denominator != 1:
+        raise ValueError("is not a whole number of bytes")
+    return math.ceil(size)
 
 
 def size_text(size: int) -> str:
@@ -215,25 +227,13 @@ size_bytes: Final = Kind(
     (int,),
 )
 
-_MEGABYTES = re.compile(
-    r"\+?((?:\d{1,40}(?:\.\d{0,400})?|\.\d{1,400})(?:E[+-]?\d{1,3})?)\s*(?:([KMGTP])I?B?|(B))?",
-    re.ASCII,
-)
-
 
 def parse_megabytes(given: str) -> float:
     """Convert "2GB", "2g" or "512MiB" to MB (powers of 1024); a bare number is MB.
 
     Raises ValueError.
     """
-    compact = given.strip().upper()
-    match = _MEGABYTES.fullmatch(compact)
-    if match is None:
-        raise ValueError("must not be negative" if compact.startswith("-") else "is not a size")
-    size = Decimal(match[1]) * _SIZE_UNITS[match[3] or f"{match[2] or 'M'}B"]
-    if size > MAX_INTEGER:
-        raise ValueError(f"is larger than {MAX_INTEGER} bytes")
-    return float(size / _SIZE_UNITS["MB"])
+    return float(_read_size(given, "MB")[0] / _SIZE_UNITS["MB"])
 
 
 megabytes: Final = Kind(

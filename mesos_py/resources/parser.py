@@ -7,7 +7,7 @@ from decimal import Decimal
 from typing import TypeAlias
 
 from mesos_py.config.types import megabytes
-from mesos_py.errors import InvalidResources
+from mesos_py.errors import InvalidResources, InvalidValue
 from mesos_py.resources.ranges import Ranges
 from mesos_py.resources.reservation_keys import key_from
 from mesos_py.resources.scalars import MAX_TEXT, NAME, checked_ranges, checked_set, to_milli
@@ -68,10 +68,9 @@ def _split_item(field: str, item: str, reservable: bool) -> tuple[str, str, str]
 def _parse_scalar(field: str, name: str, value: str) -> int:
     if name in ("mem", "disk") and not _NUMBER.fullmatch(value):
         try:
-            value = repr(megabytes.parse(value))
-        except ValueError:
-            reason = f"must be {megabytes.allowed}"
-            raise InvalidResources(f"{field}.{name}", value, reason) from None
+            value = repr(megabytes.read_field(name, value))
+        except InvalidValue as error:
+            raise InvalidResources(f"{field}.{name}", value, error.reason) from None
     if not _NUMBER.fullmatch(value):
         raise InvalidResources(f"{field}.{name}", value, "must be a number, [ranges] or a {set}")
     try:

@@ -52,11 +52,6 @@ def _integer(value: str) -> int:
         raise ValueError("must be an integer") from None
 
 
-def _size(value: str) -> int:
-    """Parse a size in Docker notation (64m) or mesos-py notation (64MB)."""
-    return parse_size(f"{value}b" if value[-1:].lower() in ("k", "m", "g") else value)
-
-
 def _pair(separator: str) -> Callable[[str], tuple[str, str]]:
     def parse(value: str) -> tuple[str, str]:
         name, found, rest = value.partition(separator)
@@ -104,7 +99,7 @@ _SUPPORTED: Final = {
     "ipc": _Option("ipc_mode", _text, privileged_values=("host", "container")),
     "label": _Option("labels", _label, repeatable=True, in_config=True),
     "mac-address": _Option("mac_address", _text, in_config=True),
-    "memory-reservation": _Option("mem_reservation", _size),
+    "memory-reservation": _Option("mem_reservation", parse_size),
     "memory-swappiness": _Option("mem_swappiness", _integer),
     "oom-score-adj": _Option("oom_score_adj", _integer),
     "pid": _Option("pid_mode", _text, privileged_values=("host", "container")),
@@ -112,7 +107,7 @@ _SUPPORTED: Final = {
     "read-only": _Option("read_only", _boolean),
     "runtime": _Option("runtime", _text),
     "security-opt": _Option("security_opt", _text, repeatable=True, privileged_values=None),
-    "shm-size": _Option("shm_size", _size),
+    "shm-size": _Option("shm_size", parse_size),
     "storage-opt": _Option("storage_opt", _pair("="), repeatable=True),
     "sysctl": _Option("sysctls", _pair("="), repeatable=True),
     "tmpfs": _Option("tmpfs", _tmpfs, repeatable=True),

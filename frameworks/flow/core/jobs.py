@@ -144,7 +144,7 @@ def parse_input(where: str, value: object) -> Input:
     for key in ("hosts", "size"):
         if key not in entry:
             raise InvalidValue(where, value, f"must have {key!r}")
-    size_mb = _megabytes(f"{where}.size", entry["size"])
+    size_mb = megabytes.read_field(f"{where}.size", entry["size"])
     if not 0 < size_mb <= MAX_INPUT_MB:
         raise InvalidValue(f"{where}.size", entry["size"], "must be above 0 and at most 20TB")
     return Input(_hosts(f"{where}.hosts", entry["hosts"]), size_mb)
@@ -199,7 +199,7 @@ def _needs(job: Mapping[str, Any]) -> Resources:
     for name, default in _AMOUNTS.items():
         value = job.get(name, default)
         if name in ("mem", "disk"):
-            value = _megabytes(name, value)
+            value = megabytes.read_field(name, value)
         if value != 0 or isinstance(value, bool):
             scalars[name] = to_milli(name, value)
     for name, value in _table("resources", job.get("resources", {})).items():
@@ -244,13 +244,6 @@ def _env(where: str, value: object) -> dict[str, str]:
         if name in _OWN_VARIABLES:
             raise InvalidValue(where, name, "is set by the scheduler")
     return env
-
-
-def _megabytes(where: str, value: object) -> float:
-    try:
-        return megabytes.read(value)
-    except ValueError as error:
-        raise InvalidValue(where, value, f"{error}; allowed: {megabytes.allowed}") from None
 
 
 def _time_limit(value: object) -> float:

@@ -173,9 +173,9 @@ class _Row:
         if not text or _NUMBER.fullmatch(text):
             return self._number(column, 0)
         try:
-            return megabytes.read(text)
-        except ValueError:
-            raise self._invalid(column, "must be megabytes, or a size such as 2GB") from None
+            return megabytes.read_field(column, text)
+        except InvalidValue as error:
+            raise self._invalid(column, error.reason) from None
 
     def _seconds(self, column: str) -> float | None:
         text = self._text(column)

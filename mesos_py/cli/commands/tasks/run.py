@@ -275,11 +275,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
     amounts = {key: options[key] for key in ("cpus", "mem", "disk", "gpus")}
     for key in ("mem", "disk"):
-        try:
-            amounts[key] = megabytes.read(options[key])
-        except ValueError as error:
-            reason = f"{error}; allowed: {megabytes.allowed}"
-            raise InvalidValue(f"--{key}", options[key], reason) from None
+        amounts[key] = megabytes.read_field(f"--{key}", options[key])
     try:
         each = Resources.of(**{key: value for key, value in amounts.items() if value != 0})
     except InvalidValue as error:

@@ -123,6 +123,9 @@ def test_each_duration_is_read_back_exactly(seconds: float) -> None:
         ("1.5GB", 3 * 2**29),
         ("2TB", 2**41),
         ("1PB", 2**50),
+        ("12M", 12 * 2**20),
+        ("1e3", 1000),
+        ("0.1KB", 103),
     ],
 )
 def test_sizes(given_text: str, size: int) -> None:
@@ -134,15 +137,12 @@ def test_sizes(given_text: str, size: int) -> None:
     [
         ("", "not a size"),
         ("MB", "not a size"),
-        ("12M", "not a size"),
         ("12XB", "not a size"),
         ("12IB", "not a size"),
         ("-1MB", "must not be negative"),
         ("nan", "not a size"),
         ("inf", "not a size"),
-        ("1e3", "not a size"),
         ("0.5B", "not a whole number of bytes"),
-        ("0.1KB", "not a whole number of bytes"),
         ("9000PB", "larger than"),
         ("9" * 5000, "not a size"),
     ],
