@@ -135,6 +135,7 @@ def command() -> None:
 )
 @click.option(
     "--address",
+    "--advertise-ip",
     default="",
     help=(
         "IPv4 address of this machine that all agents can reach.  [default: from the route "

@@ -86,6 +86,7 @@ def _property_options(function: F) -> F:
             _state_dir_option,
             click.option(
                 "--host",
+                "--advertise-ip",
                 default="",
                 metavar="ADDRESS",
                 help="Address at which agents reach this machine.  "

@@ -25,6 +25,7 @@ from frameworks.spark.cluster import POLL_S, ClusterOptions, SparkCluster, clien
 from frameworks.spark.installation import Installation
 from frameworks.spark.standalone import LOG_FILE
 from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.base.state_directories import state_directory
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError
 from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.telemetry import logs
@@ -40,7 +41,7 @@ _DOWN_S: Final = 60.0
 
 
 def default_directory() -> Path:
-    return Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state", "mesos-py/spark")
+    return state_directory("spark")
 
 
 def user_conf_dir(spark: Installation) -> Path:

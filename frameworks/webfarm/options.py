@@ -11,20 +11,33 @@ from frameworks.webfarm.core.haproxy import Front
 from frameworks.webfarm.core.policy import Limits
 from frameworks.webfarm.core.server import Apache
 from mesos_py import Resources
+from mesos_py.base.state_directories import old_or_new_state_directory
 from mesos_py.config import flags
 from mesos_py.config.flags import at_least, between, flag
 from mesos_py.telemetry import logs
 
 ENV_PREFIX: Final = "MESOS_PY_WEBFARM_"
-STATE_DIRECTORY: Final = Path("~/.mesos-py/webfarm")
+STATE_DIRECTORY: Final = old_or_new_state_directory("webfarm")
 
 
 @dataclass(frozen=True)
 class FarmFlags:
     """The flags of `mesos-py webfarm up`."""
 
-    min: int = flag(1, kind=flags.integer, check=at_least(1), help="Minimum number of servers")
-    max: int = flag(8, kind=flags.integer, check=at_least(1), help="Maximum number of servers")
+    min: int = flag(
+        1,
+        kind=flags.integer,
+        check=at_least(1),
+        help="Minimum number of servers",
+        aliases=("min-workers",),
+    )
+    max: int = flag(
+        8,
+        kind=flags.integer,
+        check=at_least(1),
+        help="Maximum number of servers",
+        aliases=("max-workers",),
+    )
     target_sessions: float = flag(
         150.0,
         kind=flags.number,
@@ -49,7 +62,7 @@ class FarmFlags:
         ),
     )
     state_dir: Path = flag(
-        STATE_DIRECTORY.expanduser(),
+        STATE_DIRECTORY,
         kind=flags.path,
         help="Directory for the farm's state and HAProxy's files; each farm needs its own",
     )

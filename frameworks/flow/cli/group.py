@@ -7,21 +7,22 @@ from typing import Any, Final
 
 import click
 
+from mesos_py.base.state_directories import old_or_new_state_directory
 from mesos_py.cli.commands.tasks.run import command as run_command
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.options import DURATION, master_option, role_option
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.telemetry.logs import FORMATS, LEVELS
 
-STATE_DIRECTORY: Final = Path("~/.mesos-py/flow")
+STATE_DIRECTORY: Final = old_or_new_state_directory("flow")
 # The options of `mesos-py run` that choose another way of scheduling.
 _NOT_FOR_FLOW: Final = ("scheduling", "gang", "precedence")
 
 state_option = click.option(
     "--state-dir",
     type=click.Path(path_type=Path, file_okay=False),
-    default=STATE_DIRECTORY.expanduser(),
-    show_default=str(STATE_DIRECTORY),
+    default=STATE_DIRECTORY,
+    show_default=True,
     envvar="MESOS_PY_FLOW_STATE_DIR",
     show_envvar=True,
     help="Directory of the queue's database and socket.",

@@ -50,9 +50,14 @@ class UpFlags:
         kind=config.integer,
         check=at_least(0),
         help="Minimum number of nodes, kept even without jobs",
+        aliases=("min-workers",),
     )
     max_nodes: int = flag(
-        100, kind=config.integer, check=at_least(1), help="Maximum number of nodes"
+        100,
+        kind=config.integer,
+        check=at_least(1),
+        help="Maximum number of nodes",
+        aliases=("max-workers",),
     )
     idle_s: float = flag(
         60.0,
@@ -71,6 +76,7 @@ class UpFlags:
         kind=config.megabytes,
         check=at_least(1),
         help="Default memory per CPU for jobs that do not request memory",
+        aliases=("job-mem",),
     )
     beyond_guarantee: bool = flag(
         False,

@@ -17,8 +17,8 @@ from mesos_py.telemetry import logs
 state_option = click.option(
     "--state-dir",
     type=click.Path(path_type=Path, file_okay=False),
-    default=STATE_DIRECTORY.expanduser(),
-    show_default=str(STATE_DIRECTORY),
+    default=STATE_DIRECTORY,
+    show_default=True,
     envvar=f"{ENV_PREFIX}STATE_DIR",
     help="State directory given to `webfarm up`.",
 )
