@@ -20,8 +20,8 @@ from typing import Final, NamedTuple, TypeVar, cast
 
 import grpc
 
+from mesos_py.base import master_address
 from mesos_py.base.address import Address, parse_address
-from mesos_py.base.master_address import DEFAULT_MASTER as DEFAULT_MASTER
 from mesos_py.builders import volumes
 from mesos_py.election.parse import parse_where
 from mesos_py.election.search import new_search
@@ -44,6 +44,7 @@ from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 
 T = TypeVar("T")
 
+DEFAULT_MASTER: Final = master_address.DEFAULT_MASTER
 # How long `read_log` retries during a master or agent outage when following a log.
 FOLLOW_PATIENCE_S: Final = 30.0
 _FIRST_PAUSE_S: Final = 0.1

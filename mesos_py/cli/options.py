@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, Final, ParamSpec, TypeVar
 import click
 from click.core import ParameterSource
 
-from mesos_py.base.master_address import DEFAULT_MASTER
-from mesos_py.base.master_address import MASTER_VARIABLE as MASTER_VARIABLE
+from mesos_py.base import master_address
 from mesos_py.config import textfiles
 from mesos_py.config.types import Kind, duration_s, megabytes, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
@@ -24,6 +23,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 F = TypeVar("F", bound=Callable[..., Any])
 
+MASTER_VARIABLE: Final = master_address.MASTER_VARIABLE
 DEFAULT_TIMEOUT: Final = "10s"
 
 
@@ -91,7 +91,7 @@ def master_option_with(fallback: str) -> Callable[[F], F]:
 
 def master_option(function: F) -> F:
     """Add --master to a command. Its value is None if nothing names a master."""
-    return master_option_with(DEFAULT_MASTER)(function)
+    return master_option_with(master_address.DEFAULT_MASTER)(function)
 
 
 role_option: Final = click.option(

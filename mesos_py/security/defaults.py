@@ -12,10 +12,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from mesos_py.base import master_address
 from mesos_py.base.address import parse_address
 from mesos_py.base.ids import check_role
-from mesos_py.base.master_address import DEFAULT_MASTER
-from mesos_py.base.master_address import MASTER_VARIABLE as MASTER_VARIABLE
 from mesos_py.config import textfiles
 from mesos_py.errors import InvalidValue
 from mesos_py.formats import FORMAT_KEY, pop_format
@@ -24,7 +23,8 @@ from mesos_py.security.documents import as_object, as_text, parse_document
 DEFAULTS_FILE: Final = "defaults.json"
 FORMAT: Final = 1
 IDENTITY_VARIABLE: Final = "MESOS_PY_IDENTITY"
-LOCAL_MASTER: Final = DEFAULT_MASTER
+MASTER_VARIABLE: Final = master_address.MASTER_VARIABLE
+LOCAL_MASTER: Final = master_address.DEFAULT_MASTER
 
 
 class Defaults(NamedTuple):
