@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Final, TypeAlias
 
+from mesos_py.config.types import size_bytes
 from mesos_py.errors import InvalidValue
 from mesos_py.v1.types_pb2 import (
     CommandInfo,
@@ -24,6 +25,7 @@ _RLIMIT_TYPES: Final = {
     for name, number in RLimitInfo.RLimit.Type.items()
     if number != RLimitInfo.RLimit.UNKNOWN
 }
+_RLIMITS_IN_BYTES: Final = ("as", "core", "data", "fsize", "memlock", "msgqueue", "rss", "stack")
 _DOCKER_NETWORKS: Final = {
     "host": ContainerInfo.DockerInfo.HOST,
     "bridge": ContainerInfo.DockerInfo.BRIDGE,
@@ -164,13 +166,16 @@ def rlimit_info(limits: Mapping[str, Limit]) -> RLimitInfo:
 
 
 def parse_rlimit(text: str) -> tuple[str, Limit]:
-    """Parse "nofile=1024", "nofile=1024:2048" or "core=unlimited". Raises InvalidValue."""
+    """Parse "nofile=1024:2048", "as=2GB" or "core=unlimited". Raises InvalidValue."""
     name, equals, value = text.partition("=")
     soft, colon, hard = value.partition(":")
     if not equals or not name:
         raise InvalidValue("rlimit", text, "must be NAME=LIMIT, such as nofile=1024:2048")
     if value == "unlimited":
         return name, None
+    if name.lower() in _RLIMITS_IN_BYTES:
+        low, high = (size_bytes.read_field(name, part) for part in (soft, hard if colon else soft))
+        return name, (low, high)
     if not all(part.isascii() and part.isdigit() for part in (soft, hard or soft)) or (
         colon and not hard
     ):

@@ -71,7 +71,7 @@ def test_options_go_before_properties_and_those_before_the_file(become, tmp_path
     [
         (("-c", "spark.executor.cores=none"), "spark.executor.cores"),
         (("-c", "nothing"), "--conf: 'nothing': must be NAME=VALUE"),
-        (("--executor-memory", "a lot"), "spark.executor.memory: 'a lot'"),
+        (("--executor-memory", "a lot"), "--executor-memory: 'a lot'"),
         (("--py-files", "absent.py"), "--py-files: 'absent.py': does not exist"),
         (("--num-executors", "0"), "--num-executors"),
         (("--master", "yarn"), "master: 'yarn': is not supported"),
