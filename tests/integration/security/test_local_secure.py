@@ -60,6 +60,7 @@ def test_a_secure_cluster_admits_its_admin_and_restarts_with_more_agents(tmp_pat
         with OperatorClient(cluster.master, identity=identity) as client:
             hosts = {each.agent_info.hostname for each in client.agents() if each.active}
         assert hosts == {"127.50.0.1", "127.50.0.2"}
+        assert Identity.from_directory(admin).defaults.master == cluster.master
         with (
             OperatorClient(cluster.master, identity=Identity()) as client,
             pytest.raises(MesosPyError),

@@ -4,7 +4,7 @@ import datetime
 
 import pytest
 
-from mesos_py.cli.commands.local.identities import prepare
+from mesos_py.cli.commands.local.identities import prepare, record_master
 from mesos_py.errors import InvalidValue
 from mesos_py.security.authority import Authority
 from mesos_py.security.authorization.actions import Action
@@ -43,3 +43,21 @@ def test_an_unrelated_directory_is_rejected(tmp_path):
     (tmp_path / "notes").touch()
     with pytest.raises(InvalidValue, match="was not created by"):
         prepare(tmp_path, 1)
+
+
+def test_identities_follow_the_port_of_the_running_master(tmp_path):
+    prepare(tmp_path, 1)
+    authority = Authority(tmp_path)
+    for name, master in (("ann", "127.0.0.1:7000"), ("bob", "127.0.0.1:7001")):
+        record_master(tmp_path, master)
+        authority.issue_certificate(name, [])
+        assert {authority.defaults_of(each).master for each in ("admin", "ann", name)} == {master}
+
+
+def test_a_master_chosen_by_the_operator_is_kept(tmp_path):
+    prepare(tmp_path, 1)
+    authority = Authority(tmp_path)
+    authority.set_master("tunnel.example:9000")
+    authority.issue_certificate("ann", [])
+    record_master(tmp_path, "127.0.0.1:7000")
+    assert authority.master == authority.defaults_of("ann").master == "tunnel.example:9000"
