@@ -390,7 +390,7 @@ def reference_table(cls: type[Any], env_prefix: str = "", *, group: str | None =
         row = [", ".join(f"`--{name}`" for name in each.names)]
         if env_prefix:
             row.append(f"`{variable_of(env_prefix, each.name)}`")
-        default = each.default_text
+        default = "(see description)" if each.secret and each.default else each.default_text
         row += [each.kind.allowed, default if default.startswith("(") else f"`{default}`"]
         row.append(each.help)
         rows.append(row)
