@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from mesos_py.base import master_address
 from mesos_py.base.address import parse_address
 from mesos_py.base.ids import check_role
 from mesos_py.config import textfiles
@@ -22,8 +23,8 @@ from mesos_py.security.documents import as_object, as_text, parse_document
 DEFAULTS_FILE: Final = "defaults.json"
 FORMAT: Final = 1
 IDENTITY_VARIABLE: Final = "MESOS_PY_IDENTITY"
-MASTER_VARIABLE: Final = "MESOS_PY_MASTER"
-LOCAL_MASTER: Final = "127.0.0.1:5060"
+MASTER_VARIABLE: Final = master_address.MASTER_VARIABLE
+LOCAL_MASTER: Final = master_address.DEFAULT_MASTER
 
 
 class Defaults(NamedTuple):

@@ -233,10 +233,10 @@ def command(master: str | None, **options: Any) -> int:
     Ctrl-C kills the tasks and waits for them to exit. A second Ctrl-C skips the wait.
     """
     from mesos_py.cli.running.job import Job
-    from mesos_py.operator import DEFAULT_MASTER
+    from mesos_py.security.defaults import default_master
 
     job = Job(spec_of(options))
-    return execute(master, job, settings_of(master or DEFAULT_MASTER, job, options))
+    return execute(master, job, settings_of(master or default_master(), job, options))
 
 
 def execute(master: str | None, job: Job, settings: Settings) -> int:
@@ -276,11 +276,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
     amounts = {key: options[key] for key in ("cpus", "mem", "disk", "gpus")}
     for key in ("mem", "disk"):
-        try:
-            amounts[key] = megabytes.read(options[key])
-        except ValueError as error:
-            reason = f"{error}; allowed: {megabytes.allowed}"
-            raise InvalidValue(f"--{key}", options[key], reason) from None
+        amounts[key] = megabytes.read_field(f"--{key}", options[key])
     try:
         each = Resources.of(**{key: value for key, value in amounts.items() if value != 0})
     except InvalidValue as error:
