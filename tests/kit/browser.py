@@ -1,4 +1,4 @@
-"""Drive the web console in the system's Chromium."""
+"""Helpers that drive the web console in the system's Chromium."""
 
 import shutil
 from contextlib import contextmanager

@@ -1,4 +1,4 @@
-"""A master and agents as processes of their own, each of them in the test's hands.
+"""A master and agents as separate processes that the test controls.
 
 ::
 
@@ -7,10 +7,9 @@
         ...
         cluster.restart_master()
 
-Flags are given as keyword arguments, with underscores.  A daemon is ready when `start`
-returns (its port file is there); it is signalled and waited for by its pid only.  When
-the block ends, all daemons are asked to end and have to do so in peace, and nothing
-that they started may be left.
+Flags are keyword arguments with underscores. A daemon is ready when `start` returns, because its
+port file exists. It is signalled and awaited only by pid. When the block ends, every daemon gets
+SIGTERM and must exit cleanly without leaving processes behind.
 """
 
 from __future__ import annotations
@@ -36,17 +35,17 @@ from tests.kit.waiting import until
 T = TypeVar("T")
 
 LOOPBACK: Final = "127.0.0.1"
-# Enough for any test that does not care, of which ports are nobody's by default.
+# Enough resources for most tests, with ports that are normally unused.
 PLENTY: Final = "cpus:4;mem:4096;disk:0;ports:[21000-21099]"
-# The value of a flag that has none: a switch.
+# The value for a boolean flag, which takes no argument.
 ON: Final = "<on>"
 _LOG_LINES: Final = 30
-# Where the next record of a log begins.
+# Matches the start of a log record.
 _RECORD: Final = re.compile(r"^(?=\d{4}-\d\d-\d\dT)", re.MULTILINE)
 
 
 class Daemon:
-    """One `mesos-py master` or `mesos-py agent`; may be started again after its end."""
+    """A `mesos-py master` or `mesos-py agent` process, which can be restarted after it exits."""
 
     def __init__(self, kind: str, name: str, directory: Path, flags: dict[str, str]) -> None:
         self.name = name
@@ -62,19 +61,19 @@ class Daemon:
         self.paused = False
         self.port = 0
 
-    # ---- Life ------------------------------------------------------------
+    # ---- Lifecycle -------------------------------------------------------
 
     def start(self) -> Self:
-        """Start it and wait until it is ready: a master serves, an agent is registered."""
+        """Start the daemon and wait until it serves (master) or has registered (agent)."""
         return self.launch().ready()
 
     def ready(self) -> Self:
-        """Wait for what `launch` has started."""
+        """Wait until the launched daemon is ready."""
         until(lambda: self._port_file.exists() or self.process.poll() is not None, LIMIT_S)
         assert self.process.poll() is None, f"{self.name} did not start: {self.tail()}"
         self.port = int(self._port_file.read_text())
         if self._tells_http_port:
-            # The next one, on a restart, has to be found at the same address.
+            # Keep the same address after a restart.
             port = self.flags["http_port"] = self._http_port_file.read_text().strip()
             transports.serves(f"{LOOPBACK}:{self.port}", f"{LOOPBACK}:{port}")
         return self
@@ -86,14 +85,14 @@ class Daemon:
         )
 
     def launch(self) -> Self:
-        """Start it, and wait for nothing."""
+        """Start the daemon without waiting for it."""
         self._port_file.unlink(missing_ok=True)
         self._http_port_file.unlink(missing_ok=True)
         self._process = start_daemon(self.argv(), self.log_file, self._directory, environment())
         return self
 
     def argv(self) -> list[str]:
-        """What is started."""
+        """Return the daemon's command line."""
         flags = {
             "work_dir": str(self.work_dir),
             "port_file": str(self._port_file),
@@ -113,12 +112,12 @@ class Daemon:
 
     @property
     def started(self) -> bool:
-        """Whether it ever was."""
+        """Whether the daemon was ever started."""
         return self._process is not None
 
     @property
     def is_ready(self) -> bool:
-        """Whether it has said that it is, in this life."""
+        """Whether the current process has reported that it is ready."""
         return self._port_file.exists()
 
     @property
@@ -133,23 +132,23 @@ class Daemon:
         return "\n".join(self.log.splitlines()[-_LOG_LINES:])
 
     def wait(self) -> int:
-        """Its exit code, once it has ended."""
+        """Wait for the daemon to exit and return its exit code."""
         return self.process.wait(LIMIT_S)
 
     def stop(self) -> int:
-        """SIGTERM; its exit code."""
+        """Send SIGTERM and return the exit code."""
         self.resume()
         self.process.terminate()
         return self.wait()
 
     def kill(self) -> None:
-        """SIGKILL."""
+        """Send SIGKILL and wait for the exit."""
         self.process.kill()
         self.paused = False
         self.wait()
 
     def pause(self) -> None:
-        """SIGSTOP; it stands still when this returns."""
+        """Send SIGSTOP and wait until the process has stopped."""
         self.process.send_signal(signal.SIGSTOP)
         self.paused = True
         stat = Path(f"/proc/{self.process.pid}/stat")
@@ -162,7 +161,7 @@ class Daemon:
 
 
 def internal_errors(log: str) -> list[str]:
-    """Records with a traceback, except of bytes that are no message at all."""
+    """Return the log records with a traceback, except for known harmless ones."""
     records = _RECORD.split(log)
     # grpcio logs a call that is cancelled before its handler starts.
     harmless = re.compile(r"\[DecodeError\]|_schedule_rpc_coro\s+asyncio.exceptions.CancelledError")
@@ -170,16 +169,16 @@ def internal_errors(log: str) -> list[str]:
 
 
 class Cluster:
-    """See the module's docstring.  `flags` are those of the master."""
+    """A master and its agents. `flags` are the master's."""
 
-    # How its commands are run.
+    # The command prefix that `cli` uses.
     mesos_py: tuple[str, ...] = MESOS_PY
 
     def __init__(self, directory: Path, **flags: str) -> None:
         self.directory = directory
         # Tasks may run as other users: they must reach their sandboxes.
         directory.chmod(0o755)
-        # Frameworks of tests keep offers until they have a use for them.
+        # Test frameworks hold offers until they need them.
         own = {} if flags.get("offer_timeout") == "0s" else {"first_offer_timeout": "0s"}
         self.master = Daemon("master", "master", directory, {**own, **flags})
         self.masters = [self.master]
@@ -188,7 +187,7 @@ class Cluster:
 
     def __enter__(self) -> Self:
         self.master.start()
-        # The next one, on a restart, has to be found at the same address.
+        # Keep the same address after a restart.
         self.master.flags["port"] = str(self.master.port)
         return self
 
@@ -204,7 +203,7 @@ class Cluster:
             self.assert_no_internal_error()
 
     def _end(self) -> dict[str, int]:
-        """Ask all that live to end, the master last; their exit codes."""
+        """Stop the running daemons, masters last, and return their exit codes."""
         codes: dict[str, int] = {}
         self._wait_for_what_ends()
         for group in (self.agents, self.masters):
@@ -216,10 +215,12 @@ class Cluster:
         return codes
 
     def _wait_for_what_ends(self) -> None:
-        """An agent that leaves its tasks running when it ends would leave, too, what has been
-        told to end and takes a moment for it, such as executors of a framework that has gone."""
+        """Wait for processes that are still exiting, such as a removed framework's executors.
+
+        An agent that keeps its tasks on exit would otherwise leave them behind.
+        """
         if any(agent.alive and agent.flags.get("tasks_on_exit") == "keep" for agent in self.agents):
-            with suppress(AssertionError):  # whatever is left is told of in the end
+            with suppress(AssertionError):  # leftovers are handled by `_kill_all`
                 until(lambda: not self.strays(), LIMIT_S)
 
     def _kill_all(self) -> None:
@@ -229,7 +230,8 @@ class Cluster:
         for pid in self.strays():
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        # What was killed goes a moment later, as what a warden ends whose agent was killed.
+        # Killed processes take time to exit, as do those that a warden kills after losing its
+        # agent.
         until(lambda: not self.strays())
 
     @property
@@ -237,11 +239,11 @@ class Cluster:
         return [*self.agents, *self.masters]
 
     def others(self) -> set[int]:
-        """Processes that may work in the directory beside the daemons."""
+        """Return the pids besides the daemons that may run in the cluster's directory."""
         return set()
 
     def strays(self) -> list[int]:
-        """Processes that work in this cluster's directory, daemons excepted."""
+        """Return the non-daemon processes whose working directory is in the cluster's."""
         daemons = {d.process.pid for d in self.daemons if d.alive} | self.others()
         found = []
         for process in Path("/proc").glob("[0-9]*"):
@@ -260,9 +262,9 @@ class Cluster:
         return f"{LOOPBACK}:{self.master.port}"
 
     def agent(self, name: str, resources: str = PLENTY, **flags: str) -> Daemon:
-        """An agent that is not started yet; its name is its host name too."""
+        """Create an agent without starting it. Its name is also its host name."""
         own = {"master": self.address, "hostname": name, "resources": resources}
-        # What a test starts ends with it, however the agent does.
+        # Tasks must not outlive the test, however the agent exits.
         own |= {"tasks_on_exit": "end", **flags}
         daemon = Daemon("agent", name, self.directory, own)
         self.agents.append(daemon)
@@ -272,16 +274,16 @@ class Cluster:
         return self.agent(name, resources, **flags).start()
 
     def start_agents(self, *names: str, resources: str = PLENTY, **flags: str) -> list[Daemon]:
-        """Several at a time, which takes not much longer than one."""
+        """Start several agents in parallel."""
         started = [self.agent(name, resources, **flags).launch() for name in names]
         return [agent.ready() for agent in started]
 
     def restart_master(self) -> None:
-        """kill -9, and a new one at the same address."""
+        """Kill the master and start a new one at the same address."""
         self.master.kill()
         self.master.start()
 
-    # ---- What the master says ----------------------------------------------
+    # ---- Master queries ----------------------------------------------------
 
     @property
     def operator(self) -> OperatorClient:
@@ -290,7 +292,7 @@ class Cluster:
         return self._operator
 
     def agent_row(self, name: str) -> op.Response.GetAgents.Agent:
-        """The newest agent with this host name."""
+        """Return the newest agent with this host name."""
         return [a for a in self.operator.agents() if a.agent_info.hostname == name][-1]
 
     def agent_id(self, name: str) -> str:
@@ -301,18 +303,18 @@ class Cluster:
         return self.agent_row(name)
 
     def task(self, framework_id: str, task_id: str) -> pb.Task | None:
-        """The newest task with this id."""
+        """Return the newest task with this ID."""
         found = self.operator.tasks(framework_id, task_id)
         return found[-1] if found else None
 
     def history(self, framework_id: str) -> list[pb.Task]:
-        """The tasks that have ended, and whose end the framework has acknowledged."""
+        """Return the tasks whose terminal update the framework has acknowledged."""
         call = op.Call(type=op.Call.GET_TASKS)
         call.get_tasks.framework_id.value = framework_id
         return list(self.operator.execute(call).get_tasks.completed_tasks)
 
     def wait_for_history(self, framework_id: str, count: int = 1) -> None:
-        """Until so many tasks of the framework have ended and been acknowledged."""
+        """Wait until `count` tasks of the framework are terminal and acknowledged."""
         self.wait_until(lambda: len(self.history(framework_id)) >= count)
 
     def metrics(self) -> dict[str, float]:
@@ -320,7 +322,7 @@ class Cluster:
         return {metric.name: metric.value for metric in answer.get_metrics.metrics}
 
     def used(self) -> dict[str, str]:
-        """What is allocated or on offer, by host; without hosts where nothing is."""
+        """Return the allocated and offered resources by host, omitting idle hosts."""
         used = {}
         for row in self.operator.agents():
             taken = [*row.allocated_resources, *row.offered_resources]
@@ -329,14 +331,14 @@ class Cluster:
         return used
 
     def assert_no_internal_error(self) -> None:
-        """No daemon has logged a traceback, except of bytes that are no message at all."""
+        """Assert that no daemon has logged an unexpected traceback."""
         for daemon in self.daemons:
             for record in internal_errors(daemon.log):
                 raise AssertionError(f"{daemon.name}: {record}")
 
     @contextmanager
     def undisturbed(self) -> Iterator[None]:
-        """Whatever happens in the block: afterwards the daemons live and are as before."""
+        """Assert after the block that all daemons are alive, idle and free of internal errors."""
         yield
         living = [daemon.name for daemon in self.daemons if daemon.alive]
         assert living == [daemon.name for daemon in self.daemons]
@@ -346,7 +348,7 @@ class Cluster:
         self.assert_no_internal_error()
 
     def _known(self) -> list[object]:
-        """What a refused call must not change: agents, live tasks, executors, weights."""
+        """Return the state that a refused call must not change."""
         answer = self.operator.execute(op.Call(type=op.Call.GET_STATE)).get_state
         weights = self.operator.execute(op.Call(type=op.Call.GET_WEIGHTS)).get_weights
         agents = [
@@ -359,7 +361,7 @@ class Cluster:
 
     @contextmanager
     def unchanged(self) -> Iterator[None]:
-        """As `undisturbed`; and what the master knows is as before."""
+        """Assert the same as `undisturbed`, and that the master's state is unchanged."""
         before = self._known()
         with self.undisturbed():
             yield
@@ -371,7 +373,7 @@ class Cluster:
     # ---- Commands --------------------------------------------------------
 
     def cli(self, *args: str, **options: Any) -> Ended:
-        """Run a `mesos-py` command with this master to its end."""
+        """Run a `mesos-py` command against this master and wait for it."""
         argv = [*self.mesos_py, *args]
         env = {**environment(self.address), **options.pop("env", {})}
         if options:

@@ -1,4 +1,4 @@
-"""deploy/docker-compose.yml with a dockerd of the tests' own and images that need no registry."""
+"""deploy/docker-compose.yml on a private dockerd, with images that need no registry."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _TLS_ZOOKEEPER: Final = (
 
 
 class Compose:
-    """The file's services as one project; the end removes all of it."""
+    """The file's services as one Compose project, which is removed when the block ends."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class Compose:
     ) -> None:
         self.dockerd = dockerd
         self._deploy = deploy
-        # Where no official image can be had: the stand-in needs this machine's Java.
+        # The stand-in for the official image needs this machine's Java.
         mounts = {
             name: {"volumes": images.zookeeper_mounts()} for name in (*ZOOKEEPERS, "secure-zk")
         }
@@ -65,7 +65,7 @@ class Compose:
         self.run("down", "--volumes", "--timeout", "20")
 
     def start(self, *words: str) -> subprocess.Popen[str]:
-        """docker-compose with these words, in the background."""
+        """Start docker-compose with these arguments in the background."""
         return subprocess.Popen(
             [*self._argv, *words],
             env=self._env,
@@ -77,7 +77,7 @@ class Compose:
         )
 
     def run(self, *words: str) -> str:
-        """docker-compose with these words, to its end; what it prints."""
+        """Run docker-compose with these arguments and return its output."""
         with self.start(*words) as process:
             out, errors = process.communicate(timeout=_LIMIT_S)
         assert process.returncode == 0, f"{words}: {out}{errors}"
@@ -89,7 +89,7 @@ class Compose:
     # ---- Containers ------------------------------------------------------------------
 
     def containers(self, service: str) -> list[dict[str, Any]]:
-        """Of a service, as docker describes them, in the order of their numbers."""
+        """Inspect the containers of a service, ordered by container number."""
         label = f"com.docker.compose.service={service}"
         rows = self.dockerd.client.containers(all=True, filters={"label": [label]})
         found = [self.dockerd.client.inspect_container(row["Id"]) for row in rows]
@@ -97,7 +97,7 @@ class Compose:
         return sorted(found, key=lambda each: int(each["Config"]["Labels"][number]))
 
     def inside(self, docker_id: str, *words: str) -> tuple[int, str]:
-        """Run something in a container: its exit code and what it prints."""
+        """Run a command in a container and return its exit code and output."""
         client = self.dockerd.client
         made = client.exec_create(docker_id, list(words))
         printed = client.exec_start(made["Id"]).decode()

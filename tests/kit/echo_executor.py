@@ -1,7 +1,7 @@
-"""A custom executor that does what a test tells it, by task data and by message.
+"""A custom executor that tests control through task data and messages.
 
-Run by an agent: `python echo_executor.py`.  A task's data: "finish", "fail", or "run"
-until it is killed.  A message is answered by itself backwards, "exit N" is obeyed.
+An agent runs it as `python echo_executor.py`. Task data is "finish", "fail", or "run" to run until
+killed. A message is echoed in reverse, except that "exit N" exits with that code.
 """
 
 from __future__ import annotations

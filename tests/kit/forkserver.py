@@ -1,7 +1,7 @@
-"""Start daemons and commands from a fork server that has already imported their code.
+"""A fork server that starts daemons and commands with their code already imported.
 
-Imports are most of the cost of a short cluster test. A forked command is still a separate
-process that runs the real command line. `pytest --exec-daemons` disables the fork server.
+Imports are most of the cost of a short cluster test. A forked command is still a separate process
+that runs the real command line. `pytest --exec-daemons` disables the fork server.
 """
 
 from __future__ import annotations

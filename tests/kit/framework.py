@@ -1,4 +1,4 @@
-"""A framework in the test's hands: the SDK's driver, and waiting for what it is told."""
+"""A test framework that wraps the SDK driver and waits for its callbacks."""
 
 from __future__ import annotations
 
@@ -30,24 +30,24 @@ from tests.kit.transports import seen_by_frameworks
 
 State: TypeAlias = TaskState.ValueType
 
-# A master that comes back is found soon.
+# A short backoff, to find a restarted master quickly.
 TIMEOUTS: Final = LinkTimeouts(connect_s=5.0, backoff_first_s=0.05, backoff_cap_s=0.3)
 Capability: Final = FrameworkInfo.Capability
 
 
 @dataclass(frozen=True)
 class Seen:
-    """One callback: its name and what it was given."""
+    """The name and argument of one callback."""
 
     kind: str
     what: Any
 
 
 class Framework(Scheduler):
-    """Notes each callback, does nothing by itself; use it in a `with` block.
+    """A passive scheduler that records each callback. Use it in a `with` block.
 
-    Offers are held until the test uses them.  The end of the block tears the framework
-    down, unless the test has ended it.
+    It holds offers until the test uses them. Leaving the block tears the framework down, unless the
+    test has already stopped it.
     """
 
     def __init__(
@@ -77,7 +77,7 @@ class Framework(Scheduler):
         self._used: set[str] = set()
         self._numbers = itertools.count(1)
 
-    # ---- Life ------------------------------------------------------------
+    # ---- Lifecycle -------------------------------------------------------
 
     def __enter__(self) -> Self:
         self.driver.start()
@@ -88,7 +88,7 @@ class Framework(Scheduler):
         self.end()
 
     def end(self, failover: bool = False) -> None:
-        """Stop and wait; what the driver failed with is not raised here."""
+        """Stop the driver and wait for it, ignoring any error that it failed with."""
         self.driver.stop(failover)
         try:
             assert self.driver.join(PATIENCE_S), "the driver does not end"
@@ -96,7 +96,7 @@ class Framework(Scheduler):
             pass
 
     def failure(self) -> MesosPyError:
-        """What the driver ends with."""
+        """Wait for the driver to fail and return its error."""
         try:
             ended = self.driver.join(PATIENCE_S)
         except MesosPyError as error:
@@ -115,7 +115,7 @@ class Framework(Scheduler):
         where: Callable[[Any], object] = lambda _: True,
         count: int = 1,
     ) -> Any:
-        """What the `count`-th callback of this kind was given, of those that `where` wants."""
+        """Wait for the `count`-th callback of this kind that matches, and return its argument."""
 
         def look(seen: list[Seen]) -> list[Any] | None:
             found = [each.what for each in seen if each.kind == kind and where(each.what)]
@@ -127,7 +127,7 @@ class Framework(Scheduler):
         return [each.what for each in self.seen.all() if each.kind == kind]
 
     def live_offers(self) -> list[Offer]:
-        """The offers that can be used now."""
+        """Return the offers that are still usable."""
         return self._live(self.seen.all())
 
     def _live(self, seen: list[Seen]) -> list[Offer]:
@@ -142,7 +142,7 @@ class Framework(Scheduler):
         return [offer for offer_id, offer in live.items() if offer_id not in self._used]
 
     def offer(self, host: str = "", *, has: str | Resources = "") -> Offer:
-        """A live offer of this host with at least these resources; nobody gets it twice."""
+        """Wait for an offer from `host` with at least these resources, and mark it as used."""
         wanted = _wanted(has)
 
         def look(seen: list[Seen]) -> Offer | None:
@@ -156,13 +156,13 @@ class Framework(Scheduler):
         return found
 
     def give_back(self) -> None:
-        """Decline all live offers, for no time: what is free comes back in one piece."""
+        """Decline all live offers without a filter, so that free resources are offered merged."""
         for offer in self.live_offers():
             self._used.add(offer.id.value)
             self.driver.decline_offers(offer, filters=0)
 
     def gather(self, has: str | Resources) -> Offer:
-        """As `offer`; what is offered in pieces is given back until it comes as one."""
+        """Wait for an offer like `offer`, declining fragments until they are offered as one."""
         wanted = _wanted(has)
         end = time.monotonic() + PATIENCE_S
         while True:
@@ -179,14 +179,14 @@ class Framework(Scheduler):
         return [status for status in self.all("update") if status.task_id.value == task_id]
 
     def states(self, task_id: str) -> list[str]:
-        """The states that were told, in order, one after the other without repetition."""
+        """Return the task's reported states in order, without consecutive duplicates."""
         names = [short_name(status.state) for status in self.statuses(task_id)]
         return [name for name, _ in itertools.groupby(names)]
 
     def status(
         self, task_id: str, state: State, where: Callable[[TaskStatus], object] = lambda _: True
     ) -> TaskStatus:
-        """The task's first status in this state; fails at once if it ends otherwise."""
+        """Wait for the task's first status in this state. Fail if it ends in another state."""
 
         def look(seen: list[Seen]) -> TaskStatus | None:
             for each in seen:
@@ -202,29 +202,29 @@ class Framework(Scheduler):
         return self.seen.wait(look, f"{task_id} {short_name(state)}")
 
     def outcome(self, operation_id: str) -> OperationStatus:
-        """What became of an operation."""
+        """Wait for the status of an operation."""
         found: OperationStatus = self.wait_for(
             "operation", lambda status: status.operation_id.value == operation_id
         )
         return found
 
-    # ---- Doing -----------------------------------------------------------
+    # ---- Actions ---------------------------------------------------------
 
     def task(self, command: Command, offer: Offer, **options: Any) -> TaskInfo:
-        """A small command task; its id is made unless given as `task_id`."""
+        """Build a small command task. Its ID is generated unless `task_id` is given."""
         task_id = options.pop("task_id", None) or f"t{next(self._numbers)}"
         name = options.pop("name", task_id)
         return command_task(name, task_id, offer, command, **{"cpus": 0.1, "mem": 16, **options})
 
     def launch(self, command: Command, *, host: str = "", has: str = "", **options: Any) -> str:
-        """Launch a command on some offer; the task's id.  The rest is offered again at once."""
+        """Launch a command and return its task ID. The rest of the offer is released at once."""
         offer = self.offer(host, has=has)
         task = self.task(command, offer, **options)
         self.driver.launch_tasks(offer, task, filters=0)
         return task.task_id.value
 
     def run(self, command: Command, **options: Any) -> TaskStatus:
-        """Launch a command and wait until it runs: that status."""
+        """Launch a command and wait for its RUNNING status."""
         return self.status(self.launch(command, **options), TASK_RUNNING)
 
     # ---- Callbacks -------------------------------------------------------
@@ -297,10 +297,10 @@ def _wanted(has: str | Resources) -> Resources:
 
 
 def what(offer: Offer) -> Resources:
-    """What is on offer."""
+    """Return the resources of an offer."""
     return Resources.from_proto("offer", offer.resources)
 
 
 def pid_of(status: TaskStatus) -> int:
-    """The pid of a command task, from its RUNNING."""
+    """Return the pid of a command task from its RUNNING status."""
     return status.container_status.executor_pid

@@ -1,4 +1,4 @@
-"""A framework with a queue: whatever is offered is filled with what waits."""
+"""A framework that fills every offer from a queue of commands."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ MEM: Final = 1
 
 
 class Jobs(Framework):
-    """Runs commands of `cpus` each, once; says that it needs nothing when none waits.
+    """A framework that runs each command once, and suppresses offers when none is queued.
 
-    A launch that came too late for its offer goes back into the queue.
+    A launch on an offer that is no longer valid is queued again.
     """
 
     def __init__(
@@ -30,17 +30,17 @@ class Jobs(Framework):
         self._cpus = cpus
         self._waiting = deque(enumerate(commands))
         self._commands = dict(self._waiting)
-        # How often a task was heard to have ended, and in which states.
+        # The number of terminal updates by task and by state.
         self.ends: Counter[str] = Counter()
         self.states_at_end: Counter[str] = Counter()
         self.late = 0
 
     def wait_for_all(self, limit_s: float = PATIENCE_S) -> None:
-        """Until every job has ended."""
+        """Wait until every job has ended."""
         self.wait_for_ends(len(self._commands), limit_s)
 
     def wait_for_ends(self, count: int, limit_s: float = PATIENCE_S) -> None:
-        """Until so many jobs have ended."""
+        """Wait until `count` jobs have ended."""
         self.seen.wait(
             lambda _: True if len(self.ends) >= count else None, f"{count} ends", limit_s
         )
@@ -58,7 +58,7 @@ class Jobs(Framework):
             driver.set_needs_offers(False)
 
     def _room(self, there: Resources) -> int:
-        """How many jobs fit."""
+        """Return how many jobs fit in these resources."""
         each = Resources.of(cpus=self._cpus, mem=MEM)
         count = 0
         while there.contains(each):

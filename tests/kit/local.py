@@ -1,4 +1,4 @@
-"""A cluster of real daemons for tests, and `mesos-py` commands run against it."""
+"""A `mesos-py local` cluster, and `mesos-py` commands that run against it."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ from tests.kit.forkserver import LIMIT_S, MESOS_PY, run_command
 
 
 def environment(master: str | None = None) -> dict[str, str]:
-    """Ours, without what would lead a command elsewhere."""
+    """Return this process's environment without variables that would redirect a command."""
     env = {key: value for key, value in os.environ.items() if not key.startswith("MESOS_PY_")}
     if master is not None:
         env["MESOS_PY_MASTER"] = master
     return env
 
 
-# Put before a command: a run of tests that is killed must leave nothing behind.  Not by a
-# function of ours between fork and exec: with threads of gRPC about, that may crash.
+# A command prefix that ends the process when the test run is killed. A preexec_fn could crash,
+# because gRPC threads are running during the fork.
 END_WITH_THE_TESTS: Final = ("setpriv", "--pdeathsig", "TERM")
 
 
 class Local:
-    """`mesos-py local` as a child process; use it in a `with` block.
+    """A `mesos-py local` child process. Use it in a `with` block.
 
-    `master` is its address.  Everything is in `directory`, where `cli` works too.
+    `master` is its address. All files are in `directory`, where `cli` also runs.
     """
 
     def __init__(self, directory: Path, *options: str) -> None:
@@ -63,14 +63,14 @@ class Local:
         return line.removeprefix("ready master=").strip()
 
     def end(self) -> int:
-        """Ask it to end, wait, and return its exit code."""
+        """Send SIGTERM and return the exit code."""
         if self.process.poll() is None:
             self.process.terminate()
         self.process.communicate(timeout=LIMIT_S)
         return self.process.returncode
 
     def start(self, *args: str, **options: Any) -> subprocess.Popen[bytes]:
-        """Start a command with this master; its output is piped unless `options` say else."""
+        """Start a command against this master. Its output is piped by default."""
         return subprocess.Popen(
             [*MESOS_PY, *args],
             cwd=self.directory,
@@ -79,13 +79,13 @@ class Local:
         )
 
     def cli(self, *args: str, **options: Any) -> Ended:
-        """Run a command to its end."""
+        """Run a command and wait for it."""
         process = self.start(*args, **options)
         out, err = process.communicate(timeout=LIMIT_S)
         return Ended(process.returncode, out, err)
 
     def json(self, *args: str) -> list[dict[str, Any]]:
-        """The rows that a listing command prints."""
+        """Run a listing command with --json and return its rows."""
         ended = run_command([*MESOS_PY, *args, "--json"], self.directory, environment(self.master))
         assert ended.returncode == 0, ended.stderr
         rows: list[dict[str, Any]] = json.loads(ended.stdout)
@@ -93,7 +93,7 @@ class Local:
 
 
 class Ended:
-    """How a command ended and what it wrote."""
+    """The exit code and output of a command."""
 
     def __init__(self, code: int, out: bytes, err: bytes) -> None:
         self.code = code

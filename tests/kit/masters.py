@@ -1,4 +1,4 @@
-"""Several masters that elect their leader through ZooKeeper, agents that follow it.
+"""Several masters that elect a leader through ZooKeeper, and agents that follow it.
 
 ::
 
@@ -8,8 +8,8 @@
             ...
             masters.leader().kill()
 
-Daemons are as in `cluster.py`: processes of their own, signalled by their pids, asked to
-end in peace when the block ends, and nothing that they started may be left.
+As in `cluster.py`, the daemons are separate processes that must exit cleanly when the block ends,
+without leaving processes behind.
 """
 
 from __future__ import annotations
@@ -28,18 +28,18 @@ from tests.kit.cluster import LOOPBACK, PLENTY, Cluster, Daemon
 from tests.kit.waiting import until
 from tests.kit.zookeeper import Ensemble
 
-# A machine that stands still for a second or two costs nobody the lead.
+# Long enough that a stall of a second or two does not cost the leadership.
 SESSION: Final = "4s"
 ASK_S: Final = 10.0
 
 
 class Masters(Cluster):
-    """`flags` are those of all masters; `servers` how many servers of ZooKeeper."""
+    """A cluster with `count` masters, which all get `flags`, and `servers` ZooKeeper servers."""
 
     def __init__(self, directory: Path, *, count: int = 3, servers: int = 1, **flags: str) -> None:
         super().__init__(directory)
         self._stack = ExitStack()
-        # Frameworks of tests keep offers until they have a use for them.
+        # Test frameworks hold offers until they need them.
         own = {} if flags.get("offer_timeout") == "0s" else {"first_offer_timeout": "0s"}
         self._flags = {"zk_session_timeout": SESSION, **own, **flags}
         self._count = count
@@ -68,7 +68,7 @@ class Masters(Cluster):
     def _master(self, name: str) -> Daemon:
         return Daemon("master", name, self.directory, {"zk": self.url, **self._flags})
 
-    # ---- As the rest of the kit sees it ------------------------------------------
+    # ---- Cluster interface -------------------------------------------------------
 
     @property
     def url(self) -> str:
@@ -76,16 +76,16 @@ class Masters(Cluster):
 
     @property
     def address(self) -> str:
-        """What agents, frameworks and the command line are told."""
+        """The master address for agents, frameworks and the command line."""
         return self.url
 
     def others(self) -> set[int]:
         return {server.pid for server in self.zookeeper.servers if server.alive}
 
-    # ---- Who leads -----------------------------------------------------------------
+    # ---- Leadership ----------------------------------------------------------------
 
     def ask(self, master: Daemon) -> op.Response.GetMaster | None:
-        """What this very master says of itself; None if it does not answer."""
+        """Send GET_MASTER to this master, and return None if it does not respond."""
         with grpc.insecure_channel(
             f"{LOOPBACK}:{master.port}", options=rpc.channel_options()
         ) as channel:
@@ -96,13 +96,13 @@ class Masters(Cluster):
                 return None
 
     def leaders(self, *, of: list[Daemon] | None = None) -> list[Daemon]:
-        """Those that say that they lead."""
+        """Return the masters that claim to lead."""
         asked = [m for m in (self.masters if of is None else of) if m.alive and not m.paused]
         answers = [(master, self.ask(master)) for master in asked]
         return [master for master, answer in answers if answer is not None and answer.leading]
 
     def leader(self) -> Daemon:
-        """The one that leads now, or will in a moment."""
+        """Wait for a leader and return it."""
         return self.wait_for_leader()
 
     def wait_for_leader(self, *, other_than: Daemon | None = None) -> Daemon:
@@ -117,7 +117,7 @@ class Masters(Cluster):
         return found[0]
 
     def epoch(self) -> int:
-        """That of whoever leads."""
+        """Return the current leader's epoch."""
         epochs: list[int] = []
 
         def look() -> bool:

@@ -1,4 +1,4 @@
-"""Print the standard library names that the given source directories use and this Python lacks."""
+"""A script that prints the standard library names that the sources use and this Python lacks."""
 
 import ast
 import importlib

@@ -1,8 +1,8 @@
-"""A machine and another one beside it, as network namespaces: nothing touches the host's.
+"""Two connected machines as network namespaces, which leave the real network untouched.
 
-with machine() as there:
-    ...                            # this thread, and what it starts, is in there
-    there.outside(lambda: socket.create_connection((there.address, 31000)))
+    with machine() as there:
+        ...                            # this thread and its children run on the machine
+        there.outside(lambda: socket.create_connection((there.address, 31000)))
 """
 
 from __future__ import annotations
@@ -32,22 +32,22 @@ _FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 
 @dataclass
 class Machine:
-    """Where the thread is.  `neighbour` is the namespace of the other machine."""
+    """The machine that this thread is on. `neighbour` is the other machine's namespace."""
 
     neighbour: int
     address: str = ADDRESS
 
     def forward(self, on: bool) -> None:
-        """Whether it lets through what is meant for others."""
+        """Enable or disable IP forwarding."""
         _FORWARD.write_text("1" if on else "0")
 
     def outside(self, work: Callable[[], T]) -> T:
-        """Do something on the other machine; sockets that are made there stay there."""
+        """Call `work` on the other machine. The sockets that it creates stay there."""
         return namespaces.inside(self.neighbour, work)
 
 
 def beside(work: Callable[P, T]) -> Callable[P, T]:
-    """Have it run in a thread: pyroute2 has an event loop of its own, and so have tests."""
+    """Run the function in a thread, because pyroute2's event loop conflicts with the test's."""
 
     @functools.wraps(work)
     def run(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -58,7 +58,7 @@ def beside(work: Callable[P, T]) -> Callable[P, T]:
 
 @contextlib.contextmanager
 def machine() -> Iterator[Machine]:
-    """Raises PermissionError without the rights to make namespaces."""
+    """Move this thread to a new machine. Raise PermissionError if unprivileged."""
     here, neighbour, home = namespaces.create(), namespaces.create(), namespaces.own()
     try:
         _enter(here)
@@ -83,7 +83,7 @@ def _connect(neighbour: int) -> None:
 
 
 def _enter(namespace: int) -> None:
-    # Of this thread alone; threads and processes that it starts from now on inherit it.
+    # This affects only this thread, and the threads and processes that it starts later.
     assert namespaces._libc.setns(namespace, 0) == 0
 
 
@@ -116,11 +116,11 @@ def mtu_of(device: str) -> int:
         return int(found.get_attr("IFLA_MTU"))
 
 
-# ---- Talking ----------------------------------------------------------------------------
+# ---- Connectivity -----------------------------------------------------------------------
 
 
 class Greeter:
-    """Listens and answers each connection, or packet, with its name; tells who came."""
+    """A server that answers each connection or packet with its name, and records its peers."""
 
     def __init__(self, name: str, port: int, kind: int = socket.SOCK_STREAM) -> None:
         self.name = name
@@ -153,7 +153,7 @@ class Greeter:
         return self
 
     def __exit__(self, *_: object) -> None:
-        # Wakes up who waits in accept and recvfrom.
+        # Wake the thread that is blocked in accept or recvfrom.
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
         self._thread.join(_LIMIT_S)
@@ -161,7 +161,7 @@ class Greeter:
 
 
 def greet(address: str, port: int) -> str:
-    """Connect, and what was answered."""
+    """Connect and return the server's greeting."""
     with socket.create_connection((address, port), timeout=_LIMIT_S) as connection:
         return connection.recv(100).decode()
 
@@ -176,7 +176,7 @@ def greet_udp(address: str, port: int) -> str:
 
 @beside
 def rates_of(device: str) -> list[int]:
-    """What token buckets on the device let through, in bits per second."""
+    """Return the rates of the device's token buckets in bits per second."""
     with IPRoute() as route:
         index = route.link_lookup(ifname=device)[0]
         found: list[Any] = list(route.get_qdiscs(index=index))

@@ -1,4 +1,4 @@
-"""A way between two daemons that a test can cut or block."""
+"""A TCP proxy between two daemons that a test can cut or block."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ _CHUNK: Final = 1 << 16
 
 
 class Proxy:
-    """Forwards TCP from a port of its own to `target` ("host:port"); and from another one to
-    where that serves HTTP, if frameworks come that way (transports.py).
+    """A proxy from its own port to `target` ("host:port").
 
-    `cut` breaks what is open and refuses what comes; `block` swallows everything in
-    both directions and says nothing, like a network that drops packets; `restore` lets
-    new connections through again (what was blocked is broken off).
+    If frameworks use HTTP (transports.py), a second port forwards to the target's HTTP port.
+
+    `cut` closes open connections and refuses new ones. `block` silently discards traffic in both
+    directions, like a network that drops packets. `restore` accepts new connections again and
+    closes the blocked ones.
     """
 
     def __init__(self, target: str) -> None:
@@ -26,9 +27,9 @@ class Proxy:
         self._pairs: list[tuple[socket.socket, socket.socket]] = []
         self._blocked = False
         self._cut = False
-        # How many connections were made while it was blocked.
+        # The number of connections accepted while blocked.
         self.swallowed = 0
-        # Where what comes to a listener is sent on to.
+        # The target of each listening socket.
         self._targets: dict[socket.socket, str] = {}
         self._selector = selectors.DefaultSelector()
         self._woken, self._waker = socket.socketpair()
@@ -84,7 +85,7 @@ class Proxy:
             try:
                 self._selector.unregister(end)
             except (KeyError, ValueError):
-                pass  # it is not listened to any more
+                pass  # already unregistered
             end.close()
 
     def _run(self) -> None:
@@ -117,12 +118,12 @@ class Proxy:
 
     def _forward(self, source: socket.socket, sink: socket.socket) -> None:
         if source.fileno() < 0:
-            return  # broken off since the selector saw it
+            return  # closed since the selector returned it
         try:
             data = source.recv(_CHUNK)
             if self._blocked:
                 if not data:
-                    self._selector.unregister(source)  # the other end is not told
+                    self._selector.unregister(source)  # do not propagate the close
                 return
             if data:
                 sink.sendall(data)

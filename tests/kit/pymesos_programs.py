@@ -1,4 +1,4 @@
-"""The programs of tests/kit/pymesos, clients of Mesos that are not ours, in a test's hands."""
+"""Wrappers that run the third-party Mesos clients in tests/kit/pymesos."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from tests.kit.waiting import LIMIT_S, until
 
 _HERE: Final = Path(__file__).parent / "pymesos"
 _PYTHON: Final = Path(__file__).parents[2] / ".cache/pymesos/bin/python"
-# How an executor of pymesos is started.
+# The command of the pymesos executor.
 EXECUTOR: Final = shlex.join([str(_PYTHON), "-I", str(_HERE / "executor.py")])
 
 
 def need_pymesos(lacking: Callable[[str], NoReturn]) -> None:
-    """Skip where tools/setup.sh has not made its environment."""
+    """Skip the test if tools/setup.sh has not created the pymesos environment."""
     if not _PYTHON.exists():
         lacking("pymesos (tools/setup.sh --with-test-packages)")
 
 
 class Program:
-    """One program; what it says is read from a file.  Use it in a `with` block."""
+    """A client process whose output is read from a file. Use it in a `with` block."""
 
     def __init__(self, directory: Path, name: str, *args: str) -> None:
         directory.mkdir(exist_ok=True)
@@ -53,12 +53,12 @@ class Program:
         self.process.stdin.close()
 
     def kill(self) -> None:
-        """kill -9."""
+        """Send SIGKILL and wait for the exit."""
         self.process.kill()
         self.process.wait(LIMIT_S)
 
     def leave(self) -> int:
-        """Let it come to its end; its exit code."""
+        """Close stdin and return the exit code."""
         assert self.process.stdin is not None
         self.process.stdin.close()
         return self.process.wait(LIMIT_S)
@@ -69,12 +69,12 @@ class Program:
         self.process.stdin.flush()
 
     def said(self, what: str) -> list[Any]:
-        """All values that it has said of this."""
+        """Return all values that the program has printed under this name."""
         lines = self._out.read_text().split("\n")[:-1]
         return [value for name, value in map(json.loads, lines) if name == what]
 
     def wait(self, what: str, value: object = ..., count: int = 1) -> Any:
-        """Until it has said this (so often); the last value."""
+        """Wait until the program has printed `count` matching values, and return the last."""
 
         def heard() -> list[Any]:
             return [each for each in self.said(what) if value in (..., each)]
@@ -85,15 +85,15 @@ class Program:
         return found[-1]
 
     def account(self) -> str:
-        """All that it wrote."""
+        """Return the program's stdout and stderr for a failure message."""
         return f"wrote: {self._out.read_text()} {self._err.read_text()}"
 
 
 class Scheduler(Program):
-    """tests/kit/pymesos/scheduler.py."""
+    """A wrapper for tests/kit/pymesos/scheduler.py."""
 
     program = "scheduler"
-    # What it says when it has come back.
+    # The event that it prints after reconnecting.
     returned = "reregistered"
 
     def __init__(self, directory: Path, master: str, framework_id: str = "", executor: str = ""):
@@ -101,14 +101,14 @@ class Scheduler(Program):
         super().__init__(directory, self.program, json.dumps(asked))
 
     def launch(self, name: str, text: str) -> None:
-        """A task with this command or, for an executor, this data."""
+        """Launch a task. `text` is its command, or its data if there is an executor."""
         self.tell({"launch": [name, text]})
 
 
 class MesosHttpScheduler(Scheduler):
-    """tests/kit/pymesos/mesoshttp_scheduler.py, which has no executors.
+    """A wrapper for tests/kit/pymesos/mesoshttp_scheduler.py, which has no executors.
 
-    It sees an event only when the next one comes: `serving(..., echoed=True)`.
+    It sees an event only when the next one arrives, so use `serving(..., echoed=True)`.
     """
 
     program = "mesoshttp_scheduler"
@@ -116,7 +116,7 @@ class MesosHttpScheduler(Scheduler):
 
 
 class TaskProcessing(Program):
-    """tests/kit/pymesos/task_processing_program.py."""
+    """A wrapper for tests/kit/pymesos/task_processing_program.py."""
 
     def __init__(
         self, directory: Path, master: str, *, pool: str | None = None, retries: int | None = None
@@ -125,11 +125,11 @@ class TaskProcessing(Program):
         super().__init__(directory, "task_processing_program", json.dumps(asked))
 
     def run(self, name: str, command: str, **config: object) -> None:
-        """A task, whose id is NAME.1."""
+        """Run a task with the ID NAME.1."""
         self.tell({"run": {"name": name, "cmd": command, **config}})
 
     def until_said(self, what: str, task_id: str) -> tuple[str, str | None]:
-        """Until this has come of the task: its agent's id, and the tries that are left."""
+        """Wait for this event of a task, and return its agent ID and remaining tries."""
 
         def heard() -> list[Any]:
             return [each for each in self.said(what) if each[0] == task_id]
@@ -141,20 +141,20 @@ class TaskProcessing(Program):
 
 
 class Operator(Program):
-    """tests/kit/pymesos/operator_client.py."""
+    """A wrapper for tests/kit/pymesos/operator_client.py."""
 
     def __init__(self, directory: Path, kind: str, address: str) -> None:
         super().__init__(directory, "operator_client", kind, address)
 
     def ask(self, method: str, *arguments: object) -> Any:
-        """What is answered."""
+        """Make a call and return its response."""
         before = len(self.said(method))
         self.tell([method, *arguments])
         return self.wait(method, count=before + 1)
 
 
 class MesosCli:
-    """The `mesos` command, for one master.  tests/kit/pymesos/mesos_cli.py."""
+    """The `mesos` command (tests/kit/pymesos/mesos_cli.py), configured for one master."""
 
     def __init__(self, directory: Path, master: str) -> None:
         directory.mkdir()
@@ -162,7 +162,7 @@ class MesosCli:
         self._config.write_text(f'[master]\naddress = "{master}"\n[agent]\ntimeout = 60\n')
 
     def run(self, *args: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-        """To its end."""
+        """Run the command and wait for it."""
         return subprocess.run(
             [_PYTHON, "-I", _HERE / "mesos_cli.py", *args],
             env={**os.environ, "MESOS_CLI_CONFIG": str(self._config)},
@@ -174,21 +174,21 @@ class MesosCli:
         )
 
     def said(self, *args: str) -> str:
-        """What it prints; it has to succeed."""
+        """Run the command, assert that it succeeds and return its output."""
         ended = self.run(*args)
         assert (ended.returncode, ended.stderr) == (0, ""), ended
         return ended.stdout
 
     def table(self, *args: str) -> list[list[str]]:
-        """The rows of the table that it prints, by columns, without the heads."""
+        """Run the command and return the cells of its table, without the header."""
         lines = self.said(*args).splitlines()[1:]
         return [re.split(r"\s{2,}", line.strip()) for line in lines]
 
 
 def serving(directory: Path, *, echoed: bool = False) -> Cluster:
-    """A cluster whose master says at which port it serves HTTP.
+    """Create a cluster whose master writes its HTTP port to a file.
 
-    `echoed`: a heartbeat comes right after each event.
+    With `echoed`, a heartbeat follows each event.
     """
     directory.mkdir()
     flags = {"http_heartbeat_after_event": ON} if echoed else {}
@@ -196,10 +196,10 @@ def serving(directory: Path, *, echoed: bool = False) -> Cluster:
 
 
 def master_of(cluster: Cluster) -> str:
-    """Where clients of Mesos find the cluster's master."""
+    """Return the master's HTTP address."""
     return f"{LOOPBACK}:{(cluster.directory / 'http.port').read_text().strip()}"
 
 
 def agent_of(cluster: Cluster, name: str) -> str:
-    """Where they find this agent."""
+    """Return an agent's HTTP address."""
     return f"{LOOPBACK}:{cluster.agent_row(name).agent_info.http_port}"

@@ -1,4 +1,4 @@
-"""What happened, noted on one thread and waited for on another."""
+"""A thread-safe event log that tests can wait on."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from typing import Final, Generic, TypeVar
 T = TypeVar("T")
 R = TypeVar("R")
 
-# On a busy machine all takes longer; nothing waits this long for what is in order.
+# Generous, for busy machines. Only a failing test waits this long.
 PATIENCE_S: Final = 60.0
 _SHOWN: Final = 5
 
 
 class Recorder(Generic[T]):
-    """A list of things that grows, with a wait for any condition on it."""
+    """An append-only list that supports waiting for a condition."""
 
     def __init__(self) -> None:
         self._things: list[T] = []
@@ -34,7 +34,7 @@ class Recorder(Generic[T]):
     def wait(
         self, look: Callable[[list[T]], R | None], what: str, limit_s: float = PATIENCE_S
     ) -> R:
-        """What `look` finds in the list, once it is not None; asked after each change."""
+        """Call `look` after each change, and return its first result other than None."""
         end = time.monotonic() + limit_s
         with self._changed:
             while (found := look(self._things)) is None:

@@ -1,4 +1,4 @@
-"""Wheels of what is installed here, put together from its files: no network is needed."""
+"""Wheels rebuilt from the installed distributions, without network access."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from packaging.requirements import Requirement
 
 ROOT: Final = Path(__file__).parents[2]
 SOURCES: Final = ("mesos_py", "master", "agent", "frameworks")
-# Notes that an installer leaves beside a distribution; an installer makes its own.
+# Metadata files that the installer writes, which do not belong in a wheel.
 _NOTES: Final = ("INSTALLER", "REQUESTED", "RECORD", "direct_url.json")
 
 
@@ -35,7 +35,7 @@ def _collect(
     found: dict[str, Distribution],
     seen: set[tuple[str, tuple[str, ...]]],
 ) -> None:
-    """All that `each` needs with these extras, and itself."""
+    """Add a distribution and its transitive requirements for these extras to `found`."""
     name = each.metadata["Name"]
     if (name, extras) in seen:
         return
@@ -50,7 +50,7 @@ def _collect(
 
 
 def _pack(each: Distribution, directory: Path) -> None:
-    """Its files once more as the wheel that they came from."""
+    """Pack the installed files of a distribution into a wheel."""
     files = [
         path
         for path in each.files or ()

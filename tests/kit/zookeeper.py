@@ -1,4 +1,4 @@
-"""Real ZooKeeper servers, one or an ensemble, each a process in the test's hands.
+"""Real ZooKeeper servers, standalone or as an ensemble, in processes that the test controls.
 
 ::
 
@@ -8,9 +8,9 @@
         ...
         ensemble.servers[0].start()
 
-Elsewhere than here, each server has a place of its own::
+To run the servers in other network namespaces, give each a location::
 
-    places = [Place("10.0.0.1", prefix=("ip", "netns", "exec", "zk1")), ...]
+    places = [ServerLocation("10.0.0.1", prefix=("ip", "netns", "exec", "zk1")), ...]
     with Ensemble(directory, places=places): ...
 """
 
@@ -44,12 +44,12 @@ TLS_CLASSPATH: Final = ":".join(_JARS + _TLS_JARS)
 _LOG_LINES: Final = 30
 _START_TRIES: Final = 3
 _JAVA: Final = (
-    # A small heap, and a start that takes a second rather than three.
+    # Use a small heap, and start in one second instead of three.
     *("-Xms16m", "-Xmx96m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"),
-    # What is written need not outlive the machine, only the process.
+    # Data must survive only a process crash, not a machine crash.
     *("-Dzookeeper.forceSync=no", "-Dorg.slf4j.simpleLogger.showDateTime=true"),
 )
-# Says what it is given, and prints all that comes back until the other side ends.
+# A script that sends its stdin and prints the response until the peer closes.
 _TALK: Final = """
 import socket, sys
 with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=5) as peer:
@@ -61,9 +61,9 @@ with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=5) as pee
 
 @dataclass(frozen=True)
 class Place:
-    """Where a server runs: its address, what to put before its command, its ports.
+    """A server's address, command prefix and ports.
 
-    Ports that are 0 are picked; give them where the kernel that picks is another one's.
+    Ports that are 0 are chosen automatically. Set them if the server runs on another machine.
     """
 
     address: str = "127.0.0.1"
@@ -76,14 +76,14 @@ class Place:
         given = (self.client_port, self.quorum_port, self.election_port)
         if all(given):
             return self
-        # In a namespace of its own a server has all ports to itself.
+        # In its own namespace, a server can use the standard ports.
         picked = (2181, 2888, 3888) if self.prefix else _free_ports(3)
         ports = [own or free for own, free in zip(given, picked, strict=True)]
         return Place(self.address, self.prefix, *ports)
 
 
 def _free_ports(count: int) -> list[int]:
-    """Different ones: all are held until the last is known."""
+    """Return distinct free ports, holding each until all are chosen."""
     held = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
     try:
         return [each.getsockname()[1] for each in held]
@@ -93,7 +93,7 @@ def _free_ports(count: int) -> list[int]:
 
 
 class Server:
-    """One server.  It keeps its data, ports and number over `kill` and `start`."""
+    """A server that keeps its data, ports and ID across `kill` and `start`."""
 
     def __init__(self, directory: Path, number: int, place: Place) -> None:
         self.place = place
@@ -103,18 +103,18 @@ class Server:
         self._process: subprocess.Popen[bytes] | None = None
         directory.mkdir(parents=True, exist_ok=True)
 
-    # ---- Life ------------------------------------------------------------------------
+    # ---- Lifecycle -------------------------------------------------------------------
 
     def start(self) -> Self:
-        """Start it and wait until it serves; of an ensemble, most must be started."""
+        """Start the server and wait until it serves, which needs a quorum in an ensemble."""
         self.launch()
         until(self.serves, LIMIT_S)
         return self
 
     def launch(self) -> Self:
-        """Start it, and wait for nothing."""
+        """Start the server without waiting for it."""
         assert not self.alive, f"server {self.number} runs"
-        # The end of a thread counts as that of its process there.
+        # The parent death signal fires when the starting thread exits.
         main = threading.current_thread() is threading.main_thread()
         argv = [*(END_WITH_THE_TESTS if main else ()), *self.place.prefix]
         argv += ["java", *_JAVA, "-cp", TLS_CLASSPATH if self.tls_port else ":".join(_JARS)]
@@ -143,12 +143,12 @@ class Server:
         return (self.directory / "log").read_text(errors="replace")
 
     def kill(self) -> None:
-        """kill -9."""
+        """Send SIGKILL and wait for the exit."""
         os.kill(self.pid, signal.SIGKILL)
         self._wait()
 
     def stop(self) -> None:
-        """SIGTERM, to its end.  Does nothing to one that has ended."""
+        """Send SIGTERM and wait for the exit, if the server is running."""
         if self.alive:
             self.cont()
             os.kill(self.pid, signal.SIGTERM)
@@ -158,62 +158,62 @@ class Server:
                 self.kill()
 
     def pause(self) -> None:
-        """SIGSTOP; it stands still when this returns."""
+        """Send SIGSTOP and wait until the process has stopped."""
         os.kill(self.pid, signal.SIGSTOP)
         stat = Path(f"/proc/{self.pid}/stat")
         until(lambda: stat.read_text().rpartition(")")[2].split()[0] == "T")
 
     def cont(self) -> None:
-        """SIGCONT."""
+        """Send SIGCONT."""
         os.kill(self.pid, signal.SIGCONT)
 
     def _wait(self) -> None:
         assert self._process is not None
         self._process.wait(LIMIT_S)
 
-    # ---- What it says ----------------------------------------------------------------
+    # ---- Queries ---------------------------------------------------------------------
 
     @property
     def hostport(self) -> str:
         return f"{self.place.address}:{self.place.client_port}"
 
     def ask(self, word: str) -> str:
-        """The answer to a four-letter word such as "srvr"; empty when there is none."""
+        """Send a four-letter command such as "srvr" and return the response, which may be empty."""
         return self.talk(word.encode()).decode(errors="replace")
 
     @property
     def mode(self) -> str:
-        """ "standalone", "leader" or "follower"; empty while it does not serve."""
+        """The mode: "standalone", "leader", "follower", or empty while not serving."""
         lines = self.ask("srvr").splitlines()
         modes = [line.partition(": ")[2] for line in lines if line.startswith("Mode: ")]
         return modes[0] if modes else ""
 
     def serves(self) -> bool:
-        """Whether it answers clients now.  Fails the test if its process has ended."""
+        """Return whether the server is serving. Fail the test if it has exited."""
         tail = "\n".join(self.log.splitlines()[-_LOG_LINES:])
         assert self.alive, f"server {self.number} has ended: {tail}"
         if self.mode:
             return True
-        # Each question costs a server that is starting.
+        # Frequent polling slows down a starting server.
         time.sleep(0.05)
         return False
 
     def expire_session(self, session_id: int, password: bytes) -> None:
-        """End a client's session as its expiry does: its ephemeral nodes are gone.
+        """Expire a client's session, which deletes its ephemeral nodes.
 
-        Speaks for the client (a connection with its id and password), and closes.
+        This connects with the client's session ID and password, and closes the session.
         """
         connect = struct.pack("!iqiqi", 0, 0, 10_000, session_id, len(password)) + password
         close = struct.pack("!ii", 1, -11)
         frames = b"".join(struct.pack("!i", len(each)) + each for each in (connect, close))
         answer = self.talk(frames)
-        # Length, protocol version, time-out, and then the id: 0 for a session that is gone.
+        # The length, protocol version and timeout precede the ID, which is 0 if expired.
         assert len(answer) >= 20, "the server did not answer"
         (granted,) = struct.unpack_from("!q", answer, 12)
         assert granted == session_id, f"session {session_id:#x} is not there"
 
     def talk(self, said: bytes) -> bytes:
-        """Send bytes to the client port, from where the server is; all that comes back."""
+        """Send bytes to the client port from the server's namespace, and return the response."""
         where = (self.place.address, self.place.client_port)
         if self.place.prefix:
             argv = [*self.place.prefix, sys.executable, "-I", "-S", "-c", _TALK, *map(str, where)]
@@ -225,15 +225,15 @@ class Server:
                 while part := peer.recv(65536):
                     heard += part
         except OSError:
-            pass  # not up yet, or ended in the middle
+            pass  # not up yet, or exited during the exchange
         return heard
 
 
 class Ensemble:
-    """Servers that form one service; see the module's docstring.
+    """The servers of one ZooKeeper service.
 
-    Sessions may be as short as two ticks.  Entering the block starts all and waits
-    until they serve; leaving it ends them all.
+    Sessions may be as short as two ticks. Entering the block starts all servers and waits until
+    they serve. Leaving it kills them.
 
     With `identity`, a directory of `mesos-py security issue`, each server also has a TLS port that
     requires a client certificate.
@@ -255,7 +255,7 @@ class Ensemble:
         self.servers: list[Server] = []
 
     def __enter__(self) -> Self:
-        # A port that was picked may be somebody else's by the time it is used.
+        # Another process may take a chosen port before the server binds it.
         for tries_left in reversed(range(_START_TRIES)):
             self._configure(_START_TRIES - tries_left)
             try:
@@ -309,10 +309,10 @@ class Ensemble:
             f"ssl.keyStore.location={store}\nssl.trustStore.location={self._identity}/ca.pem\n"
         )
 
-    # ---- All of them -----------------------------------------------------------------
+    # ---- Lifecycle -------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start those that do not run, and wait until all serve."""
+        """Start the stopped servers and wait until all serve."""
         for server in self.servers:
             if not server.alive:
                 server.launch()
@@ -325,8 +325,8 @@ class Ensemble:
                 server.kill()
 
     def stop(self) -> None:
-        """End all, however they are."""
-        # A follower that is asked to end first would look for a leader for a while.
+        """Stop all servers, whatever their state."""
+        # With SIGTERM, a follower may spend time looking for a leader first.
         self.kill()
 
     def pause(self) -> None:
@@ -337,15 +337,15 @@ class Ensemble:
         for server in self.servers:
             server.cont()
 
-    # ---- What they say ---------------------------------------------------------------
+    # ---- Queries ---------------------------------------------------------------------
 
     @property
     def hosts(self) -> str:
-        """`host:port,host:port`, as clients are told."""
+        """The connection string, `host:port,host:port`."""
         return ",".join(server.hostport for server in self.servers)
 
     def url(self, path: str, credentials: str = "") -> str:
-        """`zk://[user:password@]host:port,.../path`."""
+        """Return `zk://[user:password@]host:port,.../path`."""
         return f"zk://{credentials + '@' if credentials else ''}{self.hosts}{path}"
 
     def tls_url(self, path: str, credentials: str = "") -> str:
@@ -354,10 +354,10 @@ class Ensemble:
         return f"zk+tls://{credentials + '@' if credentials else ''}{hosts}{path}"
 
     def leader(self) -> Server:
-        """The server that leads the ensemble (or stands alone)."""
+        """Return the leader of the ensemble, or the standalone server."""
         (found,) = (each for each in self.servers if each.mode in ("leader", "standalone"))
         return found
 
     def expire_session(self, session_id: int, password: bytes) -> None:
-        """See `Server.expire_session`; by any server that runs."""
+        """Call `Server.expire_session` on any running server."""
         next(each for each in self.servers if each.alive).expire_session(session_id, password)

@@ -1,4 +1,4 @@
-"""The real hierarchies of this machine, for tests: only beneath one group of our own."""
+"""Access to this machine's real cgroup hierarchies, confined to one group for the test run."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from typing import Final
 from agent.isolation.cgroups.files import MOUNTINFO
 from agent.isolation.cgroups.mounts import mounts_of
 
-# Of this test run alone.
+# Unique to this test run.
 ROOT: Final = f"mesos_py_test_{os.getpid()}"
 FLAGS: Final = {"cgroups_root": ROOT}
 
 
 def lacks() -> str | None:
-    """What this machine has not that these tests need."""
+    """Return the prerequisite that this machine lacks for these tests, or None."""
     if os.geteuid() != 0:
         return "root"
     mounts = mounts_of(MOUNTINFO.read_text())
@@ -30,19 +30,19 @@ def lacks() -> str | None:
 
 
 def groups_named(part: str) -> list[str]:
-    """All groups of this test run with a component that is `part`."""
+    """Return the cgroups of this test run that have `part` as a path component."""
     return sorted(path for path in _walk() if part in path.split("/"))
 
 
 def _walk() -> Iterator[str]:
-    """Groups come and go meanwhile: os.walk does not mind, unlike Path.glob."""
+    """Yield the cgroups. Unlike Path.glob, os.walk tolerates concurrent removal."""
     for mount in mounts_of(MOUNTINFO.read_text()):
         for path, _, _ in os.walk(f"{mount.point}/{ROOT}", topdown=False):
             yield path
 
 
 def remove_all() -> list[str]:
-    """Remove all groups of this test run; which there were."""
+    """Remove all cgroups of this test run and return their paths."""
     found = list(_walk())
     for path in found:
         with contextlib.suppress(OSError):
@@ -51,7 +51,7 @@ def remove_all() -> list[str]:
 
 
 def all_groups() -> list[str]:
-    """All groups of this test run."""
+    """Return all cgroups of this test run."""
     return groups_named(ROOT)
 
 

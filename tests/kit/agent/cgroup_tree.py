@@ -1,4 +1,7 @@
-"""Hierarchies of control groups made of plain files: what a kernel would put into a new
+"""Fake cgroup hierarchies made of plain files.
+
+`make` creates the files that the kernel would, and writes that the kernel would reject fail.
+
 group is put there by `make`, and what it would refuse is refused.
 
 tree = FakeTree(tmp_path)
@@ -19,7 +22,7 @@ from mesos_py.resources import Resources
 
 NO_LIMIT = "9223372036854771712\n"
 EVERYWHERE = {"cgroup.procs": "", "tasks": "", "cgroup.threads": ""}
-# Controllers that threads of one process can share unequally.
+# Controllers that support threaded mode.
 THREADED = {"cpu", "pids", "cpuset", "perf_event"}
 V1 = {
     "cpu": {
@@ -78,18 +81,18 @@ V2_ALWAYS = {
 
 
 class FakeTree:
-    """Everything beneath `root`: `root/cpu` and so on for v1, `root/unified` for v2."""
+    """A fake cgroup tree: `root/cpu` and so on for v1, `root/unified` for v2."""
 
     def __init__(self, root: Path, own_v2: str = "/", v2: tuple[str, ...] = tuple(V2)) -> None:
         self.root = root
         self.own_v2 = own_v2
         self.v2_controllers = v2
-        # (name, value) of writes, in order; by file: what a write is answered.
+        # The (name, value) of each write in order, and the errno to fail with by file name.
         self.writes: list[tuple[str, str]] = []
         self.refuse: dict[str, int] = {}
         self.killed: list[int] = []
-        # Processes that no signal ends, or that are on their way out; groups that stay in use
-        # for so many tries.
+        # Processes that ignore signals, processes that are exiting, and the number of removals that
+        # fail for each busy group.
         self.immortal: set[int] = set()
         self.dying: set[int] = set()
         self.busy: dict[str, int] = {}
@@ -159,7 +162,7 @@ class FakeTree:
             group=self.group,
         )
 
-    # ---- What a kernel would do -------------------------------------------------------------
+    # ---- Kernel behaviour -------------------------------------------------------------------
 
     def populate(self, path: Path) -> None:
         kind = path.relative_to(self.root).parts[0]
@@ -240,8 +243,7 @@ class FakeTree:
                 self.populate(below)
 
     def _vet(self, group: Group, value: str) -> None:
-        """As the kernel: processes beside groups are a threaded subtree, if all that is
-        switched on can be shared by threads."""
+        """Apply the kernel's rule: a group with processes may enable only threaded controllers."""
         on = {*group.read("cgroup.subtree_control").split()}
         if value.removeprefix("+") in THREADED:
             below = [each for each in group.tree() if each != group and each.pids()]
@@ -253,7 +255,7 @@ class FakeTree:
         raise CgroupError("write", group.file("cgroup.subtree_control"), number, value)
 
     def enter(self, pid: int, *files: str) -> None:
-        """A process writes 0 into these."""
+        """Simulate a process that writes 0 to these files to join their groups."""
         for file in files:
             for name in EVERYWHERE:
                 path = Path(file).with_name(name)
@@ -281,7 +283,7 @@ class FakeTree:
         return self.root.joinpath(*names).read_text().strip()
 
     def groups(self) -> list[str]:
-        """All that are not the tops of hierarchies."""
+        """Return all groups except the hierarchy roots."""
         found = [path.relative_to(self.root) for path in self.root.rglob("*") if path.is_dir()]
         return sorted(str(path) for path in found if len(path.parts) > 1)
 

@@ -1,4 +1,4 @@
-"""The agent's core alone: a master, executors and containers that are only lists.
+"""The agent core in isolation, with its master, executors and containers recorded in lists.
 
 world = AgentWorld()
 world.run(world.command("t1"))
@@ -61,7 +61,7 @@ class CountingIds:
 
 
 class AgentWorld:
-    """One core, registered unless told otherwise, and what it has asked for so far."""
+    """An agent core, registered by default, and the effects that it has produced."""
 
     def __init__(
         self, *, registered: bool = True, directories: VolumeStorage = NO_STORAGE, **settings: Any
@@ -74,7 +74,7 @@ class AgentWorld:
         self.directories = directories
         self.core = AgentCore(made, agent_info(), self._ids, directories)
         self.effects: list[Effect] = []
-        # What stands in the checkpoint.
+        # The contents of the checkpoint.
         self.records: dict[tuple[Kind, RecordKey], bytes] = {}
         self.framework = framework_info()
         if registered:
@@ -83,9 +83,9 @@ class AgentWorld:
     def restart(
         self, *, damaged: Collection[tuple[Kind, RecordKey]] = (), **settings: Any
     ) -> Restored:
-        """kill -9, and the next run: all that is left is the checkpoint.
+        """Simulate SIGKILL and a restart from the checkpoint.
 
-        What was asked for before is forgotten here, too.
+        This also clears the recorded effects.
         """
         self.effects.clear()
         self._settings = replace(self._settings, **settings)
@@ -107,10 +107,10 @@ class AgentWorld:
                 record.ClearField("owner")
                 self.records[kind, key] = record.SerializeToString()
 
-    # ---- What happens --------------------------------------------------------------
+    # ---- Inputs --------------------------------------------------------------------
 
     def collect(self) -> list[Effect]:
-        """The effects since the last look; all are kept in `effects` too."""
+        """Return the effects since the last call, and append them to `effects`."""
         for kind, key, data in self.core.take_changes():
             if data is None:
                 self.records.pop((kind, key), None)
@@ -133,7 +133,7 @@ class AgentWorld:
         return self.master(Event(type=Event.RUN_TASKS, run_tasks=order))
 
     def run_group(self, *tasks: pb.TaskInfo, new: Collection[str] = ("ex",)) -> list[Effect]:
-        """`new`: the executors that the master takes to be."""
+        """Launch a task group. `new` lists the executors that the master considers new."""
         order = Event.RunTasks(framework_info=self.framework, tasks=tasks, group=True)
         order.new_executors.extend(pb.ExecutorID(value=each) for each in new)
         return self.master(Event(type=Event.RUN_TASKS, run_tasks=order))
@@ -147,7 +147,7 @@ class AgentWorld:
         return self.master(Event(type=Event.KILL_TASK, kill_task=order))
 
     def acknowledge(self, task_id: str, uuid: bytes | None = None) -> list[Effect]:
-        """Acknowledge what was sent last of the task, or `uuid`."""
+        """Acknowledge the update with this `uuid`, by default the task's latest."""
         if uuid is None:
             uuid = self.updates(task_id)[-1].status.uuid
         order = Event.Acknowledge(
@@ -156,14 +156,14 @@ class AgentWorld:
         return self.master(Event(type=Event.ACKNOWLEDGE, acknowledge=order))
 
     def acknowledge_all(self, task_id: str) -> None:
-        """Acknowledge as long as something new comes."""
+        """Acknowledge the task's updates until no new one arrives."""
         seen: set[bytes] = set()
         while (uuid := self.updates(task_id)[-1].status.uuid) not in seen:
             seen.add(uuid)
             self.acknowledge(task_id, uuid)
 
     def scheduler_is_new(self) -> list[Effect]:
-        """It has subscribed anew."""
+        """Tell the core that the scheduler has resubscribed."""
         order = Event.RepeatUpdates(framework_id=self.framework.id)
         return self.master(Event(type=Event.REPEAT_UPDATES, repeat_updates=order))
 
@@ -178,7 +178,7 @@ class AgentWorld:
         return self.master(Event(type=Event.SHUTDOWN_EXECUTOR, shutdown_executor=order))
 
     def advance(self, seconds: float) -> list[Effect]:
-        """Let time pass, deadline by deadline."""
+        """Advance the clock, waking the core at each deadline."""
         end = self.clock.monotonic_s + seconds
         while (at := self.core.next_deadline_s()) is not None and at <= end:
             self.clock.advance(max(0.0, at - self.clock.monotonic_s))
@@ -210,7 +210,7 @@ class AgentWorld:
         number: int | None = None,
         text: str = "so it is",
     ) -> list[Effect]:
-        """The task's probe of this kind, the newest unless said otherwise, has ended."""
+        """Report the result of a probe, by default the task's latest of this kind."""
         container_id = self.container(executor_id)
         if number is None:
             number = self.probes(executor_id, kind)[-1].number
@@ -232,7 +232,7 @@ class AgentWorld:
         self.collect()
         return refusal
 
-    # ---- What it asked for ---------------------------------------------------------
+    # ---- Recorded effects ----------------------------------------------------------
 
     def of(self, kind: type[E]) -> list[E]:
         return [effect for effect in self.effects if isinstance(effect, kind)]
@@ -241,11 +241,11 @@ class AgentWorld:
         return [effect.spec for effect in self.of(LaunchContainer)]
 
     def container(self, executor_id: str) -> str:
-        """The id of the newest container of the executor (or command task)."""
+        """Return the ID of the newest container of an executor or command task."""
         for spec in reversed(self.specs()):
             if spec.executor_id == executor_id:
                 return spec.container_id
-        # It is of an earlier run.
+        # The container was launched before a restart.
         return next(
             each.container_id
             for each in self.core.saved_containers()
@@ -259,7 +259,7 @@ class AgentWorld:
         return [each.call for each in self.of(SendMaster) if each.call.type == kind]
 
     def updates(self, task_id: str) -> list[Call.Update]:
-        """All that was sent of the task, repeated ones too."""
+        """Return all updates sent for the task, including retries."""
         calls = [call.update for call in self.calls(Call.UPDATE)]
         return [update for update in calls if update.status.task_id.value == task_id]
 

@@ -1,4 +1,4 @@
-"""Tasks in docker containers, and a launcher for them without an agent around it."""
+"""Docker tasks, and a Docker launcher that runs without an agent."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def container_info(
 def docker_task(
     task_id: str, value: str = "true", *, container: pb.ContainerInfo | None = None, **more: Any
 ) -> pb.TaskInfo:
-    """A command task for a shell in a container without a network, with 1 cpu and 64 MB."""
+    """Build a shell command task with 1 CPU and 64 MB, in a container without a network."""
     resources = more.pop("resources", Resources.of(cpus=1, mem=64))
     task = command(task_id, value, container=container or container_info(), **more)
     del task.resources[:]
@@ -66,7 +66,7 @@ def container_spec(
 
 
 def saved_container(container_id: str, pid: int | None) -> SavedContainer:
-    """As an agent that is started again remembers it."""
+    """Build a container record as a restarted agent recovers it."""
     return SavedContainer(
         container_id=container_id,
         framework_id="F1",
@@ -80,12 +80,12 @@ def saved_container(container_id: str, pid: int | None) -> SavedContainer:
 
 
 class Heard:
-    """What a launcher tells, as a list: ("started", id), ("ended", id, Exit) ..."""
+    """A record of the launcher's callbacks: ("started", id), ("ended", id, Exit) and so on."""
 
     def __init__(self) -> None:
         self.events: list[tuple[Any, ...]] = []
         self.addresses: dict[str, tuple[str, ...]] = {}
-        # What an agent does once it has written down an end.
+        # The agent calls this after it has checkpointed a container's exit.
         self.forget: Callable[[str], None] = lambda _: None
 
     def container_addressed(self, container_id: str, addresses: tuple[str, ...]) -> None:
@@ -119,7 +119,7 @@ class Heard:
 
 
 class FetchedByHand:
-    """A fetcher that is done when a test says so, with what it says."""
+    """A fetcher whose completion and result the test controls."""
 
     def __init__(self) -> None:
         self.begun: dict[str, asyncio.Future[None]] = {}
@@ -165,7 +165,7 @@ class Rig:
         return path.read_text() if path.exists() else ""
 
     async def crash(self) -> None:
-        """As after kill -9: nothing is ended, nothing is told any more."""
+        """Simulate SIGKILL: stop all callbacks and leave the containers running."""
         tasks = list(self.launcher._tasks)
         for task in tasks:
             task.cancel()
@@ -184,7 +184,7 @@ class Rig:
 
 @contextlib.asynccontextmanager
 async def rig(dockerd: PrivateDockerd, work_dir: Path, **settings: Any) -> AsyncIterator[Rig]:
-    """A launcher that has started; at the end it is closed."""
+    """Start a launcher, and close it when the block ends."""
     made = Rig(dockerd, work_dir, **settings)
     try:
         await made.launcher.start()

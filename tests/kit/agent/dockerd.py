@@ -1,11 +1,10 @@
-"""A dockerd of the tests' own, in namespaces of its own, and an image without a registry.
+"""A private dockerd in its own namespaces, with an image that needs no registry.
 
     with PrivateDockerd(directory) as dockerd:
         dockerd.client.containers()
 
-Its network, mounts and /run are those of a holder process: the machine's firewall, its
-mounts and a dockerd that it may have are not touched, and what it leaves goes with the
-holder.  Its containers' cgroups are all below one group, `dockerd.group`.
+A holder process owns its network, mounts and /run, so the host's firewall, mounts and dockerd are
+untouched, and leftovers disappear with the holder. All container cgroups are below `dockerd.group`.
 """
 
 from __future__ import annotations
@@ -36,7 +35,8 @@ _APPLETS: Final = (
     *("wget", "nc", "seq", "hostname", "grep", "touch", "stat", "tr", "ps", "yes", "tail"),
     *("mkdir", "chown", "date", "test", "basename"),
 )
-# dockerd and containerd write into these whatever they are told; /opt keeps what is in it.
+# dockerd and containerd write to these paths regardless of their flags. The contents of /opt stay
+# visible.
 _HOLDER: Final = """
 set -e
 ip link set lo up
@@ -60,7 +60,7 @@ exec cat
 
 
 class PrivateDockerd:
-    """Started by `start`, and anew after `kill`, in the same namespaces."""
+    """A dockerd that can be killed and started again in the same namespaces."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -92,24 +92,24 @@ class PrivateDockerd:
 
     @property
     def client(self) -> Any:
-        """The SDK's APIClient."""
+        """The Docker SDK's APIClient."""
         if self._client is None:
             # dockerd inherits this variable, which raises its minimum version.
             version = os.environ.get("DOCKER_MIN_API_VERSION", API_VERSION)
             self._client = new_client(str(self.socket), version, 30)
-            # None is kept open: it would look like a leak of the test's.
+            # An idle connection would look like a descriptor leak in the test.
             self._client.headers["Connection"] = "close"
         return self._client
 
     @property
     def flags(self) -> tuple[str, ...]:
-        """For an agent that is to use it."""
+        """The flags that make an agent use this dockerd."""
         return (
             *("--containerizers", "posix,docker", "--docker-socket", str(self.socket)),
             *("--docker-cgroup-root", f"{self.group}/agents"),
         )
 
-    # ---- Life ------------------------------------------------------------------------
+    # ---- Lifecycle -------------------------------------------------------------------
 
     def start(self, *options: str) -> None:
         assert self._holder is not None
@@ -118,7 +118,7 @@ class PrivateDockerd:
         argv += [f"--exec-root={self.directory}/exec", f"--pidfile={self.directory}/pid"]
         argv += ["--iptables=false", "--ip6tables=false", "--ip-masq=false", "--log-level=warn"]
         argv += ["--exec-opt=native.cgroupdriver=cgroupfs", f"--cgroup-parent=/{self.group}/other"]
-        # Of a dockerd that was killed.
+        # A killed dockerd leaves its pid file behind.
         (self.directory / "pid").unlink(missing_ok=True)
         with self.log.open("ab") as log:
             self._process = subprocess.Popen(
@@ -135,7 +135,7 @@ class PrivateDockerd:
         return bool(self.client.ping())
 
     def kill(self) -> None:
-        """kill -9.  Its containerd goes with it, the containers run on."""
+        """Send SIGKILL. Its containerd exits too, but the containers keep running."""
         assert self._process is not None
         self._process.kill()
         self._process.wait()
@@ -143,11 +143,11 @@ class PrivateDockerd:
         with contextlib.suppress(FileNotFoundError):
             containerd = int(note.read_text())
             until(lambda: gone(containerd))
-            # A zombie that nobody has reaped yet would be taken for a containerd.
+            # dockerd would mistake an unreaped zombie for a running containerd.
             note.unlink()
 
     def stop(self) -> None:
-        """SIGTERM, to its end."""
+        """Send SIGTERM and wait for the exit."""
         assert self._process is not None
         self._process.terminate()
         self._process.wait(LIMIT_S)
@@ -159,7 +159,7 @@ class PrivateDockerd:
         os.kill(self.pid, signal.SIGCONT)
 
     def close(self) -> None:
-        """Leave nothing behind."""
+        """Stop dockerd and remove its containers, namespaces, cgroups and data."""
         if self._process is not None and self._process.poll() is None:
             self.resume()
             with contextlib.suppress(Exception):
@@ -186,7 +186,7 @@ class PrivateDockerd:
         assert self._holder.stdout.readline() == b"ready\n"
 
     def _end_namespaces(self, holder: subprocess.Popen[bytes]) -> None:
-        """All that is left in them, containerd and its shims, then the holder itself."""
+        """Kill the remaining processes, such as containerd and its shims, and then the holder."""
         mine = _namespace(holder.pid)
         # A dead holder has no namespace, and "" would match every unreadable process.
         candidates = _processes() if mine not in ("", _namespace(os.getpid())) else []
@@ -209,19 +209,19 @@ class PrivateDockerd:
             self.client.remove_container(row["Id"], v=True, force=True)
 
     def ids(self, **labels: str) -> list[str]:
-        """Docker ids of all containers with these labels ("agent_id": "A1")."""
+        """Return the Docker IDs of the containers with these labels, such as agent_id="A1"."""
         wanted = [f"mesos_py.{key}={value}" for key, value in labels.items()]
         rows = self.client.containers(all=True, filters={"label": wanted})
         return [row["Id"] for row in rows]
 
     def inspect(self, **labels: str) -> dict[str, Any]:
-        """The one container with these labels."""
+        """Inspect the only container with these labels."""
         (docker_id,) = self.ids(**labels)
         found: dict[str, Any] = self.client.inspect_container(docker_id)
         return found
 
     def command_lines(self, docker_id: str) -> dict[str, int]:
-        """Of all processes of a container, with their pids."""
+        """Return the pids of a container's processes by command line."""
         groups = [group for group in self.groups() if group.name == docker_id]
         found = {}
         for pid in {pid for group in groups for pid in _members(group)}:
@@ -231,14 +231,14 @@ class PrivateDockerd:
         return found
 
     def kill_process(self, docker_id: str, words: str) -> None:
-        """kill -9 the one process of a container whose command line has these words."""
+        """Send SIGKILL to the container's only process whose command line contains `words`."""
         lines = self.command_lines(docker_id)
-        # The init process in front has them, too.
+        # The init process has the same arguments.
         (found,) = (pid for line, pid in lines.items() if words in line and "init" not in line)
         os.kill(found, signal.SIGKILL)
 
     def run_stranger(self, labels: dict[str, str], name: str | None = None) -> str:
-        """A container that sleeps, of somebody else; its docker id."""
+        """Start a sleeping container that no agent launched, and return its Docker ID."""
         made = self.client.create_container(
             IMAGE,
             ["sleep", "1000"],
@@ -253,7 +253,7 @@ class PrivateDockerd:
         return bool(self.client.inspect_container(docker_id)["State"]["Running"])
 
     def inside(self, *argv: str) -> str:
-        """Run busybox in dockerd's network; what it prints."""
+        """Run busybox in dockerd's network namespace and return its output."""
         assert self._holder is not None
         where = ["nsenter", f"--target={self._holder.pid}", "--net", "--", "busybox"]
         ended = subprocess.run([*where, *argv], stdin=subprocess.DEVNULL, capture_output=True)
@@ -261,7 +261,7 @@ class PrivateDockerd:
 
     @contextlib.contextmanager
     def network(self) -> Iterator[int]:
-        """The namespace of its network, which is that of containers on their host's network."""
+        """Open dockerd's network namespace, which containers with host networking share."""
         assert self._holder is not None
         namespace = os.open(f"/proc/{self._holder.pid}/ns/net", os.O_RDONLY)
         try:
@@ -271,7 +271,7 @@ class PrivateDockerd:
 
     @contextlib.contextmanager
     def registry(self, mode: str) -> Iterator[str]:
-        """Its address, as dockerd sees it; see tests/kit/agent/image_registry.py."""
+        """Run image_registry.py and yield its address as dockerd sees it."""
         assert self._holder is not None
         root = self.directory / "root.tar"
         root.write_bytes(busybox_root())
@@ -288,7 +288,7 @@ class PrivateDockerd:
     # ---- Cgroups ---------------------------------------------------------------------
 
     def groups(self) -> list[Path]:
-        """All below ours, the innermost first."""
+        """Return the cgroups below `self.group`, innermost first."""
         found = []
         for hierarchy in hierarchies(Path("/proc/self/mountinfo").read_text()):
             for directory, _, _ in os.walk(hierarchy / self.group, topdown=False):
@@ -305,7 +305,7 @@ class PrivateDockerd:
 
 
 def add_busybox(archive: tarfile.TarFile) -> None:
-    """A root file system: busybox, and places to mount a machine's own programs."""
+    """Add a root file system with busybox and mount points for the host's programs."""
     for name in ("bin", "tmp", "proc", "sys", "dev", "etc", "usr", "root"):
         entry = tarfile.TarInfo(name)
         entry.type, entry.mode = tarfile.DIRTYPE, 0o755

@@ -1,6 +1,5 @@
-"""A small master for agents' tests, and the agent daemon as a process.
+"""A fake master for agent tests, and the agent daemon as a process.
 
-async with FakeMaster() as master, running_agent(master, tmp_path) as agent:
     master.run(command("t", "exit 3"))
     status = await master.status("t", pb.TASK_FAILED)
 """
@@ -36,7 +35,7 @@ Event = agent_pb2.Event
 
 
 class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
-    """Takes one agent at a time; keeps what it says; acknowledges by itself if `acks`."""
+    """A master for one agent at a time. It records calls, and acknowledges updates if `acks`."""
 
     def __init__(
         self,
@@ -52,10 +51,10 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         self.ping_timeout_s = ping_timeout_s
         self.port = 0
         self.framework = framework_info(user=USER)
-        # Answers to REGISTER that are not REGISTERED, and errors that end the stream.
+        # A refusal to send instead of REGISTERED, and an error that aborts the stream.
         self.refusal: Event.Refused | None = None
         self.error: Exception | None = None
-        # What is said right behind REGISTERED.
+        # An event to send immediately after REGISTERED.
         self.greeting: Event | None = None
         self.registrations: list[Call.Register] = []
         self.calls: list[Call] = []
@@ -78,7 +77,7 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         await self._server.start()
 
     async def stop(self) -> None:
-        """Go away; `start` comes back on the same port."""
+        """Stop serving. A later `start` uses the same port."""
         self.hang_up()
         if self._server is not None:
             await self._server.stop(None)
@@ -107,7 +106,7 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
                     waiting.append(stream.get_nowait())
                 ended = None in waiting
                 told = itertools.takewhile(lambda each: each is not None, waiting)
-                # As a master does: what has come together goes out together.
+                # Batch the queued events, as a real master does.
                 for epoch, group in itertools.groupby(filter(None, told), lambda each: each.epoch):
                     events = [event for each in group for event in each.events]
                     yield agent_pb2.Events(events=events, epoch=epoch)
@@ -150,7 +149,7 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         if call.type == Call.UNREGISTER:
             self.hang_up()
 
-    # ---- Orders ----------------------------------------------------------------------
+    # ---- Events for the agent --------------------------------------------------------
 
     def send(self, *events: Event) -> None:
         assert self._stream is not None, "no agent is registered"
@@ -192,7 +191,7 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         self.send(Event(type=Event.PING, ping=Event.Ping(sequence=sequence)))
 
     async def heard(self) -> None:
-        """Wait until the agent has all that was sent to it: acknowledgements, orders."""
+        """Wait until the agent has received all events sent so far."""
         sequence = next(self._pings)
         self.ping(sequence)
         await self.until(
@@ -201,10 +200,10 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
             )
         )
 
-    # ---- What was said ---------------------------------------------------------------
+    # ---- Calls from the agent --------------------------------------------------------
 
     async def until(self, done: Callable[[], Any], limit_s: float = LIMIT_S) -> Any:
-        """Wait for something among what agents said to be so; its value."""
+        """Wait until `done` returns a true value, and return it. Each agent message rechecks it."""
         async with asyncio.timeout(limit_s), self._news:
             while not (value := done()):
                 await self._news.wait()
@@ -240,21 +239,21 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         return found
 
     async def registered(self, times: int = 1) -> Call.Register:
-        """Wait for so many registrations; the last of them."""
+        """Wait for registration number `times` and return it."""
         await self.until(lambda: len(self.registrations) >= times)
         return self.registrations[times - 1]
 
 
 class AgentProcess:
-    """`mesos-py agent` as a process of its own."""
+    """A `mesos-py agent` process."""
 
-    # Of all agents so far.
+    # The work directories of all agents started so far.
     work_dirs: ClassVar[set[Path]] = set()
 
     def __init__(
         self, master: str, work_dir: Path, *flags: str, wrapper: Sequence[str] = ()
     ) -> None:
-        """`wrapper`: words before the agent's own, which lead to it by exec."""
+        """Start the agent. `wrapper` is a command prefix that must exec it."""
         self.work_dirs.add(work_dir)
         self.work_dir = work_dir
         self.port_file = work_dir.with_name(f"{work_dir.name}.port")
@@ -263,7 +262,7 @@ class AgentProcess:
         argv += ["--work-dir", str(work_dir), "--port-file", str(self.port_file), "--port", "0"]
         argv += ["--http-port", "0"]
         argv += ["--resources", "cpus:8;mem:1024;disk:1024", "--registration-backoff", "50ms"]
-        # What a test starts ends with it, however the agent does.
+        # Tasks must not outlive the test, however the agent exits.
         argv += ["--tasks-on-exit", "end"]
         self.log.write_bytes(b"")
         self.process = start_daemon([*wrapper, *argv, *flags], self.log, Path.cwd(), os.environ)
@@ -278,11 +277,11 @@ class AgentProcess:
         return int(self.port_file.read_text())
 
     async def ended(self, limit_s: float = LIMIT_S) -> int:
-        """Wait for its end; its exit code."""
+        """Wait for the agent to exit and return its exit code."""
         return await asyncio.to_thread(self.process.wait, limit_s)
 
     async def stop(self) -> None:
-        """Ask it to end, and see that it leaves nothing."""
+        """Send SIGTERM, and assert that the agent exits cleanly."""
         if self.process.poll() is None:
             self.process.send_signal(signal.SIGTERM)
             code = await self.ended()
@@ -290,7 +289,7 @@ class AgentProcess:
         assert "Traceback" not in self.log.read_text(), self.log.read_text()
 
     def sandbox(self, task_id: str) -> Path:
-        """Of the newest container of a task."""
+        """Return the sandbox of the task's newest container."""
         runs = self.work_dir / f"agents/A1/frameworks/{FRAMEWORK}/executors/{task_id}/runs"
         return runs / (runs / "latest").readlink()
 
@@ -298,14 +297,14 @@ class AgentProcess:
         try:
             return (self.sandbox(task_id) / "stdout").read_text()
         except FileNotFoundError:
-            return ""  # not yet
+            return ""  # not created yet
 
 
 @contextlib.asynccontextmanager
 async def running_agent(
     master: FakeMaster, work_dir: Path, *flags: str, wrapper: Sequence[str] = ()
 ) -> AsyncIterator[AgentProcess]:
-    """An agent that has registered; ended at the end."""
+    """Start an agent, wait for it to register, and stop it when the block ends."""
     times = len(master.registrations)
     agent = AgentProcess(master.address, work_dir, *flags, wrapper=wrapper)
     try:
@@ -326,15 +325,17 @@ async def until_gone(pid: int) -> None:
 
 
 async def eventually(done: Callable[[], Any], limit_s: float = LIMIT_S) -> None:
-    """For what has no event: files, processes."""
+    """Poll for a condition that has no event, such as the state of a file or process."""
     async with asyncio.timeout(limit_s):
         while not done():  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
 
 def processes_of(task_id: str) -> list[int]:
-    """All processes that were started in the environment of the task or executor, by an
-    agent of these tests: there may be others on the machine."""
+    """Return the pids that were started with the environment of a task or executor.
+
+    Only agents of these tests count, because others may run on the machine.
+    """
     ours = [f"MESOS_DIRECTORY={each}/".encode() for each in AgentProcess.work_dirs]
     found = []
     for entry in Path("/proc").iterdir():
@@ -352,13 +353,13 @@ def parent_of(pid: int) -> int:
 
 
 def descriptors_of(pid: int) -> int:
-    """How many files a process has open."""
+    """Return the number of file descriptors that a process has open."""
     return len(os.listdir(f"/proc/{pid}/fd"))  # noqa: PTH208
 
 
 def children_of(pid: int) -> list[int]:
     found: list[int] = []
     for thread in os.scandir(f"/proc/{pid}/task"):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has ended
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # the thread has exited
             found.extend(map(int, Path(thread.path, "children").read_text().split()))
     return found

@@ -1,4 +1,4 @@
-"""Where one agent runs, again and again: killed, left, started anew."""
+"""Helpers for tests that stop, kill and restart an agent."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KEEP: Final = ("--tasks-on-exit", "keep")
 
 
 class Host:
-    """Where one agent runs, again and again."""
+    """A work directory in which an agent is started repeatedly."""
 
     def __init__(self, master: FakeMaster, work_dir: Path) -> None:
         self.master = master
@@ -30,7 +30,7 @@ class Host:
         return self.agent
 
     def launch(self, *flags: str) -> AgentProcess:
-        """Start it, and expect nothing."""
+        """Start the agent without waiting for it to register."""
         return AgentProcess(self.master.address, self.work_dir, *KEEP, *flags)
 
     async def kill(self) -> None:
@@ -39,13 +39,13 @@ class Host:
         await self.agent.ended()
 
     async def leave(self) -> None:
-        """As a service manager does."""
+        """Stop the agent with SIGTERM, as a service manager does."""
         assert self.agent is not None
         self.agent.process.terminate()
         assert await self.agent.ended() == 0
 
     async def close(self) -> None:
-        """Nothing may be left, whatever the test has done."""
+        """Stop the agent and clean up any tasks that the test left."""
         if self.agent is not None and self.agent.process.poll() is None:
             self.agent.process.send_signal(signal.SIGINT)
             await self.agent.ended()
@@ -66,7 +66,7 @@ def run_agent(*flags: str) -> subprocess.CompletedProcess[str]:
 
 
 def warden_of(agent: AgentProcess) -> int:
-    """Its pid; of a warden that was found, the parent of nothing of ours."""
+    """Return the pid of the warden that the agent started or reconnected to."""
     for line in agent.log.read_text().splitlines():
         if "warden started" in line or "warden found" in line:
             return int(line.rpartition("pid=")[2].split()[0])
@@ -74,6 +74,6 @@ def warden_of(agent: AgentProcess) -> int:
 
 
 def told(master: FakeMaster, task_id: str) -> list[str]:
-    """The states of its updates, each once: the last one before a kill may come again."""
+    """Return the states of a task's updates, without the duplicates that a restart resends."""
     different = {status.uuid: status for status in master.updates(task_id)}
     return [short_name(status.state) for status in different.values()]

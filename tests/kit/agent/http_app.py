@@ -1,6 +1,5 @@
-"""The HTTP side of an agent over a core that is alone: no master, no processes.
+"""The agent's HTTP server over an isolated core, without a master or processes.
 
-async with served(tmp_path) as agent:
     status, body = await agent.ask({"type": "GET_HEALTH"})
 """
 
@@ -28,12 +27,12 @@ from tests.kit.agent.nested import Host, within
 from tests.kit.http.raw_http import Connection, connected, request
 
 JSON: Final = {"Content-Type": "application/json"}
-# Of the one task that has left a sandbox.
+# The sandbox of the only task.
 SANDBOX: Final = "/frameworks/F1/executors/t1/runs/latest"
 
 
 class ServedAgent:
-    """Asked over one connection."""
+    """An agent's HTTP server and one client connection to it."""
 
     def __init__(self, work_dir: Path) -> None:
         self.world = AgentWorld()
@@ -49,7 +48,7 @@ class ServedAgent:
         self.http = AgentHttp(work_dir, self.sandboxes, HttpFlags(http_max_body_bytes=2048))
         self.usage = UsageCollector(self.world.core.state, _used, self.world.clock)
         self.files = VirtualFiles(str(work_dir), lambda: "A1", self.sandboxes.open)
-        # As the launcher of containers within others.
+        # The launcher of nested containers.
         self.host = Host()
         self.operator = AgentOperator(
             self.world.core.state,
@@ -62,7 +61,7 @@ class ServedAgent:
         self.connection: Connection | None = None
 
     def open(self) -> None:
-        """It has recovered."""
+        """Enable the routes, as the agent does after recovery."""
         state = self.world.core.state
         pages = Pages(state, ProcessInfo("1.11.0", 1.0), self.usage.collect, as_object)
         self.http.operator.open(self.operator)
@@ -76,7 +75,7 @@ class ServedAgent:
         method: str = "POST",
         path: str = "/api/v1",
     ) -> tuple[int, bytes]:
-        """The status and the body of the answer."""
+        """Send a request and return the status and body of the response."""
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
         assert self.connection is not None
         await self.connection.send(request(method, path, headers, content))
@@ -94,7 +93,7 @@ class ServedAgent:
 
 @contextlib.asynccontextmanager
 async def served(work_dir: Path) -> AsyncIterator[ServedAgent]:
-    """An agent that has not recovered yet (`open`)."""
+    """Serve an agent that is still recovering. Call `open` to finish the recovery."""
     made = ServedAgent(work_dir)
     await made.http.serve("127.0.0.1", 0)
     try:

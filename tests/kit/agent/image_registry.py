@@ -1,7 +1,7 @@
-"""A registry for one image, run by the tests inside dockerd's network.
+"""A registry with one image, which tests run in dockerd's network namespace.
 
-`python registry.py serve ROOT.tar`: hands out the file system as an image of any name.
-`python registry.py stall`: takes connections and says nothing.  Both print their port.
+`image_registry.py serve ROOT.tar` serves the file system as an image of any name.
+`image_registry.py stall` accepts connections and never responds. Both print their port.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def _described(kind: str, data: bytes) -> dict[str, Any]:
 
 
 def image(layer: bytes) -> tuple[bytes, dict[str, bytes]]:
-    """The manifest, and all blobs by digest."""
+    """Return the manifest and the blobs by digest."""
     root = {"type": "layers", "diff_ids": [_digest(layer)]}
     config = json.dumps({"architecture": "amd64", "os": "linux", "rootfs": root}).encode()
     manifest = {

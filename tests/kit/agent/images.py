@@ -1,7 +1,7 @@
-"""Images without a registry, from parts of this machine.
+"""Docker images built from this machine's files, without a registry.
 
-`python_base` is what deploy/Dockerfile can build on, `zookeeper` stands in for the
-official image of that name: the same settings, the same command.
+BASE is a base image for deploy/Dockerfile. ZOOKEEPER stands in for the official image, with the
+same settings and command.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ BASE: Final = "python-here:1"
 MESOS_PY: Final = "mesos-py:test"
 ZOOKEEPER: Final = "zookeeper-here:1"
 _BUILD_WITHIN_S: Final = 300
-# Of the standard library; site-packages are this machine's own.
+# The parts of the standard library to skip. site-packages belongs to this machine.
 _LEFT_OUT: Final = re.compile(
     r"site-packages|dist-packages|test|idlelib|lib2to3|pydoc_data|tkinter|turtledemo|config-.*"
     r"|.*\.opt-\d\.pyc"
@@ -34,8 +34,8 @@ _ETC: Final = {
     "nsswitch.conf": "hosts: files dns\n",
 }
 
-# As the official image: settings from the environment, data in /data.  The machine's own
-# Java and ZooKeeper are mounted (`zookeeper_mounts`).
+# Like the official image, this reads settings from the environment and stores data in /data. Java
+# and ZooKeeper are mounted from the host (`zookeeper_mounts`).
 _ZOOKEEPER: Final = """#!/bin/sh
 set -eu
 mkdir -p /data /datalog /conf
@@ -56,7 +56,7 @@ exec java -Xms16m -Xmx96m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dzookeeper.f
 
 
 def import_base(client: Any, directory: Path) -> None:
-    """The image BASE: busybox and the Python that runs the tests."""
+    """Import the image BASE, which has busybox and the Python that runs the tests."""
     path = directory / "base.tar"
     with tarfile.open(path, "w") as archive:
         add_busybox(archive)
@@ -78,7 +78,7 @@ def make_context(directory: Path, *extras: str) -> None:
 
 
 def build(client: Any, directory: Path) -> None:
-    """The image MESOS_PY, by deploy/Dockerfile, from what this repository has."""
+    """Build the image MESOS_PY from this checkout with deploy/Dockerfile."""
     make_context(directory / "context")
     path = directory / "context.tar"
     with tarfile.open(path, "w") as archive:
@@ -103,7 +103,7 @@ def build(client: Any, directory: Path) -> None:
 
 
 def import_zookeeper(client: Any, directory: Path) -> None:
-    """The image ZOOKEEPER, to be run with `zookeeper_mounts`."""
+    """Import the image ZOOKEEPER, which needs `zookeeper_mounts` to run."""
     path = directory / "zookeeper.tar"
     with tarfile.open(path, "w") as archive:
         add_busybox(archive)
@@ -118,15 +118,15 @@ def import_zookeeper(client: Any, directory: Path) -> None:
 
 
 def zookeeper_mounts() -> list[str]:
-    """Volumes with this machine's Java and ZooKeeper, for a container of ZOOKEEPER."""
+    """Return the volumes that give a ZOOKEEPER container the host's Java and ZooKeeper."""
     settings = [str(path) for path in sorted(Path("/etc").glob("java-*"))]
     return [f"{path}:{path}:ro" for path in ("/usr", "/etc/alternatives", *settings)]
 
 
 def _add_python(archive: tarfile.TarFile) -> None:
-    """The interpreter as `python3`, its library, and all that these are linked with.
+    """Add the interpreter as `python3`, the standard library and their shared libraries.
 
-    Beside that what the wheels are linked with, which take the C++ library for granted.
+    Also add the libraries that installed wheels link to, since they assume the C++ runtime.
     """
     program = Path(sys.executable).resolve()
     library = Path(sysconfig.get_path("stdlib"))
@@ -151,21 +151,21 @@ def _add_python(archive: tarfile.TarFile) -> None:
 
 
 def _linked(files: list[Path]) -> list[Path]:
-    """The shared libraries that `files` load, the loader among them."""
+    """Return the shared libraries that `files` load, including the dynamic loader."""
     done = subprocess.run(["ldd", *map(str, files)], capture_output=True, text=True)
     found = re.findall(r"^\s+(?:\S+ => )?(/\S+) \(0x", done.stdout, re.MULTILINE)
     return [Path(each) for each in sorted(set(found))]
 
 
 def _add(archive: tarfile.TarFile, path: Path, added: set[str]) -> None:
-    """At its own place; /lib and /lib64 are links there, as they are here."""
+    """Add a file at its own path. /lib and /lib64 are symlinks, as on the host."""
     name = str(path).lstrip("/")
     if name.startswith("lib"):
         name = f"usr/{name}"
     if name in added:
         return
     added.add(name)
-    # What is above it must be open to everybody, also where it is not here.
+    # Parent directories must be world-readable, even if they are not on the host.
     for parent in reversed(Path(name).parents[:-1]):
         if str(parent) not in added and str(parent) not in ("usr", "root", "bin", "etc"):
             added.add(str(parent))

@@ -1,4 +1,4 @@
-"""Containers within others, where a list stands for the launcher and the test for its warden.
+"""Nested containers with a fake launcher. The test plays the warden.
 
 scene = NestedScene()
 await scene.launch("a")
@@ -30,22 +30,22 @@ WANTED = NestedSpec("/bin/sh", ["sh", "-c", "sleep 9"], {"OWN": "1"}, "")
 
 
 class Host:
-    """Starts whatever it is asked to, unless told otherwise."""
+    """A fake launcher that starts every nested container by default."""
 
     def __init__(self) -> None:
         self.users = Users()
         self.isolator_runner = IsolatorRunner([])
         self.nested_processes = NestedProcesses(self._take)
-        # What the warden would have been told.
+        # The messages for the warden.
         self.sent: list[list[Any]] = []
-        # Those of tasks and executors: what was wanted of them.
+        # The signals requested for task and executor containers.
         self.killed: list[tuple[str, Signal]] = []
-        # Why nothing is started; whether it is not even answered.
+        # An error with which starts fail, and whether starts get no response at all.
         self.refusal: str | None = None
         self.silent = False
         self.asked = asyncio.Event()
         self.signalled = asyncio.Event()
-        # Of sessions, by their marks: input, output and error output of the process.
+        # The stdin, stdout and stderr of each session's process, by mark.
         self.opened: dict[str, list[io.FileIO]] = {}
         self._pids = itertools.count(1000)
 
@@ -60,20 +60,20 @@ class Host:
                 self.answer(message[1]["id"])
 
     def _open(self, mark: str, stdio: Sequence[str]) -> None:
-        """Have it in hand what its process would read and write."""
+        """Open the files that the process would use as its standard streams."""
         self.opened[mark] = [
             io.FileIO(path, mode) for path, mode in zip(stdio, ("r", "w", "w"), strict=False)
         ]
 
     def close(self) -> None:
-        """All that was started ends."""
+        """Report the exit of every started process."""
         for mark, files in self.opened.items():
             self.nested_processes.on_warden_message("probed", mark, [9, "", ""])
             for each in files:
                 each.close()
 
     def answer(self, mark: str) -> None:
-        """As the warden does, a little later."""
+        """Respond asynchronously, as the warden does."""
         loop = asyncio.get_running_loop()
         if self.refusal is not None:
             loop.call_soon(
@@ -88,7 +88,7 @@ class Host:
         return [(each[1], each[2]) for each in self.sent if each[0] == "signal"]
 
     def request(self) -> Any:
-        """What was to be started last."""
+        """Return the latest start request."""
         return next(each for each in reversed(self.sent) if each[0] == "within")
 
     def flush(self) -> None: ...
@@ -108,7 +108,7 @@ def within(
 
 
 class NestedScene:
-    """One task, t1, whose container is c1, and what is launched within it."""
+    """A task t1 in container c1, and the containers nested in it."""
 
     def __init__(
         self,
@@ -128,7 +128,7 @@ class NestedScene:
         self.nested = within(self.world, self.host, allowed, start_limit_s)
 
     def id(self, *names: str) -> pb.ContainerID:
-        """Of one within the task's container, from the outermost one on."""
+        """Build the ID of a nested container from its names, outermost first."""
         found = pb.ContainerID(value=self.outermost)
         for name in names:
             found = pb.ContainerID(value=name, parent=found)
@@ -143,7 +143,7 @@ class NestedScene:
         return f"{self.outermost}..{'.'.join(names)}"
 
     def ended(self, *names: str, status: int = 0) -> None:
-        """Nothing of it runs any more."""
+        """Report that all processes of a nested container have exited."""
         self.host.nested_processes.on_warden_message("probed", self.mark(*names), [status, "", ""])
 
     def outermost_ended(self, status: int = 0) -> None:

@@ -1,4 +1,4 @@
-"""Calls about containers within others, to a real agent by HTTP."""
+"""Nested container calls to a real agent over HTTP."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.kit.waiting import LIMIT_S
 
 
 class NestedCalls:
-    """async with NestedCalls(master) as calls: ...  Of the agent that registered last."""
+    """A client of the agent that registered last. Use it in an `async with` block."""
 
     def __init__(self, master: FakeMaster) -> None:
         self._master = master
@@ -41,8 +41,10 @@ class NestedCalls:
         return self._http
 
     async def call(self, kind: str, names: tuple[str, ...] = (), **member: Any) -> tuple[int, Any]:
-        """The status, and the answer's own member or its text.  `names`: from the outermost
-        container on."""
+        """Make a call and return the status with the response's own field, or else its text.
+
+        `names` identifies the container, outermost first.
+        """
         async with self.http.post(self.url(), json=body(kind, names, **member)) as answer:
             if answer.content_type == "application/json":
                 return answer.status, (await answer.json())[kind.lower()]
@@ -53,17 +55,17 @@ class NestedCalls:
         return await self.call("LAUNCH_NESTED_CONTAINER", names, command=given)
 
     async def wait(self, names: tuple[str, ...]) -> Any:
-        """How it ended: its wait status, None if that is not known."""
+        """Wait for the container to exit and return its wait status, or None if unknown."""
         status, found = await self.call("WAIT_CONTAINER", names)
         assert status == 200, found
         return found.get("exit_status")
 
     async def container_of(self, task_id: str) -> str:
-        """That of a command task."""
+        """Return the container ID of a command task."""
         return str((await self._shown(task_id))["container_id"]["value"])
 
     async def pid_of(self, name: str) -> int:
-        """The first process of one within another, by its last name."""
+        """Return the pid of a nested container's first process, given its innermost name."""
         _, found = await self.call("GET_CONTAINERS", show_nested=True)
         (mine,) = (each for each in found["containers"] if each["container_id"]["value"] == name)
         return int(mine["container_status"]["executor_pid"])
@@ -72,7 +74,7 @@ class NestedCalls:
     async def session(
         self, names: tuple[str, ...], script: str, **member: Any
     ) -> AsyncIterator[Output]:
-        """What a command writes, as it comes; with the block it ends."""
+        """Run a command in a session and stream its output. Leaving the block ends it."""
         kind = "LAUNCH_NESTED_CONTAINER_SESSION"
         content = body(kind, names, command={"value": script}, **member)
         async with self.http.post(self.url(), json=content) as answer:
@@ -80,7 +82,7 @@ class NestedCalls:
             yield Output(answer.content)
 
     async def write(self, names: tuple[str, ...], *texts: bytes) -> int:
-        """Give a session some input, and its end; the status."""
+        """Send input to a session, close the input stream, and return the HTTP status."""
         container_id = body("x", names)["x"]["container_id"]
         pieces = [{"type": "DATA", "data": {"type": "STDIN", "data": _base64(x)}} for x in texts]
         calls = [
@@ -102,7 +104,7 @@ class NestedCalls:
 
 
 class Output:
-    """What a session writes."""
+    """The output of a session."""
 
     def __init__(self, content: aiohttp.StreamReader) -> None:
         self._content = content
@@ -110,13 +112,13 @@ class Output:
         self.text = {"STDOUT": b"", "STDERR": b""}
 
     async def until(self, text: bytes, kind: str = "STDOUT") -> None:
-        """Until it has written so much."""
+        """Read until the stream starts with `text`."""
         async with asyncio.timeout(LIMIT_S):
             while not self.text[kind].startswith(text):
                 assert await self._more(), self.text
 
     async def all(self) -> dict[str, bytes]:
-        """Until its end."""
+        """Read to the end and return the output by stream."""
         async with asyncio.timeout(LIMIT_S):
             while await self._more():
                 pass

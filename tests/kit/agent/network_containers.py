@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 AGENT: Final = "5f0c1a52-17a9-4a8e-9c0e-0e8f0a1b2c3d-S0"
 BRIDGE: Final = names.bridge(AGENT)
-# The devices of a machine where nothing runs.
+# The network devices of a machine without containers.
 PLAIN: Final = {"lo", "eth0"}
 
 
@@ -50,7 +50,7 @@ def container(
 
 
 class Inside:
-    """A container that is prepared: its namespace, as its process would hold it."""
+    """A prepared container that holds its network namespace open, as its process would."""
 
     def __init__(self, made: Preparation) -> None:
         (path,) = made.namespaces
@@ -73,7 +73,7 @@ class Inside:
 def running(
     network: NetworkIsolator, *containers: Container, cleanup: bool = True
 ) -> Iterator[list[Inside]]:
-    """Containers from prepare to cleanup."""
+    """Prepare and isolate containers, and clean them up when the block ends."""
     made: list[Inside] = []
     try:
         for each in containers:

@@ -1,4 +1,4 @@
-"""Operations on an agent that has disk, and on its volumes."""
+"""Helpers for volume operations on an agent core with disk."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def agent_with_disk() -> pb.AgentInfo:
 
 
 class VolumeWorld(AgentWorld):
-    """An agent of which disk is reserved; `agent_core.agent_info` is `agent_with_disk`."""
+    """An agent with reserved disk. Tests must replace `agent_info` with `agent_with_disk`."""
 
     def __init__(self, directories: VolumeStorage) -> None:
         super().__init__(directories=directories)
@@ -31,7 +31,7 @@ class VolumeWorld(AgentWorld):
         self.apply(reserve(DISK))
 
     def apply(self, *infos: pb.Offer.Operation) -> list[pb.OperationStatus]:
-        """Have the agent do them in one step; what it says to the master."""
+        """Apply operations in one step and return the statuses sent to the master."""
         self.order(*infos)
         return [
             effect.call.update_operation.operation.latest_status
@@ -40,7 +40,7 @@ class VolumeWorld(AgentWorld):
         ]
 
     def order(self, *infos: pb.Offer.Operation) -> None:
-        """The same, and nothing is written down yet."""
+        """Deliver operations to the core without checkpointing them."""
         for info in infos:
             number = next(self._numbers)
             operation = pb.Operation(info=info, uuid=pb.UUID(value=number.to_bytes(16, "big")))
@@ -55,7 +55,7 @@ def made(volume_id: str = "v1", disk_mb: float = 10):
 
 
 class Listed:
-    """VolumeStorage that are only a list of what was asked for."""
+    """A VolumeStorage that only records its calls."""
 
     def __init__(self) -> None:
         self.done: list[str] = []
@@ -77,6 +77,6 @@ H = TypeVar("H", pb.TaskInfo, pb.ExecutorInfo)
 
 
 def using(holder: H, resources: Resources) -> H:
-    """A task or executor that has these as well."""
+    """Add resources to a task or executor and return it."""
     holder.resources.extend(resources.to_proto())
     return holder

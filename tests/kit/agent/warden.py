@@ -1,4 +1,4 @@
-"""A warden process of its own, spoken to as its agent does."""
+"""A real warden process, driven through the agent's protocol."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Warden:
         self.link.sendall(protocol.pack(messages))
 
     def hear(self, what: str, name: str) -> Any:
-        """Wait for a message about a container; its detail."""
+        """Wait for a message about a container and return its payload."""
         while True:
             for message in self._heard:
                 if message[:2] == [what, name]:
@@ -61,7 +61,7 @@ class Warden:
             self._heard += self._unpacker.feed(data)
 
     def heard(self, what: str, name: str) -> bool:
-        """Whether it was said already, without waiting."""
+        """Return whether the message has arrived, without waiting."""
         self.link.setblocking(False)
         try:
             self._heard += self._unpacker.feed(self.link.recv(65536))
@@ -72,7 +72,7 @@ class Warden:
         return any(message[:2] == [what, name] for message in self._heard)
 
     def run(self, name: str, *argv: str, **request: Any) -> tuple[int, int]:
-        """Start and wait for the end: pid and wait status."""
+        """Run a container to completion and return its pid and wait status."""
         self.start(name, *argv, **request)
         return self.hear("started", name), self.hear("ended", name)
 

@@ -1,6 +1,5 @@
-"""A web server for fetchers: files, and every way to serve them badly.
+"""A web server for fetcher tests, with fault injection.
 
-async with Web() as web:
     web.files["/a.txt"] = b"..."
     uri = web.uri("/a.txt")
 """
@@ -16,21 +15,21 @@ STALL: Final = object()
 
 
 class Web:
-    """`files` by path; `requests` are the paths asked for, in order."""
+    """A server of `files` by path. `requests` lists the requested paths in order."""
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
         self.requests: list[str] = []
         self.authorizations: list[str] = []
-        # Paths that answer with another status, or redirect.
+        # Paths that respond with another status or a redirect.
         self.statuses: dict[str, int] = {}
         self.redirects: dict[str, str] = {}
-        # Paths that give so many bytes and then nothing more, or end there.
+        # Paths whose response stalls or breaks off after this many bytes.
         self.stalls_after: dict[str, int] = {}
         self.breaks_after: dict[str, int] = {}
-        # Paths without a length.
+        # Paths served without a Content-Length.
         self.chunked: set[str] = set()
-        # Held until it is set.
+        # Responses wait until this is set.
         self.gate = asyncio.Event()
         self.gate.set()
         self._never = asyncio.Event()

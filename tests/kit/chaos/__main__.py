@@ -1,7 +1,7 @@
-"""`make chaos MINUTES=30 SEED=7`: rounds of random faults until the time is over.
+"""The `make chaos MINUTES=30 SEED=7` command, which runs rounds of random faults.
 
-Each round has a seed of its own, the first one's plus its number.  It stops at the first
-round after which something is wrong, and says how to do the same again.
+Each round's seed is the first seed plus the round number. The command stops at the first failed
+round and prints how to reproduce it.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.kit.chaos.run import Size, round_of_faults
 @click.option("--agents", type=int, default=2, show_default=True)
 @click.option("--secure/--no-secure", default=True, show_default=True, help="TLS and ACLs")
 def main(minutes: float, seed: int | None, **size: Any) -> None:
-    """Rounds of random faults for so many minutes; at least one."""
+    """Run rounds of random faults for the given time, and at least one round."""
     first = random.SystemRandom().randrange(1_000_000) if seed is None else seed
     end = time.monotonic() + minutes * 60
     number = 0
@@ -39,7 +39,7 @@ def main(minutes: float, seed: int | None, **size: Any) -> None:
 
 
 def one_round(seed: int, size: Size) -> None:
-    """Ends the program if something is wrong; what was written is kept then."""
+    """Run one round. If it fails, keep its files and exit."""
     directory = Path(tempfile.mkdtemp(prefix=f"chaos-{seed}-"))
     click.echo(f"seed {seed}")
     found = round_of_faults(directory, seed, size, click.echo)

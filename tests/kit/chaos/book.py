@@ -1,7 +1,7 @@
-"""What the workload has still to do.  Pure: entries of the ledger in, decisions out.
+"""The workload's remaining work, computed from ledger entries without I/O.
 
-There are pieces of work, short and long ones; each is done when one attempt at it has
-FINISHED.  An attempt is a task with an id of its own, which is used once, ever.
+A work item is short or long, and is done when one attempt has FINISHED. An attempt is a task whose
+ID is never reused.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from typing import Final
 from mesos_py.model.task_states import TASK_FINISHED, TERMINAL, TaskState, short_name
 from tests.kit.chaos.ledger import Entry
 
-# Terminal states by their short names.  An answer UNKNOWN ends an attempt as well: the
-# master has never heard of the task, nor of its agent.
+# The short names of terminal states. UNKNOWN also ends an attempt, because the master knows neither
+# the task nor its agent.
 ENDS: Final = frozenset(short_name(state) for state in TERMINAL) | {"UNKNOWN"}
 _FINISHED: Final = short_name(TASK_FINISHED)
 
@@ -30,7 +30,7 @@ class Attempt:
 
 @dataclass
 class Book:
-    """The state of a workload; `enter` brings it on, also from an earlier life's ledger."""
+    """The state of a workload. `enter` applies ledger entries, including those of earlier runs."""
 
     works: list[str]
     open: dict[str, Attempt] = field(default_factory=dict)
@@ -64,12 +64,12 @@ class Book:
                 self._waiting = deque(w for w in self._waiting if w in self._tries)
 
     def next_work(self) -> tuple[str, str]:
-        """A piece of work that waits, and the id of the attempt at it."""
+        """Return the next waiting work item and the ID for its next attempt."""
         work = self._waiting[0]
         return work, f"{work}.{self._tries.get(work, 0) + 1}"
 
     def unheard(self, before_s: float) -> list[tuple[str, str]]:
-        """Attempts of which nothing was heard since then, as (task id, agent id)."""
+        """Return (task ID, agent ID) of the attempts without an update since `before_s`."""
         late = [each for each in self.open.values() if each.heard_s < before_s]
         return [(each.task_id, each.agent_id) for each in late]
 
@@ -94,7 +94,7 @@ class Book:
 
 
 def works(short: int, long: int) -> list[str]:
-    """Long ones first, so that they live through everything."""
+    """List the work items, long ones first so that they run through every fault."""
     return [f"long{n}" for n in range(long)] + [f"short{n}" for n in range(short)]
 
 

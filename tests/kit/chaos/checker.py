@@ -1,7 +1,7 @@
-"""What must hold after anything whatever has happened to a cluster.  Pure.
+"""The invariants that must hold after any sequence of faults. This module does no I/O.
 
-`findings` takes what the workload's scheduler wrote down, what its tasks left behind, and
-what masters and agents say when all is at rest, and returns what is wrong, in words.
+The checks compare the scheduler's ledger, the tasks' marks and the final state of the masters and
+agents, and return a message for each violation.
 """
 
 from __future__ import annotations
@@ -18,13 +18,13 @@ from tests.kit.chaos.ledger import Entry
 from tests.kit.chaos.marks import Run
 
 _TERMINAL: Final = frozenset(short_name(state) for state in TERMINAL)
-# A task that ended so has never run.
+# These states mean that the task never ran.
 NEVER_RAN: Final = frozenset({"DROPPED", "LOST", "GONE", "UNKNOWN"})
 
 
 @dataclass(frozen=True)
 class AgentView:
-    """An agent as the master sees it, and the containers that it has itself."""
+    """The master's view of an agent, and the containers that the agent itself reports."""
 
     name: str
     state: str
@@ -37,18 +37,18 @@ class AgentView:
 
 @dataclass(frozen=True)
 class View:
-    """What the leading master says."""
+    """The state that the leading master reports."""
 
     agents: tuple[AgentView, ...]
     tasks: tuple[str, ...]
     step_failures: float = 0
-    # The number that a writer had them store last; see `leaders.py`.
+    # The last number that the writer stored; see `leaders.py`.
     stored: int | None = None
 
 
 @dataclass
 class Told:
-    """What the framework was told of one task."""
+    """The status updates that the framework received for one task."""
 
     task_id: str
     host: str = ""
@@ -65,7 +65,7 @@ def findings(
     *,
     may_fail: Collection[str] = (),
 ) -> list[str]:
-    """What is wrong with the tasks.  `may_fail`: hosts whose tasks may fail by what was done."""
+    """Return the violations for tasks. Faults may fail tasks on the hosts in `may_fail`."""
     told = _told(ledger)
     by_task: dict[str, list[Run]] = defaultdict(list)
     for run in runs:
@@ -89,7 +89,7 @@ def _told(ledger: Iterable[Entry]) -> dict[str, Told]:
             if each.finals and state not in _TERMINAL:
                 each.went_back.append(state)
             each.states.append(state)
-            # The same end may be told more than once: at least once is the promise.
+            # Delivery is at least once, so a terminal update may repeat.
             if state in _TERMINAL and state not in each.finals:
                 each.finals.append(state)
     return told
@@ -127,7 +127,7 @@ def _of_runs(told: Told, runs: Sequence[Run], may_fail: bool) -> list[str]:
 
 
 def _overlap(runs: Sequence[Run]) -> bool:
-    """Whether one began before another one is known to have ended."""
+    """Return whether a run started before another one is known to have ended."""
     ordered = sorted(runs, key=lambda run: run.begun)
     return any(
         earlier.ended is None or later.begun < earlier.ended
@@ -143,7 +143,7 @@ def _of_works(short: int, long: int, ledger: Sequence[Entry]) -> list[str]:
 
 
 def of_rest(view: View, agents: int) -> list[str]:
-    """What is wrong with a cluster in which nothing runs any more."""
+    """Return the violations for a cluster that should be idle."""
     found = []
     if len(view.agents) != agents:
         names = " ".join(f"{each.name} ({each.state})" for each in view.agents)

@@ -1,4 +1,4 @@
-"""A cluster in which each master, agent and scheduler is a host of its own.
+"""A cluster in which each master, agent and scheduler has its own host.
 
 ::
 
@@ -46,7 +46,7 @@ from tests.kit.zookeeper import Ensemble, Place
 MASTER_PORT: Final = "5050"
 ZOOKEEPER_PORT: Final = 2181
 SESSION_S: Final = 4.0
-# Short, so that a cut of seconds is one that everybody notices.
+# Short timeouts, so that a partition of a few seconds is detected.
 MASTER_FLAGS: Final = {
     "port": MASTER_PORT,
     "heartbeat": "1s",
@@ -61,15 +61,14 @@ AGENT_FLAGS: Final = {
     "executor_shutdown_grace_period": "1s",
 }
 DISK_SIZE: Final = "32m"
-# All that was lost has to be found again within this time after everything is healed.
+# The time allowed for recovery after all faults are healed.
 DONE_S: Final = 120.0
 REST_S: Final = 90.0
 _LOOK_S: Final = 0.2
 
 
 class ChaosCluster:
-    """See the module's docstring.  When the block begins all are ready and work is done;
-    when it ends all have to end in peace."""
+    """A cluster under load. Entering waits for all daemons, and leaving checks clean exits."""
 
     def __init__(
         self,
@@ -94,7 +93,7 @@ class ChaosCluster:
         self._ensemble, self.zookeepers = self._zookeepers(zookeepers)
         self.masters = [self._master(f"master{n}", master_flags or {}) for n in range(masters)]
         self._addresses = ",".join(map(_where, self.masters))
-        # What everybody is told.
+        # The master address for agents and schedulers.
         self.address = self._url() if zookeepers else self._addresses
         self.agents = [self._agent(f"agent{n}", disks) for n in range(agents)]
         given = plan or Plan("", "")
@@ -108,7 +107,7 @@ class ChaosCluster:
         self._writer = WriterDaemon(self.network.host("operator"), directory, self._addresses)
         if secure:
             self._secure()
-        # Daemons that are down on purpose, and what ended without having been asked to.
+        # Daemons that are down on purpose, and unexpected exits.
         self._down: set[str] = set()
         self.ended: list[str] = []
 
@@ -176,7 +175,7 @@ class ChaosCluster:
         assert disk is not None, f"{name} has no disk of its own"
         return disk
 
-    # ---- Life --------------------------------------------------------------------
+    # ---- Lifecycle ---------------------------------------------------------------
 
     def __enter__(self) -> Self:
         try:
@@ -211,12 +210,12 @@ class ChaosCluster:
         return codes | {master.name: master.stop() for master in self.masters}
 
     def _kill_all(self) -> None:
-        """Whatever has been started, tasks too."""
+        """Kill every process that was started, including tasks."""
         for daemon in (self._writer, self.scheduler, self.shared, *self.agents, *self.masters):
             if daemon.alive:
                 daemon.kill()
         end = time.monotonic() + REST_S
-        # Those who end by themselves get no signal; those who start others go first.
+        # Repeat, because a process may start another one before it is killed.
         while (strays := self._strays()) and time.monotonic() < end:
             for pid in strays:
                 _kill(pid)
@@ -224,7 +223,7 @@ class ChaosCluster:
         self._stack.close()
 
     def _strays(self) -> list[int]:
-        """Processes that work in this cluster's directory."""
+        """Return the processes whose working directory is in this cluster's directory."""
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             try:
@@ -238,7 +237,7 @@ class ChaosCluster:
     # ---- Faults ---------------------------------------------------------------------
 
     def take_down(self, name: str, how: str) -> None:
-        """End a daemon ("kill": by SIGKILL, "stop": by SIGTERM); it stays down."""
+        """Take a daemon down with SIGKILL ("kill") or SIGTERM ("stop") until `bring_up`."""
         self._down.add(name)
         daemon = self.daemon(name)
         if not daemon.alive:
@@ -246,24 +245,24 @@ class ChaosCluster:
         if how == "kill":
             daemon.kill()
         else:
-            # Before it is up it knows of no signals.
+            # A daemon that is still starting has no signal handlers yet.
             peaceful = {0} if _is_up(daemon) else {0, -signal.SIGTERM}
             code = daemon.stop()
             assert code in peaceful, f"{name} ended with {code} when asked to"
 
     def bring_up(self, name: str) -> None:
-        """Start a daemon again; waits for nothing."""
+        """Restart a daemon without waiting for it."""
         self._down.discard(name)
         self.daemon(name).launch()
 
     def supervise(self) -> None:
-        """Start again what has ended by itself, as an operator's supervisor does."""
+        """Restart the daemons that exited unexpectedly, as a supervisor does."""
         for daemon in self.daemons:
             if daemon.started and not daemon.alive and daemon.name not in self._down:
                 self.ended.append(f"{daemon.name} ended by itself")
                 daemon.launch()
 
-    # ---- What has come of it -------------------------------------------------------
+    # ---- Results -------------------------------------------------------------------
 
     def ledger(self) -> list[Entry]:
         return ledger.read(self.plan.ledger)
@@ -272,7 +271,7 @@ class ChaosCluster:
         return ledger.read(self.shared_plan.ledger)
 
     def count(self, kind: str, **fields: Any) -> int:
-        """How many entries of this kind with these fields are in the ledger."""
+        """Return the number of ledger entries of this kind with these fields."""
         wanted = {"kind": kind, **fields}.items()
         return sum(wanted <= entry.items() for entry in self.ledger())
 
@@ -283,11 +282,11 @@ class ChaosCluster:
         assert self._patiently(done, limit_s), f"not within {limit_s:g} s; {self.summary()}"
 
     def sleep(self, seconds: float) -> None:
-        """Let it work."""
+        """Let the cluster run while supervising its daemons."""
         self._patiently(lambda: False, seconds)
 
     def finished_on(self, host: str, since_s: float) -> bool:
-        """Whether a task that was launched there after this moment has finished."""
+        """Return whether a task launched on `host` after `since_s` has finished."""
         entries = [entry for entry in self.ledger() if entry["at"] > since_s]
         there = {e["task"] for e in entries if e["kind"] == "launch" and e["host"] == host}
         return any(
@@ -299,20 +298,20 @@ class ChaosCluster:
         return marks.read(self.plan.marks)
 
     def summary(self) -> str:
-        """How many tasks there were, and how many statuses of each kind."""
+        """Summarize the number of ledger entries by task state or kind."""
         counts = Counter(entry.get("state", entry["kind"]) for entry in self.ledger())
         counts.update(f"shared {e.get('state', e['kind'])}" for e in self.shared_ledger())
         return ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
 
     def runs_since(self, moment_s: float) -> list[marks.Run]:
-        """Those that began after this moment of `boottime_s`."""
+        """Return the runs that started after this time on the `boottime_s` clock."""
         return [run for run in self.runs() if run.begun > moment_s]
 
     def view(self) -> View | None:
         return probe.ask(self._writer, self._addresses)
 
     def finish(self, limit_s: float = DONE_S) -> None:
-        """No new work, and wait until the framework has heard of everything's end."""
+        """Stop new work, and wait until the frameworks have seen all their tasks end."""
         for plan in (self.plan, self.shared_plan):
             plan.release.touch()
             plan.enough.touch()
@@ -322,13 +321,13 @@ class ChaosCluster:
             self._patiently(lambda: ends <= {e["kind"] for e in self.shared_ledger()}, limit_s)
 
     def findings(self, limit_s: float = DONE_S) -> list[str]:
-        """What is wrong after all has been healed; see `checker`."""
+        """Return the violations after all faults are healed; see `checker`."""
         self.finish(limit_s)
         self._writer.stop()
         view, found = self._at_rest()
         found += self._of_leaders(view)
         plan = self.plan
-        # Where there is no room for a sandbox a task fails, and should.
+        # A task is expected to fail if the disk is too full for its sandbox.
         may_fail = [agent.name for agent in self.agents if agent.disk is not None]
         found += self.ended
         found += checker.findings(
@@ -351,7 +350,7 @@ class ChaosCluster:
         assert not found, "\n".join(found)
 
     def _at_rest(self) -> tuple[View | None, list[str]]:
-        """The last view of it, and what is not as it should be."""
+        """Wait for the cluster to become idle, and return its last view and any violations."""
         view: View | None = None
         found: list[str] = []
 
@@ -367,18 +366,18 @@ class ChaosCluster:
         return view, found
 
     def terms(self) -> list[leaders.Term]:
-        """All leaderships there were, of each master in order."""
+        """Return all leader terms, in order for each master."""
         return [term for m in self.masters for term in leaders.terms(_where(m), m.log)]
 
     def leader(self) -> HostDaemon:
-        """The master that began to lead last."""
+        """Return the master that became leader most recently."""
         last = max(self.terms(), key=lambda term: term.epoch)
         (found,) = [master for master in self.masters if _where(master) == last.master]
         return found
 
     def offers_between(self, begin_s: float, end_s: float) -> list[Entry]:
-        """What the scheduler was offered between two moments of the monotonic clock."""
-        # A machine that was suspended since its boot has lost some of that one.
+        """Return the offer entries between two times on the monotonic clock."""
+        # Unlike the boot time clock, the monotonic clock stops during suspend.
         ahead_s = ledger.boottime_s() - time.monotonic()
         return [
             entry
@@ -390,7 +389,7 @@ class ChaosCluster:
         return writer.read(self._writer.file)
 
     def last_write_s(self, master: HostDaemon) -> float:
-        """When the master was asked for the last thing that it took."""
+        """Return when the last write that the master accepted was sent."""
         taken = [
             each.sent_s for each in self.writes() if each.accepted and each.master == _where(master)
         ]
@@ -402,7 +401,7 @@ class ChaosCluster:
         return leaders.findings(self.terms(), self.writes(), stored, obeyed)
 
     def _patiently(self, done: Callable[[], object], limit_s: float) -> bool:
-        """Wait, but not longer than that; whether it came to be so."""
+        """Wait up to `limit_s` for `done` while supervising, and return whether it became true."""
         end = time.monotonic() + limit_s
         while not (is_done := bool(done())) and time.monotonic() < end:
             self.supervise()

@@ -1,4 +1,4 @@
-"""Daemons on hosts of their own: masters, agents, and the workload's scheduler."""
+"""Masters, agents and the workload's scheduler as daemons on separate hosts."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _BLOCK: Final = b"\0" * 65_536
 
 
 class HostDaemon(Daemon):
-    """A daemon that runs on a host; it is named for it."""
+    """A daemon that runs on a host and has the host's name."""
 
     def __init__(self, kind: str, host: Host, directory: Path, flags: dict[str, str]) -> None:
         super().__init__(kind, host.name, directory, {"ip": host.address, **flags})
@@ -43,7 +43,7 @@ class HostDaemon(Daemon):
         return ["env", *variables, sys.executable, "-m", f"tests.kit.chaos.{name}", *arguments]
 
     def end(self) -> int:
-        """End it with all that it has started; its exit code."""
+        """Stop the daemon and its tasks with SIGINT, and return its exit code."""
         self.resume()
         self.process.send_signal(signal.SIGINT)
         return self.wait()
@@ -61,7 +61,7 @@ class SchedulerDaemon(HostDaemon):
 
 
 class WriterDaemon(HostDaemon):
-    """Asks all masters all the time to store something."""
+    """A process that continuously asks every master to store a value."""
 
     def __init__(self, host: Host, directory: Path, masters: str) -> None:
         super().__init__("writer", host, directory, {})
@@ -73,7 +73,7 @@ class WriterDaemon(HostDaemon):
 
 
 class ZooKeeperDaemon:
-    """A ZooKeeper server on a host: what faults need of a `HostDaemon`."""
+    """A ZooKeeper server on a host, with the part of `HostDaemon` that faults use."""
 
     disk = None
 
@@ -124,7 +124,7 @@ Anything: TypeAlias = HostDaemon | ZooKeeperDaemon
 class Disk:
     """A small disk that only the processes of one host see.
 
-    It is mounted at a directory in a mount namespace that a process of ours holds.
+    It is mounted in a mount namespace that a holder process keeps alive.
     """
 
     def __init__(self, directory: Path, size: str) -> None:
@@ -136,11 +136,11 @@ class Disk:
         assert self._holder.stdout is not None
         assert self._holder.stdout.readline() == b"mounted\n"
         self.prefix = ["nsenter", f"--mount=/proc/{self._holder.pid}/ns/mnt"]
-        # What is there, as seen from here.
+        # The disk's contents as seen from the test process.
         self.path = Path(f"/proc/{self._holder.pid}/root{directory}")
 
     def fill(self) -> None:
-        """Not a byte is left."""
+        """Fill the disk to the last byte."""
         with self._filler.open("ab", buffering=0) as filler, contextlib.suppress(OSError):
             while True:
                 filler.write(_BLOCK)

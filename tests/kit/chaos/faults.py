@@ -1,6 +1,6 @@
-"""What can be done to a cluster: each fault begins, lasts a while, and is over.
+"""The faults to inject into a cluster.
 
-After its end the cluster is as it was before, but for what it makes of it.
+Each fault lasts a limited time. Ending it removes the cause and leaves recovery to the cluster.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ from tests.kit.chaos.wires import Drop, both_ways, lossy, one_way
 Names: TypeAlias = tuple[str, ...]
 
 
-# The master that leads when the fault begins, whichever that is.
+# A placeholder for the master that leads when the fault begins.
 LEADER: Final = "leader"
 
 
 @dataclass(frozen=True)
 class Roster:
-    """The hosts of a cluster by what they do."""
+    """The hosts of a cluster by function."""
 
-    # LEADER may be among them.
+    # May include LEADER.
     masters: Names
     agents: Names
     schedulers: Names
@@ -43,23 +43,22 @@ class Roster:
 
     @property
     def pairs(self) -> list[Names]:
-        """Hosts that talk to each other, in both orders."""
+        """The pairs of hosts that communicate, in both directions."""
         met = [(one, other) for one in self.masters for other in (*self.agents, *self.schedulers)]
         return [*met, *((other, one) for one, other in met)]
 
 
 class Fault(ABC):
-    """One kind of fault; `hosts` are those that `targets` chose."""
+    """A kind of fault. `hosts` is one of the results of `targets`."""
 
-    # From and to how many seconds it lasts.
+    # The minimum and maximum duration.
     lasts_s: tuple[float, float] = (0.5, 10.0)
-    # The hosts' processes are not there meanwhile, or stand still: nothing else of this
-    # kind happens to them.
+    # Whether the fault is exclusive: a host has at most one such fault at a time.
     occupies: bool = False
 
     @abstractmethod
     def targets(self, roster: Roster) -> Sequence[Names]:
-        """What it can be done to; nothing if this cluster cannot have it."""
+        """Return the possible targets, or none if the fault does not apply to this cluster."""
 
     @abstractmethod
     def begin(self, cluster: ChaosCluster, hosts: Names) -> None: ...
@@ -73,7 +72,7 @@ def _each(names: Names) -> list[Names]:
 
 
 class Kill(Fault):
-    """kill -9, and a new start."""
+    """SIGKILL followed by a restart."""
 
     occupies = True
 
@@ -88,8 +87,10 @@ class Kill(Fault):
 
 
 class Restart(Kill):
-    """SIGTERM, and a new start: what an upgrade does.  Not of the scheduler, for which it
-    means that it is no longer wanted."""
+    """SIGTERM followed by a restart, as in an upgrade.
+
+    Schedulers are exempt, because SIGTERM tears down their framework.
+    """
 
     lasts_s = (0.0, 3.0)
 
@@ -101,7 +102,7 @@ class Restart(Kill):
 
 
 class Stand(Fault):
-    """SIGSTOP, and SIGCONT."""
+    """SIGSTOP followed by SIGCONT."""
 
     occupies = True
     lasts_s = (0.5, 15.0)
@@ -117,7 +118,7 @@ class Stand(Fault):
 
 
 class Wire(Fault):
-    """Packets vanish."""
+    """A fault that drops packets."""
 
     lasts_s = (0.5, 12.0)
 
@@ -132,7 +133,7 @@ class Wire(Fault):
 
 
 class Cut(Wire):
-    """Two hosts do not reach each other."""
+    """A partition between two hosts."""
 
     def targets(self, roster: Roster) -> Sequence[Names]:
         return roster.pairs
@@ -142,14 +143,14 @@ class Cut(Wire):
 
 
 class Deaf(Cut):
-    """The second host hears nothing of the first one, which hears it."""
+    """A one-way partition that drops packets from the first host to the second."""
 
     def drops(self, cluster: ChaosCluster, hosts: Names) -> list[Drop]:
         return one_way(*(cluster.hosts[name] for name in hosts))
 
 
 class Alone(Wire):
-    """A host reaches no other one, but the operator's."""
+    """A partition between a host and all others except the operator's."""
 
     def targets(self, roster: Roster) -> Sequence[Names]:
         return _each(roster.hosts)
@@ -161,7 +162,7 @@ class Alone(Wire):
 
 
 class NoZooKeeper(Wire):
-    """A host reaches none of the ZooKeeper servers, and everybody else."""
+    """A partition between a host and all ZooKeeper servers."""
 
     lasts_s = (0.5, 15.0)
 
@@ -176,7 +177,7 @@ class NoZooKeeper(Wire):
 
 
 class Lossy(Wire):
-    """One packet of twenty is lost, everywhere."""
+    """A packet loss of 5% on every link."""
 
     def targets(self, roster: Roster) -> Sequence[Names]:
         return [()]
@@ -186,7 +187,7 @@ class Lossy(Wire):
 
 
 class Slow(Fault):
-    """16 KB a second from and to a host."""
+    """A limit of 16 KB/s to and from a host."""
 
     occupies = True
     bytes_s: Final = 16_000
@@ -202,7 +203,7 @@ class Slow(Fault):
 
 
 class FullDisk(Fault):
-    """An agent cannot write another byte."""
+    """A full disk on an agent."""
 
     def targets(self, roster: Roster) -> Sequence[Names]:
         return _each(roster.disks)
@@ -226,13 +227,13 @@ FAULTS: Final[dict[str, Fault]] = {
     "slow": Slow(),
     "full disk": FullDisk(),
 }
-# A pause between the beginnings of two faults: some overlap, some do not.
+# The range of the interval between the starts of faults. Some faults overlap.
 _PAUSE_S: Final = (0.5, 6.0)
 
 
 @dataclass(frozen=True)
 class Step:
-    """A fault at its time, in seconds from the beginning."""
+    """A scheduled fault, with times in seconds from the start of the round."""
 
     at_s: float
     until_s: float
@@ -244,7 +245,7 @@ class Step:
 
 
 def schedule(seed: int, roster: Roster, length_s: float) -> list[Step]:
-    """What is done to a cluster, the same for the same seed and roster."""
+    """Generate a fault schedule, which is deterministic for a seed and roster."""
     dice = random.Random(seed)
     kinds = {name: list(fault.targets(roster)) for name, fault in FAULTS.items()}
     possible = [name for name, targets in kinds.items() if targets]

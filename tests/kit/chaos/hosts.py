@@ -1,4 +1,4 @@
-"""Machines around one switch, as network namespaces: nothing touches the host's network.
+"""Hosts on one switch, built from network namespaces that leave the real network untouched.
 
 ::
 
@@ -6,8 +6,8 @@
         master, agent = network.host("master"), network.host("agent")
         process = master.inside(lambda: subprocess.Popen(argv))
 
-The switch is a bridge in a namespace of its own.  Namespaces are held by descriptors
-only: there is nothing to be mounted, and nothing is left when the last process is gone.
+The switch is a bridge in its own namespace. Only file descriptors hold the namespaces, so nothing
+is mounted and nothing remains after the last process exits.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _BRIDGE: Final = "switch"
 
 @dataclass(frozen=True)
 class Host:
-    """One machine.  `port` is the device of the switch that its cable is in."""
+    """A host. `port` is the switch device that it is connected to."""
 
     name: str
     address: str
@@ -38,12 +38,12 @@ class Host:
     port: str
 
     def inside(self, work: Callable[[], T]) -> T:
-        """Do something on it; sockets and processes that are made there stay there."""
+        """Call `work` on this host. The sockets and processes that it creates stay there."""
         return namespaces.inside(self.namespace, work)
 
 
 class Network:
-    """A switch and the hosts that were asked for.  Raises PermissionError without rights."""
+    """A switch and its hosts. Creating one without privileges raises PermissionError."""
 
     def __init__(self) -> None:
         self.hosts: dict[str, Host] = {}
@@ -59,7 +59,7 @@ class Network:
         self.hosts.clear()
 
     def host(self, name: str) -> Host:
-        """A new host; the switch forwards at once."""
+        """Add a host, which is reachable immediately."""
         number = len(self.hosts) + 1
         host = Host(name, f"{_NETWORK}.{number}", namespaces.create(), f"port{number}")
         self.hosts[name] = host
@@ -92,6 +92,6 @@ def _switch_on(host: Host) -> None:
 
 
 def index_of(route: Any, device: str) -> int:
-    """The kernel's number of a device, which must be there."""
+    """Return the interface index of an existing device."""
     found: list[int] = route.link_lookup(ifname=device)
     return found[0]

@@ -1,8 +1,8 @@
-"""Whether at any moment two masters led.  Pure.
+"""Checks that two masters never led at the same time. This module does no I/O.
 
-A writer asks all masters all the time to store a number, and to decide something that
-is stored nowhere (`writer.py`).  Which leadership did so is known from the master's log.
-Leaderships are numbered (epochs): an earlier one may take nothing after a later one has.
+`writer.py` continuously asks every master to store a number and to make a decision that needs no
+storage. The masters' logs show which term accepted each request. A term must accept nothing after a
+term with a higher epoch has.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _REGISTERED: Final = re.compile(r" registered .*\bepoch=(\d+)")
 
 @dataclass(frozen=True)
 class Term:
-    """One leadership, on the monotonic clock.  Its end is infinite if nobody told it."""
+    """A leader term on the monotonic clock. `ended_s` is infinite if no end was logged."""
 
     master: str
     epoch: int
@@ -31,9 +31,9 @@ class Term:
 
 @dataclass(frozen=True)
 class Write:
-    """A number that a master was asked to store, or (None) something to be decided only.
+    """A request to store `number`, or to make a decision without storage if that is None.
 
-    `accepted` is None where it did not say: then it may have done it, also later.
+    `accepted` is None if the outcome is unknown. The write may then still take effect later.
     """
 
     number: int | None
@@ -44,12 +44,12 @@ class Write:
 
 
 def terms(master: str, log: str) -> list[Term]:
-    """The leaderships that a master's log tells of, in order."""
+    """Parse the leader terms from a master's log, in order."""
     found: list[Term] = []
     for what, epoch, moment in _RECORD.findall(log):
         if what == "leading":
             if found and found[-1].ended_s == math.inf:
-                # It was killed in that one, and has been started again since.
+                # The master was killed during that term and has restarted.
                 found[-1] = Term(master, found[-1].epoch, found[-1].begun_s, float(moment))
             found.append(Term(master, int(epoch), float(moment)))
         else:
@@ -63,10 +63,10 @@ def findings(
     stored: int | None,
     obeyed: Mapping[str, Sequence[int]],
 ) -> list[str]:
-    """What is wrong with the leaderships.
+    """Return the violations of leader exclusivity.
 
-    `stored`: the number that is read in the end.  `obeyed`: of each agent, the epochs of
-    the leaderships that it registered with, in order.
+    `stored` is the number read at the end. `obeyed` has the epochs of the terms that each agent
+    registered with, in order.
     """
     asked = list(writes)
     found = _of_epochs(led)
@@ -103,7 +103,7 @@ def _of_epochs(led: Sequence[Term]) -> list[str]:
 
 
 def _epochs_of(write: Write, led: Iterable[Term]) -> list[int]:
-    """The leaderships that may have taken it."""
+    """Return the epochs of the terms that may have accepted the write."""
     return [
         term.epoch
         for term in led
@@ -115,7 +115,7 @@ def _epochs_of(write: Write, led: Iterable[Term]) -> list[int]:
 
 def _of_order(by_epoch: Mapping[int, Sequence[Write]]) -> list[str]:
     found = []
-    # The first answer of the leaderships above, from the newest one down.
+    # The earliest response from any later term. The loop goes from newest to oldest.
     first: Write | None = None
     for epoch in sorted(by_epoch, reverse=True):
         last = max(by_epoch[epoch], key=lambda write: write.sent_s)

@@ -1,7 +1,7 @@
-"""What the workload's scheduler did and was told, written down before it acts on it.
+"""A write-ahead log of the workload scheduler's actions and events.
 
-A line is a JSON object with the moment (`at`, seconds since the machine was booted, a
-clock that all hosts here share) and a `kind`; see `workload.py` for the kinds.
+Each line is a JSON object with a `kind` (see `workload.py`) and a timestamp `at`. The timestamp is
+in seconds since boot, a clock that all hosts share.
 """
 
 from __future__ import annotations
@@ -17,21 +17,21 @@ Entry: TypeAlias = dict[str, Any]
 
 
 def boottime_s() -> float:
-    """The clock of the ledger and of the marks that tasks make."""
+    """Return the time on the clock of the ledger and the tasks' marks."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
 class LedgerFile:
-    """Where one scheduler after the other writes."""
+    """The ledger file, to which successive schedulers append."""
 
     def __init__(self, path: Path) -> None:
         whole = path.read_bytes().rpartition(b"\n") if path.exists() else (b"", b"", b"")
         self._fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC, 0o644)
-        # A line that its writer did not live to end was never acted on.
+        # Drop a torn last line, which was never acted on.
         os.ftruncate(self._fd, len(whole[0]) + len(whole[1]))
 
     def write(self, entries: Iterable[Entry]) -> None:
-        """On the disk when this returns."""
+        """Append entries and fsync them."""
         now = round(boottime_s(), 3)
         lines = [json.dumps({"at": now, **entry}) + "\n" for entry in entries]
         if lines:
@@ -43,7 +43,7 @@ class LedgerFile:
 
 
 def read(path: Path) -> list[Entry]:
-    """All whole lines; none if there is no such file yet."""
+    """Return the entries of all complete lines, or none if the file does not exist."""
     if not path.exists():
         return []
     whole = path.read_bytes().rpartition(b"\n")[0]

@@ -1,9 +1,9 @@
-"""What the workload's tasks leave behind: a line when a run begins, and one at its end.
+"""The marks that workload tasks write: one line at the start of a run and one at its end.
 
     short7.1 6e8c… start 8123.45 4711
     short7.1 6e8c… end 8124.46 4711
 
-Each run has an id of its own, so that a second run of one task shows.
+Each run has a unique ID, which reveals a task that ran twice.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ _BEGIN: Final = "read run </proc/sys/kernel/random/uuid; mark start"
 
 @dataclass
 class Run:
-    """One run of a task; `ended` is None when nothing was heard of its end."""
+    """One run of a task. `ended` is None if it wrote no end mark."""
 
     task_id: str
     run_id: str
@@ -34,7 +34,7 @@ def short_command(task_id: str, marks: Path, seconds: float) -> str:
 
 
 def long_command(task_id: str, marks: Path, release: Path) -> str:
-    """Runs until the file `release` is there."""
+    """Return a command that runs until the file `release` exists."""
     return _command(
         task_id, marks, f"while [ ! -e {shlex.quote(str(release))} ]; do sleep 0.5; done"
     )
@@ -46,7 +46,7 @@ def _command(task_id: str, marks: Path, work: str) -> str:
 
 
 def runs(lines: Iterable[str]) -> list[Run]:
-    """All runs that left a mark, in the order of their beginning."""
+    """Parse the runs from mark lines, in order of their start."""
     found: dict[str, Run] = {}
     for line in lines:
         task_id, run_id, what, moment, pid = line.split()

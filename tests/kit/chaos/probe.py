@@ -1,8 +1,8 @@
-"""Asks masters and agents what they think, from a host of their network.
+"""A probe that queries masters and agents from a host on their network.
 
-`python -m tests.kit.chaos.probe MASTER` prints a View as JSON.  It is a process of its
-own because a connection belongs to the network of the thread that made it, and gRPC
-makes its connections in threads that one cannot choose.
+`python -m tests.kit.chaos.probe MASTER` prints a View as JSON. It is a separate process because a
+connection belongs to the network namespace of the thread that opens it, and gRPC chooses its own
+threads.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _AGENT_S: Final = 5.0
 
 
 def ask(operator: HostDaemon, master: str) -> View | None:
-    """What is known of the cluster at this host; None if nobody could be asked."""
+    """Run the probe on the operator's host and return its view, or None if it fails."""
     argv = operator.module("probe", master)
     try:
         ended = operator.host.inside(
@@ -54,7 +54,7 @@ def ask(operator: HostDaemon, master: str) -> View | None:
 
 
 def look(master: str) -> View:
-    """Raises MesosPyError and grpc.RpcError if somebody does not answer."""
+    """Query the cluster. Raise MesosPyError or grpc.RpcError if a daemon does not respond."""
     with OperatorClient(master, timeout_s=_MASTER_S) as client:
         tasks = client.execute(op.Call(type=op.Call.GET_TASKS)).get_tasks
         living = [*tasks.tasks, *tasks.unreachable_tasks]

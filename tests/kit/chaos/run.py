@@ -1,4 +1,4 @@
-"""Rounds of random faults against a cluster at work."""
+"""Rounds of random faults against a cluster under load."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from tests.kit.chaos.cluster import ChaosCluster
 from tests.kit.chaos.faults import FAULTS, LEADER, Names, Roster, Step, schedule
 from tests.kit.chaos.workload import Plan
 
-# More work than can be done: the round ends it.
+# More work than a round can finish.
 PLENTY: Final = 100_000
 _TICK_S: Final = 0.05
 
 
 @dataclass(frozen=True)
 class Size:
-    """How large a round is."""
+    """The parameters of a round."""
 
     length_s: float = 60.0
     masters: int = 1
@@ -34,7 +34,7 @@ class Size:
 def round_of_faults(
     directory: Path, seed: int, size: Size, say: Callable[[str], None]
 ) -> list[str]:
-    """Start a cluster, do to it what the seed says, heal it; what was wrong afterwards."""
+    """Start a cluster, inject and heal the seed's faults, and return the violations."""
     plan = Plan("", "", PLENTY, size.long, size.seconds, size.cpus)
     disks = ("agent0",)
     with ChaosCluster(
@@ -89,5 +89,5 @@ def perform(cluster: ChaosCluster, steps: Iterable[Step]) -> None:
 
 
 def _occupied(acting: Mapping[Step, Names]) -> list[Names]:
-    """Those that are down, stand still or are slow already."""
+    """Return the hosts that already have an exclusive fault."""
     return [hosts for step, hosts in acting.items() if FAULTS[step.fault].occupies]

@@ -1,10 +1,10 @@
-"""What goes wrong on the way between hosts: packets that vanish, links that are slow.
+"""Network faults between hosts: dropped packets and slow links.
 
-Packets are dropped on the switch, by nftables: whoever sent them is told nothing, as
-with a broken cable.  All faults of the moment are one table, replaced as a whole.
+nftables drops packets on the switch, so the sender gets no error, as with a broken cable. All
+active faults form one table, which is replaced as a whole.
 
-A slow link is a token bucket at both ends of a host's cable; what waits in it is late.
-(The scheduler netem, which delays each packet by the same time, is not in every kernel.)
+A slow link has a token bucket at both ends, whose queue adds latency. netem would add a fixed
+delay, but not every kernel has it.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from tests.kit.chaos.hosts import Host, Network, index_of
 _TABLE: Final = "bridge faults"
 _CHAIN: Final = "chain forward { type filter hook forward priority 0; policy accept;"
 _MOMENT_S: Final = 10.0
-# At least one whole packet of veth, which offloads: up to 64 KB.
+# Must hold one whole veth packet, which is up to 64 KB with offloading.
 _BURST: Final = 65_536
 _QUEUE: Final = "2s"
 
 
 @dataclass(frozen=True)
 class Drop:
-    """Packets of this kind vanish, so many of a thousand; what is None may be anything."""
+    """A rule that drops `per_thousand` of the matching packets. None matches anything."""
 
     source: str | None = None
     target: str | None = None
@@ -59,19 +59,18 @@ def both_ways(one: Host, other: Host) -> list[Drop]:
 
 
 def lossy(per_thousand: int) -> list[Drop]:
-    """Everybody loses so many packets of a thousand."""
+    """Return a rule that drops this share of all packets."""
     return [Drop(per_thousand=per_thousand)]
 
 
 def table(drops: Iterable[Drop]) -> str:
-    """The rules, as nft reads them, in place of those that were there."""
+    """Return an nft script that replaces the table with these rules."""
     rules = "\n".join(f"    {drop.rule()}" for drop in drops)
     return f"table {_TABLE}\ndelete table {_TABLE}\ntable {_TABLE} {{\n{_CHAIN}\n{rules}\n}}\n}}\n"
 
 
 class Wires:
-    """The faults of the moment.  A fault that was added twice is there until it was
-    taken away twice."""
+    """The active network faults. A drop that was added twice must be removed twice."""
 
     def __init__(self, network: Network) -> None:
         self._network = network
@@ -88,7 +87,7 @@ class Wires:
         self._replace(left)
 
     def dropped(self) -> int:
-        """How many packets have vanished so far."""
+        """Return the number of packets dropped so far."""
         return self._dropped_before + self._dropped_now()
 
     def _dropped_now(self) -> int:
@@ -98,7 +97,7 @@ class Wires:
         return sum(int(count) for word, count in itertools.pairwise(words) if word == "packets")
 
     def slow(self, host: Host, bytes_s: int) -> None:
-        """What leaves the host, and what comes to it, is let through no faster."""
+        """Limit the host's bandwidth in both directions."""
 
         def throttle(device: str) -> Callable[[], None]:
             return lambda: _throttle(device, bytes_s)
@@ -111,7 +110,7 @@ class Wires:
         self._network.on_switch(lambda: _free(host.port))
 
     def _replace(self, drops: list[Drop]) -> None:
-        # The counters go with the rules.
+        # Replacing the rules resets their counters.
         self._dropped_before = self.dropped()
         self._nft("-f", "-", text=table(drops))
         self._drops = drops

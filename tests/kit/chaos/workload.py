@@ -1,14 +1,13 @@
-"""A framework that keeps a cluster busy, and writes down all it needs to prove a fault.
+"""A framework that keeps a cluster busy and records the evidence that the checker needs.
 
-`python -m tests.kit.chaos.workload plan.json` runs its scheduler.  It may be killed at
-any moment: the next one is the same framework and goes on from the ledger.
+`python -m tests.kit.chaos.workload plan.json` runs its scheduler. It may be killed at any time: the
+next instance is the same framework and resumes from the ledger.
 
-Kinds of entries in the ledger: `registered` (framework, epoch of the scheduler's life),
-`disconnected`, `offers` (how many came), `launch` (work, task, agent, its host: about to
-be accepted), `update` (task, state, uuid, reason, message), `refused`, `enough`, `done`
-(nothing is left to do).
+The kinds of ledger entries are `registered` (framework, master, pid), `disconnected`, `offers`
+(count), `launch` (work, task, agent, host; written before the accept), `update` (task, state, uuid,
+reason, message), `refused`, `enough` and `done` (no work is left).
 
-Each run of a task makes its marks in one file: "task run start|end seconds pid".
+Each run of a task appends its marks to one file: "task run start|end seconds pid".
 """
 
 from __future__ import annotations
@@ -42,15 +41,15 @@ from tests.kit.chaos.ledger import Entry, LedgerFile, boottime_s, read
 from tests.kit.chaos.marks import long_command, short_command
 
 TIMEOUTS: Final = LinkTimeouts(connect_s=3.0, backoff_first_s=0.05, backoff_cap_s=1.0)
-# From where these modules are found.
+# The import root of these modules.
 ROOT: Final = Path(__file__).parents[3]
 FAILOVER_S: Final = 600.0
-# How often to look at files and for tasks of which nothing was heard.
+# The interval for polling control files and checking for silent tasks.
 _LOOK_S: Final = 0.25
-# What was not heard of for so long is asked for.
+# Tasks without an update for this long are reconciled.
 _ASK_AFTER_S: Final = 5.0
 _MEM_MB: Final = 8
-# What is left of an offer, or not used, comes again after so many seconds.
+# The decline filter for the unused part of an offer.
 _REFUSE_S: Final = 0.2
 _MAX_SHARED_TASKS: Final = 4
 _BACKOFF_S: Final = 0.5
@@ -58,14 +57,17 @@ _BACKOFF_S: Final = 0.5
 
 @dataclass(frozen=True)
 class Plan:
-    """What a workload is.  All its files are in `directory`, also those of one's orders:
-    `release` lets long tasks end, `enough` stops new work."""
+    """The configuration of a workload.
+
+    All its files are in `directory`, including two control files: `release` lets long tasks exit,
+    and `enough` stops new work.
+    """
 
     master: str
     directory: str
     short: int = 100
     long: int = 2
-    # How long a short task takes, and how many cpus it asks for.
+    # The duration of a short task, and the CPUs of each task.
     seconds: float = 1.0
     cpus: float = 0.5
     port_file: str = ""
@@ -98,7 +100,7 @@ class Plan:
 
 
 class Workload:
-    """The scheduler."""
+    """The workload's offer-based scheduler."""
 
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
@@ -107,8 +109,8 @@ class Workload:
         self._book.enter(read(plan.ledger))
         info = FrameworkInfo(name="chaos", failover_timeout=FAILOVER_S, checkpoint=True)
         info.capabilities.add(type=FrameworkInfo.Capability.PARTITION_AWARE)
-        # Given by us and written down first, so that it is never lost, and no second
-        # framework can come of a first registration that was not heard.
+        # Choose the ID and persist it first, so that a lost response to the first registration
+        # cannot create a second framework.
         info.id.value = self._book.framework_id or f"chaos-{uuid.uuid4()}"
         if not self._book.framework_id:
             self._note({"kind": "registered", "framework": info.id.value})
@@ -120,7 +122,7 @@ class Workload:
         self._asked_s = 0.0
 
     async def run(self) -> None:
-        """Until SIGTERM, which ends the framework and all its tasks."""
+        """Run until SIGTERM, which tears down the framework and its tasks."""
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGTERM, self._client.stop)
         async with self._client:
@@ -133,7 +135,7 @@ class Workload:
         self._file.close()
 
     def _note(self, *entries: Entry) -> None:
-        """In the ledger and the book when this returns."""
+        """Apply entries to the state and persist them in the ledger."""
         self._file.write([self._enter(entry) for entry in entries])
 
     def _enter(self, entry: Entry) -> Entry:
@@ -141,7 +143,7 @@ class Workload:
         self._book.enter([stamped])
         return stamped
 
-    # ---- What is told ------------------------------------------------------------
+    # ---- Events ------------------------------------------------------------------
 
     def _handle(self, batch: Iterable[Item]) -> None:
         entries: list[Entry] = []
@@ -173,10 +175,10 @@ class Workload:
         self._settle()
 
     def _subscribed(self, subscribed: Event.Subscribed) -> Entry:
-        """Registered, perhaps anew: what runs is asked for before anything is launched."""
+        """Handle a subscription by reconciling tasks before any launch."""
         master = subscribed.master_info
         if self._plan.port_file:
-            # Says that the scheduler is ready; it has no port.
+            # The file only signals readiness, since the scheduler has no port.
             write_atomically(Path(self._plan.port_file), "0\n")
         self._ask(boottime_s())
         return {
@@ -186,10 +188,10 @@ class Workload:
             "pid": os.getpid(),
         }
 
-    # ---- What is done --------------------------------------------------------------
+    # ---- Actions -------------------------------------------------------------------
 
     def _use(self, offer: Offer) -> None:
-        """As many attempts as fit, written down before they are sent."""
+        """Launch as many attempts as fit, after recording them in the ledger."""
         room = Room(offer)
         need = Resources.of(None, cpus=self._plan.cpus, mem=_MEM_MB)
         tasks: list[TaskInfo] = []
@@ -211,7 +213,7 @@ class Workload:
         return command_task(work, task_id, offer, command, cpus=plan.cpus, mem=_MEM_MB)
 
     def _settle(self) -> None:
-        """Say whether there is anything left to do."""
+        """Suppress or revive offers, and record when all work is done."""
         if self._book.wants_offers != self._needs:
             self._needs = self._book.wants_offers
             self._client.set_needs_offers(self._needs)
@@ -232,7 +234,7 @@ class Workload:
                 self._ask(now - _ASK_AFTER_S)
 
     def _ask(self, before_s: float) -> None:
-        """Reconcile the attempts of which nothing was heard since then."""
+        """Reconcile the attempts without an update since `before_s`."""
         self._asked_s = boottime_s()
         if unheard := self._book.unheard(before_s):
             self._client.reconcile_tasks(unheard)
@@ -317,7 +319,7 @@ def _update(status: TaskStatus) -> Entry:
 
 
 def main(argv: Sequence[str]) -> None:
-    """The scheduler of the plan in the file that is named."""
+    """Run the scheduler for the plan file in `argv`."""
     logs.setup("info")
     plan = Plan(**json.loads(Path(argv[0]).read_text()))
     asyncio.run((SharedWorkload if plan.shared else Workload)(plan).run())

@@ -1,10 +1,10 @@
-"""Asks all masters all the time to act as only a leader may.
+"""A client that continuously sends every master requests that only a leader may accept.
 
-To store a number: the weight of a role nobody has.  And to kill a task that nobody has:
-its answer needs no registry, so it also tells of a leader that reaches none.
+One request stores a number as the weight of an unused role. The other kills a nonexistent task,
+which needs no registry and so also exposes a leader that cannot reach one.
 
-`python -m tests.kit.chaos.writer FILE HOST:PORT,HOST:PORT,...`: a line of JSON for each
-attempt, as `leaders.Write`.  Ends on SIGTERM, after the attempts that are under way.
+`python -m tests.kit.chaos.writer FILE HOST:PORT,HOST:PORT,...` appends a `leaders.Write` as JSON
+for each attempt. On SIGTERM it finishes the attempts in flight and exits.
 """
 
 from __future__ import annotations
@@ -33,21 +33,22 @@ from tests.kit.chaos.leaders import Write
 ROLE: Final = "written"
 _PAUSE_S: Final = 0.1
 _PATIENCE_S: Final = 2.0
-# It was not done, and will not be: the master does not lead, or the call was never sent.
+# These codes mean that the write never takes effect: the master does not lead, or the call was not
+# sent.
 _REFUSED: Final = frozenset({grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.INVALID_ARGUMENT})
 
 
 class Writer:
-    """One thread for each master, one file for all."""
+    """A writer with one thread per master and a shared output file."""
 
     def __init__(self, file: Path) -> None:
         self._fd = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
-        # Not from 1 on: that is the weight of all roles, and nothing that is kept.
+        # Skip 1, the default weight, which is not stored.
         self._numbers = itertools.count(2)
         self.ending = threading.Event()
 
     def ask(self, master: str) -> None:
-        """Until the end, with a pause between."""
+        """Send requests to one master at intervals until stopped."""
         with rpc.open_blocking_channel(
             parse_address(master), Identity.from_environment()
         ) as channel:

@@ -1,6 +1,5 @@
-"""An executor that is the test itself: it speaks to an agent over raw sockets.
+"""An executor that the test plays, which talks to an agent over raw sockets.
 
-async with HttpExecutor(port) as executor:
     await executor.subscribe()
     launch = await executor.event("LAUNCH")
     assert (await executor.update("t", "TASK_RUNNING")).status == 202
@@ -30,12 +29,12 @@ class Reply(NamedTuple):
 
 
 def uuid_text() -> str:
-    """A new one, as it stands in JSON."""
+    """Return a new UUID in its JSON encoding."""
     return base64.b64encode(uuid.uuid4().bytes).decode()
 
 
 class HttpExecutor:
-    """See the module's docstring.  Its calls go over one connection, its stream over another."""
+    """An executor with one connection for calls and another for its event stream."""
 
     def __init__(self, port: int, executor_id: str = "ex", framework_id: str = FRAMEWORK) -> None:
         self.port = port
@@ -64,7 +63,7 @@ class HttpExecutor:
         media: str | None = JSON,
         **headers: str,
     ) -> Reply:
-        """One request; headers have underscores in place of dashes."""
+        """Send one request. Underscores in header names become dashes."""
         if self._calls is None:
             self._calls = await self._stack.enter_async_context(connected(self.port))
         named = {name.replace("_", "-"): value for name, value in headers.items()}
@@ -91,7 +90,7 @@ class HttpExecutor:
     # ---- The stream ------------------------------------------------------------------
 
     async def subscribe(self, accept: str = JSON, **subscribe: Any) -> Head:
-        """Begin a stream; `event` gives what comes."""
+        """Open the event stream, which `event` reads."""
         body = json.dumps({**self.ids, "type": "SUBSCRIBE", "subscribe": subscribe}).encode()
         self.stream = await self._stack.enter_async_context(connected(self.port))
         headers = {"Content-Type": JSON, "Accept": accept, "Connection": "close"}
@@ -101,14 +100,14 @@ class HttpExecutor:
         return head
 
     async def record(self) -> bytes:
-        """The next record: each is one chunk."""
+        """Read the next record, which must be exactly one chunk."""
         assert self.stream is not None
         records = Reader().feed(await self.stream.chunk())
         assert len(records) == 1
         return records[0]
 
     async def event(self, kind: str) -> dict[str, Any]:
-        """The next event, which must be of this type; its part."""
+        """Read the next event, which must be of this type, and return its payload."""
         event: dict[str, Any] = json.loads(await self.record())
         assert event["type"] == kind, event
         part: dict[str, Any] = event.get(kind.lower(), {})

@@ -1,4 +1,4 @@
-"""The fake agent of mesos_py.testing, come to by the HTTP API of Mesos."""
+"""The fake agent of mesos_py.testing, served over the Mesos HTTP API."""
 
 from __future__ import annotations
 
@@ -23,30 +23,30 @@ FORM: Final = "application/x-protobuf"
 
 
 class Cut(Exception):
-    """The stream is to break off."""
+    """A request to abort the stream."""
 
 
 class Context:
-    """What the fake takes for gRPC's."""
+    """A stand-in for the gRPC servicer context."""
 
     async def abort(self, *_: object) -> None:
         raise Cut
 
 
 class HttpFakeAgent(FakeAgent):
-    """As FakeAgent; a port it has had is its own for all its lives."""
+    """A FakeAgent over HTTP that keeps its port across restarts."""
 
     def __init__(self, directory: Path, **options: Any) -> None:
         super().__init__(directory, **options)
-        # Bound all the time, so that nobody else takes the port while the agent is gone.
+        # Keep the port bound, so that no other process takes it while the agent is down.
         self._place = _bound(0)
         self._port: int = self._place.getsockname()[1]
         endpoint = f"http://127.0.0.1:{self._port}"
         self.environment = dataclasses.replace(self.environment, agent_endpoint=endpoint)
         self._runner: web.ServerRunner | None = None
-        # Calls after the first, for the present stream.
+        # The calls after SUBSCRIBE on the current stream.
         self._calls: asyncio.Queue[Calls] = asyncio.Queue()
-        # How calls after the first are answered, one by one; else 202.
+        # Queued responses to the calls after SUBSCRIBE. The default is 202.
         self.answers: list[web.Response] = []
         self.heads: list[Any] = []
 
@@ -74,7 +74,7 @@ class HttpFakeAgent(FakeAgent):
 
     async def _serve(self, request: web.BaseRequest) -> web.StreamResponse:
         assert (request.method, request.path) == ("POST", PATH)
-        # As a peer reads it that knows of proto2 only.
+        # Parse as strictly as a proto2 peer.
         call = binary.loads(Call, await request.read())
         self.heads.append(request.headers)
         if call.type == Call.SUBSCRIBE:

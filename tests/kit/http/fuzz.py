@@ -1,7 +1,7 @@
-"""Requests that are wrong in every way that a request can be, for each endpoint of a daemon.
+"""A request fuzzer for the HTTP endpoints of a daemon.
 
-Which there are is read from the daemon (`Routes.paths`): for each of them a test has an
-`Endpoint`, and fails for one that it has not.
+The endpoints come from `Routes.paths`. A test defines an `Endpoint` for each, and fails if one is
+missing.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ TYPES: Final = (
         "x",
     ),
 )
-# Headers that are sometimes there, and what they say then.
+# Optional headers and their possible values.
 HEADERS: Final = {
     "Accept": (*TYPES, "*/*", "application/*;q=0", "text/html, */*;q=0.1"),
     "Message-Accept": TYPES,
@@ -47,7 +47,7 @@ HEADERS: Final = {
     "Content-Encoding": ("gzip", "identity", "x"),
     "Expect": ("100-continue", "x"),
 }
-# What endpoints read of their query, and something that none does.
+# The query parameters that endpoints read, and one that none does.
 NAMES: Final = (
     *("path", "offset", "length", "jsonp", "timeout", "container_id", "level", "duration"),
     *("framework_id", "task_id", "limit", "order", "format", "slave_id", "x"),
@@ -56,7 +56,7 @@ VALUES: Final = (
     *WORDS,
     *("-1", "1e9", "9" * 30, "NaN", "%", "/" * 300, "5secs", "-5secs", "f(", "asc", "json"),
 )
-# All that is said with a status below 500, and 501 where docs/reference/http-api.md has it.
+# The acceptable statuses. 501 is acceptable only where docs/reference/http-api.md documents it.
 ALLOWED: Final = frozenset(
     {200, 202, 206, 302, 304, 307, 400, 401, 403, 404, 405, 406, 409, 413, 415, 416, 417, 501}
 )
@@ -65,19 +65,19 @@ _DOCS: Final = Path(__file__).parents[3] / "docs/reference/http-api.md"
 
 @dataclass(frozen=True)
 class Endpoint:
-    """What is near to something that the endpoint takes."""
+    """A description of nearly valid requests for an endpoint."""
 
     methods: tuple[str, ...] = ("GET",)
     bodies: Bodies = field(default=lambda _: b"")
     kind: str = JSON
-    # Values that mean something here.
+    # Query values that are meaningful to this endpoint.
     values: tuple[str, ...] = ()
-    # How often its methods come for each time that another does.
+    # The weight of its own methods relative to the others.
     often: int = 4
 
 
 class Asked(NamedTuple):
-    """One request."""
+    """A generated request."""
 
     method: str
     target: str
@@ -89,7 +89,7 @@ class Asked(NamedTuple):
 
 
 def damaged(dice: random.Random, body: bytes) -> bytes:
-    """With a few bytes altered, left out or put in, or cut off."""
+    """Return the body with a few bytes changed, removed or inserted, and possibly truncated."""
     found = bytearray(body)
     for _ in range(dice.randint(1, 3)):
         at = dice.randrange(len(found) + 1)
@@ -100,7 +100,7 @@ def damaged(dice: random.Random, body: bytes) -> bytes:
 def requests(
     dice: random.Random, path: str, endpoint: Endpoint, rounds: int, pool: Sequence[Endpoint]
 ) -> Iterator[Asked]:
-    """For the path: each method so often.  `pool`: all endpoints, whose bodies come too."""
+    """Generate requests for a path with every method. Some bodies come from `pool`."""
     for method in METHODS:
         for _ in range(rounds * endpoint.often if method in endpoint.methods else rounds):
             kind, body = _body(dice, method, endpoint, pool)
@@ -113,7 +113,7 @@ def requests(
 def _body(
     dice: random.Random, method: str, endpoint: Endpoint, pool: Sequence[Endpoint]
 ) -> tuple[str | None, bytes | None]:
-    """A Content-Type, None: not said; and a body, None: there is none."""
+    """Choose a Content-Type and a body. None omits either."""
     if method in ("GET", "HEAD") and dice.random() < 0.7:
         return None, None
     source = endpoint if dice.random() < 0.8 else dice.choice(pool)
@@ -138,21 +138,21 @@ def _target(dice: random.Random, path: str, endpoint: Endpoint) -> str:
 
 
 class Client:
-    """Asks over a connection for as long as it is kept, then over another."""
+    """A client that reuses its connection while it can, and then reconnects."""
 
     def __init__(self, port: int) -> None:
         self._port = port
         self._held: Connection | None = None
 
     async def ask(self, asked: Asked) -> tuple[Head, bytes]:
-        """The answer; of a stream only its head."""
+        """Send a request and return the response. The body of a stream is not read."""
         if self._held is None:
             self._held = await opened(self._port)
         head = await _head(self._held, asked)
         chunked = head.headers.get("transfer-encoding") == "chunked"
         empty = asked.method == "HEAD" or head.status == 304
         body = b"" if chunked or empty else await self._held.body(head)
-        # A body that is not what its head says may end the connection, now or later.
+        # A body that contradicts its headers may close the connection, now or later.
         if chunked or asked.body is not None or head.headers.get("connection") == "close":
             await self.close()
         return head, body
@@ -164,14 +164,14 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """The connection, if there is one."""
+        """Close the connection if it is open."""
         if self._held is not None:
             held, self._held = self._held, None
             await held.close()
 
 
 async def _head(connection: Connection, asked: Asked) -> Head:
-    """That of the answer, after a "go on" that may come before."""
+    """Send a request and return the response head, skipping a 100 Continue."""
     await connection.send(asked.data())
     try:
         head = await connection.head()
@@ -181,18 +181,18 @@ async def _head(connection: Connection, asked: Asked) -> Head:
 
 
 def check(asked: Asked, head: Head, body: bytes) -> None:
-    """The answer is one that a client can do something with."""
+    """Assert that the response is useful to a client."""
     assert head.status in ALLOWED, (asked, head, body)
     if head.status < 400 or asked.method == "HEAD":
         return
-    # What it is about, and what is wrong with that.
+    # An error must state its subject and the problem.
     text = body.decode()
     if head.status == 400 and "server" in head.headers:
-        # No request at all: it is the parser's word.
+        # The HTTP parser rejected the request before any handler ran.
         assert "Invalid" in text, (asked, head, body)
         return
     if head.headers["content-type"].startswith(JSON):
-        # Of our own files: for programs.
+        # The mesos-py file endpoints return machine-readable errors.
         text = f"{json.loads(text)['message']}\n"
     assert text.endswith("\n"), (asked, head, body)
     assert len(text) > 8, (asked, head, body)
@@ -204,7 +204,7 @@ def check(asked: Asked, head: Head, body: bytes) -> None:
 
 
 def _documented(asked: Asked, text: str) -> None:
-    """Whether the page says that this is not there: a path, or a type of calls."""
+    """Assert that the docs mention the path or call type that is not implemented."""
     what = text.split(": ")[1].strip("'")
     name = f"`/{what.split('/')[1]}`" if what.startswith("/") else what
     if what.endswith("_RESOURCE_PROVIDER_CONFIG"):

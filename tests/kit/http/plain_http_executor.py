@@ -1,9 +1,8 @@
-"""An executor for Apache Mesos in plain Python: nothing of ours, found by its environment.
+"""A Mesos executor that uses only the standard library and its environment variables.
 
-It runs as a process of its own: `python -S plain_http_executor.py`.  What it does with a
-task is in the task's data: "finish", "hold" (RUNNING until killed).  A message comes
-back the other way round.  It waits for an
-agent that has gone, as MESOS_CHECKPOINT says, and tells it what was not acknowledged.
+Run it as `python -S plain_http_executor.py`. Task data is "finish", or "hold" to run until killed.
+A message is echoed in reverse. If MESOS_CHECKPOINT is set, it waits for a lost agent and resends
+what was not acknowledged.
 """
 
 import base64
@@ -22,7 +21,7 @@ IDS = {
     "executor_id": {"value": os.environ["MESOS_EXECUTOR_ID"]},
 }
 HEADERS = {"Content-Type": "application/json", "Accept": "application/json"}
-# What no acknowledgement has come for.
+# Unacknowledged tasks and updates.
 tasks: dict = {}
 updates: dict = {}
 
@@ -46,7 +45,7 @@ def report(task_id, state):
 
 
 def send(status):
-    # What does not arrive is said again when the agent is back.
+    # A lost update is resent when the executor resubscribes.
     with contextlib.suppress(OSError, http.client.HTTPException):
         connection, answer = post({"type": "UPDATE", "update": {"status": status}})
         answer.read()

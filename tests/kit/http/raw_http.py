@@ -1,4 +1,4 @@
-"""An HTTP client that shows what is really on the wire: heads, and chunk by chunk."""
+"""An HTTP client that exposes the wire format: response heads and individual chunks."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ PATIENCE_S = 90.0
 def request(
     method: str, path: str, headers: Mapping[str, str] | None = None, body: bytes | None = None
 ) -> bytes:
-    """A request as bytes."""
+    """Serialize a request."""
     lines = [f"{method} {path} HTTP/1.1", "Host: test"]
     lines += [f"{name}: {value}" for name, value in (headers or {}).items()]
     if body is not None:
@@ -23,14 +23,14 @@ def request(
 
 @dataclass
 class Head:
-    """The first line of an answer and its headers, names in small letters."""
+    """The status and headers of a response, with lowercase header names."""
 
     status: int
     headers: dict[str, str] = field(default_factory=dict)
 
 
 class Connection:
-    """One connection.  Everything that waits, waits PATIENCE_S at most."""
+    """A connection whose operations time out after TIMEOUT_S."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader, self.writer = reader, writer
@@ -54,7 +54,7 @@ class Connection:
             return await self.reader.readexactly(int(head.headers["content-length"]))
 
     async def chunk(self) -> bytes:
-        """The next chunk; empty: the end."""
+        """Read the next chunk, which is empty at the end of the body."""
         async with asyncio.timeout(PATIENCE_S):
             size = int(await self.reader.readuntil(b"\r\n"), 16)
             data = await self.reader.readexactly(size + 2)
@@ -66,12 +66,12 @@ class Connection:
             yield chunk
 
     async def until_end(self) -> None:
-        """Pass over all chunks that are left."""
+        """Discard the remaining chunks."""
         async for _ in self.chunks():
             pass
 
     async def ended(self) -> bool:
-        """Whether the server has closed the connection, once it is known."""
+        """Wait for data or EOF, and return whether the server closed the connection."""
         async with asyncio.timeout(PATIENCE_S):
             try:
                 return await self.reader.read(1) == b""
@@ -92,7 +92,7 @@ class Connection:
     async def opened(
         self, method: str, path: str, headers: Mapping[str, str], body: bytes
     ) -> tuple[Head, bytes]:
-        """As `ask`, but of a stream only its head."""
+        """Send a request like `ask`, but do not read the body of a stream."""
         await self.send(request(method, path, headers, body))
         head = await self.head()
         chunked = head.headers.get("transfer-encoding") == "chunked"
@@ -105,13 +105,13 @@ class Connection:
 
 
 async def opened(port: int) -> Connection:
-    """A connection to a port of this machine."""
+    """Connect to a loopback port."""
     return Connection(*await asyncio.open_connection("127.0.0.1", port))
 
 
 @contextlib.asynccontextmanager
 async def connected(port: int) -> AsyncIterator[Connection]:
-    """The same, closed at the end."""
+    """Connect to a loopback port for the duration of the block."""
     connection = await opened(port)
     try:
         yield connection

@@ -1,4 +1,4 @@
-"""A master in this process, schedulers over raw HTTP, and agents that the test plays.
+"""An in-process master, with raw HTTP schedulers and simulated agents.
 
 ::
 
@@ -8,7 +8,7 @@
             offers = await stream.event("OFFERS")
             ...
 
-Events and calls are the JSON of the wire, whichever form is spoken.
+Events and calls are JSON objects, whichever media type is used on the wire.
 """
 
 from __future__ import annotations
@@ -41,11 +41,11 @@ ACall = agent_pb2.Call
 
 
 class HttpMaster:
-    """Used from the event loop it runs in."""
+    """An in-process master. Use it only from its own event loop."""
 
     def __init__(self, daemon: MasterDaemon) -> None:
         self.daemon = daemon
-        # The links of agents that are played, which nobody ends by himself.
+        # The links of simulated agents, which never close by themselves.
         self.played: list[Link] = []
 
     @property
@@ -66,24 +66,24 @@ class HttpMaster:
         return leadership.term
 
     def agent(self, hostname: str, resources: str = "cpus:4;mem:4096") -> PlayedAgent:
-        """A registered agent."""
+        """Register a simulated agent."""
         return PlayedAgent(self, hostname, resources).register()
 
     async def gone(self) -> None:
-        """Until no stream is left: who has closed one is known to have gone."""
+        """Wait until the master has noticed that every stream is closed."""
         async with asyncio.timeout(PATIENCE_S):
             await self.term.links.wait_closed()
 
     @contextlib.asynccontextmanager
     async def client(self, media: Media = Media.JSON, **headers: str) -> AsyncIterator[Client]:
-        """A scheduler with a connection for its calls."""
+        """Create a scheduler client with a connection for its calls."""
         async with connected(self.port) as connection:
             yield Client(self.port, connection, media, headers)
 
 
 @contextlib.asynccontextmanager
 async def serving(**flags: Any) -> AsyncIterator[HttpMaster]:
-    """A master that leads.  Offers do not expire, and no heartbeat comes by itself."""
+    """Start a leading master without offer timeouts or periodic heartbeats."""
     own = {"port": 0, "http_port": 0, "offer_timeout_s": 0.0, "heartbeat_s": 1000.0}
     daemon = MasterDaemon(MasterFlags(**{**own, **flags}))
     await daemon.start()
@@ -97,7 +97,7 @@ async def serving(**flags: Any) -> AsyncIterator[HttpMaster]:
 
 
 class PlayedAgent:
-    """An agent's side of its stream, without a stream."""
+    """An agent that calls the master directly, without a real stream."""
 
     def __init__(self, master: HttpMaster, hostname: str, resources: str) -> None:
         self.master = master
@@ -134,7 +134,7 @@ class PlayedAgent:
         self.master.term.shell.rearm()
 
     def take(self, kind: int) -> list[agent_pb2.Event]:
-        """What the master sent since the last time, of one kind."""
+        """Return the events of this type that the master sent since the last call."""
         assert self.link is not None
         events = agent_pb2.Events.FromString(b"".join(self.link.queue.take())).events
         return [event for event in events if event.type == kind]
@@ -144,7 +144,7 @@ class PlayedAgent:
         self.master.term.streams.agents.disconnect(self.link, self.master.term.shell.rearm)
 
     def report(self, framework_id: str, task_id: str, state: int, **fields: Any) -> bytes:
-        """Send a status update; its uuid."""
+        """Send a status update and return its UUID."""
         status = pb.TaskStatus(
             task_id=pb.TaskID(value=task_id),
             agent_id=self.info.id,
@@ -171,7 +171,7 @@ class Stream:
     head: Head
     media: Media
     framework_id: str = ""
-    # Those that came and were not asked for yet.
+    # Events that were received but not consumed yet.
     kept: list[dict[str, Any]] = field(default_factory=list)
 
     @property
@@ -179,7 +179,7 @@ class Stream:
         return self.head.headers["mesos-stream-id"]
 
     async def next(self) -> dict[str, Any] | None:
-        """The next event; None: the stream has ended."""
+        """Return the next event, or None if the stream has ended."""
         if self.kept:
             return self.kept.pop(0)
         chunk = await self.connection.chunk()
@@ -190,7 +190,7 @@ class Stream:
         return self._event(record)
 
     async def event(self, kind: str) -> dict[str, Any]:
-        """The next event of that kind, others passed over."""
+        """Return the next event of this type, skipping others."""
         while (event := await self.next()) is not None:
             if event["type"] == kind:
                 return event
@@ -203,13 +203,13 @@ class Stream:
             assert record.isascii()
             event = json.loads(record)
         else:
-            # Nothing is missing that a proto2 peer requires.
+            # Check that no field required by proto2 is missing.
             event = jsonpb.as_object(binary.loads(sched.Event, record), ours=True)
         return event
 
 
 class Client:
-    """One scheduler."""
+    """An HTTP scheduler client."""
 
     def __init__(
         self, port: int, connection: Connection, media: Media, headers: Mapping[str, str]
@@ -224,7 +224,7 @@ class Client:
         return binary.dumps(jsonpb.loads(sched.Call, data))
 
     def head(self, **more: str | None) -> dict[str, str]:
-        """The headers of a request; None leaves one out."""
+        """Return the request headers. A value of None omits the header."""
         given: dict[str, str | None] = {
             "Content-Type": self.media.value,
             "Accept": self.media.value,
@@ -237,7 +237,7 @@ class Client:
     async def subscribed(
         self, headers: Mapping[str, str | None] | None = None, **info: Any
     ) -> AsyncIterator[Stream]:
-        """A stream, whose head has come."""
+        """Subscribe and yield the stream after its response head has arrived."""
         framework_info = {**INFO, **info}
         call: dict[str, Any] = {"type": "SUBSCRIBE"}
         call["subscribe"] = {"framework_info": framework_info}
@@ -261,11 +261,11 @@ class Client:
     async def ask(
         self, call: Mapping[str, Any], method: str = "POST", path: str = PATH, **headers: str | None
     ) -> tuple[Head, bytes]:
-        """A call on the connection for calls."""
+        """Send a call on the connection for calls."""
         return await self.connection.ask(method, path, self.head(**headers), self.body(call))
 
     async def call(self, stream: Stream, kind: str, **parts: Any) -> tuple[int, bytes]:
-        """A call of a subscribed framework; status and body."""
+        """Send a call for a subscribed framework and return the status and body."""
         call: dict[str, Any] = {"type": kind, **parts}
         if stream.framework_id:
             call["framework_id"] = {"value": stream.framework_id}
@@ -274,7 +274,7 @@ class Client:
 
 
 async def welcomed(stream: Stream) -> Stream:
-    """The stream once SUBSCRIBED and the first heartbeat have come; it knows its id."""
+    """Read SUBSCRIBED and the first heartbeat, and store the framework ID in the stream."""
     event = await stream.next()
     assert event is not None
     assert event["type"] == "SUBSCRIBED", event
@@ -284,13 +284,13 @@ async def welcomed(stream: Stream) -> Stream:
 
 
 async def offered(stream: Stream) -> dict[str, Any]:
-    """The first offer of the next OFFERS."""
+    """Return the first offer of the next OFFERS event."""
     event = await stream.event("OFFERS")
     offer: dict[str, Any] = event["offers"]["offers"][0]
     return offer
 
 
 async def status_of(stream: Stream) -> dict[str, Any]:
-    """The status in the next UPDATE."""
+    """Return the status of the next UPDATE event."""
     status: dict[str, Any] = (await stream.event("UPDATE"))["update"]["status"]
     return status

@@ -1,8 +1,6 @@
-"""MapReduce on a cluster of real daemons: trackers as processes, jobs whose programs wait for
-the test.
+"""MapReduce on real daemons, with tracker processes and jobs that the test can hold back.
 
-A program of a test takes its time by waiting for a file: `gate(...)` says which, and `open`
-makes it.
+A gated program waits for a file, which `MapReduce.open` creates.
 """
 
 from __future__ import annotations
@@ -38,7 +36,7 @@ pairs = (line.rstrip("\\n").split("\\t") for line in sys.stdin)
 for word, found in itertools.groupby(pairs, lambda pair: pair[0]):
     print(f"{word}\\t{sum(int(count) for _, count in found)}")
 """
-# Runs what follows once the gate is open; `{}` is its file.
+# A program prefix that waits for a file in the gate directory.
 _WAIT: Final = """\
 import os, time
 while not os.path.exists({gate!r} + "/all") and not os.path.exists(
@@ -49,7 +47,7 @@ while not os.path.exists({gate!r} + "/all") and not os.path.exists(
 
 
 class Tracker(Daemon):
-    """`mesos-py mapreduce tracker`; may be killed and started again, with the same state."""
+    """A `mesos-py mapreduce tracker` process, which keeps its state across restarts."""
 
     def argv(self) -> list[str]:
         argv = [*MESOS_PY, "mapreduce", "tracker", "--port-file", str(self._port_file)]
@@ -63,7 +61,7 @@ class Tracker(Daemon):
 
 
 class Resume(Daemon):
-    """`mesos-py mapreduce resume` of the state of a tracker that has ended; `launch` it."""
+    """A `mesos-py mapreduce resume` process for a stopped tracker's state. Use `launch`."""
 
     def argv(self) -> list[str]:
         own = ("--state", self.flags["state"], "--master", self.flags["master"])
@@ -71,7 +69,7 @@ class Resume(Daemon):
 
 
 class MapReduce(Cluster):
-    """A cluster with trackers, that end before the rest of it."""
+    """A cluster with trackers, which stop before the other daemons."""
 
     def __init__(self, directory: Path, **flags: str) -> None:
         super().__init__(directory, **flags)
@@ -94,7 +92,7 @@ class MapReduce(Cluster):
     # ---- Trackers --------------------------------------------------------------------------
 
     def tracker(self, name: str = "tracker", **flags: str) -> Tracker:
-        """Started; all have the same state."""
+        """Start a tracker. All trackers share one state directory."""
         own = {"master": self.address, "state": str(self.directory / "state")}
         made = Tracker("tracker", name, self.directory, own | flags)
         self.trackers.append(made)
@@ -102,8 +100,7 @@ class MapReduce(Cluster):
         return made
 
     def resumed(self) -> Resume:
-        """Another tracker of the state, in place of one that has ended; it waits for the jobs'
-        ends."""
+        """Launch `resume` in place of a stopped tracker. It runs until the jobs end."""
         own = {"master": self.address, "state": str(self.directory / "state")}
         made = Resume("resume", f"resume-{len(self.resumes)}", self.directory, own)
         self.resumes.append(made)
@@ -115,7 +112,7 @@ class MapReduce(Cluster):
         return tracker
 
     def lose(self, agent: Daemon) -> None:
-        """Its machine: the agent, and all that it has started."""
+        """Simulate the loss of a machine by killing the agent and all its processes."""
         agent.kill()
         for pid in self.strays():
             here = Path(f"/proc/{pid}/cwd")
@@ -126,9 +123,9 @@ class MapReduce(Cluster):
     # ---- Jobs ------------------------------------------------------------------------------
 
     def wordcount(self, *texts: str, reduces: int = 2, **more: Any) -> JobSpec:
-        """Each text is a file, and the input of a map.
+        """Build a word count job with one input file and one map per text.
 
-        gated: "map", "reduce" or both: attempts of these wait for `open`.
+        `gated` contains "map", "reduce" or both. Attempts of those kinds wait for `open`.
         """
         gated = more.pop("gated", "")
         job_id = more.pop("job_id", JOB)
@@ -161,13 +158,13 @@ class MapReduce(Cluster):
         )
 
     def open(self, attempt: str = "all") -> None:
-        """Attempts that wait go on: this one, or all, also those to come."""
+        """Release one gated attempt, or all current and future ones."""
         (self.gates / attempt).touch()
 
     def wait_for(
         self, tracker: Tracker, done: Callable[[JobView], object], job: str = JOB
     ) -> JobView:
-        """Of a tracker that may have to become active first."""
+        """Wait until the tracker is active and the job's view satisfies `done`."""
         found: list[JobView] = []
 
         def look() -> bool:
@@ -182,7 +179,7 @@ class MapReduce(Cluster):
         return tracker.client.view(job)
 
     def wait_running(self, tracker: Tracker, kind: str, count: int, job: str = JOB) -> None:
-        """Until so many attempts have been heard of: what was launched may not have arrived."""
+        """Wait until `count` attempts report running, since a launch may not have arrived yet."""
 
         def look() -> bool:
             self.active(tracker)
@@ -200,14 +197,14 @@ class MapReduce(Cluster):
         return [task for task in tracker.client.tasks(job) if task.kind == kind]
 
     def settled(self, job: str = JOB) -> None:
-        """Until nothing is left of an ended job but its output and history."""
+        """Wait until only the output and history of an ended job remain."""
         state = self.directory / "state"
         until(lambda: not (state / "jobs" / job).exists(), LIMIT_S)
         names = (f"published/{job}", f"jobs/{job}*", f"work/attempt_{job.removeprefix('job_')}_*")
         assert [path for name in names for path in self._in_sandboxes(name)] == []
 
     def published(self, job: str = JOB) -> list[Path]:
-        """What agents have of the job: the directories."""
+        """Return the job's published directories on all agents."""
         return self._in_sandboxes(f"published/{job}")
 
     def _in_sandboxes(self, name: str) -> list[Path]:
@@ -222,7 +219,7 @@ class MapReduce(Cluster):
 
 
 def output(spec: JobSpec) -> dict[str, int]:
-    """What has been counted; complains of anything that should not be in the directory."""
+    """Return the word counts, and assert that the output directory has no unexpected files."""
     directory = Path(spec.output)
     names = sorted(each.name for each in directory.iterdir())
     assert names == ["_SUCCESS", *(f"part-{number:05}" for number in range(spec.reduces))]

@@ -1,7 +1,6 @@
-"""A cluster in memory around MapReduce's brain: carries its orders out, checks each of them.
+"""An in-memory cluster that checks and executes the MapReduce scheduler core's effects.
 
-Nothing happens by itself but what is ordered: tests say when offers are made, when attempts
-end, and when time goes on.
+Tests decide when offers are made, attempts end and time advances.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ def job_id(number: int = 1) -> str:
 
 
 def spec(number: int = 1, reduces: int = 1, **conf: str) -> JobSpec:
-    """Properties with `__` for each dot."""
+    """Build a job spec. In property names, `__` stands for a dot."""
     return JobSpec(
         job_id=job_id(number),
         name=f"job {number}",
@@ -78,7 +77,7 @@ def splits(count: int, hosts: Iterable[tuple[str, ...]] = ()) -> list[Split]:
 
 @dataclass
 class FakeAgent:
-    """refused, refused_until_s: so much, or less, is not offered again until then."""
+    """An agent. Resources within `refused` are not offered again before `refused_until_s`."""
 
     agent_id: str
     hostname: str
@@ -100,8 +99,11 @@ class FakeAgent:
 
 
 class Shell:
-    """journal: what is durable, as it is read again.  killed: attempts whose kill was ordered
-    and that have not ended.  commits, finishes: ordered and not answered."""
+    """A fake shell around the scheduler core.
+
+    `journal` has the durable records in encoded form. `killed` has the attempts that are being
+    killed. `commits` and `finishes` have the effects that await a response.
+    """
 
     def __init__(self, made: Options | None = None) -> None:
         self.options = made or options()
@@ -133,7 +135,7 @@ class Shell:
         return made
 
     def rooms(self, agents: Iterable[str] | None = None) -> list[AgentOffer]:
-        """What is free and not refused, as offers."""
+        """Build offers for the resources that are free and not filtered."""
         made = []
         for agent in list(self.agents.values()) if agents is None else map(self.agents.get, agents):
             assert agent is not None
@@ -148,7 +150,7 @@ class Shell:
         return made
 
     def offer(self, *rooms: AgentOffer) -> None:
-        """These offers, or else all that can be made."""
+        """Send these offers, or by default all possible ones."""
         given = list(rooms) or self.rooms()
         self._offers.update({room.offer_id: room for room in given})
         self.core.offers(given, self.now_s)
@@ -156,7 +158,7 @@ class Shell:
         assert not self._offers, f"not answered: {sorted(self._offers)}"
 
     def offer_all(self) -> None:
-        """As `offer`, whatever was refused."""
+        """Send all possible offers, ignoring decline filters."""
         for agent in self.agents.values():
             agent.refused_until_s = 0.0
         self.offer()
@@ -170,7 +172,7 @@ class Shell:
         self.drain()
         return next_s
 
-    # ---- What is ordered -------------------------------------------------------------------
+    # ---- Effects ---------------------------------------------------------------------------
 
     def drain(self) -> None:
         for order in self.core.take_effects():
@@ -238,7 +240,7 @@ class Shell:
             agent.workers.discard(order.worker_id)
         self.released.append(order.worker_id)
 
-    # ---- What happens ----------------------------------------------------------------------
+    # ---- Inputs ----------------------------------------------------------------------------
 
     def submit(self, made: JobSpec, parts: list[Split]) -> str:
         self.core.submit(made, parts, self.now_s)
@@ -254,7 +256,7 @@ class Shell:
         self.drain()
 
     def finish(self, *attempts: str) -> None:
-        """They end well."""
+        """Finish the attempts successfully."""
         for attempt in attempts:
             self.end(attempt, Finished(self.done(attempt)))
 
@@ -293,20 +295,20 @@ class Shell:
         self.drain()
 
     def commit(self, order: Commit | None = None) -> None:
-        """Answer this commit, or all."""
+        """Complete this commit, or by default all of them."""
         for one in [order] if order is not None else list(self.commits):
             self.commits.remove(one)
             self.core.committed(one.job_id, one.kind, one.task, self.now_s)
             self.drain()
 
     def complete(self) -> None:
-        """Finish what is to be finished."""
+        """Complete all pending FinishJob effects."""
         while self.finishes:
             self.core.finished(self.finishes.pop(0).job_id, self.now_s)
             self.drain()
 
     def run(self, rounds: int = 200) -> None:
-        """Offers all the time, and all attempts end well, until nothing happens any more."""
+        """Keep offering and finishing attempts successfully until all jobs have ended."""
         for _ in range(rounds):
             self.offer()
             self.end_killed()
@@ -317,10 +319,10 @@ class Shell:
             if all(view.state in ENDED for view in self.core.views()):
                 return
 
-    # ---- After a crash ---------------------------------------------------------------------
+    # ---- Recovery --------------------------------------------------------------------------
 
     def records(self) -> list[Record]:
-        """As they are read again."""
+        """Return the records decoded from the journal."""
         kept = self.journal[len(self._records) :]
         for record in [msgspec.json.decode(line, type=Record) for line in kept]:
             self._records.append(record)
@@ -331,7 +333,7 @@ class Shell:
         return self._records[:]
 
     def restart(self) -> None:
-        """Another brain, from the journal; what was ordered and not done is forgotten."""
+        """Restore a new core from the journal, dropping the pending effects."""
         self.core = SchedulerCore(self.options)
         self.killed.clear()
         self.commits.clear()

@@ -1,15 +1,15 @@
-"""A file system (fsspec, `gated://`) whose moves stand still where a test says, in any process.
+"""An fsspec file system (`gated://`) whose moves the test can block in any process.
 
 ::
 
-    gates = Gates(tmp_path, monkeypatch)      # processes started from now on know the scheme
-    gates.close("before")                     # the next moves wait before they do anything
+    gates = Gates(tmp_path, monkeypatch)      # new processes know the scheme
+    gates.close("before")                     # moves block before they start
     ...
-    gates.wait("before")                      # one has come there
+    gates.wait("before", pid)                 # the process has reached the gate
     gates.open("before")
 
-It is this machine's files; but not `local` for whoever asks, so that all is done by its calls.
-Workers move as they like: agents do not hand the variable on that says where the gates are.
+It stores local files but does not report itself as local, so all access uses its methods. Workers
+are never blocked, because agents do not pass on the variable that locates the gates.
 """
 
 from __future__ import annotations
@@ -69,8 +69,11 @@ class GatedFiles(LocalFileSystem):
 
 
 class Gates:
-    """plugins: a directory for PYTHONPATH, in which the packages of this copy are, too: workers
-    are given that in which their tracker has found them."""
+    """The test's control over the gates.
+
+    The plugin directory on PYTHONPATH also links to this checkout's packages, because workers
+    inherit the directory in which their tracker found them.
+    """
 
     def __init__(self, directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self._gates = directory / "moves"
@@ -92,5 +95,5 @@ class Gates:
         (self._gates / gate).unlink()
 
     def wait(self, gate: Gate, pid: int) -> None:
-        """Until that process stands at a gate."""
+        """Wait until the process is blocked at the gate."""
         until((self._gates / f"{gate}-{pid}").exists)

@@ -1,4 +1,4 @@
-"""MapReduce where the master, the tracker and each agent are hosts of their own.
+"""MapReduce with the master, the tracker and each agent on separate hosts.
 
 ::
 
@@ -6,8 +6,8 @@
         cluster.on_tracker(lambda: ...)       # as if at the tracker's host
         cluster.wires.add(cluster.cut("a"))
 
-Agents do not see each other's files: what a reduce has of a map it has fetched.  What is no
-agent's own (input, output, the tracker's state) all of them have, as on a shared file system.
+Agents cannot see each other's files, so reduces must fetch map output. The input, output and
+tracker state are visible to all, as on a shared file system.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.kit.mapreduce.cluster import JOB, MapReduce, Tracker
 
 T = TypeVar("T")
 
-# A cut of seconds is noticed, and an agent that a busy machine lets wait is not taken for one.
+# Detect a partition within seconds, but tolerate an agent that is slow on a busy machine.
 _MASTER: Final = {
     "agent_ping_interval": "1s",
     "max_agent_ping_timeouts": "4",
@@ -34,7 +34,7 @@ _DISK: Final = "64m"
 
 
 class HostTracker(Tracker):
-    """A tracker on a host; it is asked from there."""
+    """A tracker that runs on a host and must be queried from there."""
 
     host: Host
 
@@ -44,7 +44,7 @@ class HostTracker(Tracker):
 
 
 class HostMapReduce(MapReduce):
-    """A network, a master and no agents yet; made by `on_hosts`."""
+    """A network with a master and no agents yet. Create it with `on_hosts`."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         super().__init__(directory)
@@ -80,11 +80,11 @@ class HostMapReduce(MapReduce):
         return made
 
     def on_tracker(self, work: Callable[[], T]) -> T:
-        """Do it there: a tracker is asked on its host's own loopback."""
+        """Call `work` on the tracker's host, where the tracker listens on loopback."""
         return self._tracker_host.inside(work)
 
     def cut(self, name: str, *others: str) -> list[Drop]:
-        """All that goes between this host and the others, or everybody."""
+        """Return the rules that partition a host from `others`, by default from all hosts."""
         hosts = self.network.hosts
         return [
             drop
@@ -93,14 +93,14 @@ class HostMapReduce(MapReduce):
         ]
 
     def published(self, job: str = JOB) -> list[Path]:
-        """What agents have of the job, each on its own disk."""
+        """Return the job's published directories on the agents' private disks."""
         runs = "frameworks/*/executors/*/runs/*/published"
         disks = [disk.path for disk in self.disks.values()]
         found = [path for each in disks for path in each.glob(f"agents/*/{runs}/{job}")]
         return [path for path in found if path.parts[-3] != "latest"]
 
     def outputs_on(self, name: str, job: str = JOB) -> list[str]:
-        """Attempts of maps whose output that agent has, as files' names."""
+        """Return the file names of the map outputs on an agent."""
         runs = "frameworks/*/executors/*/runs/*/published"
         found = self.disks[name].path.glob(f"agents/*/{runs}/{job}/*_m_*.out")
         return sorted({path.name for path in found})
@@ -108,7 +108,7 @@ class HostMapReduce(MapReduce):
 
 @contextmanager
 def on_hosts(directory: Path, **agents: str) -> Iterator[HostMapReduce]:
-    """agents: name -> resources.  Raises PermissionError without the rights to make hosts."""
+    """Start a cluster with `agents` as name=resources. Raise PermissionError if unprivileged."""
     with ExitStack() as stack:
         cluster = HostMapReduce(directory, stack)
         with cluster:

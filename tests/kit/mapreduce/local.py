@@ -1,4 +1,4 @@
-"""Small jobs of real programs, run without a cluster."""
+"""Small MapReduce jobs that run real programs without a cluster."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from frameworks.mapreduce.worker.reports import TASKS
 
 
 class Jobs:
-    """Of one test: its files are in `directory`."""
+    """The local jobs of one test, with their files in `directory`."""
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
@@ -30,7 +30,7 @@ class Jobs:
         return str(path)
 
     def script(self, name: str, text: str) -> Shipped:
-        """A file that goes along with the job; executable by its first line alone."""
+        """Create a file to ship with the job. It has a shebang but no execute permission."""
         return Shipped(self.file(f"shipped/{name}", text), name)
 
     def run(
@@ -44,7 +44,7 @@ class Jobs:
         parallel: int = 2,
         **more: Any,
     ) -> LocalOutcome:
-        """inputs: the text of one, or paths."""
+        """Run a job. `inputs` is the content of one input file, or a tuple of paths."""
         self._number += 1
         if not isinstance(inputs, tuple):
             inputs = (self.file(f"in-{self._number}.txt", inputs),)
@@ -87,7 +87,7 @@ class Jobs:
         return Path(outcome.failure.log).read_text()
 
     def shell(self, command: str, name: str) -> bytes:
-        """What a pipeline makes of the file `name`."""
+        """Run a shell pipeline on the file `name` and return its output."""
         with (self.directory / name).open("rb") as stdin:
             return subprocess.run(
                 ["bash", "-c", f"set -o pipefail; {command}"],

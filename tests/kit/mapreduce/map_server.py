@@ -1,8 +1,8 @@
-"""A file server as agents have, for reduces to fetch from, with every way to serve badly.
+"""A map output server like an agent's, with fault injection.
 
-with MapServer() as server:
-    server.files["/m0"] = b"..."
-    server.faults["/m0"] = ["drop", 404]       # one for each request, then it serves well
+    with MapServer() as server:
+        server.files["/m0"] = b"..."
+        server.faults["/m0"] = ["drop", 404]       # one per request, then no faults
 """
 
 from __future__ import annotations
@@ -16,10 +16,17 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 
 class MapServer:
-    """Faults: a number is answered as a status; "drop": no answer; "half": half of the bytes
-    and the end; "corrupt": a byte is another; "short": fewer bytes, and that said; "whole": the
-    range is not minded; "other": another range; "stall": half of the bytes and nothing more
-    until the server ends."""
+    """A file server that injects these faults.
+
+    - An integer: respond with that status.
+    - "drop": close without a response.
+    - "half": close after half of the body.
+    - "corrupt": change one byte.
+    - "short": send a shorter range with matching headers.
+    - "whole": ignore the range.
+    - "other": report a different range.
+    - "stall": send half of the body and block until the server stops.
+    """
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
@@ -27,7 +34,7 @@ class MapServer:
         self.requests: Counter[str] = Counter()
         self.ranges: list[str] = []
         self.connections = 0
-        # Reached by each stall.
+        # Set when a response stalls.
         self.stalled = threading.Event()
         self._over = threading.Event()
 

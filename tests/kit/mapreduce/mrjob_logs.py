@@ -1,9 +1,9 @@
-"""How mrjob reads what a `hadoop` command leaves: its own functions."""
+"""The mrjob functions that parse the output and logs of a `hadoop` command."""
 
 import warnings
 
 with warnings.catch_warnings():
-    # It imports `pipes`, which Python 3.11 warns of.
+    # mrjob imports `pipes`, which is deprecated in Python 3.11.
     warnings.simplefilter("ignore", DeprecationWarning)
     from mrjob.hadoop import _HADOOP_STREAMING_JAR_RE as STREAMING_JAR
     from mrjob.logs.errors import _pick_error as pick_error

@@ -1,4 +1,4 @@
-"""Runs programs written with mrjob: on our `hadoop` command, and without it to compare."""
+"""Helpers that run mrjob programs on the mesos-py `hadoop` command, or locally to compare."""
 
 import os
 import subprocess
@@ -21,14 +21,14 @@ def run(
     home: Path | None = None,
     env: dict[str, str] | None = None,
 ) -> subprocess.CompletedProcess[str]:
-    """`python program.py -r runner args`; its output, and what it says on stderr."""
+    """Run `python program.py -r runner args` and capture its output."""
     full = {**environment(), "PYTHONWARNINGS": "ignore", **(env or {})}
     if home is not None:
         full["HADOOP_HOME"] = str(home)
-    # Logs of local jobs that have failed stay.
+    # Failed local jobs leave their logs behind.
     full["TMPDIR"] = str(directory / "tmp")
     (directory / "tmp").mkdir(exist_ok=True)
-    # Who runs the tests may have a configuration of mrjob's.
+    # Ignore the developer's own mrjob configuration.
     full["MRJOB_CONF"] = os.devnull
     owner = uuid.uuid4().hex
     done = subprocess.run(
@@ -56,6 +56,6 @@ def run(
 
 
 def lines(done: subprocess.CompletedProcess[str]) -> list[str]:
-    """Of a run that has succeeded, in the order of their bytes."""
+    """Assert that the run succeeded and return its sorted output lines."""
     assert done.returncode == 0, done.stderr
     return sorted(done.stdout.splitlines())

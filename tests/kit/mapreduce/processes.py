@@ -1,4 +1,4 @@
-"""The processes of MapReduce on a cluster of tests: found by what they are, to be killed."""
+"""Helpers that find and kill the MapReduce processes of a test cluster."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ _ZYGOTE: Final = "frameworks.mapreduce.worker.zygote"
 
 
 def found(cluster: Cluster, role: Role, agent: Daemon | None = None) -> list[int]:
-    """Process ids, of one agent or of all.  An attempt is a fork of its zygote."""
+    """Return the pids with this role on one agent or all. An attempt is a fork of its zygote."""
     beneath = cluster.directory if agent is None else agent.work_dir
     return [pid for pid in cluster.strays() if _role(pid, beneath) == role]
 
 
 def killed(cluster: Cluster, role: Role, agent: Daemon | None = None) -> int:
-    """kill -9 of one, once there is one; it is gone when this returns."""
+    """Wait for a process with this role, kill it, and return its pid after it has exited."""
     until(lambda: found(cluster, role, agent))
     pid = found(cluster, role, agent)[0]
     os.kill(pid, signal.SIGKILL)
@@ -35,8 +35,7 @@ def killed(cluster: Cluster, role: Role, agent: Daemon | None = None) -> int:
 
 
 def fill_disk(cluster: Cluster, agent: Daemon, left_bytes: int) -> None:
-    """From now on no attempt on the agent writes a file of more than so many bytes, which is as
-    good as a full disk.  The agent has a worker."""
+    """Simulate a full disk by limiting the file size of attempts. The agent must have a worker."""
     for pid in (*found(cluster, "zygote", agent), *found(cluster, "attempt", agent)):
         resource.prlimit(pid, resource.RLIMIT_FSIZE, (left_bytes, left_bytes))
 

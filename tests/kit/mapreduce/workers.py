@@ -1,7 +1,7 @@
-"""A pretended cluster whose workers pretend to run attempts: for tests of the tracker.
+"""A fake cluster with simulated workers, for tracker tests.
 
-A map of a job with reduces keeps one empty segment per reduce; whatever else writes its part
-file, for real: a line with the attempt's name.
+A map in a job with reduces reports one empty segment per reduce. Any other attempt writes a real
+part file that contains its name.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ JOB = "job_20261128141500_0001"
 def job(
     tmp_path: Path, job_id: str = JOB, maps: int = 2, reduces: int = 1, **more: object
 ) -> JobSpec:
-    """With so many files to read."""
+    """Build a job with one input file per map."""
     source = tmp_path / f"in-{job_id}"
     source.mkdir(exist_ok=True)
     for number in range(maps):
@@ -58,15 +58,16 @@ def job(
 
 
 def written(spec: JobSpec) -> dict[str, str]:
-    """The output: names, and what is in the files."""
+    """Return the contents of the output files by name."""
     files = (one for one in Path(spec.output).rglob("*") if one.is_file())
     return {str(one.relative_to(spec.output)): one.read_text() for one in files}
 
 
 class FakeWorkers(FakeCluster):
-    """does: what an attempt comes to; None: it runs until it is killed.  By default it succeeds.
+    """A fake cluster whose workers simulate attempts.
 
-    works: of attempts that were launched.  forgotten: jobs, as workers were told.
+    `does` returns an attempt's result, or None to run until killed. By default attempts succeed.
+    `works` has the launched attempts, and `forgotten` the jobs that workers were told to purge.
     """
 
     def __init__(
@@ -84,7 +85,7 @@ class FakeWorkers(FakeCluster):
         self.answers_forget = True
 
     def lose_worker(self, agent_id: str, worker_id: str, why: str) -> None:
-        """It ends: its agent says so, and then what became of its tasks."""
+        """Report the exit of a worker, followed by the failure of its tasks."""
         self.failure(agent_id, worker_id, 9)
         for task_id, task in list(self._tasks.items()):
             if task.info.executor.executor_id.value == worker_id:
@@ -140,7 +141,7 @@ class FakeWorkers(FakeCluster):
         self._offer_freed()
 
     def _offer_freed(self) -> None:
-        """What has become free beside an offer was not refused with it."""
+        """Offer the resources freed while an offer was outstanding, which no filter covers."""
         for agent_id in self._freed:
             self._agents[agent_id].refused = False
         self._freed.clear()

@@ -1,4 +1,4 @@
-"""Records of a cluster's agents, as large and as much alike as real ones."""
+"""Registry records of agents with realistic size and similarity."""
 
 from __future__ import annotations
 

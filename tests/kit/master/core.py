@@ -1,4 +1,4 @@
-"""The master's core alone: a world of fake streams, with time that stands still.
+"""The master core in isolation, with fake streams and a manual clock.
 
 world = World()
 agent = world.agent(cpus=4)
@@ -34,7 +34,7 @@ ACall = agent_pb2.Call
 
 @dataclass
 class RecordingOutbox:
-    """Keeps what the core sends, by link, until somebody takes it."""
+    """An outbox that stores the core's messages by link until they are taken."""
 
     to: dict[int, list[Any]] = field(default_factory=dict)
     closed: dict[int, str] = field(default_factory=dict)
@@ -66,7 +66,7 @@ class RecordingOutbox:
 
 
 class World:
-    """One core and everybody around it.  `check()` proves the invariants."""
+    """A master core and its fake peers. `check()` verifies the invariants."""
 
     def __init__(
         self,
@@ -88,11 +88,11 @@ class World:
             epoch,
         )
         self.cluster = self.core.cluster
-        # What a successor would find (with Options(durable=True)).
+        # The stored registry, which a successor recovers (with Options(durable=True)).
         self.records: dict[str, bytes] = {}
 
     def stored(self, count: int | None = None) -> None:
-        """The storage has taken all that the core has written so far (or so many writes)."""
+        """Confirm the first `count` pending registry writes, by default all."""
         while self.outbox.writes and count != 0:
             count = None if count is None else count - 1
             number, changes = self.outbox.writes.pop(0)
@@ -110,8 +110,10 @@ class World:
         outbox: RecordingOutbox | None = None,
         allocator: Allocator | None = None,
     ) -> World:
-        """The next leader, which has recovered.  Of the writes that were not confirmed
-        the first `unconfirmed` have been stored all the same."""
+        """Return the next leader after its recovery.
+
+        The first `unconfirmed` pending writes count as stored, although they were not confirmed.
+        """
         records = dict(self.records)
         for _, changes in self.outbox.writes[:unconfirmed]:
             for key, value in changes.items():
@@ -139,7 +141,7 @@ class World:
     def agent(
         self, hostname: str = "", resources: str = "cpus:4;mem:4096", **attributes: str
     ) -> FakeAgent:
-        """A registered agent."""
+        """Register an agent."""
         agent = FakeAgent(self, hostname or f"host{next(self._links)}", resources, attributes)
         agent.register()
         if not agent.id:
@@ -148,24 +150,24 @@ class World:
         return agent
 
     def framework(self, name: str = "f", **info: Any) -> FakeFramework:
-        """A subscribed framework.  `info`: fields of FrameworkInfo."""
+        """Subscribe a framework. `info` has fields of FrameworkInfo."""
         framework = FakeFramework(self, pb.FrameworkInfo(name=name, user="nobody", **info))
         framework.subscribe()
         return framework
 
     def settle(self) -> None:
-        """Let the window pass, so that what is wanted has been allocated."""
+        """Advance past the allocation window, so that pending allocations run."""
         self.advance(self.cluster.options.allocation_window_s)
 
     def advance(self, seconds: float) -> None:
-        """Move time on, waking the core at each of its deadlines on the way."""
+        """Advance the clock, waking the core at each deadline."""
         until = self.clock.monotonic_s + seconds
         for _ in range(100_000):
             deadline = self.core.next_deadline_s()
             if deadline is None or deadline > until:
                 break
             self.clock.advance(max(0.0, deadline - self.clock.monotonic_s))
-            # The sum may fall short of the deadline by its rounding.
+            # Rounding may leave the sum just short of the deadline.
             self.clock.monotonic_s = max(self.clock.monotonic_s, deadline)
             self.core.tick(self.clock.now())
         else:
@@ -178,8 +180,10 @@ class World:
     def task(
         self, task_id: str, agent: str = "", text: str = "cpus:1;mem:32", **scalars: Any
     ) -> pb.TaskInfo:
-        """A command task that asks for `scalars`, or for the resources `text`; the
-        agent is filled in when it is launched."""
+        """Build a command task with `scalars` or else the resources in `text`.
+
+        Launching it fills in the agent ID.
+        """
         resources = Resources.of(**scalars) if scalars else Resources.parse_reserved(text)
         return pb.TaskInfo(
             name=task_id,
@@ -196,7 +200,7 @@ class World:
         text: str = "cpus:1;mem:32",
         own: str = "cpus:0.5",
     ) -> pb.TaskInfo:
-        """A task for a custom executor, which needs `own` for itself ("": nothing)."""
+        """Build a task for a custom executor with the resources `own`, which may be empty."""
         task = self.task(task_id, text=text)
         task.ClearField("command")
         task.executor.executor_id.value = executor_id
@@ -238,7 +242,7 @@ class FakeAgent:
     def register(
         self, tasks: Any = (), executors: Any = (), frameworks: Any = (), **fields: Any
     ) -> list[Any]:
-        """Register on a new stream; the events that come back (REGISTERED first)."""
+        """Register on a new stream and return the events received, REGISTERED first."""
         self.link = self.world.link()
         call = ACall(
             type=ACall.REGISTER,
@@ -258,7 +262,7 @@ class FakeAgent:
         return self.greeted()
 
     def greeted(self) -> list[Any]:
-        """What has come; if REGISTERED is the first of it, the agent has its id from it."""
+        """Take the pending events, and adopt the agent ID if the first is REGISTERED."""
         events = self.take()
         if events and events[0].type == agent_pb2.Event.REGISTERED:
             self.info.id.CopyFrom(events[0].registered.agent_id)
@@ -271,12 +275,12 @@ class FakeAgent:
         self.world.core.agent_disconnected(self.link, self.world.clock.now())
 
     def take(self, kind: agent_pb2.Event.Type.ValueType | None = None) -> list[Any]:
-        """What the master sent since the last time; of one kind, if it is given."""
+        """Return the events sent since the last call, optionally of one type."""
         events = self.world.outbox.take(self.link)
         return [event for event in events if kind is None or event.type == kind]
 
     def orders(self) -> list[str]:
-        """The kinds of what the master sent since the last time, by name, without pings."""
+        """Take the pending events and return their type names, without pings."""
         events = [event for event in self.take() if event.type != agent_pb2.Event.PING]
         return [agent_pb2.Event.Type.Name(event.type) for event in events]
 
@@ -291,7 +295,7 @@ class FakeAgent:
         resources: str = "cpus:1;mem:32",
         **fields: Any,
     ) -> pb.Task:
-        """A task as the agent names it when it registers."""
+        """Build a task as the agent reports it when registering."""
         return pb.Task(
             name=task_id,
             task_id=pb.TaskID(value=task_id),
@@ -319,7 +323,7 @@ class FakeAgent:
         latest: TaskState.ValueType | None = None,
         **fields: Any,
     ) -> bytes:
-        """Send a status update; its uuid."""
+        """Send a status update and return its UUID."""
         framework_id = _id_of(framework)
         uuid = self.world.uuid() if uuid is None else uuid
         status = pb.TaskStatus(
@@ -353,7 +357,7 @@ class FakeFramework:
         return self.info.id.value
 
     def subscribe(self, **fields: Any) -> list[Any]:
-        """Subscribe on a new stream; the events that come back (SUBSCRIBED first)."""
+        """Subscribe on a new stream and return the events received, SUBSCRIBED first."""
         self.link = self.world.link()
         call = FCall(
             type=FCall.SUBSCRIBE,
@@ -373,12 +377,12 @@ class FakeFramework:
         self.world.core.framework_disconnected(self.link, self.world.clock.now())
 
     def take(self) -> list[Any]:
-        """What the master sent since the last time, heartbeats left out."""
+        """Return the events sent since the last call, without heartbeats."""
         events = self.world.outbox.take(self.link)
         return [event for event in events if event.type != sched.Event.HEARTBEAT]
 
     def offers(self) -> list[pb.Offer]:
-        """Settle, and the offers that have come since the last `take`."""
+        """Run pending allocations and return the offers received since the last `take`."""
         self.world.settle()
         return [
             offer
@@ -394,7 +398,7 @@ class FakeFramework:
         return [e.refused for e in self.take() if e.type == sched.Event.REFUSED]
 
     def kinds(self) -> list[str]:
-        """The kinds of what has come since the last time, by name."""
+        """Take the pending events and return their type names."""
         return [sched.Event.Type.Name(event.type) for event in self.take()]
 
     def accept(
@@ -406,7 +410,7 @@ class FakeFramework:
         self.call(type=FCall.ACCEPT, accept=accept)
 
     def launch(self, offer: pb.Offer, *tasks: pb.TaskInfo, refuse_s: float = 0.0) -> None:
-        """Accept the offer with a LAUNCH; the tasks' agent is the offer's."""
+        """Accept the offer with a LAUNCH, setting the tasks' agent ID from the offer."""
         for task in tasks:
             task.agent_id.CopyFrom(offer.agent_id)
         launch = pb.Offer.Operation.Launch(task_infos=tasks)
@@ -436,7 +440,7 @@ class FakeFramework:
         self.call(type=FCall.KILL, kill=kill)
 
     def reconcile(self, *tasks: tuple[str, str]) -> list[pb.TaskStatus]:
-        """Ask about tasks, as (task id, agent id or ""), or about all; the answers."""
+        """Reconcile tasks given as (task ID, agent ID or ""), or all, and return the statuses."""
         asked = FCall.Reconcile()
         for task_id, agent_id in tasks:
             item = asked.tasks.add(task_id=pb.TaskID(value=task_id))
@@ -447,7 +451,7 @@ class FakeFramework:
         return self.updates()
 
     def start(self, *task_ids: str, text: str = "cpus:1;mem:32") -> pb.Offer:
-        """Launch tasks on the next offer that comes; the offer."""
+        """Launch tasks on the next offer and return that offer."""
         offer = self.offers()[0]
         self.launch(offer, *(self.world.task(task_id, text=text) for task_id in task_ids))
         return offer

@@ -1,4 +1,4 @@
-"""An agent with a task, which an operator takes out of service."""
+"""A scene for tests of agent draining."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.kit.master.operators import Operator
 
 
 class Scene:
-    """One agent with a task t1 that runs, in a master whose registry outlives it."""
+    """An agent with a running task t1, on a master with a durable registry."""
 
     def __init__(self):
         self.world = World(Options(durable=True))
@@ -27,7 +27,7 @@ class Scene:
         return self.world.cluster.agents[self.agent.id]
 
     def record(self):
-        """What a successor would read."""
+        """Return the agent's stored registry record."""
         return reg.Agent.FromString(self.world.records[f"agent/{self.agent.id}"])
 
     def drain(self, **how):
@@ -36,13 +36,13 @@ class Scene:
         assert len(done) == 1
 
     def cut_off(self):
-        """The agent is away until it is unreachable."""
+        """Disconnect the agent until it is marked unreachable."""
         self.agent.disconnect()
         self.world.advance(75)
         self.world.stored()
 
     def back(self, **what):
-        """The agent registers, and the registry has it; what it is told."""
+        """Re-register the agent, confirm the registry write, and return the events received."""
         events = self.agent.register(**what)
         self.world.stored()
         return events + self.agent.greeted()
@@ -55,7 +55,7 @@ class Scene:
         self.world.stored()
 
     def look(self):
-        """What is due happens, and the registry has it."""
+        """Run due timers and confirm the registry writes."""
         self.world.advance(0)
         self.world.stored()
 

@@ -1,4 +1,4 @@
-"""A tree of nodes in memory, and connections to it that lose, delay and lag."""
+"""An in-memory ZooKeeper tree, with connections that lose or delay requests and read stale data."""
 
 from __future__ import annotations
 
@@ -14,27 +14,27 @@ Nodes = dict[str, tuple[bytes, int]]
 
 
 class Fault(Enum):
-    """What happens to a request."""
+    """The fault to apply to a request."""
 
     NONE = "none"
-    # It never arrives.
+    # The request never arrives.
     LOST = "lost"
-    # It is done, and its answer lost.
+    # The request is applied, but its response is lost.
     UNANSWERED = "unanswered"
-    # It seems lost, and is done when the test calls `World.arrive`.
+    # The request appears lost, and is applied when the test calls `World.arrive`.
     LATE = "late"
-    # Whoever asks is killed before, or when it is done; raises Died.
+    # The caller is killed before or after the request is applied, which raises Died.
     KILLED_BEFORE = "killed before"
     KILLED_AFTER = "killed after"
 
 
 class Died(Exception):
-    """The end of whoever made the request: what it would do next is not done."""
+    """The simulated death of the caller, which prevents its next step."""
 
 
 @dataclass
 class World:
-    """What the servers have agreed on: all states so far, the newest last."""
+    """The history of the states that the servers agreed on, newest last."""
 
     states: list[Nodes] = field(default_factory=lambda: [{}])
     late: list[Callable[[], object]] = field(default_factory=list)
@@ -46,7 +46,7 @@ class World:
         return self.states[-1]
 
     def arrive(self) -> None:
-        """Requests that were late are done now, as far as they still fit."""
+        """Apply the delayed requests, dropping those that now conflict."""
         late, self.late = self.late, []
         for each in late:
             try:
@@ -82,9 +82,9 @@ def no_faults(call: str) -> Fault:
 
 
 class FakeTree:
-    """A connection to a server that sees nothing new unless it has to.
+    """A connection to a server that stays as stale as ZooKeeper allows.
 
-    `fault` is asked at each request, by the name of the call.
+    `fault` is called with the name of each request.
     """
 
     def __init__(self, world: World, fault: Callable[[str], Fault] = no_faults) -> None:

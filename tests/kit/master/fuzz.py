@@ -1,6 +1,6 @@
-"""Messages that are wrong in every way that a message can be: made up, or valid ones altered.
+"""A protobuf fuzzer that generates random messages or mutates valid ones.
 
-No text in them does anything when a shell is given it.
+All generated strings are harmless as shell commands.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 from mesos_py.base.descriptors import is_repeated
 
 M = TypeVar("M", bound=Message)
-# The stubs know two kinds of descriptors, of which no field is always there.
+# The type stubs have two descriptor classes with no common set of fields.
 Field: TypeAlias = Any
 
 WORDS: Final = (
@@ -37,16 +37,16 @@ _BOUNDS: Final = {
 
 
 class Fuzz:
-    """Values by the dice; `ids` are words too, and come often."""
+    """A seeded message generator. `ids` are extra strings, which it picks often."""
 
     def __init__(self, dice: random.Random, ids: Sequence[str] = ()) -> None:
         self._dice = dice
         self._ids = [word for word in ids if word]
 
-    # ---- Altered messages --------------------------------------------------
+    # ---- Mutated messages --------------------------------------------------
 
     def altered(self, valid: M, times: int | None = None) -> M:
-        """A copy in which a few fields, anywhere in it, have become something else."""
+        """Return a copy with a few fields changed at any depth."""
         copy = type(valid)()
         copy.CopyFrom(valid)
         for _ in range(self._dice.randint(1, 4) if times is None else times):
@@ -74,10 +74,10 @@ class Fuzz:
         else:
             self._set(message, field, _DEPTH - 2)
 
-    # ---- Made up messages --------------------------------------------------
+    # ---- Random messages ---------------------------------------------------
 
     def made_up(self, kind: type[M], density: float = 0.3) -> M:
-        """Any fields with any values."""
+        """Return a message with random fields and values."""
         message = kind()
         self._fill(message, density, _DEPTH)
         return message

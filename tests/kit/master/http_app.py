@@ -1,4 +1,4 @@
-"""A master's core behind its HTTP routes: a real server on loopback, time that stands still."""
+"""A master core with a manual clock, behind a real HTTP server on loopback."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ JSON = {"Content-Type": "application/json"}
 
 
 class HttpMaster:
-    """`world`: the core; `ask` and `call` go through the server."""
+    """The HTTP server of the core in `world`. `ask` and `call` go through the server."""
 
     def __init__(self, log: OwnLog | None) -> None:
-        """`log`: what is shown as its own."""
+        """Create the master. `log` is the log that it serves as its own."""
         self.world = World()
         self.shell = Shell(self.world.core, self.world.clock)
         self.channels = AgentChannels()
@@ -48,7 +48,7 @@ class HttpMaster:
         self.client: Connection
 
     def elsewhere(self) -> None:
-        """Another master leads, at //head:5050."""
+        """Make another master, at //head:5050, the leader."""
         self.leading.operator = None
         other = self.leading.detected = MasterAddress("10.0.0.2", 5060)
         other.http = Address("head", 5050)
@@ -64,12 +64,12 @@ class HttpMaster:
         return await self.client.ask(chosen, path, headers, body)
 
     async def head(self, path: str, headers: dict[str, str]) -> Head:
-        """That of an answer to GET that has no body."""
+        """Send a GET whose response has no body, and return the response head."""
         await self.client.send(request("GET", path, headers))
         return await self.client.head()
 
     async def call(self, kind: str, **members: Any) -> tuple[int, Any]:
-        """POST /api/v1 as JSON: the status, and what is in the answer."""
+        """POST a JSON call to /api/v1 and return the status and the decoded body."""
         body = json.dumps({"type": kind, **members}).encode()
         head, answer = await self.ask("/api/v1", body, JSON)
         if head.headers.get("content-type") == "application/json":
@@ -77,7 +77,7 @@ class HttpMaster:
         return head.status, answer.decode()
 
     async def page(self, path: str) -> Any:
-        """What is at the path, which must be JSON."""
+        """GET a path and return its body, which must be JSON."""
         head, answer = await self.ask(path)
         assert (head.status, head.headers["content-type"]) == (200, "application/json"), answer
         return json.loads(answer)
@@ -85,7 +85,7 @@ class HttpMaster:
 
 @contextlib.asynccontextmanager
 async def http_master(log: OwnLog | None = None) -> AsyncIterator[HttpMaster]:
-    """One that serves."""
+    """Serve a master for the duration of the block."""
     made = HttpMaster(log)
     await made.server.start("127.0.0.1", 0)
     try:

@@ -1,4 +1,4 @@
-"""The registry's ZooKeeper storage on a tree in memory."""
+"""The registry's ZooKeeper storage on an in-memory tree."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ PATH = "/cluster/mesos-registry"
 
 
 class OnFake(ZooKeeperStorage):
-    """A storage on a connection of its own, which does not pause between its tries."""
+    """A storage with its own connection and no delay between retries."""
 
     def __init__(
         self, world: World, fault: Callable[[str], Fault] = no_faults, limit_s: float = 30.0
     ) -> None:
         self.fake = FakeTree(world, fault)
-        # Not set: stands still at the next pause.
+        # Clear this to block the storage at its next retry.
         self.may_go_on = asyncio.Event()
         self.may_go_on.set()
         super().__init__(self.fake, PATH, limit_s, self._no_pause)

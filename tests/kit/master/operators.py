@@ -1,4 +1,4 @@
-"""What an operator says to the master's core, and whether it was carried out."""
+"""Operator requests to the master core."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.kit.master.core import FakeAgent, World
 
 
 class Operator:
-    """Each word returns a list that holds one moment once the word was carried out."""
+    """An operator. Each request returns a list that receives a timestamp on completion."""
 
     def __init__(self, world: World) -> None:
         self.world = world
@@ -57,7 +57,7 @@ def machine(hostname: str = "", ip: str = "") -> pb.MachineID:
 def window(
     *machines: pb.MachineID | str, start_s: float = 2e9, duration_s: float | None = None
 ) -> mt.Window:
-    """When these machines (a text: one with this host name) are to be absent."""
+    """Build a maintenance window for these machines. A string is a host name."""
     named = [machine(each) if isinstance(each, str) else each for each in machines]
     made = mt.Window(machine_ids=named)
     made.unavailability.start.nanoseconds = int(start_s * 1e9)

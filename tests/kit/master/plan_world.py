@@ -1,4 +1,4 @@
-"""Apply plans to a `World`, and read their status."""
+"""Helpers that apply plans to a `World` and read their status."""
 
 from master.allocator.plan.allocator import PlanAllocator
 from master.allocator.plan.model import UNPLANNED

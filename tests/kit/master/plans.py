@@ -1,4 +1,4 @@
-"""Build resource plans for tests, and run them on the virtual cluster."""
+"""Helpers that build resource plans and run them on the virtual cluster."""
 
 import random
 from collections import Counter

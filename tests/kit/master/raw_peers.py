@@ -1,4 +1,4 @@
-"""Peers of a master that say just what a test wants, also what no library of ours would."""
+"""Raw peers of a master that send exactly what a test specifies, including invalid calls."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ Event = TypeVar("Event")
 
 
 class _End:
-    """Stands at the end of the events of a stream that is over."""
+    """A sentinel that marks the end of a stream."""
 
 
 class RawStream(Generic[Batch, Event]):
-    """One stream of batches; everything that arrives is noted, at once or on demand."""
+    """A stream of batches that records every event it receives."""
 
     def __init__(self, address: str, method: Callable[[grpc.Channel], Any]) -> None:
         self._channel = grpc.insecure_channel(address, options=rpc.channel_options())
@@ -52,7 +52,7 @@ class RawStream(Generic[Batch, Event]):
         self.close()
 
     def close(self) -> None:
-        """Break the stream off."""
+        """Cancel the stream."""
         self._out.put(None)
         self._call.cancel()
         if self._reader.is_alive():
@@ -77,7 +77,7 @@ class RawStream(Generic[Batch, Event]):
         self._out.put(batch)
 
     def half_close(self) -> None:
-        """Say that nothing more will be sent."""
+        """Close the sending side of the stream."""
         self._out.put(None)
 
     def events(self) -> list[Event]:
@@ -86,7 +86,7 @@ class RawStream(Generic[Batch, Event]):
     def event(
         self, kind: int, where: Callable[[Any], object] = lambda _: True, count: int = 1
     ) -> Any:
-        """The `count`-th event of this type of those that `where` wants."""
+        """Wait for the `count`-th event of this type that matches `where`."""
 
         def look(seen: list[Event | _End]) -> list[Any] | None:
             found = [e for e in seen if not isinstance(e, _End) and e.type == kind and where(e)]  # type: ignore[attr-defined]
@@ -98,7 +98,7 @@ class RawStream(Generic[Batch, Event]):
         return self.seen.wait(look, f"{count} x event {kind}")[count - 1]
 
     def ended(self) -> tuple[grpc.StatusCode, str]:
-        """The status with which the master has ended the stream, once it has."""
+        """Wait for the master to end the stream, and return the gRPC status."""
         self.seen.wait(
             lambda seen: True if seen and isinstance(seen[-1], _End) else None, "the stream's end"
         )
@@ -107,7 +107,7 @@ class RawStream(Generic[Batch, Event]):
 
 
 class RawScheduler(RawStream[scheduler_pb2.Calls, scheduler_pb2.Event]):
-    """A scheduler of few principles.  Acknowledges nothing by itself."""
+    """A scheduler without validation or automatic acknowledgements."""
 
     Call: Final = scheduler_pb2.Call
     Event: Final = scheduler_pb2.Event
@@ -129,7 +129,7 @@ class RawScheduler(RawStream[scheduler_pb2.Calls, scheduler_pb2.Event]):
         return call
 
     def subscribe(self, info: FrameworkInfo | None = None, **subscribe: Any) -> str:
-        """Subscribe and wait for the answer; the framework's id."""
+        """Subscribe, wait for the response and return the framework ID."""
         info = info or framework_info()
         self.framework_id = info.id.value
         self.call(
@@ -140,7 +140,7 @@ class RawScheduler(RawStream[scheduler_pb2.Calls, scheduler_pb2.Event]):
         return self.framework_id
 
     def offer(self, where: Callable[[Offer], object] = lambda _: True) -> Offer:
-        """The first offer that `where` wants; rescinded and used ones are not left out."""
+        """Wait for the first offer that matches `where`, even if it was rescinded or used."""
 
         def look(seen: list[Any]) -> Offer | None:
             for event in seen:
@@ -153,7 +153,7 @@ class RawScheduler(RawStream[scheduler_pb2.Calls, scheduler_pb2.Event]):
         return self.seen.wait(look, "an offer")
 
     def status(self, task_id: str, count: int = 1) -> TaskStatus:
-        """The `count`-th status of the task."""
+        """Wait for the `count`-th status of the task."""
         wanted = self.event(
             self.Event.UPDATE, lambda e: e.update.status.task_id.value == task_id, count
         )
@@ -163,7 +163,7 @@ class RawScheduler(RawStream[scheduler_pb2.Calls, scheduler_pb2.Event]):
     def refused(
         self, kind: scheduler_pb2.Call.Type.ValueType, count: int = 1
     ) -> scheduler_pb2.Event.Refused:
-        """The `count`-th refusal of a call of this type."""
+        """Wait for the `count`-th refusal of a call of this type."""
         found = self.event(self.Event.REFUSED, lambda e: e.refused.call == kind, count)
         refused: scheduler_pb2.Event.Refused = found.refused
         return refused
@@ -177,13 +177,13 @@ class RawScheduler(RawStream[scheduler_pb2.Calls, scheduler_pb2.Event]):
         )
 
     def teardown(self) -> None:
-        """End the framework and wait until the master has ended the stream."""
+        """Tear down the framework and wait for the master to end the stream."""
         self.call(self.Call.TEARDOWN)
         self.ended()
 
 
 class RawAgent(RawStream[agent_pb2.Calls, agent_pb2.Event]):
-    """An agent that runs nothing.  Answers no ping by itself."""
+    """An agent that runs nothing and does not answer pings automatically."""
 
     Call: Final = agent_pb2.Call
     Event: Final = agent_pb2.Event
@@ -227,7 +227,7 @@ class RawAgent(RawStream[agent_pb2.Calls, agent_pb2.Event]):
 
 
 def framework_info(name: str = "raw", **fields: Any) -> FrameworkInfo:
-    """A framework whose tasks outlive a broken stream for an hour."""
+    """Build a partition-aware FrameworkInfo with a failover timeout of one hour."""
     info = FrameworkInfo(name=name, user="root", failover_timeout=3600.0)
     framework_id = fields.pop("id", "")
     for field, value in fields.items():

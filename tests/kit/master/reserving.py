@@ -1,4 +1,4 @@
-"""Operations on reservations, as frameworks and operators send them."""
+"""Builders for reservation and volume operations."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ Operation = pb.Offer.Operation
 
 
 def by(role: str, principal: str | None = None, labels: dict[str, str] | None = None) -> Stack:
-    """One reservation, made while the agent runs."""
+    """Return a stack with one dynamic reservation."""
     signed = tuple(sorted(labels.items())) if labels is not None else None
     return (Reservation(role, "dynamic", principal, signed),)
 
 
 def amount(stack: Stack = (), ports: tuple[int, int] | None = None, **scalars: float) -> Resources:
-    """Amounts that are reserved in that way."""
+    """Return resources with this reservation stack."""
     bundle = Resources.of(ports=[ports] if ports else None, **scalars)
     return bundle.renamed(lambda name: key_of(name, stack))
 
 
 def reserve(resources: Resources, operation_id: str = "", source: Resources | None = None):
-    """RESERVE of an ACCEPT."""
+    """Build a RESERVE operation."""
     operation = Operation(type=Operation.RESERVE, reserve=Operation.Reserve())
     operation.reserve.resources.extend(resources.to_proto())
     if source is not None:
@@ -37,7 +37,7 @@ def reserve(resources: Resources, operation_id: str = "", source: Resources | No
 
 
 def unreserve(resources: Resources, operation_id: str = ""):
-    """UNRESERVE of an ACCEPT."""
+    """Build an UNRESERVE operation."""
     operation = Operation(type=Operation.UNRESERVE, unreserve=Operation.Unreserve())
     operation.unreserve.resources.extend(resources.to_proto())
     return _named(operation, operation_id)
@@ -46,28 +46,28 @@ def unreserve(resources: Resources, operation_id: str = ""):
 def volume(
     stack: Stack, disk_mb: float, volume_id: str = "v1", path: str = "data", **more: Any
 ) -> Resources:
-    """A persistent volume that is made of disk reserved in that way."""
+    """Return a persistent volume on disk with this reservation stack."""
     return Resources.of(disk=disk_mb).renamed(
         lambda name: key_of(name, stack, Volume(volume_id, path, **more))
     )
 
 
 def create(volumes: Resources, operation_id: str = ""):
-    """CREATE of an ACCEPT."""
+    """Build a CREATE operation."""
     operation = Operation(type=Operation.CREATE, create=Operation.Create())
     operation.create.volumes.extend(volumes.to_proto())
     return _named(operation, operation_id)
 
 
 def destroy(volumes: Resources, operation_id: str = ""):
-    """DESTROY of an ACCEPT."""
+    """Build a DESTROY operation."""
     operation = Operation(type=Operation.DESTROY, destroy=Operation.Destroy())
     operation.destroy.volumes.extend(volumes.to_proto())
     return _named(operation, operation_id)
 
 
 def grow(made: Resources, addition: Resources, operation_id: str = ""):
-    """GROW_VOLUME of an ACCEPT."""
+    """Build a GROW_VOLUME operation."""
     operation = Operation(type=Operation.GROW_VOLUME)
     operation.grow_volume.volume.CopyFrom(made.to_proto()[0])
     operation.grow_volume.addition.CopyFrom(addition.to_proto()[0])
@@ -75,7 +75,7 @@ def grow(made: Resources, addition: Resources, operation_id: str = ""):
 
 
 def shrink(made: Resources, subtract_mb: float, operation_id: str = ""):
-    """SHRINK_VOLUME of an ACCEPT."""
+    """Build a SHRINK_VOLUME operation."""
     operation = Operation(type=Operation.SHRINK_VOLUME)
     operation.shrink_volume.volume.CopyFrom(made.to_proto()[0])
     operation.shrink_volume.subtract.value = subtract_mb
@@ -96,7 +96,7 @@ def launch(*tasks: pb.TaskInfo) -> pb.Offer.Operation:
 
 
 def statuses(framework: FakeFramework) -> list[pb.OperationStatus]:
-    """Of operations: what has come since the last time, and updates of tasks are kept out."""
+    """Take the pending events and return only the operation statuses."""
     return [
         event.update_operation_status.status
         for event in framework.take()
@@ -105,7 +105,7 @@ def statuses(framework: FakeFramework) -> list[pb.OperationStatus]:
 
 
 def finished(agent: FakeAgent, order: pb.Operation) -> pb.Operation:
-    """The agent has carried it out, and says so."""
+    """Report from the agent that the operation has finished."""
     operation = pb.Operation()
     operation.CopyFrom(order)
     status = operation.latest_status
@@ -122,7 +122,7 @@ def tell(agent: FakeAgent, operation: pb.Operation) -> None:
 
 
 def ordered(agent: FakeAgent) -> list[pb.Operation]:
-    """The operations that the agent was sent since the last time."""
+    """Return the operations sent to the agent since the last call."""
     kind = agent_pb2.Event.APPLY_OPERATION
     return [event.apply_operation.operation for event in agent.take(kind)]
 

@@ -1,4 +1,4 @@
-"""A cluster with tasks that can be taken back, for an allocator on its own."""
+"""A cluster with revocable tasks, for testing an allocator in isolation."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ def need(text: str, times: int = 1, role: str = "*", agent: str = "", **more: An
 
 
 class RevocableHarness(AllocatorHarness):
-    """Books tasks beside offers, and plays the master's part of a revocation.
+    """A harness that also tracks tasks and plays the master's part in revocations.
 
-    Without patience and pauses, unless options say otherwise.
+    The revocation delay and interval default to zero.
     """
 
     def __init__(
@@ -43,7 +43,7 @@ class RevocableHarness(AllocatorHarness):
         )
         super().__init__(make(chosen), chosen)
         self.tasks: dict[str, Grant] = {}
-        # Revocations that the master has not answered, and those that it is to stop.
+        # Revocations that the master has not completed, and those that it must cancel.
         self.open: list[Revocation] = []
         self.stopped: list[Revocation] = []
         self._numbers = count(1)
@@ -86,7 +86,7 @@ class RevocableHarness(AllocatorHarness):
         role: str = "*",
         cost: float | None = None,
     ) -> str:
-        """A task that runs there, from what is free; its name."""
+        """Start a task on the agent's free resources and return its name."""
         grant = Grant(framework_id, role, agent_id, Resources.parse(text))
         self.cluster.hold(grant)
         return self._started(grant, ran_s, cost)
@@ -106,7 +106,7 @@ class RevocableHarness(AllocatorHarness):
         return [self.task(framework_id, agent_id, text, 100.0, role) for _ in range(times)]
 
     def end(self, name: str) -> None:
-        """The task ends.  Nothing if it has ended."""
+        """End a task if it is still running."""
         grant = self.tasks.pop(name, None)
         if grant is None:
             return
@@ -116,7 +116,7 @@ class RevocableHarness(AllocatorHarness):
         self.allocator.tell(Freed(grant.agent_id))
 
     def launch(self, grant: Grant, text: str, times: int = 1) -> list[str]:
-        """Run tasks on an offer; the rest is declined for a moment."""
+        """Run tasks on an offer, and decline the rest for five seconds."""
         size = Resources.parse(text)
         self.held.remove(grant)
         rest = grant.resources
@@ -144,7 +144,7 @@ class RevocableHarness(AllocatorHarness):
     # ---- Revocations -----------------------------------------------------------
 
     def revocations(self) -> list[Revocation]:
-        """What the allocator wants back now; the offers are as the ledger has them."""
+        """Sync the outstanding offers and return the allocator's new revocations."""
         self._note_offers()
         found = self.allocator.revocations(self.cluster, self.now_s)
         self.open += found
@@ -154,12 +154,12 @@ class RevocableHarness(AllocatorHarness):
         return found
 
     def round(self) -> list[Revocation]:
-        """A cycle, and what is to be taken back after it."""
+        """Run an allocation cycle and return the revocations that follow."""
         self.cycle()
         return self.revocations()
 
     def carry_out(self, revocations: Iterable[Revocation]) -> list[str]:
-        """End the tasks (or offers) and answer; the names of what was killed."""
+        """Complete revocations by ending their tasks or offers, and return the killed tasks."""
         killed = []
         for revocation in list(revocations):
             for name in revocation.task_ids:
@@ -200,7 +200,7 @@ class RevocableHarness(AllocatorHarness):
             )
 
     def since(self, grant: Grant) -> float:
-        """Since when an offer is out: for ever, unless a test says otherwise."""
+        """Return when an offer was made. Tests may override the default of time zero."""
         return 0.0
 
 

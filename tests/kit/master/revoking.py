@@ -1,4 +1,4 @@
-"""A scene for taking back: one framework holds an agent, somebody waits for it."""
+"""A scene for revocation tests: one framework holds an agent that another waits for."""
 
 from master.core import explain
 from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
@@ -14,7 +14,7 @@ INSTANCE = {"instance": "one"}
 
 
 class Scene:
-    """A framework with four tasks of a cpu each on one agent, and somebody who waits."""
+    """A framework with four one-CPU tasks on one agent, and a second framework that waits."""
 
     def __init__(self, options=None):
         self.world = ScriptedWorld(options)

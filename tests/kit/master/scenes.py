@@ -1,4 +1,4 @@
-"""Scenes that several test files of the master's core begin with."""
+"""Initial states shared by several test files of the master core."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ WHOLE = "cpus:4;mem:4096;ports:[31000-31005]"
 
 
 class LaunchScene:
-    """One agent, one framework with the agent's offer in its hands."""
+    """One agent, and one framework that holds its offer."""
 
     def __init__(self, resources=WHOLE, **info):
         self.world = World()
@@ -27,13 +27,13 @@ class LaunchScene:
         return self.world.task(task_id, self.agent.id, text=text)
 
     def custom(self, task_id, executor_id="e1", text="cpus:1;mem:32", own="cpus:0.5;mem:64"):
-        """A task for a custom executor."""
+        """Build a task for a custom executor."""
         task = self.world.custom_task(task_id, executor_id, text, own)
         task.agent_id.value = self.agent.id
         return task
 
     def launch(self, *tasks):
-        """Launch, and what became of the tasks that were not: state and reason by id."""
+        """Launch tasks and return (state, reason, message) by ID for the rejected ones."""
         self.framework.launch(self.offer, *tasks)
         updates = self.framework.updates()
         assert all(not u.HasField("uuid") for u in updates)
@@ -41,7 +41,7 @@ class LaunchScene:
         return {u.task_id.value: (u.state, u.reason, u.message) for u in updates}
 
     def ordered(self):
-        """The ids of the tasks that the agent was ordered to run."""
+        """Return the IDs of the tasks sent to the agent."""
         runs = self.agent.take(agent_pb2.Event.RUN_TASKS)
         return [info.task_id.value for run in runs for info in run.run_tasks.tasks]
 
@@ -79,13 +79,13 @@ class ReturningScene:
         return [reason for reason, _ in self.world.outbox.drops]
 
     def cut_off(self):
-        """The agent is away until it is unreachable; what the framework heard is dropped."""
+        """Disconnect the agent until it is unreachable, and discard the framework's events."""
         self.agent.disconnect()
         self.world.advance(75)
         self.framework.take()
 
     def back(self, *tasks, executors=(), frameworks=None):
-        """The agent registers again; what it is told after REGISTERED."""
+        """Re-register the agent and return the events after REGISTERED."""
         infos = [self.framework.info] if frameworks is None else frameworks
         events = self.agent.register(tasks=tasks, executors=executors, frameworks=infos)
         assert events[0].type == agent_pb2.Event.REGISTERED
@@ -132,12 +132,12 @@ class TaskScene:
         return [reason for reason, _ in self.world.outbox.drops]
 
     def acknowledged(self):
-        """The uuids that the agent was told are acknowledged."""
+        """Return the UUIDs of the acknowledgements sent to the agent."""
         return [e.acknowledge.uuid for e in self.agent.take(agent_pb2.Event.ACKNOWLEDGE)]
 
 
 class LeaderScene:
-    """A leader with agents, and the next one, which they have not found yet."""
+    """A new leader with which the previous leader's agents have not re-registered yet."""
 
     def __init__(self, count=10, **options):
         self.first = World(Options(durable=True, **options), epoch=1)
@@ -159,7 +159,7 @@ class LeaderScene:
         return self.cluster.counters["agents_unreachable"]
 
     def answering(self, numbers, seconds):
-        """Time passes, and these answer their pings."""
+        """Advance the clock while these agents answer their pings."""
         for _ in range(int(seconds / 15)):
             self.world.advance(15)
             for number in numbers:

@@ -1,4 +1,4 @@
-"""A core whose allocator does what the test says."""
+"""A master core with an allocator that the test scripts."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tests.kit.master.core import FakeAgent, FakeFramework, World
 
 
 class Scripted(Allocator):
-    """Grants and takes back what it is told to, and notes what it hears."""
+    """An allocator that returns scripted grants and revocations, and records its events."""
 
     def __init__(self) -> None:
         self.grants: list[Grant] = []
@@ -31,7 +31,7 @@ class Scripted(Allocator):
         self.guaranteed: dict[str, dict[str, int]] = {}
         self.turned_away: dict[str, str] = {}
         self.heard: list[Event] = []
-        # How often it was asked what everybody is guaranteed.
+        # The number of calls to `guarantees`.
         self.asked_guarantees = 0
 
     def tell(self, event: Event) -> None:
@@ -70,14 +70,14 @@ class Scripted(Allocator):
         return [event for event in self.heard if isinstance(event, Refusal)]
 
     def ends(self) -> list[RevocationEnded]:
-        """What it was told since the last time of revocations that are over."""
+        """Return the RevocationEnded events since the last call."""
         found = [event for event in self.heard if isinstance(event, RevocationEnded)]
         self.heard = [event for event in self.heard if not isinstance(event, RevocationEnded)]
         return found
 
 
 class ScriptedWorld(World):
-    """A world with such an allocator, `script`."""
+    """A world whose allocator, `script`, is scripted."""
 
     def __init__(self, options: Options | None = None) -> None:
         self.script = Scripted()
@@ -86,7 +86,7 @@ class ScriptedWorld(World):
     def grant(
         self, framework: FakeFramework, agent: FakeAgent, text: str = "cpus:4;mem:4096"
     ) -> pb.Offer:
-        """Have it offered that; the offer."""
+        """Offer these resources to the framework and return the offer."""
         role = self.cluster.frameworks[framework.id].roles[0]
         self.script.grants.append(Grant(framework.id, role, agent.id, Resources.parse(text)))
         self.core.cluster.request_allocation(self.clock.now())
@@ -95,7 +95,7 @@ class ScriptedWorld(World):
     def take_back(
         self, framework: FakeFramework, agent: FakeAgent, text: str, *task_ids: str
     ) -> Revocation:
-        """Have that taken back, for "somebody"."""
+        """Revoke these resources for the framework "somebody"."""
         role = self.cluster.frameworks[framework.id].roles[0]
         plan = Revocation(
             framework.id, role, agent.id, Resources.parse(text), task_ids, "somebody", "for a test"

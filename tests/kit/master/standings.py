@@ -1,4 +1,4 @@
-"""An allocator that tells the standings that a test has written down."""
+"""An allocator that reports the standings that a test sets."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from mesos_py.allocation import ClusterView, Standing
 
 
 class ToldStandings(DrfAllocator):
-    """In all else the default allocator."""
+    """The default allocator with fixed standings."""
 
     told: tuple[Standing, ...] = ()
 

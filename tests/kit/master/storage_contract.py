@@ -1,4 +1,4 @@
-"""What every storage of the registry must hold to: subclass it, and give `opening`."""
+"""Contract tests for registry storages. Subclass `StorageContract` and define `opening`."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ Open = Callable[[], Storage]
 class StorageContract:
     @pytest.fixture
     def opening(self) -> Open:
-        """Opens one more storage at the place of this test."""
+        """Return a function that opens another storage on this test's data."""
         raise NotImplementedError
 
     @pytest.fixture
     async def opened(self, opening) -> AsyncIterator[Open]:
-        """The same; all that were opened are closed in the end."""
+        """Wrap `opening` so that every storage is closed after the test."""
         made: list[Storage] = []
 
         def one_more() -> Storage:
@@ -124,7 +124,7 @@ class StorageContract:
         claimed = await opened().claim()
         assert (claimed.epoch, claimed.records) == (1, {})
 
-    # ---- The fence -------------------------------------------------------------------
+    # ---- Fencing ---------------------------------------------------------------------
 
     async def test_an_older_leadership_changes_nothing(self, opened):
         first, second = opened(), opened()
@@ -147,7 +147,7 @@ class StorageContract:
         await first.write([{"agent/1": b"first"}])
         await second.claim()
         await second.write([{"agent/1": b"second", "agent/2": b"second"}])
-        # As far as it knows this changes nothing; it is not so any more.
+        # These writes are no-ops in the old leader's stale view, but not in the storage.
         for operation in ({"agent/1": b"first"}, {"agent/2": None}):
             with pytest.raises(Superseded):
                 await first.write([operation])
@@ -189,7 +189,7 @@ class StorageContract:
             await storage.write([{"agent/" + "x" * MAX_KEY_BYTES: b"a"}])
         assert (await opened().claim()).records == {}
 
-    # ---- The end ---------------------------------------------------------------------
+    # ---- Closing ---------------------------------------------------------------------
 
     async def test_closing_twice_does_nothing(self, opened):
         storage = opened()

@@ -1,7 +1,7 @@
-"""A cluster whose master, agents and user are hosts of their own, each with several interfaces.
+"""A cluster whose master, agents and client are separate hosts with several interfaces.
 
-Beside the one that all of them reach, each host has one with the same address everywhere, as
-docker's bridge has: whoever offers that to others is not found.
+Each host also has an interface with the same address everywhere, like Docker's bridge. A process
+that advertises that address is unreachable.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.kit.cluster import Cluster
 from tests.kit.networks import set_up
 
 EVERYWHERE: Final = "172.17.0.1"
-# A cut of seconds is noticed.
+# Detect a partition within seconds.
 _MASTER: Final = {
     "agent_ping_interval": "1s",
     "max_agent_ping_timeouts": "4",
@@ -32,7 +32,7 @@ _MASTER: Final = {
 
 
 class MpiHosts(Cluster):
-    """A network, a master, and `head`, where jobs are started; made by `mpi_hosts`."""
+    """A network, a master and the host `head`, where jobs start. Create it with `mpi_hosts`."""
 
     def __init__(self, directory: Path, network: Network) -> None:
         super().__init__(directory)
@@ -54,13 +54,13 @@ class MpiHosts(Cluster):
         return made
 
     def cut(self, name: str) -> list[Drop]:
-        """All that goes between this host and others."""
+        """Return the rules that partition a host from all others."""
         hosts = self.network.hosts
         others = hosts.keys() - {name}
         return [drop for other in others for drop in both_ways(hosts[name], hosts[other])]
 
     def idle(self) -> list[str]:
-        """Agents that are there, and of which nothing is used."""
+        """Return the connected agents that have nothing allocated."""
         rows = json.loads(self.head.inside(lambda: self.cli("agents", "--json")).out)
         free = [row for row in rows if row["state"] == "connected" and not row["allocated"]]
         return sorted(row["hostname"] for row in free)
@@ -80,7 +80,7 @@ def _add_one_more() -> None:
 
 @contextmanager
 def mpi_hosts(directory: Path, *agents: str, resources: str) -> Iterator[MpiHosts]:
-    """Raises PermissionError without the rights to make hosts."""
+    """Start a cluster with these agents. Raise PermissionError if unprivileged."""
     with ExitStack() as stack:
         cluster = MpiHosts(directory, stack.enter_context(Network()))
         with cluster:

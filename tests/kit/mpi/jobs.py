@@ -1,4 +1,4 @@
-"""MPI jobs of tests: with which MPI, how they are started, and of what processes they consist."""
+"""Helpers that start MPI jobs and find their processes."""
 
 from __future__ import annotations
 
@@ -19,15 +19,14 @@ from tests.kit.waiting import gone, until
 
 @dataclass(frozen=True)
 class Mpi:
-    """An implementation that is installed: what a program is built with, and what its parts
-    are called."""
+    """An installed MPI implementation, with the names of its compiler and processes."""
 
     name: str
     compiler: str
     launcher: str
     # The process names of its launcher and proxy, in all supported versions.
     processes: frozenset[str]
-    # Of a rank, its number.
+    # The environment variable that holds the rank number.
     rank: str
 
 
@@ -39,15 +38,15 @@ OPENMPI: Final = Mpi(
 )
 
 
-# Debian's orted now and then crashes by itself (SIGSEGV, or as it sets itself up), about one in
-# thirty of them: a test cannot tell that from a fault of ours.  So Open MPI jobs are begun once
-# more for it, and those that are to die are of MPICH, unless MPI_OPENMPI=all.
+# About one in thirty of Debian's orted processes crashes by itself, with SIGSEGV or during startup,
+# which a test cannot tell from a bug in mesos-py. So Open MPI jobs are retried after such a crash,
+# and tests that kill jobs use only MPICH unless MPI_OPENMPI=all.
 CRASHED: Final = ("exited with status 139", "exited with status 213")
 DEADLY: Final = [MPICH, OPENMPI] if os.environ.get("MPI_OPENMPI") == "all" else [MPICH]
 
 
 def run(cluster: Cluster, mpi: Mpi, *args: str, **options: Any) -> subprocess.Popen[bytes]:
-    """A job, started."""
+    """Start a job."""
     return subprocess.Popen(
         [*MESOS_PY, "mpi", "run", "--backend", mpi.name, *args],
         cwd=cluster.directory.parent,
@@ -57,14 +56,14 @@ def run(cluster: Cluster, mpi: Mpi, *args: str, **options: Any) -> subprocess.Po
 
 
 def end(*jobs: subprocess.Popen[bytes]) -> list[Ended]:
-    """How they end."""
+    """Wait for the jobs and return their results."""
     with ended_at_last(*jobs):
         said = [job.communicate(timeout=LIMIT_S) for job in jobs]
     return [Ended(job.returncode, *each) for job, each in zip(jobs, said, strict=True)]
 
 
 def end_of(start: Callable[[], Ended]) -> Ended:
-    """How a job ends whose proxies do not crash by themselves."""
+    """Run a job, retrying up to three times if a proxy crashes by itself."""
     ended = start()
     for _ in range(3):
         if not any(each in ended.err for each in CRASHED):
@@ -75,7 +74,7 @@ def end_of(start: Callable[[], Ended]) -> Ended:
 
 @contextmanager
 def ended_at_last(*jobs: subprocess.Popen[bytes]) -> Iterator[None]:
-    """Those that have not ended after the block would be in the way of all tests that follow."""
+    """Kill the jobs that outlive the block, which would disturb later tests."""
     try:
         yield
     finally:
@@ -92,7 +91,7 @@ def parent_of(process: psutil.Process) -> psutil.Process:
 
 
 class Parts:
-    """A job of a rank on each of some agents, in the middle of its work; all its processes."""
+    """The processes of a running job with one rank per agent."""
 
     def __init__(
         self,
@@ -130,12 +129,12 @@ class Parts:
         self.pids.append(self.launcher.pid)
 
     def close(self) -> None:
-        """One that has not ended would be in the way of all tests that follow."""
+        """Kill the job, which would otherwise disturb later tests."""
         self.wrapper.kill()
         self.wrapper.communicate()
 
     def end(self) -> tuple[int, str]:
-        """Its exit code and stderr, once nothing of it is left."""
+        """Wait until all the job's processes have exited, and return its exit code and stderr."""
         _, err = self.wrapper.communicate(timeout=LIMIT_S)
         until(lambda: all(map(gone, self.pids)))
         return self.wrapper.returncode, err.decode()

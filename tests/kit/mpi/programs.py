@@ -1,4 +1,4 @@
-"""MPI programs, built for a test."""
+"""MPI programs that tests compile."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ _BUILD_WITHIN_S: Final = 60
 
 
 def build(directory: Path, compiler: str, source: Path = PARTS) -> Path:
-    """The program, made from `source`, where every user may run it."""
+    """Compile `source` into a program that every user may run."""
     made = directory / source.stem
     argv = [compiler, "-O1", "-o", str(made), str(source)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=_BUILD_WITHIN_S)

@@ -1,1 +1,1 @@
-"""Programs written with mrjob, as their users write them; started as scripts."""
+"""Ordinary mrjob programs, which run as scripts."""

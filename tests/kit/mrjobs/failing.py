@@ -1,4 +1,4 @@
-"""Raises at one line of its input."""
+"""A job that raises an exception on one input line."""
 
 from mrjob.job import MRJob
 

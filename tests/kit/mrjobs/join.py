@@ -1,4 +1,4 @@
-"""Joins people with their cities: the values of a key come in order, the city first."""
+"""A job that joins people with cities. Sorted values put the city first."""
 
 from mrjob.job import MRJob
 

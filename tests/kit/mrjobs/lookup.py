@@ -1,4 +1,4 @@
-"""Keeps the lines whose first word is in a file that is given; passes a variable through."""
+"""A job that keeps the lines whose first word is in a given file, and reads a variable."""
 
 import os
 

@@ -1,4 +1,4 @@
-"""Has no reducer: what the mapper writes is the output."""
+"""A job without a reducer."""
 
 from mrjob.job import MRJob
 from mrjob.protocol import RawValueProtocol

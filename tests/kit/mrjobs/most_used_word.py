@@ -1,4 +1,4 @@
-"""Finds the word used most: three steps, one of them with sorted values."""
+"""A three-step job that finds the most frequent word."""
 
 import re
 

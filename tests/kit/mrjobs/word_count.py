@@ -1,4 +1,4 @@
-"""Counts words, with a combiner and counters of its own."""
+"""A word count with a combiner and custom counters."""
 
 import re
 

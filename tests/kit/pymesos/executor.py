@@ -1,6 +1,6 @@
-"""An executor of pymesos: its tasks run until they are killed, and messages come back.
+"""A pymesos executor that echoes messages in upper case.
 
-A task says with its data how it ends: "finish" at once, "hold" not by itself.
+Task data is "finish" to end at once, or "hold" to run until killed.
 """
 
 import sys
@@ -22,7 +22,7 @@ def say(line):
 
 
 class Echo(Executor):
-    """What it says goes into its sandbox."""
+    """An executor that logs its callbacks to stdout in its sandbox."""
 
     def registered(self, driver, executor_info, framework_info, agent_info):
         say("registered")

@@ -1,8 +1,8 @@
-"""A scheduler of mesoshttp: nothing of ours.  As scheduler.py beside it, for what that library has.
+"""A scheduler that uses only mesoshttp, like scheduler.py within that library's features.
 
-`python mesoshttp_scheduler.py '{"master": "URL", "id": ""}'`: with an id it comes back as that
-framework.  On stdin: {"launch": ["name", "text"]}, {"kill": "name"}, {"reconcile": null},
-{"stop": null}.  At the end of stdin it leaves as one that will come back.
+Usage: `python mesoshttp_scheduler.py '{"master": "URL", "id": ""}'`. With an ID it resubscribes as
+that framework. The commands on stdin are {"launch": ["name", "text"]}, {"kill": "name"},
+{"reconcile": ["name"]} and {"stop": null}. At EOF it exits without a teardown.
 """
 
 import getpass
@@ -15,7 +15,7 @@ from mesoshttp.client import MesosClient
 
 ASKED = json.loads(sys.argv[1])
 SIZE = {"cpus": 0.1, "mem": 32}
-# It asks for the next master at once: ten seconds are what it waits otherwise.
+# Reconnect quickly. The default is ten seconds.
 MesosClient.WAIT_TIME = 0.5
 
 
@@ -29,7 +29,7 @@ def resources():
 
 
 class Told:
-    """Launches what it was told to with the next offer."""
+    """A scheduler that launches the queued tasks on the next offer."""
 
     def __init__(self):
         self.lock = threading.Lock()
@@ -79,7 +79,7 @@ class Told:
             "command": {"value": text},
         }
 
-    # What comes on stdin.
+    # Commands from stdin.
 
     def launch(self, what):
         with self.lock:
@@ -99,7 +99,7 @@ def main():
     for line in sys.stdin:
         [(what, value)] = json.loads(line).items()
         if what == "stop":
-            # Nobody is to come back when the stream ends.
+            # Keep the client from reconnecting when the stream ends.
             told.client.tearDown()
             told.driver.tearDown()
             loop.join()

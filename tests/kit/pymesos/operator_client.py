@@ -1,7 +1,7 @@
-"""The operator client of pymesos, of a master or an agent: nothing of ours.
+"""An operator client for a master or an agent that uses only pymesos.
 
-`python operator_client.py master|agent HOST:PORT`.  It says on stdout, as lines of JSON, what
-happens, and what is answered to what comes on stdin: ["getTasks"], ["getMetrics", 1000000000].
+Usage: `python operator_client.py master|agent HOST:PORT`. It prints JSON lines with events, and
+with the responses to calls on stdin such as ["getTasks"] and ["getMetrics", 1000000000].
 """
 
 import json
@@ -16,7 +16,7 @@ def say(what, value):
 
 
 class Seen(OperatorMaster):
-    """Says each event."""
+    """A subscriber that prints each event."""
 
     def taskAdded(self, task_info):
         say("taskAdded", task_info["task_id"]["value"])
@@ -38,7 +38,7 @@ class Seen(OperatorMaster):
 
 
 class Driver(MesosOperatorMasterDriver):
-    """Says when it hears what happens."""
+    """A driver that reports when it has subscribed."""
 
     def on_subscribed(self, info):
         super().on_subscribed(info)

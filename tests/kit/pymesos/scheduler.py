@@ -1,11 +1,11 @@
-"""A scheduler of pymesos: nothing of ours.  It says on stdout, as lines of JSON, what comes.
+"""A scheduler that uses only pymesos and prints its events as JSON lines.
 
-`python scheduler.py '{"master": "HOST:PORT", "id": "", "executor": ""}'`: with an id it comes
-back as that framework, with an executor (a command) tasks go to it.  What it is to do comes on
-stdin, as lines of JSON with one key: {"launch": ["name", "text"]},
-{"group_launch": [["name", "text"], ...]} (for the agent's own executor), {"kill": "name"},
-{"message": "text"} (to the executor), {"reconcile": null}, {"stop": null}.  At the end of
-stdin it leaves as one that will come back.
+Usage: `python scheduler.py '{"master": "HOST:PORT", "id": "", "executor": ""}'`. With an ID it
+resubscribes as that framework. With an executor command, tasks use that executor.
+
+The commands on stdin are JSON lines with one key: {"launch": ["name", "text"]}, {"group_launch":
+[["name", "text"], ...]} for the default executor, {"kill": "name"}, {"message": "text"} for the
+executor, {"reconcile": null} and {"stop": null}. At EOF it exits without a teardown.
 """
 
 import getpass
@@ -39,7 +39,7 @@ def executor():
 
 
 class Told(Scheduler):
-    """Launches what it was told to with the next offer."""
+    """A scheduler that launches the queued tasks on the next offer."""
 
     def __init__(self):
         self.lock = threading.Lock()
@@ -68,7 +68,7 @@ class Told(Scheduler):
             if group is not None:
                 driver.acceptOffers(offer.id, [self.group(driver, offer, group)])
                 continue
-            # Also with no tasks: that declines it.
+            # Launching no tasks declines the offer.
             driver.launchTasks(offer.id, tasks, Dict(refuse_seconds=0.1))
 
     def statusUpdate(self, driver, update):
@@ -91,7 +91,7 @@ class Told(Scheduler):
         return task
 
     def group(self, driver, offer, asked):
-        """All for the agent's own executor."""
+        """Build a LAUNCH_GROUP operation for the default executor."""
         operation = Dict()
         operation.type = "LAUNCH_GROUP"
         operation.launch_group.executor = {
@@ -104,7 +104,7 @@ class Told(Scheduler):
         operation.launch_group.task_group.tasks = tasks
         return operation
 
-    # What comes on stdin.
+    # Commands from stdin.
 
     def group_launch(self, driver, what):
         with self.lock:

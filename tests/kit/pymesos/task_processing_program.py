@@ -1,10 +1,11 @@
-"""Task Processing of Yelp, a program that runs tasks on Apache Mesos: nothing of ours.
+"""A client that runs tasks with Yelp's Task Processing library for Apache Mesos.
 
-`python task_processing_program.py '{"master": "HOST:PORT", "pool": "batch", "retries": 1}'`: it
-takes agents with this attribute only, and tries again so often what has failed (null: it is
-told each state of a task as it is).  It says on stdout, as lines of JSON, what comes: events,
-and what its tasks write.  On stdin: {"run": {"name": ..., "cmd": ..., ...}}, {"kill": "id"}.
-At the end of stdin it goes for good.
+Usage: `python task_processing_program.py '{"master": "HOST:PORT", "pool": "batch", "retries": 1}'`.
+
+It uses only agents with that pool attribute, and retries a failed task `retries` times. With null,
+it reports each task state unchanged. It prints events and task output as JSON lines. The commands
+on stdin are {"run": {"name": ..., "cmd": ..., ...}} and {"kill": "id"}. At EOF it tears down the
+framework.
 """
 
 import json
@@ -17,7 +18,7 @@ from task_processing.task_processor import TaskProcessor
 
 ASKED = json.loads(sys.argv[1])
 SAYING = Lock()
-# Of each request for a piece of a log; five are what it gives a machine otherwise.
+# The timeout of each log request. The default is five seconds.
 logging_executor.LOG_REQUEST_TIMEOUT = 60
 
 
@@ -63,7 +64,7 @@ def main():
         else:
             top.kill(value)
     mesos.stop()
-    # Its threads for retries and logs never end, or sleep yet; none is to be cut off in a word.
+    # The retry and log threads never exit. Hold the lock so that no output line is cut off.
     with SAYING:
         os._exit(0)
 

@@ -1,4 +1,4 @@
-"""What is documented of actions."""
+"""Contract tests for RDD actions."""
 
 from collections import defaultdict
 from operator import add
@@ -24,7 +24,7 @@ class ActionsContract:
         assert next(half_used) == 0
         half_used.close()
 
-    # ---- Some ------------------------------------------------------------------------------
+    # ---- Partial results -------------------------------------------------------------------
 
     def test_take(self, sc):
         numbers = sc.parallelize([2, 3, 4, 5, 6])
@@ -67,7 +67,7 @@ class ActionsContract:
         with pytest.raises(JobFailed, match="TypeError"):
             sc.parallelize([1, None], 1).top(1)
 
-    # ---- All -------------------------------------------------------------------------------
+    # ---- Aggregation -----------------------------------------------------------------------
 
     def test_reduce(self, sc):
         assert sc.parallelize([1, 2, 3, 4, 5]).reduce(add) == 15

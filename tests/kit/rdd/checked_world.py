@@ -1,4 +1,4 @@
-"""The model of executors, which compares what the RDD core believes and orders with what is so."""
+"""An executor model that checks the RDD core's state and effects against its own."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.kit.rdd.world import World
 
 @dataclass(frozen=True)
 class _Before:
-    """Of a task that ends.  newer: outputs that were made since it was told what it reads."""
+    """The state before a task ends. `newer` has the outputs created since its inputs were sent."""
 
     attempt: Attempt
     wanted: bool
@@ -36,21 +36,21 @@ class _Before:
 
 
 class CheckedWorld(World):
-    """As World; `compare` is to be called after each step."""
+    """A World with invariant checks. Call `compare` after each step."""
 
     def __init__(self, rules: SchedulerOptions) -> None:
         super().__init__(rules, elastic=True)
-        # What the core was not told of.
+        # Losses that the core was not notified of.
         self.secretly_deleted: set[str] = set()
         self.evicted: set[tuple[str, int, int]] = set()
         self.leaving: set[str] = set()
         # By stage and index.
         self.failures: Counter[tuple[int, int]] = Counter()
         self.unfetched: Counter[tuple[int, int]] = Counter()
-        # The last stages of jobs.
+        # The final stage of each job.
         self.finals: dict[int, int] = {}
 
-    # ---- Steps, and what must come of each --------------------------------------------------
+    # ---- Steps and their postconditions -----------------------------------------------------
 
     def submit(
         self,
@@ -91,7 +91,7 @@ class CheckedWorld(World):
         assert not [each for each in self.outputs() if each.host == host]
 
     def pretend(self, name: str, task_id: int) -> None:
-        """Another than the one that runs it tells the end of a task."""
+        """Report a task's end from an executor that does not run it."""
         self.core.on_message(name, TaskEnded(task_id, Succeeded(b"666")), self.now_s)
         self.settle()
         assert task_id in self.core.state.tasks
@@ -186,7 +186,7 @@ class CheckedWorld(World):
             assert {each for found in message.addresses.values() for each in found} <= live
         super()._receive(send)
 
-    # ---- What must hold after each step ------------------------------------------------------
+    # ---- Invariants --------------------------------------------------------------------------
 
     def compare(self) -> None:
         self._check_attempts()
@@ -200,7 +200,7 @@ class CheckedWorld(World):
         assert len(self.added) == len(set(self.added)), "a sum counts twice"
 
     def check_readers(self, before: set[int]) -> None:
-        """Nothing begins whose input is lost.  before: the shuffles that were complete."""
+        """Check that no task starts with lost input. `before` has the shuffles that were complete."""
         outputs, kept = self.core.state.outputs, self.core.state.cached
         lost = before - self._complete()
         for stage in self.core.state.stages.values():
@@ -209,7 +209,7 @@ class CheckedWorld(World):
                 assert all(outputs.complete(each.shuffle_id) for each in needed)
 
     def check_sums(self, number: int) -> None:
-        """What the tasks of a job's results have added has come."""
+        """Check that the accumulator updates of all the job's result tasks have arrived."""
         if number in self.finals:
             final = self.finals[number]
             found = {each for each in self.added if each.startswith(b"%d/" % final)}
@@ -282,7 +282,7 @@ class CheckedWorld(World):
         return {each for each in outputs._shuffles if outputs.complete(each)}
 
     def outputs(self) -> list[MapOutput]:
-        """All that the core would have read."""
+        """Return all map outputs that the core considers available."""
         found = self.core.state.outputs
         return [output for shuffle_id in found._shuffles for output in found.available(shuffle_id)]
 

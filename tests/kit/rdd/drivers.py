@@ -1,4 +1,4 @@
-"""A driver without an engine: starts executors of `local[N]` and says itself what they do."""
+"""A driver without an engine, which sends tasks directly to `local[N]` executors."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ PATIENCE_S = 90.0
 
 
 class Driver:
-    """Implements backend.Listener.  What is not answered at once is in `events`."""
+    """A backend.Listener that answers block lookups and records all other messages."""
 
     def __init__(self, slots: int = 2, conf: Mapping[str, str] | None = None) -> None:
         self.backend = LocalBackend(slots, conf)
@@ -61,7 +61,7 @@ class Driver:
         self.backend.stop()
 
     def executor(self) -> Hello:
-        """The next that joins."""
+        """Wait for the next executor to join."""
         self.hello = self.joined.get(timeout=PATIENCE_S)
         return self.hello
 
@@ -97,7 +97,7 @@ class Driver:
 
     def waiting(self, text: str) -> None: ...
 
-    # ---- what tests do -----------------------------------------------------------------------
+    # ---- Test actions ------------------------------------------------------------------------
 
     def send(self, message: Any) -> None:
         assert self.hello is not None
@@ -117,7 +117,7 @@ class Driver:
         payloads: Mapping[int, Mapping[int, Any]] | None = None,
         properties: Mapping[str, str] | None = None,
     ) -> int:
-        """Starts a task; its id."""
+        """Start a task and return its ID."""
         task_id = next(self._ids)
         data = pickle.dumps(payloads or {})
         self.send(RunTask(task_id, key, 1, split, 0, data, properties or {}))
@@ -144,7 +144,7 @@ class Driver:
         return pickle.loads(data)
 
     def call(self, function: Callable[[], Any]) -> Any:
-        """The value of a function that a task calls."""
+        """Call a function in a task and return its value."""
         return self.value(self.start(function))
 
     def start(self, function: Callable[[], Any]) -> int:
@@ -158,7 +158,7 @@ class Driver:
         outputs: Mapping[int, tuple[MapOutput, ...]] | None = None,
         properties: Mapping[str, str] | None = None,
     ) -> list[list[Any]]:
-        """All partitions."""
+        """Compute and return all partitions."""
         work = StageWork(node, function=lambda _split, elements: list(elements))
         key = self.define(work, outputs)
         tasks = [
@@ -170,7 +170,7 @@ class Driver:
     def shuffle(
         self, dependency: ShuffleDependency, properties: Mapping[str, str] | None = None
     ) -> tuple[MapOutput, ...]:
-        """Runs the maps."""
+        """Run the map tasks and return their outputs."""
         node = dependency.parent
         assert node is not None
         key = self.define(StageWork(node, shuffle=dependency))
@@ -185,7 +185,7 @@ class Driver:
 
 
 def slices(parts: Sequence[Sequence[Any]], number: int = 1) -> Slices:
-    """The elements of each partition."""
+    """Build a source node from the elements of each partition."""
     return Slices(number, len(parts), slices=[pickle.dumps(list(part)) for part in parts])
 
 
@@ -194,7 +194,7 @@ def mapped(parent: Node, number: int, function: Callable[[int, Iterator[Any]], A
 
 
 def payloads(node: Node, split: int) -> dict[int, dict[int, Any]]:
-    """As the engine makes them."""
+    """Build a task's payloads as the engine does."""
     found: dict[int, dict[int, Any]] = {}
     payload = node.payload(split)
     if payload is not None:

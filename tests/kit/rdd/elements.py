@@ -1,4 +1,4 @@
-"""What is documented of partitions and of transformations that need no shuffle."""
+"""Contract tests for partitions and for transformations without a shuffle."""
 
 import os
 from collections import deque
@@ -128,7 +128,7 @@ class ElementsContract:
             (0, 0), (1, 1), (4, 2),
         ]  # fmt: skip
 
-    # ---- Several ---------------------------------------------------------------------------
+    # ---- Multiple RDDs ---------------------------------------------------------------------
 
     def test_union_keeps_duplicates_and_order(self, sc):
         numbers = sc.parallelize([1, 1, 2, 3])
@@ -169,7 +169,7 @@ class ElementsContract:
         assert sc.parallelize("ab", 1).zipWithIndex().collect() == [("a", 0), ("b", 1)]
         assert sc.parallelize([], 3).zipWithIndex().collect() == []
 
-    # ---- Other programs --------------------------------------------------------------------
+    # ---- Pipes -----------------------------------------------------------------------------
 
     def test_pipe(self, sc):
         assert sc.parallelize(["1", "2", "", "3"]).pipe("cat").collect() == ["1", "2", "", "3"]

@@ -1,5 +1,4 @@
-"""Executors without processes: a Backend whose tasks run in threads of the test, or when the
-test says so, on what was really pickled."""
+"""A Backend whose executors are threads that run the real pickled stages."""
 
 from __future__ import annotations
 
@@ -37,12 +36,12 @@ from frameworks.rdd.protocol.messages import (
 from mesos_py.errors import Unavailable
 
 PYTHON = (3, 11, 0)
-# Results of more bytes stay in the executor, to be fetched.
+# Larger results stay on the executor until they are fetched.
 BIG = 10_000
 
 
 class Blocks:
-    """Of the driver, and of all executors."""
+    """A block store shared by the driver and all executors."""
 
     def __init__(self) -> None:
         self.address = "driver:1"
@@ -73,7 +72,7 @@ class Blocks:
 
 
 class Executor:
-    """One thread runs its tasks, one after the other; it says to have `slots` all the same."""
+    """An executor that advertises `slots` but runs its tasks serially in one thread."""
 
     def __init__(self, backend: ThreadBackend, name: str, slots: int, host: str) -> None:
         self.backend = backend
@@ -149,10 +148,7 @@ class Executor:
 
 
 class ThreadBackend:
-    """`join` adds executors, `lose` ends them; `files` has what maps have left.
-
-    before: called before each task's result is told, with (executor, task).
-    """
+    """A backend in which `join` adds executors and `lose` ends them. `files` has map outputs."""
 
     def __init__(self, *, elastic: bool = False) -> None:
         self.blocks = Blocks()

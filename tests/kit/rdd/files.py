@@ -1,4 +1,4 @@
-"""What is documented of files, checkpoints and kept data."""
+"""Contract tests for files, checkpoints and caching."""
 
 import bz2
 import gzip
@@ -142,7 +142,7 @@ class FilesContract:
             failing.saveAsTextFile(str(out))
         assert not out.exists()
 
-    # ---- Kept ------------------------------------------------------------------------------
+    # ---- Caching ---------------------------------------------------------------------------
 
     def test_levels(self, sc):
         numbers = sc.parallelize([1, 2])
@@ -172,7 +172,7 @@ class FilesContract:
         kept = sc.parallelize(range(6), 2).map(counted).persist(getattr(StorageLevel, level))
         assert kept.count() == kept.count() == 6
         assert computed.value == 6
-        # What users do to elements does not change what is kept.
+        # Mutating elements does not change the cached data.
         kept.foreach(lambda each: each.append("changed"))
         assert kept.collect() == [[0], [1], [2], [3], [4], [5]]
         kept.unpersist(blocking=True)

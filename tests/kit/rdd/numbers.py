@@ -1,4 +1,4 @@
-"""What is documented of sorting, samples and figures."""
+"""Contract tests for sorting, sampling and statistics."""
 
 import math
 

@@ -1,4 +1,4 @@
-"""What is documented of operations that bring keys together."""
+"""Contract tests for operations on key-value pairs."""
 
 import datetime
 import enum
@@ -27,7 +27,7 @@ def lists(grouped):
 
 
 class PairsContract:
-    # ---- Placing ---------------------------------------------------------------------------
+    # ---- Partitioning ----------------------------------------------------------------------
 
     def test_partition_by(self, sc):
         pairs = sc.parallelize([1, 2, 3, 4, 2, 4, 1]).map(lambda x: (x, x))
@@ -55,7 +55,7 @@ class PairsContract:
         assert pairs.join(pairs).getNumPartitions() == 10
         assert pairs.join(pairs, 3).getNumPartitions() == 3
 
-    # ---- Every kind of key -----------------------------------------------------------------
+    # ---- Key types -------------------------------------------------------------------------
 
     @pytest.mark.parametrize(
         "keys",
@@ -209,7 +209,7 @@ class PairsContract:
         assert shuffles == 2
         assert left.join(right).getNumPartitions() == 4
         assert left.join(right).count() == 10
-        # Of one that is placed and one that is not only the latter moves.
+        # Only the side without a partitioner is shuffled.
         loose = sc.parallelize([(i, "r") for i in range(10)], 2)
         assert left.join(loose, 4).toDebugString().count(b"+-") == 2
         assert sorted(left.join(loose, 4).collect()) == [(i, ("l", "r")) for i in range(10)]
@@ -220,7 +220,7 @@ class PairsContract:
         pairs = sc.parallelize([("a", 1), ("b", 2)]).partitionBy(2)
         assert sorted(pairs.join(pairs).collect()) == [("a", (1, 1)), ("b", (2, 2))]
 
-    # ---- As sets ---------------------------------------------------------------------------
+    # ---- Set operations --------------------------------------------------------------------
 
     def test_sets(self, sc):
         assert sorted(sc.parallelize([1, 1, 2, 3]).distinct().collect()) == [1, 2, 3]

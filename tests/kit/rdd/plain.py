@@ -1,7 +1,6 @@
-"""A Runner of one process: for the API's tests, without engine and executors.
+"""A single-process Runner for API tests, without an engine or executors.
 
-Stages are pickled and unpickled as they are for real, each task's result too, and shuffles are
-in memory; everything else is as plain as can be.
+Stages and task results are pickled as in production. Shuffles are in memory.
 """
 
 import itertools
@@ -34,7 +33,7 @@ def _shipped(work: StageWork) -> bytes:
 
 
 class PlainRunner:
-    """`jobs` has the jobs that were run, `tasks` what was computed: (node id, split)."""
+    """A runner that records its `jobs`, and the (node ID, split) pairs that it `computed`."""
 
     def __init__(self) -> None:
         self.jobs: list[Job] = []
@@ -86,7 +85,7 @@ class PlainRunner:
     page_url = None
 
     def view(self) -> View:
-        """Jobs only, as if each were done."""
+        """Return a view with only the jobs, all shown as succeeded."""
         jobs = (
             JobView(i, job.action, job.place, job.group, job.description, "SUCCEEDED", (), 0.0, 0.0)
             for i, job in enumerate(self.jobs)
@@ -99,7 +98,7 @@ class PlainRunner:
     # ---- Stages ----------------------------------------------------------------------------
 
     def _before(self, node: Node, seen: set[int]) -> list[ShuffleDependency]:
-        """The shuffles that it needs and that were not yet made, in order."""
+        """Return the shuffles that the node needs and that have not run yet, in order."""
         if node.checkpoint or node.id in seen:
             return []
         seen.add(node.id)
@@ -125,11 +124,11 @@ class PlainRunner:
     def _task(self, blob: bytes, job: Job, split: int, stage: int) -> Any:
         TaskContext.enter(TaskContext(stage, split, 0, next(self._tasks), job.properties))
         source, broadcasts.source = broadcasts.source, self._broadcast
-        # As in a process of its own, where no accumulator is the driver's.
+        # Hide the driver's accumulators, as a separate process would.
         of_driver, accumulators._registered = accumulators._registered, WeakValueDictionary()
         place = _Place(self, self._payloads(job))
         try:
-            # Each task has a copy of its own.
+            # Each task gets its own copy.
             work: StageWork = pickle.loads(blob)
             accumulators.begin_task()
             elements = place.iterate(work.node, split)

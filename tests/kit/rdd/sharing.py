@@ -1,4 +1,4 @@
-"""What is documented of broadcasts, accumulators, task contexts, files for tasks and jobs."""
+"""Contract tests for broadcasts, accumulators, task contexts, shipped files and jobs."""
 
 import functools
 import tarfile
@@ -95,7 +95,7 @@ class SharingContract:
         with pytest.raises(JobFailed, match="cannot be accessed inside tasks"):
             sc.parallelize([1]).map(lambda x: total.value).collect()
 
-    # ---- What does not go into tasks ---------------------------------------------------------
+    # ---- Unpicklable closures ----------------------------------------------------------------
 
     def test_a_data_set_or_the_context_in_a_task_is_refused_with_a_lesson(self, sc):
         other = sc.parallelize([1])

@@ -1,4 +1,4 @@
-"""Tasks of the RDD engine in the test's own process: what they write and read of shuffles."""
+"""In-process RDD tasks that write and read shuffle files."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ MEMORY = "spark.python.worker.memory"
 
 
 class Place:
-    """An executor's directory, and tasks there."""
+    """An executor's directory and the tasks that use it."""
 
     def __init__(self, path: Path) -> None:
         self.path = path

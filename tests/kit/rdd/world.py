@@ -1,8 +1,7 @@
-"""Executors of the RDD core as a model: tasks take no time and run when the test says so.
+"""A model of executors for the RDD core. Tasks take no time and end when the test says so.
 
-Values are numbers that say whether everything that went into them was right: a source's
-partition has its own, a narrow node adds its id, a shuffle gives partition r of what all maps
-have, times r + 1.
+Values are checksums of their inputs. Each source partition has a distinct value, and a narrow node
+adds its ID. Partition r of a shuffle is the sum of all maps times r + 1.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ from frameworks.rdd.protocol.messages import (
 )
 from frameworks.rdd.storage import NONE, StorageLevel
 
-# So large that what is kept elsewhere is left out of tasks.
+# Large enough that tasks omit the payloads of cached partitions.
 LARGE = 4100
 
 
@@ -73,7 +72,7 @@ class Modulo:
 
 @dataclass
 class Place:
-    """One executor."""
+    """The state of one executor."""
 
     name: str
     host: str
@@ -87,7 +86,7 @@ class Place:
 
 
 class Gone(Exception):
-    """An input is: what the task says of it."""
+    """A missing input, with the outcome that the task reports."""
 
     def __init__(self, lost: FetchLost) -> None:
         super().__init__(lost.message)
@@ -99,7 +98,7 @@ def _function(split: int, elements: Any) -> Any:
 
 
 class World:
-    """`ended` and `delivered` have what came of jobs; times are virtual."""
+    """An RDD core in virtual time. `ended` and `delivered` have the outcomes of jobs."""
 
     def __init__(self, rules: SchedulerOptions | None = None, *, elastic: bool = False) -> None:
         self.works: dict[bytes, StageWork] = {}
@@ -166,7 +165,7 @@ class World:
         return node
 
     def expected(self, node: Node, split: int) -> int:
-        """What a partition's value must be."""
+        """Return the correct value of a partition."""
         if node.shuffle is not None:
             parent = node.shuffle.parent
             assert parent is not None
@@ -178,7 +177,7 @@ class World:
             self.expected(node.parents[index], each) for index, each in node.splits(split)
         )
 
-    # ---- What happens ------------------------------------------------------------------------
+    # ---- Inputs ------------------------------------------------------------------------------
 
     def pack(self, plan: Plan, shuffle: ShuffleDependency | None, function: Any) -> bytes:
         blob = str(len(self.works)).encode()
@@ -233,7 +232,7 @@ class World:
         self.settle()
 
     def delete(self, prefix: str) -> None:
-        """Files, without telling anybody."""
+        """Delete files without notifying the core."""
         for path in [path for path in self.files if path.startswith(prefix)]:
             del self.files[path]
 
@@ -261,12 +260,12 @@ class World:
     # ---- Tasks -----------------------------------------------------------------------------
 
     def running(self) -> list[tuple[str, int]]:
-        """(executor, task), in the order of their beginning."""
+        """Return (executor, task ID) of the running tasks, in order of their start."""
         pairs = [(place.name, task) for place in self.locations.values() for task in place.running]
         return sorted(pairs, key=lambda pair: pair[1])
 
     def maps(self) -> list[tuple[str, int]]:
-        """Of those that run, the tasks of maps."""
+        """Return the running map tasks."""
         return [
             (name, task_id)
             for name, task_id in self.running()
@@ -277,7 +276,7 @@ class World:
         return self.works[place.stages[place.running[task_id].stage_key].blob]
 
     def finish(self, name: str, task_id: int, outcome: Outcome | None = None) -> Outcome:
-        """A task ends, by itself if no other end is given."""
+        """End a task with `outcome`, by default the one that it computes."""
         place = self.locations[name]
         task = place.running.pop(task_id)
         reason = place.cancelled.pop(task_id, None)
@@ -291,7 +290,7 @@ class World:
         return outcome
 
     def finish_all(self) -> None:
-        """Until nothing runs, and nothing would if time passed."""
+        """Finish tasks and advance time until nothing is left to run."""
         for _ in range(10_000):
             if self.fetches:
                 self.fetched(next(iter(self.fetches)))
@@ -366,7 +365,7 @@ class World:
                 raise Gone(FetchLost(*lost, f"{output.path} is gone"))
         return sum(self.files[output.path][split] for output in outputs)
 
-    # ---- What the core wants -----------------------------------------------------------------
+    # ---- Effects -----------------------------------------------------------------------------
 
     def settle(self) -> None:
         effects, self.wake_s = self.core.settle(self.now_s)
@@ -418,27 +417,27 @@ class World:
             place.results.difference_update(message.results)
 
     def _drop_stages(self, place: Place) -> None:
-        """What runs still has those that are forgotten."""
+        """Drop the forgotten stages that no running task uses."""
         held = {task.stage_key for task in place.running.values()}
         for key in place.forgotten - held:
             del place.stages[key]
         place.forgotten &= held
 
-    # ---- Questions ---------------------------------------------------------------------------
+    # ---- Queries -----------------------------------------------------------------------------
 
     def results(self, number: int) -> list[int]:
         found = self.delivered[number]
         return [found[index] for index in sorted(found)]
 
     def check(self, number: int) -> None:
-        """A job that has succeeded has given all that it should, right."""
+        """Check that a job succeeded with complete and correct results."""
         job = self.jobs[number]
         assert self.ended[number] is None, self.ended[number]
         expected = [self.expected(job.node, split) for split in job.splits]
         assert self.results(number) == expected
 
     def check_nothing_left(self) -> None:
-        """Of what has ended nothing is remembered but its outputs, and what is kept."""
+        """Check that ended jobs leave no state except shuffle outputs and cached blocks."""
         state = self.core.state
         assert not state.jobs
         assert not state.stages

@@ -1,9 +1,9 @@
-"""A contender in a process of its own, which a test can stop and kill.
+"""An election contender in a separate process, which a test can pause and kill.
 
     python -m tests.kit.sdk.candidate zk://host:port/path PORT TIMEOUT_S
 
-Prints a line of JSON whenever its standing or its certainty changes; moments are those
-of the monotonic clock, which all processes of a machine share.  Resigns on SIGTERM.
+It prints a JSON line whenever its standing or leader lease changes. Timestamps use the monotonic
+clock, which all processes share. It resigns on SIGTERM.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def info_of(port: int) -> pb.MasterInfo:
 
 
 class Candidate:
-    """The process, as a test sees it; use it in a `with` block."""
+    """The test's handle on a contender process. Use it in a `with` block."""
 
     def __init__(self, url: str, port: int, timeout_s: float) -> None:
         self.lines: list[dict[str, Any]] = []
@@ -77,7 +77,7 @@ class Candidate:
 
     @property
     def standings(self) -> list[str]:
-        """Without repetitions, oldest first."""
+        """The standings so far, oldest first and without consecutive duplicates."""
         found: list[str] = []
         for line in list(self.lines):
             if not found or line["standing"] != found[-1]:
@@ -89,7 +89,7 @@ class Candidate:
 
     @property
     def certain_until_s(self) -> float:
-        """The latest moment that it ever was certain of."""
+        """The latest lease expiry that it has reported."""
         return max(float(line["certain_until_s"]) for line in list(self.lines))
 
     def pause(self) -> None:

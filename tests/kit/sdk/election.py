@@ -1,4 +1,4 @@
-"""Contenders and detectors of a test, watched, over real ZooKeeper servers."""
+"""Helpers that observe contenders and detectors on real ZooKeeper servers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _LOOK_S: Final = 0.005
 
 
 async def until(done: Callable[[], object], limit_s: float = LIMIT_S) -> None:
-    """As `waiting.until`, for a test with an event loop."""
+    """Wait like `waiting.until`, without blocking the event loop."""
     end_s = time.monotonic() + limit_s
     while not done():
         assert time.monotonic() < end_s, f"not within {limit_s:g} s"
@@ -35,7 +35,7 @@ async def until(done: Callable[[], object], limit_s: float = LIMIT_S) -> None:
 
 @contextlib.contextmanager
 def operator_of(hosts: str, credentials: str | None = None) -> Iterator[KazooClient]:
-    """A client of the test's own, to look and to meddle with."""
+    """Open a ZooKeeper client with which the test can inspect and modify nodes."""
     auth = [("digest", credentials)] if credentials else []
     client = KazooClient(hosts, timeout=30.0, auth_data=auth)
     client.start(LIMIT_S)
@@ -47,7 +47,7 @@ def operator_of(hosts: str, credentials: str | None = None) -> Iterator[KazooCli
 
 
 def candidates(client: KazooClient, path: str) -> list[dict[str, Any]]:
-    """What the candidates at `path` say, the leader first."""
+    """Return the data of the candidates at `path`, the leader first."""
 
     def read() -> list[dict[str, Any]]:
         children = client.get_children(path)
@@ -56,20 +56,20 @@ def candidates(client: KazooClient, path: str) -> list[dict[str, Any]]:
 
     while True:
         try:
-            # Servers that have just been held up drop connections once more.
+            # Servers that were just paused may drop connections again.
             return cast(list[dict[str, Any]], client.retry(read))
         except NoNodeError:
-            client.get_children(path)  # the path itself must be there
+            client.get_children(path)  # raises if the path itself is missing
 
 
 class Watched:
-    """A contender with all that it has said; use it in an `async with` block."""
+    """A contender with a record of its standings. Use it in an `async with` block."""
 
     def __init__(self, contender: Contender, port: int = 5050) -> None:
         self.contender = contender
         self.port = port
         self.standings: list[Standing] = []
-        # When each of the standings was learnt of.
+        # When each standing was observed.
         self.moments: list[float] = []
         self.elected_s: float | None = None
         self._certain_until_s = -math.inf
@@ -99,7 +99,7 @@ class Watched:
 
     @property
     def certain_until_s(self) -> float:
-        """The latest moment that it has ever been certain of."""
+        """The latest lease expiry that it has had."""
         self._note()
         return self._certain_until_s
 
@@ -111,14 +111,14 @@ class Watched:
         return bool(self.standings) and self.standings[-1] is Standing.LEADING
 
     async def wait_for(self, standing: Standing) -> float:
-        """When its last standing was learnt of, once that is `standing`."""
+        """Wait until the current standing is `standing`, and return when it was observed."""
         await until(lambda: self.standings[-1:] == [standing] or self._tasks[0].done())
         assert self.standings[-1:] == [standing], self._tasks[0]
         return self.moments[-1]
 
     @property
     def session(self) -> tuple[int, bytes]:
-        """Id and password of its session, for `expire_session`."""
+        """The session ID and password, for `expire_session`."""
         candidacy = self._candidacy
         assert candidacy is not None
         client = candidacy._session._client
@@ -126,7 +126,7 @@ class Watched:
 
     @property
     def lease_s(self) -> float | None:
-        """The time-out that its certainty is reckoned by, once it has a session."""
+        """The timeout of its leader lease, or None without a session."""
         candidacy = self._candidacy
         if candidacy is None or candidacy._lease is None:
             return None
@@ -144,7 +144,7 @@ async def contending(url: str, timeout_s: float = 10.0, port: int = 5050) -> Asy
 
 
 class AnswerLost(Proxy):
-    """Lets the first request that makes a candidate through, and loses its answer."""
+    """A proxy that forwards the first request to create a candidate and drops the response."""
 
     lost = 0
 

@@ -1,4 +1,4 @@
-"""Processes that are instances of one scheduler, each in the test's hands."""
+"""Scheduler instances as processes that the test controls."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ ROOT: Final = Path(__file__).parents[3]
 
 
 class Instance:
-    """A Python module as a process; its lines, as they come; used in a `with` block."""
+    """A Python module run as a process with captured output. Use it in a `with` block."""
 
     def __init__(self, directory: Path, name: str, module: str, *args: str) -> None:
         self.name = name
@@ -58,7 +58,7 @@ class Instance:
         return self._process.poll() is None
 
     def wait_for(self, text: str, count: int = 1, since: int = 0) -> str:
-        """The `count`-th line with `text` in it, of those after the first `since`."""
+        """Wait for the `count`-th line that contains `text`, skipping the first `since` lines."""
 
         def found() -> list[str]:
             return [line for line in self.lines[since:] if text in line]
@@ -68,29 +68,29 @@ class Instance:
         return found()[count - 1]
 
     def kill(self) -> None:
-        """SIGKILL, also of one that stands still."""
+        """Send SIGKILL, which also ends a paused process."""
         self._process.kill()
         self._process.wait(LIMIT_S)
 
     def pause(self) -> None:
-        """SIGSTOP."""
+        """Send SIGSTOP."""
         os.kill(self.pid, signal.SIGSTOP)
 
     def cont(self) -> None:
         os.kill(self.pid, signal.SIGCONT)
 
     def stop(self) -> int:
-        """SIGTERM; its exit code."""
+        """Send SIGTERM and return the exit code."""
         self._process.terminate()
         return self.wait()
 
     def wait(self) -> int:
-        """Its exit code, once it has ended by itself."""
+        """Wait for the process to exit and return its exit code."""
         return self._process.wait(LIMIT_S)
 
 
 def one_of(instances: Sequence[Instance], is_it: Callable[[Instance], object]) -> Instance:
-    """The first that `is_it` says is the one, once there is one."""
+    """Wait for an instance that satisfies the predicate, and return the first."""
 
     def found() -> list[Instance]:
         return [each for each in instances if is_it(each)]

@@ -1,4 +1,4 @@
-"""For tests of the scheduler's driver: a scheduler that notes what it is told."""
+"""A recording scheduler for tests of the scheduler driver."""
 
 import contextlib
 import queue
@@ -14,12 +14,12 @@ QUICK = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02, connect_s=5)
 PATIENCE_S = 60
 
 
-# A kind of call that only a later protocol has.
+# A call type from a future protocol version.
 LATER: Any = 4711
 
 
 class Recorder(Scheduler):
-    """Notes each callback as (name, what it got), and does what `on` says for its name."""
+    """A scheduler that records each callback as (name, arguments) and runs its hook in `on`."""
 
     def __init__(self, **on):
         self.notes: queue.Queue[tuple[str, tuple[Any, ...]]] = queue.Queue()
@@ -33,7 +33,7 @@ class Recorder(Scheduler):
             self.on[name](driver, *args)
 
     def next(self, name):
-        """What the next callback got; it must be the one called `name`."""
+        """Return the arguments of the next callback, which must be `name`."""
         found, args = self.notes.get(timeout=PATIENCE_S)
         assert found == name
         return args
@@ -70,7 +70,7 @@ for _name in [
 
 @contextlib.contextmanager
 def drivers_on(master) -> Iterator[Any]:
-    """Starts drivers on the fake master, registered unless told not to wait; ends them."""
+    """Yield a function that starts drivers on the fake master, and abort them afterwards."""
     drivers = []
 
     def start(scheduler, wait=True, **options):
@@ -88,4 +88,4 @@ def drivers_on(master) -> Iterator[Any]:
         try:
             assert driver.join(PATIENCE_S)
         except Exception:
-            assert not driver.connected  # the test has looked at the reason
+            assert not driver.connected  # the test has already checked the error

@@ -1,4 +1,4 @@
-"""For tests of the scheduler's session: subscribed sessions, events, what comes out."""
+"""Sessions, events and accessors for tests of the scheduler session."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ from mesos_py.v1.types_pb2 import FrameworkID, FrameworkInfo, OfferID, TaskID
 PARTITION_AWARE = FrameworkInfo.Capability(type=FrameworkInfo.Capability.PARTITION_AWARE)
 
 
-# A kind of event that only a later protocol has.
+# An event type from a future protocol version.
 LATER: Any = 4711
 
 
@@ -64,7 +64,7 @@ def subscribed_session(*made, **fields):
 
 
 def taken(sess):
-    """All that is to be written, as one list."""
+    """Take all pending calls as one list."""
     calls = []
     while (batch := sess.take_calls()) is not None:
         calls.extend(batch.calls)

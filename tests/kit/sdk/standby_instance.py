@@ -1,4 +1,4 @@
-"""An instance of a scheduler as a process: says what its driver tells, a line each.
+"""A scheduler instance that prints one line per driver callback.
 
 python -m tests.kit.sdk.standby_instance MASTER FRAMEWORK_ID
 """

@@ -1,4 +1,4 @@
-"""Run one scenario of the sharing oracle in detail, or summarize a range of seeds."""
+"""A command that runs one scenario of the sharing oracle, or summarizes a range of seeds."""
 
 import argparse
 import sys

@@ -1,4 +1,4 @@
-"""Model an agent's side of its stream, and enter its tasks in the books."""
+"""A model of an agent's side of its stream, which records its tasks in the books."""
 
 import math
 

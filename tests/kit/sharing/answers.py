@@ -1,4 +1,4 @@
-"""Read the causes of a wait from the findings of `explain`."""
+"""A parser for the causes of a wait in the findings of `explain`."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""Keep the oracle's own record of agents, demand and tasks. Nothing here asks the master."""
+"""The oracle's own record of agents, demand and tasks, independent of the master."""
 
 import math
 from dataclasses import dataclass

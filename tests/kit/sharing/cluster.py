@@ -1,4 +1,4 @@
-"""Run the real master core in virtual time, and act as its operator and its registry."""
+"""The real master core in virtual time, with a simulated operator and registry."""
 
 import itertools
 import math

@@ -1,4 +1,4 @@
-"""Find how many of a job's waiting tasks the promise covers, by constructing a way to start them.
+"""A search for a way to start a job's waiting tasks, to find how many the promise covers.
 
 The search is greedy. It can miss a way, but every way that it finds is allowed.
 """

@@ -1,4 +1,4 @@
-"""Generate a small scenario from a seed."""
+"""A generator of small scenarios from a seed."""
 
 import math
 import random

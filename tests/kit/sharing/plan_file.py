@@ -1,4 +1,4 @@
-"""Write the plan file of a scenario."""
+"""The plan file of a scenario."""
 
 from tests.kit.sharing import sizes
 from tests.kit.sharing.sizes import NOTHING, UNLIMITED

@@ -1,4 +1,4 @@
-"""Format the results of scenarios."""
+"""Formatting of scenario results."""
 
 import itertools
 from collections import defaultdict

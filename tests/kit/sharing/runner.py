@@ -1,4 +1,4 @@
-"""Run a scenario under all checks."""
+"""The runner that applies all checks to a scenario."""
 
 import traceback
 from functools import partial

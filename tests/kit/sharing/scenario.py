@@ -1,4 +1,4 @@
-"""Describe a cluster, its policies, its workload and the events that disturb it."""
+"""The description of a cluster, its policies, its workload and the events that disturb it."""
 
 import math
 from dataclasses import dataclass, field, fields

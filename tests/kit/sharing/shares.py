@@ -1,4 +1,4 @@
-"""Bound the shares from below and above, by the documented rules and with no allocator code.
+"""Lower and upper bounds of shares, from the documented rules and without allocator code.
 
 Shares belong to the nodes of a tree. A framework `f` in role `a/b` has the path `a`, `a/b`,
 `a/b/.`, `a/b/./f`, because a role's own frameworks compete with its subroles as one child.

@@ -1,4 +1,4 @@
-"""Simplify a failing scenario while it keeps failing in the same way."""
+"""A shrinker that simplifies a failing scenario while it keeps failing in the same way."""
 
 from dataclasses import MISSING, fields, is_dataclass, replace
 

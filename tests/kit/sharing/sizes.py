@@ -1,4 +1,4 @@
-"""Do arithmetic on amounts of (CPUs, GiB of memory, GPUs)."""
+"""Arithmetic on quantities of (CPUs, GiB of memory, GPUs)."""
 
 import math
 

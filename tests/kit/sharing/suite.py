@@ -1,4 +1,4 @@
-"""Run a range of seeds as a test."""
+"""Helpers that run a range of seeds as a test."""
 
 from collections import Counter
 

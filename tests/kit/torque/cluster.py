@@ -1,4 +1,4 @@
-"""`mesos-py torque up` on a cluster of a test, and users' commands."""
+"""`mesos-py torque up` on a test cluster, and the batch commands that users run."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ from tests.kit.cluster import Cluster
 from tests.kit.local import END_WITH_THE_TESTS, LIMIT_S, MESOS_PY, Ended, environment
 from tests.kit.waiting import until
 
-# Soon given up, soon given back.
+# Short intervals, so that idle nodes are released quickly.
 QUICK: Final = ("--idle", "1s", "--poll", "200ms")
-# What ends by itself, in a while.
+# A job script that exits after a given time.
 SLEEP: Final = "#!/bin/sh\necho began >> {mark}\nsleep {seconds}\necho ended >> {mark}\n"
 
-# What ends when the test says so.
+# A job script that exits when the test opens the gate.
 GATED: Final = """\
 #!/bin/sh
 echo began >> {mark}
@@ -33,10 +33,9 @@ echo ended >> {mark}
 
 
 class Batch:
-    """A batch server in a directory of its own; use it in a `with` block, at whose end nothing
-    of it may be left."""
+    """A batch server in its own directory. Leaving the `with` block checks that it is gone."""
 
-    # Before the wrapper's command.
+    # A prefix for the wrapper's command.
     prefix: tuple[str, ...] = END_WITH_THE_TESTS
 
     def __init__(self, cluster: Cluster, *options: str) -> None:
@@ -90,13 +89,13 @@ class Batch:
         return self
 
     def kill(self) -> None:
-        """kill -9 of the wrapper."""
+        """Send SIGKILL to the wrapper."""
         assert self._process is not None
         self._process.kill()
         self._process.wait()
 
     def leave(self) -> int:
-        """As Ctrl-C does."""
+        """Send SIGINT to the wrapper, as Ctrl-C does, and return its exit code."""
         assert self._process is not None
         self._process.send_signal(signal.SIGINT)
         return self._process.wait(LIMIT_S)
@@ -106,7 +105,7 @@ class Batch:
         return self._log.read_text(errors="replace")
 
     def daemons(self) -> list[psutil.Process]:
-        """What of the batch server runs: its files are named in how it was started."""
+        """Return the batch server's processes, found by its directory in their arguments."""
         found = []
         for process in psutil.process_iter():
             try:
@@ -118,7 +117,7 @@ class Batch:
         return found
 
     def daemons_called(self, name: str) -> list[int]:
-        """Their pids."""
+        """Return the pids of the daemons with this name."""
         return [each.pid for each in self.daemons() if each.name() == name]
 
     def pid_of(self, name: str) -> int:
@@ -126,7 +125,7 @@ class Batch:
         return found
 
     def slurmd_of(self, node: str) -> int:
-        """The pid of a node's daemon."""
+        """Return the pid of a node's daemon."""
         found = []
         for pid in processes_in(self.cluster.directory):
             with contextlib.suppress(OSError):
@@ -142,7 +141,7 @@ class Batch:
         return {**view, "code": ended.code}
 
     def view(self) -> dict[str, Any]:
-        """What the wrapper has written of itself last."""
+        """Return the wrapper's latest status file."""
         found: dict[str, Any] = json.loads((self.home / "status.json").read_text())
         return found
 
@@ -153,7 +152,7 @@ class Batch:
         return str(json.loads(path.read_text())["framework_id"])
 
     def tasks(self) -> list[str]:
-        """Its nodes, as the master knows them."""
+        """Return the IDs of the node tasks that the master considers live."""
         found = self.cluster.operator.tasks(self.framework_id)
         over = [is_terminal(task.state) or task.state == TASK_UNREACHABLE for task in found]
         return [task.task_id.value for task, ended in zip(found, over, strict=True) if not ended]
@@ -162,7 +161,7 @@ class Batch:
         until(lambda: not self.tasks(), LIMIT_S)
         until(lambda: self.node_names() == [], LIMIT_S)
 
-    # ---- What users do -------------------------------------------------------------
+    # ---- User commands -------------------------------------------------------------
 
     def user(self, *argv: str) -> Ended:
         env = {**environment(), "SLURM_CONF": str(self.home / "slurm.conf")}
@@ -170,7 +169,7 @@ class Batch:
         return Ended(done.returncode, done.stdout, done.stderr)
 
     def submit(self, script: str, *options: str, before: Sequence[str] = ()) -> str:
-        """qsub; the job's id.  before: words in front of the command."""
+        """Submit a script with qsub and return the job ID. `before` is a command prefix."""
         path = self.work / "job.sh"
         path.write_text(script)
         ended = self.user(*before, "qsub", *options, str(path))
@@ -180,11 +179,11 @@ class Batch:
         return job_id
 
     def sleeper(self, name: str, seconds: float, *options: str) -> str:
-        """A job that writes to the file `name` when it begins and when it ends."""
+        """Submit a job that sleeps, and logs its start and end to the file `name`."""
         return self.submit(SLEEP.format(mark=self.work / name, seconds=seconds), *options)
 
     def gated(self, name: str, *options: str) -> str:
-        """As `sleeper`; it ends when the gate is open."""
+        """Submit a job like `sleeper` that runs until the gate is open."""
         gate = self.work / "gate"
         return self.submit(GATED.format(mark=self.work / name, gate=gate), *options)
 
@@ -192,7 +191,7 @@ class Batch:
         (self.work / "gate").touch()
 
     def scripts_of(self, job_id: str) -> list[int]:
-        """The shells that run the job's script, wherever they are."""
+        """Return the pids of the shells that run the job's script on any node."""
         wanted = f"SLURM_JOB_ID={job_id}".encode()
         found = []
         for pid in processes_in(self.work):
@@ -214,8 +213,7 @@ class Batch:
         until(lambda: self.lines(name) == list(lines), LIMIT_S)
 
     def wait_until_saved(self) -> None:
-        """Until the server has written down all that it knows of jobs now: it does so seconds
-        after each change, such as a new job."""
+        """Wait until the server has persisted its job state, which lags changes by seconds."""
         known_s = time.time()
         self.submit("#!/bin/sh\n")
         (state,) = self.home.rglob("state/job_state")

@@ -1,4 +1,4 @@
-"""A batch server and a cluster in memory, for the engine of `mesos-py torque`."""
+"""An in-memory batch server and cluster for the engine of `mesos-py torque`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from mesos_py import TASK_KILLED, TASK_RUNNING, Need, Offer, Resources, TaskInfo
 
 
 class FakeBatch:
-    """A `Backend` whose nodes are there as soon as the test says so."""
+    """A `Backend` whose nodes come up when the test says so."""
 
     overhead_mb = 10
     keeps_time = True
@@ -83,14 +83,14 @@ class FakeBatch:
         self.notes[job_id] = why
         self.queue = [replace(j, note=why) if j.job_id == job_id else j for j in self.queue]
 
-    # ---- What happens there ------------------------------------------------------
+    # ---- Simulated events --------------------------------------------------------
 
     def submit(self, job_id: str, cpus: int = 1, nodes: int = 1, **more: Any) -> None:
         given = {"mem_mb": 100, **more}
         self.queue.append(Job(job_id, "job", "me", "waiting", nodes=nodes, cpus=cpus, **given))
 
     def comes(self, name: str) -> None:
-        """Its daemon has reported."""
+        """Simulate the registration of a node's daemon."""
         size = self.registered[name]
         node = Node(name, "up", size.cpus, size.mem_mb, size.cpus, size.mem_mb, busy=False)
         self.known[name] = node
@@ -108,7 +108,7 @@ class FakeBatch:
 
 
 class FakeCluster:
-    """What the engine calls of a driver."""
+    """The part of the scheduler driver that the engine uses."""
 
     def __init__(self, share: Resources) -> None:
         self.share = share
@@ -150,7 +150,7 @@ class FakeCluster:
 
 
 class Scene:
-    """An engine, its surroundings, and a clock."""
+    """An engine with a fake batch server, a fake cluster and a manual clock."""
 
     def __init__(self, directory: Path, *, one_per_agent: bool = False, **options: object) -> None:
         given = {"idle_s": 10.0, "start_s": 20.0, "max_nodes": 4, **options}
@@ -163,7 +163,7 @@ class Scene:
         self.restart()
 
     def restart(self) -> None:
-        """Another wrapper, with what the last one has left."""
+        """Start a new engine from the saved state."""
         self.cluster = FakeCluster(self.share)
         self.book: WrapperState = read(self.path)
         self.engine = Engine(self.options, self.batch, self.book, self.cluster, self.now_s)
@@ -190,7 +190,7 @@ class Scene:
         self.engine.status(status, self.now_s)
 
     def node(self, job_id: str = "1", **job: int) -> str:
-        """A job, and the node that has come for it; it does not run there yet."""
+        """Submit a job and bring up a node for it, without starting the job."""
         self.batch.submit(job_id, **job)
         self.round()
         self.offer()
@@ -202,7 +202,7 @@ class Scene:
         return name
 
     def idle_node(self) -> str:
-        """One on which a job has run."""
+        """Return a node that has run a job and is now idle."""
         name = self.node()
         self.batch.runs("1", name)
         self.round()

@@ -1,7 +1,7 @@
-"""`mesos-py torque up` where the master, the batch server and each agent are hosts of their own.
+"""`mesos-py torque up` with the master, the batch server and each agent on separate hosts.
 
-Each host has a name of its own, its own idea of what names mean, and a munged of its own, with the
-key that all have.  What is no host's own (home directories) all of them have.
+Each host has its own host name, /etc/hosts and munged. The munge key and all other files, such as
+home directories, are shared.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from tests.kit.torque.cluster import QUICK, Batch
 from tests.kit.waiting import until
 
 NODE_PORT: Final = "31818"
-# A cut of seconds is noticed, and an agent that a busy machine lets wait is not taken for one.
+# Detect a partition within seconds, but tolerate an agent that is slow on a busy machine.
 _MASTER: Final = {
     "agent_ping_interval": "1s",
     "max_agent_ping_timeouts": "4",
@@ -32,12 +32,12 @@ _MASTER: Final = {
 }
 _NAMESPACE: Final = Path("/proc/thread-self/ns/net")
 _HOST: Final = 'mount --bind "$1" /etc/hosts'
-# The way into a mount namespace ends at its root.
+# Entering a mount namespace resets the working directory to its root.
 _NAMED: Final = 'hostname "$1" && cd "$2" && shift 2 && exec "$@"'
 
 
 class BatchHost:
-    """A host as programs on it see it: its network, its names, its munged."""
+    """A host with its own network, name resolution and munged."""
 
     def __init__(self, host: Host, hostname: str, directory: Path, hosts: str) -> None:
         self.host = host
@@ -61,12 +61,12 @@ class BatchHost:
             )
 
     def prefix(self, directory: Path | str = "") -> tuple[str, ...]:
-        """Whatever is started with this before it is on that host, in that directory."""
+        """Return a prefix that runs a command on this host in `directory`."""
         return (*self._named, str(directory or self._directory))
 
     @property
     def socket(self) -> Path:
-        """The same on all of them."""
+        """The munge socket, which has the same path on every host."""
         return self._munge / "socket"
 
     def ready(self) -> None:
@@ -74,7 +74,7 @@ class BatchHost:
         until(there.exists, LIMIT_S)
 
     def processes(self) -> list[int]:
-        """All that run there."""
+        """Return the pids of all processes on this host."""
         there = self.host.inside(_NAMESPACE.readlink)
         found = []
         for process in Path("/proc").glob("[0-9]*"):
@@ -90,7 +90,7 @@ class BatchHost:
 
 
 class HostAgent(HostDaemon):
-    """An agent on such a host."""
+    """An agent on a `BatchHost`."""
 
     there: BatchHost
 
@@ -99,7 +99,7 @@ class HostAgent(HostDaemon):
 
 
 class HostCluster(Cluster):
-    """A network, a master, and a host for the batch server; made by `on_hosts`."""
+    """A network, a master and a host for the batch server. Create it with `on_hosts`."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
         super().__init__(directory)
@@ -114,7 +114,7 @@ class HostCluster(Cluster):
         key = directory / "munge.key"
         key.touch(0o600)
         key.write_bytes(os.urandom(128))
-        # A machine that takes its own name for its loopback address, as Debian sets it up.
+        # The host name resolves to a loopback address, as is the default on Debian.
         self.server = self._host("server", "pbs.example.org", "127.0.1.1 pbs.example.org pbs\n")
         self.server.ready()
         self.mesos_py = (*self.server.prefix(), *MESOS_PY)
@@ -129,7 +129,7 @@ class HostCluster(Cluster):
         return f"{self.network.hosts['master'].address}:5050"
 
     def host_agent(self, hostname: str, resources: str, hosts: str = "") -> HostAgent:
-        """hostname: of its host, as that and the agent have it.  hosts: lines of its /etc/hosts."""
+        """Create an agent on a new host. `hosts` has extra lines for its /etc/hosts."""
         name = hostname.partition(".")[0]
         there = self._host(name, hostname, hosts)
         own = {"master": self.address, "hostname": hostname, "resources": resources}
@@ -144,24 +144,24 @@ class HostCluster(Cluster):
         return self.server.host.inside(lambda: run(*args, **options))
 
     def lose(self, hostname: str) -> None:
-        """The power of a machine goes: nothing there has time to say so."""
+        """Simulate a power failure: stop all the host's processes before killing them."""
         (agent,) = [agent for agent in self.agents if agent.flags["hostname"] == hostname]
         assert isinstance(agent, HostAgent)
         for number in (signal.SIGSTOP, signal.SIGKILL):
             for pid in agent.there.processes():
-                # One ends with another.
+                # A process may exit with its parent.
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, number)
         agent.wait()
 
     def cut(self, name: str) -> list[Drop]:
-        """All that goes between this host and the others."""
+        """Return the rules that partition a host from all others."""
         hosts = self.network.hosts
         return [d for o in hosts.keys() - {name} for d in both_ways(hosts[name], hosts[o])]
 
 
 class HostBatch(Batch):
-    """Its server and its users are on the host for that."""
+    """A batch server whose daemons and user commands run on the server host."""
 
     cluster: HostCluster
 
@@ -169,7 +169,7 @@ class HostBatch(Batch):
         there = cluster.server
         where = ("--ip", there.host.address, "--munge-socket", str(there.socket))
         super().__init__(cluster, *(options or QUICK), *where, "--node-port", NODE_PORT)
-        # Not tied to the thread that starts it: that ends soon.
+        # No parent death signal, because the thread that starts the wrapper exits soon.
         self.prefix = there.prefix()
 
     def up(self) -> Self:
@@ -185,7 +185,7 @@ class HostBatch(Batch):
 
 @contextlib.contextmanager
 def on_hosts(directory: Path) -> Iterator[HostCluster]:
-    """Raises PermissionError without the rights to make hosts."""
+    """Start a cluster on separate hosts. Raise PermissionError if unprivileged."""
     with ExitStack() as stack:
         with HostCluster(directory, stack) as cluster:
             yield cluster

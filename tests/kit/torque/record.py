@@ -1,4 +1,4 @@
-"""Record the installed Slurm's replies as fixtures. Needs root.
+"""A recorder of the installed Slurm's replies, for fixtures. Needs root.
 
 tools/isolated.sh .venv/bin/python -m tests.kit.torque.record tests/fixtures/slurm/VERSION
 """

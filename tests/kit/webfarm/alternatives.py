@@ -1,4 +1,4 @@
-"""Another balancer and another server than haproxy and Apache, as small as may be."""
+"""Minimal alternatives to haproxy and Apache for the web farm."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SLOTS: Final = 8
 
 
 class PythonServer:
-    """A Server: Python's own, which ends at once when it is told to."""
+    """A Server that runs Python's http.server, which stops without draining."""
 
     def command(self, address: str, port: int, site: str) -> tuple[str, list[CommandInfo.URI]]:
         serve = f'python3 -m http.server {port} --bind {address} --directory "$site"'
@@ -30,7 +30,7 @@ class PythonServer:
 
 
 class ListBalancer:
-    """A Balancer that sends nobody anywhere: it has slots, and looks whether servers answer."""
+    """A Balancer that routes no traffic. It only has slots and checks that servers listen."""
 
     def __init__(self) -> None:
         self._slots = {f"s{n}": Slot(f"s{n}", Mode.FREE, "", 0) for n in range(SLOTS)}
@@ -74,7 +74,7 @@ class ListBalancer:
     async def until(
         self, count: int, also: Callable[[list[Slot]], bool] = lambda slots: True
     ) -> None:
-        """Exactly so many that are open and well, and no others."""
+        """Wait until exactly `count` slots are in use, all open and healthy."""
         async with asyncio.timeout(LIMIT_S):
             while True:
                 there = self.opened()
@@ -84,7 +84,7 @@ class ListBalancer:
 
 
 def other_settings(master: str, site: str) -> Settings:
-    """Of a farm of two small servers."""
+    """Return the settings for a farm of two small servers."""
     return Settings(
         master=master,
         name="others",
@@ -99,7 +99,7 @@ def other_settings(master: str, site: str) -> Settings:
 
 
 async def page(address: str, port: int) -> str:
-    """What a server answers, without its head."""
+    """Return the body of a server's front page."""
     reader, writer = await asyncio.open_connection(address, port)
     try:
         writer.write(b"GET / HTTP/1.0\r\n\r\n")

@@ -1,4 +1,4 @@
-"""Web farms for tests: real haproxy, real Apache, agents on loopback, users who count."""
+"""Web farms with real haproxy and Apache on loopback agents, and load generators."""
 
 from __future__ import annotations
 
@@ -34,12 +34,14 @@ FIRST_PORT: Final = 22000
 
 
 class Ground:
-    """A master and so many agents, all of them at loopback, in a directory that servers reach;
-    for several farms, one after the other.  The first agent has four cores, the others two."""
+    """A master and agents on loopback that successive farms share.
+
+    The first agent has four CPUs and the others have two.
+    """
 
     def __init__(self, agents: int) -> None:
-        # Servers run as a user of their own and have to reach their sandboxes: pytest closes the
-        # way to its directories whenever a run of it begins.
+        # Servers run as another user and must reach their sandboxes. pytest makes its own
+        # directories private at the start of every run.
         self.directory = Path(tempfile.mkdtemp(prefix="mesos-py-webfarm-"))
         self.directory.chmod(0o755)
         (self.directory / "cluster").mkdir()
@@ -59,7 +61,7 @@ class Ground:
     def __enter__(self) -> Self:
         with ExitStack() as stack:
             stack.callback(shutil.rmtree, self.directory)
-            # Also if it does not come up: its master may be there.
+            # Clean up even if startup fails, since the master may be running.
             stack.push(self.cluster)
             self.cluster.__enter__()
             for agent in self.cluster.agents:
@@ -74,7 +76,7 @@ class Ground:
         self._held.__exit__(*error)
 
     def agent_of(self, server: dict[str, Any]) -> Daemon:
-        """Where it runs, by its port."""
+        """Return the agent that runs a server, based on its port."""
         port = int(server["at"].rpartition(":")[2])
         return self.cluster.agents[(port - FIRST_PORT) // PORTS_EACH]
 
@@ -86,8 +88,8 @@ class Ground:
 class Farm:
     """`mesos-py webfarm` on a cluster.
 
-    `up` starts the wrapper; whatever becomes of it, leaving the block ends the farm, which has
-    to happen in peace.
+    `up` starts the wrapper. Leaving the block takes the farm down and checks that it stops cleanly,
+    whatever happened to the wrapper.
     """
 
     def __init__(self, cluster: Cluster, directory: Path) -> None:
@@ -129,14 +131,14 @@ class Farm:
                 operator.teardown(framework.framework_info.id.value)
 
     def _nothing_is_held(self) -> None:
-        # By a client of its own: one that the cluster keeps would outlive the test.
+        # Use a temporary client, because the cluster's cached one would outlive the test.
         with OperatorClient(self.cluster.address, timeout_s=LIMIT_S) as operator:
             until(lambda: not any(row.allocated_resources for row in operator.agents()), LIMIT_S)
 
     # ---- The wrapper ---------------------------------------------------------
 
     def up(self, *options: str) -> Self:
-        """Start it, and wait for nothing."""
+        """Start the wrapper without waiting for it."""
         argv = [*END_WITH_THE_TESTS, *MESOS_PY, "webfarm", "up", "--state-dir", str(self.state)]
         argv += ["--port", str(self.port), "--bind", LOOPBACK, *options]
         with self.log_file.open("ab") as log:
@@ -176,11 +178,11 @@ class Farm:
         )
         return Ended(ended.returncode, ended.stdout, ended.stderr)
 
-    # ---- What there is -----------------------------------------------------------
+    # ---- Queries -----------------------------------------------------------------
 
     @property
     def status(self) -> dict[str, Any]:
-        """What the wrapper showed last; empty before that."""
+        """The wrapper's latest status, or an empty dict before the first."""
         try:
             found: dict[str, Any] = json.loads((self.state / "status.json").read_text())
         except FileNotFoundError:
@@ -191,11 +193,11 @@ class Farm:
         return [each for each in self.status.get("servers", ()) if each["phase"] == phase]
 
     def until_serving(self, count: int) -> None:
-        """Exactly so many, and no others on their way."""
+        """Wait until there are exactly `count` servers, all serving."""
         self.until(lambda: len(self.servers()) == count == len(self.status.get("servers", ())))
 
     def until_elsewhere(self, host: str, count: int) -> None:
-        """As many serve, and no others are there; none on that host."""
+        """Wait until exactly `count` servers are serving, none of them on `host`."""
         self.until(lambda: host not in {each["host"] for each in self.status["servers"]})
         self.until_serving(count)
         assert host not in {each["host"] for each in self.servers()}
@@ -224,7 +226,7 @@ class Farm:
         return None
 
     def task_pids(self, task_id: str) -> list[int]:
-        """Of its Apache, children included."""
+        """Return the pids of a task's Apache processes."""
         found = []
         for process in Path("/proc").glob("[0-9]*"):
             try:
@@ -236,13 +238,13 @@ class Farm:
         return found
 
     def tries_again(self) -> list[int]:
-        """How often each request so far was tried again; with `--log-requests`."""
+        """Return the number of retries of each request so far. Needs `--log-requests`."""
         log = (self.state / "haproxy.log").read_text()
-        # "+": at another server.
+        # A "+" marks a redispatch to another server.
         return [int(tries) for tries in re.findall(r" \d+/\d+/\d+/\d+/\+?(\d+) \d+/\d+ ", log)]
 
     def balancer_counts(self) -> dict[str, int]:
-        """What haproxy counts of its backend."""
+        """Return haproxy's counters for its backend."""
         directory = os.open(self.state, os.O_PATH)
         try:
             with socket.socket(socket.AF_UNIX) as connection:
@@ -259,7 +261,7 @@ class Farm:
     # ---- Sites ---------------------------------------------------------------------
 
     def site(self, name: str, text: str) -> str:
-        """An archive with this page, as agents find it."""
+        """Create a site archive with this page and return its path, which agents can read."""
         content = self.directory / name
         content.mkdir()
         (content / "index.html").write_text(text)
@@ -269,21 +271,20 @@ class Farm:
 
 
 class Users:
-    """Who ask again and again, `per_s` times a second in all, each time by a connection of its
-    own, and note every answer that is not as it should be."""
+    """A client that sends `per_s` requests a second on new connections, and records failures."""
 
     def __init__(self, port: int) -> None:
         self.port = port
         self.per_s = 0.0
         self.answers: Counter[str] = Counter()
         self.failures: list[str] = []
-        # When each was asked, by time.monotonic().
+        # When each failed request was sent, by time.monotonic().
         self.failed_s: list[float] = []
         self._stop = False
         self._open: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        """Until `stop`.  Open: who comes does not wait for those before."""
+        """Send requests until `stop`, in an open loop that does not wait for responses."""
         loop = asyncio.get_running_loop()
         next_s = loop.time()
         while not self._stop:
@@ -291,7 +292,7 @@ class Users:
                 await asyncio.sleep(0.02)
                 next_s = loop.time()
                 continue
-            # Not all that a machine that stood still has missed: nobody asked for a rush.
+            # Limit the catch-up after a stall, to avoid a burst.
             next_s = max(next_s + 1 / self.per_s, loop.time() - 0.2)
             await asyncio.sleep(max(0.0, next_s - loop.time()))
             task = asyncio.create_task(self.ask())
@@ -338,7 +339,7 @@ class Users:
 
     @contextmanager
     def in_background(self) -> Iterator[Self]:
-        """On a thread of their own."""
+        """Generate load in a separate thread for the duration of the block."""
         thread = threading.Thread(target=lambda: asyncio.run(self.run()))
         thread.start()
         try:
@@ -355,7 +356,7 @@ class _Quiet(SimpleHTTPRequestHandler):
 
 @contextmanager
 def web_server(directory: Path) -> Iterator[str]:
-    """Serves the files of a directory; its URI."""
+    """Serve the files of a directory and yield the base URI."""
     server = ThreadingHTTPServer((LOOPBACK, 0), partial(_Quiet, directory=str(directory)))
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05})
     thread.start()
@@ -369,7 +370,7 @@ def web_server(directory: Path) -> Iterator[str]:
 
 @dataclass
 class Wrk:
-    """What `wrk` has counted.  errors: "read 2" and so on, of each kind that there was."""
+    """The totals from `wrk`. `errors` has an entry such as "read 2" for each kind that occurred."""
 
     requests: int = 0
     errors: list[str] = field(default_factory=list)
@@ -389,11 +390,11 @@ end
 
 @contextmanager
 def wrk(port: int, per_s: int) -> Iterator[Wrk]:
-    """So many requests per second, by connections that are kept; counted at the end."""
+    """Send `per_s` requests a second on keep-alive connections. Totals are set after the block."""
     with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
         script.write(_PACED)
         script.flush()
-        # Each connection asks again 100 ms after its answer.
+        # Each connection waits 100 ms between requests.
         argv = ["wrk", "-t", "1", "-c", str(per_s // 10), "-d", "10m", "-s", script.name]
         argv += ["--timeout", f"{LIMIT_S:g}s"]
         process = subprocess.Popen(

@@ -1,4 +1,4 @@
-"""A farm in a world of its own: agents, a balancer and time that do as the test says."""
+"""A web farm core with simulated agents, balancer and time."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ EACH = Resources.of(cpus=1, mem=64)
 
 @dataclass
 class Running:
-    """An instance as the world has it.  well: whether it would answer."""
+    """A simulated instance. `well` is whether it passes health checks."""
 
     instance: Instance
     well: bool = True
@@ -23,7 +23,7 @@ class Running:
 
 
 class World:
-    """`step` is a round of the wrapper; orders are carried out at once unless `deaf`."""
+    """A simulated farm. `step` runs one round and applies its actions unless `deaf` is set."""
 
     def __init__(self, agents=4, wanted=1, most=4, batch=1, site="one", slots=8, **rules):
         self.agents = [f"agent-{number}" for number in range(agents)]
@@ -33,7 +33,7 @@ class World:
         self.running: dict[str, Running] = {}
         self.now_s = 1000.0
         self.deaf = False
-        # What new instances are like, by the version of their site.
+        # The site versions whose new instances are unhealthy.
         self.ill: set[int] = set()
         self.orders: list[Action] = []
         self._count = 0
@@ -41,7 +41,7 @@ class World:
     # ---- The cluster -------------------------------------------------------------
 
     def offer_all(self):
-        """Every agent, once."""
+        """Offer every agent once."""
         for agent in sorted(self.agents, key=self.farm.is_used):
             if not self.farm.to_start(self.now_s):
                 return
@@ -70,7 +70,7 @@ class World:
         return Reading("1", 0, 0, 0, tuple(self.slots))
 
     def _look(self):
-        """Its health checks."""
+        """Run the balancer's health checks."""
         well = {each.instance.at for each in self.running.values() if each.well}
         self.slots = [
             replace(slot, well=slot.mode is not Mode.FREE and slot.at in well)
@@ -87,7 +87,7 @@ class World:
     # ---- Time ----------------------------------------------------------------------
 
     def step(self, seconds=0.5):
-        """One round, offers before it; what was ordered."""
+        """Make offers, run one round and return its actions."""
         self.now_s += seconds
         self.offer_all()
         self._look()
@@ -117,7 +117,7 @@ class World:
                 case "kill":
                     self.end(order.instance.task_id, fault=False)
 
-    # ---- What there is ---------------------------------------------------------------
+    # ---- Queries ---------------------------------------------------------------------
 
     def ids(self, phase=Phase.SERVING):
         return {each.task_id for each in self.farm.instances if self.farm.phase(each) == phase}
@@ -126,7 +126,7 @@ class World:
         return [slot for slot in self.slots if slot.mode is Mode.OPEN and slot.well]
 
     def check(self):
-        """What must hold at every moment."""
+        """Check the invariants."""
         farm = self.farm
         assert len(farm.pool) <= self.rules.most + self.rules.batch
         pairs = [(each.agent_id, each.version) for each in farm.instances]

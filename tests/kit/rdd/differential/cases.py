@@ -1,6 +1,6 @@
-"""Evaluate the cases in cases.txt on whichever engine `import pyspark` provides.
+"""A script that evaluates cases.txt on whichever engine `import pyspark` provides.
 
-Usage: cases.py OUTPUT.json [PATTERN].  With a pattern, only the matching cases are updated.
+Usage: cases.py OUTPUT.json [PATTERN]. With a pattern, only the matching cases are updated.
 docs/internals/testing.md says how to record answers.json with real PySpark.
 """
 

@@ -1,4 +1,4 @@
-"""Define what all checks share: their hooks and their report."""
+"""The hooks and results that all checks share."""
 
 from collections import Counter
 from dataclasses import dataclass, field

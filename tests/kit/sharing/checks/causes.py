@@ -29,7 +29,7 @@ def _persists(books, cause, before, after):
 
 
 class CausesAreTrue(Check):
-    """Removes one named cause after another. It changes the cluster, so it runs last."""
+    """A check that removes one named cause after another. It changes the cluster, so runs last."""
 
     def probe(self):
         """Pick a job that is stuck, and remove causes until it starts."""

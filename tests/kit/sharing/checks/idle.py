@@ -15,7 +15,7 @@ _ASKING_S = 4
 
 
 class NothingIdles(Check):
-    """Times jobs that fit in free resources, and questions the reason that `explain` gives."""
+    """A check of the reason that `explain` gives for a job that fits but keeps waiting."""
 
     def __init__(self, *args):
         super().__init__(*args)

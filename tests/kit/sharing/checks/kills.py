@@ -30,7 +30,7 @@ class _Eviction:
 
 
 class KillsAreUsed(Check):
-    """Follows the resources of each revoked task to their beneficiary."""
+    """A check that follows the resources of each revoked task to their beneficiary."""
 
     def __init__(self, *args):
         super().__init__(*args)
@@ -133,7 +133,7 @@ class KillsAreUsed(Check):
 
 
 class VictimsExceedShare(Check):
-    """Compares each victim's holdings with its share, unless a guarantee may override that."""
+    """A check that each victim exceeds its share, unless a guarantee may override that."""
 
     def on_notice(self, task):
         work = task.work
@@ -153,7 +153,7 @@ class VictimsExceedShare(Check):
 
 
 class KillsEnd(Check):
-    """Counts how often a job regains tasks and loses them again while nothing changes."""
+    """A check of how often a job regains tasks and loses them again while nothing changes."""
 
     def __init__(self, *args):
         super().__init__(*args)

@@ -1,11 +1,11 @@
-"""Check that no launch exceeds a limit, which the other checks assume."""
+"""A check that no launch exceeds a limit, which the other checks assume."""
 
 from tests.kit.sharing import sizes
 from tests.kit.sharing.checks.base import Check
 
 
 class LimitsHold(Check):
-    """Compares a role's CPUs with its limit after each launch."""
+    """A check of a role's CPUs against its limit after each launch."""
 
     def on_launch(self, task):
         role = task.work.framework.role

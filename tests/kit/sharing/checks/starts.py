@@ -12,7 +12,7 @@ OVERTAKEN_S = 90
 
 
 class StartsWithinShare(Check):
-    """Times each number of running tasks that a job is entitled to and has not reached."""
+    """A check of how long a job waits for each number of tasks that it is entitled to."""
 
     def __init__(self, *args):
         super().__init__(*args)
@@ -61,7 +61,7 @@ class StartsWithinShare(Check):
 
 
 class LargeWorkStarts(Check):
-    """Times gangs and large tasks that compete only with streams of short tasks."""
+    """A check of how long gangs and large tasks wait behind streams of short tasks."""
 
     def __init__(self, *args):
         super().__init__(*args)

@@ -1,4 +1,4 @@
-"""Model what all schedulers do: subscribe, declare needs and replace lost tasks."""
+"""The behaviour of all model schedulers: subscribing, declaring needs and replacing tasks."""
 
 import functools
 import itertools

@@ -1,4 +1,4 @@
-"""Model a shared-state scheduler."""
+"""A model of a shared-state scheduler."""
 
 import itertools
 import math

@@ -1,4 +1,4 @@
-"""Model schedulers that launch tasks on offers."""
+"""Models of schedulers that launch tasks on offers."""
 
 import math
 
