@@ -72,14 +72,14 @@ class Daemon:
         until(lambda: self._port_file.exists() or self.process.poll() is not None, LIMIT_S)
         assert self.process.poll() is None, f"{self.name} did not start: {self.tail()}"
         self.port = int(self._port_file.read_text())
-        if self._tells_http_port:
+        if self._writes_http_port:
             # Keep the same address after a restart.
             port = self.flags["http_port"] = self._http_port_file.read_text().strip()
             transports.serves(f"{LOOPBACK}:{self.port}", f"{LOOPBACK}:{port}")
         return self
 
     @property
-    def _tells_http_port(self) -> bool:
+    def _writes_http_port(self) -> bool:
         return (
             self._kind == "master" and transports.is_http() and "http_port_file" not in self.flags
         )
@@ -98,7 +98,7 @@ class Daemon:
             "port_file": str(self._port_file),
             **self.flags,
         }
-        if self._tells_http_port:
+        if self._writes_http_port:
             flags["http_port_file"] = str(self._http_port_file)
         argv = [*MESOS_PY, self._kind]
         for name, value in flags.items():
@@ -205,7 +205,7 @@ class Cluster:
     def _end(self) -> dict[str, int]:
         """Stop the running daemons, masters last, and return their exit codes."""
         codes: dict[str, int] = {}
-        self._wait_for_what_ends()
+        self._wait_for_exiting_processes()
         for group in (self.agents, self.masters):
             living = [daemon for daemon in group if daemon.alive]
             for daemon in living:
@@ -214,7 +214,7 @@ class Cluster:
             codes.update({daemon.name: daemon.wait() for daemon in living})
         return codes
 
-    def _wait_for_what_ends(self) -> None:
+    def _wait_for_exiting_processes(self) -> None:
         """Wait for processes that are still exiting, such as a removed framework's executors.
 
         An agent that keeps its tasks on exit would otherwise leave them behind.
@@ -318,8 +318,8 @@ class Cluster:
         self.wait_until(lambda: len(self.history(framework_id)) >= count)
 
     def metrics(self) -> dict[str, float]:
-        answer = self.operator.execute(op.Call(type=op.Call.GET_METRICS))
-        return {metric.name: metric.value for metric in answer.get_metrics.metrics}
+        response = self.operator.execute(op.Call(type=op.Call.GET_METRICS))
+        return {metric.name: metric.value for metric in response.get_metrics.metrics}
 
     def used(self) -> dict[str, str]:
         """Return the allocated and offered resources by host, omitting idle hosts."""
@@ -349,14 +349,14 @@ class Cluster:
 
     def _known(self) -> list[object]:
         """Return the state that a refused call must not change."""
-        answer = self.operator.execute(op.Call(type=op.Call.GET_STATE)).get_state
+        response = self.operator.execute(op.Call(type=op.Call.GET_STATE)).get_state
         weights = self.operator.execute(op.Call(type=op.Call.GET_WEIGHTS)).get_weights
         agents = [
             (a.agent_info.hostname, a.state, str(list(a.allocated_resources)))
-            for a in answer.get_agents.agents
+            for a in response.get_agents.agents
         ]
-        tasks = [task.task_id.value for task in answer.get_tasks.tasks]
-        executors = [e.executor_info.executor_id.value for e in answer.get_executors.executors]
+        tasks = [task.task_id.value for task in response.get_tasks.tasks]
+        executors = [e.executor_info.executor_id.value for e in response.get_executors.executors]
         return [sorted(agents), tasks, executors, str(weights)]
 
     @contextmanager

@@ -64,10 +64,10 @@ class Compose:
     def __exit__(self, *_: object) -> None:
         self.run("down", "--volumes", "--timeout", "20")
 
-    def start(self, *words: str) -> subprocess.Popen[str]:
+    def start(self, *args: str) -> subprocess.Popen[str]:
         """Start docker-compose with these arguments in the background."""
         return subprocess.Popen(
-            [*self._argv, *words],
+            [*self._argv, *args],
             env=self._env,
             cwd=self._deploy,
             stdin=subprocess.DEVNULL,
@@ -76,11 +76,11 @@ class Compose:
             text=True,
         )
 
-    def run(self, *words: str) -> str:
+    def run(self, *args: str) -> str:
         """Run docker-compose with these arguments and return its output."""
-        with self.start(*words) as process:
+        with self.start(*args) as process:
             out, errors = process.communicate(timeout=_LIMIT_S)
-        assert process.returncode == 0, f"{words}: {out}{errors}"
+        assert process.returncode == 0, f"{args}: {out}{errors}"
         return out
 
     def up(self, agents: int) -> None:
@@ -96,9 +96,9 @@ class Compose:
         number = "com.docker.compose.container-number"
         return sorted(found, key=lambda each: int(each["Config"]["Labels"][number]))
 
-    def inside(self, docker_id: str, *words: str) -> tuple[int, str]:
+    def inside(self, docker_id: str, *args: str) -> tuple[int, str]:
         """Run a command in a container and return its exit code and output."""
         client = self.dockerd.client
-        made = client.exec_create(docker_id, list(words))
-        printed = client.exec_start(made["Id"]).decode()
-        return int(client.exec_inspect(made["Id"])["ExitCode"]), printed
+        created = client.exec_create(docker_id, list(args))
+        printed = client.exec_start(created["Id"]).decode()
+        return int(client.exec_inspect(created["Id"])["ExitCode"]), printed

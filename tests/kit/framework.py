@@ -25,7 +25,7 @@ from mesos_py.v1.types_pb2 import (
     TaskInfo,
     TaskStatus,
 )
-from tests.kit.recorder import PATIENCE_S, Recorder
+from tests.kit.recorder import TIMEOUT_S, Recorder
 from tests.kit.transports import seen_by_frameworks
 
 State: TypeAlias = TaskState.ValueType
@@ -36,7 +36,7 @@ Capability: Final = FrameworkInfo.Capability
 
 
 @dataclass(frozen=True)
-class Seen:
+class Callback:
     """The name and argument of one callback."""
 
     kind: str
@@ -73,7 +73,7 @@ class Framework(Scheduler):
             self.info.capabilities.add(type=Capability.TASK_KILLING_STATE)
         options = {"timeouts": TIMEOUTS, **(driver or {})}
         self.driver = SchedulerDriver(self, self.info, seen_by_frameworks(master), **options)
-        self.seen: Recorder[Seen] = Recorder()
+        self.seen: Recorder[Callback] = Recorder()
         self._used: set[str] = set()
         self._numbers = itertools.count(1)
 
@@ -91,17 +91,19 @@ class Framework(Scheduler):
         """Stop the driver and wait for it, ignoring any error that it failed with."""
         self.driver.stop(failover)
         try:
-            assert self.driver.join(PATIENCE_S), "the driver does not end"
+            assert self.driver.join(TIMEOUT_S), "the driver did not stop"
         except MesosPyError:
             pass
 
     def failure(self) -> MesosPyError:
         """Wait for the driver to fail and return its error."""
         try:
-            ended = self.driver.join(PATIENCE_S)
+            ended = self.driver.join(TIMEOUT_S)
         except MesosPyError as error:
             return error
-        raise AssertionError("the driver ended in peace" if ended else "the driver goes on")
+        raise AssertionError(
+            "the driver stopped without an error" if ended else "the driver is still running"
+        )
 
     @property
     def id(self) -> str:
@@ -117,11 +119,11 @@ class Framework(Scheduler):
     ) -> Any:
         """Wait for the `count`-th callback of this kind that matches, and return its argument."""
 
-        def look(seen: list[Seen]) -> list[Any] | None:
+        def check(seen: list[Callback]) -> list[Any] | None:
             found = [each.what for each in seen if each.kind == kind and where(each.what)]
             return found if len(found) >= count else None
 
-        return self.seen.wait(look, f"{count} x {kind}")[count - 1]
+        return self.seen.wait(check, f"{count} x {kind}")[count - 1]
 
     def all(self, kind: str) -> list[Any]:
         return [each.what for each in self.seen.all() if each.kind == kind]
@@ -130,7 +132,7 @@ class Framework(Scheduler):
         """Return the offers that are still usable."""
         return self._live(self.seen.all())
 
-    def _live(self, seen: list[Seen]) -> list[Offer]:
+    def _live(self, seen: list[Callback]) -> list[Offer]:
         live: dict[str, Offer] = {}
         for each in seen:
             if each.kind == "offers":
@@ -145,13 +147,13 @@ class Framework(Scheduler):
         """Wait for an offer from `host` with at least these resources, and mark it as used."""
         wanted = _wanted(has)
 
-        def look(seen: list[Seen]) -> Offer | None:
+        def check(seen: list[Callback]) -> Offer | None:
             for offer in self._live(seen):
-                if host in ("", offer.hostname) and what(offer).contains(wanted):
+                if host in ("", offer.hostname) and offer_resources(offer).contains(wanted):
                     return offer
             return None
 
-        found = self.seen.wait(look, f"an offer of {host or 'any host'} with {has!r}")
+        found = self.seen.wait(check, f"an offer of {host or 'any host'} with {has!r}")
         self._used.add(found.id.value)
         return found
 
@@ -164,11 +166,11 @@ class Framework(Scheduler):
     def gather(self, has: str | Resources) -> Offer:
         """Wait for an offer like `offer`, declining fragments until they are offered as one."""
         wanted = _wanted(has)
-        end = time.monotonic() + PATIENCE_S
+        end = time.monotonic() + TIMEOUT_S
         while True:
             count = len(self.all("offers"))
             for offer in self.live_offers():
-                if what(offer).contains(wanted):
+                if offer_resources(offer).contains(wanted):
                     self._used.add(offer.id.value)
                     return offer
             assert time.monotonic() < end, f"no offer with {wanted}"
@@ -188,7 +190,7 @@ class Framework(Scheduler):
     ) -> TaskStatus:
         """Wait for the task's first status in this state. Fail if it ends in another state."""
 
-        def look(seen: list[Seen]) -> TaskStatus | None:
+        def check(seen: list[Callback]) -> TaskStatus | None:
             for each in seen:
                 if each.kind != "update" or each.what.task_id.value != task_id:
                     continue
@@ -199,7 +201,7 @@ class Framework(Scheduler):
                     raise AssertionError(f"not {short_name(state)}: {status}")
             return None
 
-        return self.seen.wait(look, f"{task_id} {short_name(state)}")
+        return self.seen.wait(check, f"{task_id} {short_name(state)}")
 
     def outcome(self, operation_id: str) -> OperationStatus:
         """Wait for the status of an operation."""
@@ -287,7 +289,7 @@ class Framework(Scheduler):
         self._note("error", message)
 
     def _note(self, kind: str, what: Any) -> None:
-        self.seen.note(Seen(kind, what))
+        self.seen.note(Callback(kind, what))
 
 
 def _wanted(has: str | Resources) -> Resources:
@@ -296,7 +298,7 @@ def _wanted(has: str | Resources) -> Resources:
     return Resources.parse(has) if has else EMPTY
 
 
-def what(offer: Offer) -> Resources:
+def offer_resources(offer: Offer) -> Resources:
     """Return the resources of an offer."""
     return Resources.from_proto("offer", offer.resources)
 

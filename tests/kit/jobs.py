@@ -11,8 +11,8 @@ from mesos_py.builders.tasks import Command
 from mesos_py.model.task_states import is_terminal, short_name
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import Offer, TaskStatus
-from tests.kit.framework import Framework, what
-from tests.kit.recorder import PATIENCE_S
+from tests.kit.framework import Framework, offer_resources
+from tests.kit.recorder import TIMEOUT_S
 
 MEM: Final = 1
 
@@ -35,11 +35,11 @@ class Jobs(Framework):
         self.states_at_end: Counter[str] = Counter()
         self.late = 0
 
-    def wait_for_all(self, limit_s: float = PATIENCE_S) -> None:
+    def wait_for_all(self, limit_s: float = TIMEOUT_S) -> None:
         """Wait until every job has ended."""
         self.wait_for_ends(len(self._commands), limit_s)
 
-    def wait_for_ends(self, count: int, limit_s: float = PATIENCE_S) -> None:
+    def wait_for_ends(self, count: int, limit_s: float = TIMEOUT_S) -> None:
         """Wait until `count` jobs have ended."""
         self.seen.wait(
             lambda _: True if len(self.ends) >= count else None, f"{count} ends", limit_s
@@ -47,7 +47,7 @@ class Jobs(Framework):
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         for offer in offers:
-            room = self._room(what(offer))
+            room = self._room(offer_resources(offer))
             chosen = [self._waiting.popleft() for _ in range(min(room, len(self._waiting)))]
             tasks = [
                 self.task(command, offer, task_id=str(number), cpus=self._cpus, mem=MEM)

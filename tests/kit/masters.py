@@ -99,7 +99,7 @@ class Masters(Cluster):
         """Return the masters that claim to lead."""
         asked = [m for m in (self.masters if of is None else of) if m.alive and not m.paused]
         answers = [(master, self.ask(master)) for master in asked]
-        return [master for master, answer in answers if answer is not None and answer.leading]
+        return [master for master, response in answers if response is not None and response.leading]
 
     def leader(self) -> Daemon:
         """Wait for a leader and return it."""
@@ -109,23 +109,23 @@ class Masters(Cluster):
         of = [master for master in self.masters if master is not other_than]
         found: list[Daemon] = []
 
-        def look() -> bool:
+        def check() -> bool:
             found[:] = self.leaders(of=of)
             return len(found) == 1
 
-        until(look)
+        until(check)
         return found[0]
 
     def epoch(self) -> int:
         """Return the current leader's epoch."""
         epochs: list[int] = []
 
-        def look() -> bool:
-            answer = self.ask(self.leader())
-            epochs[:] = [answer.epoch] if answer is not None and answer.leading else []
+        def check() -> bool:
+            response = self.ask(self.leader())
+            epochs[:] = [response.epoch] if response is not None and response.leading else []
             return bool(epochs)
 
-        until(look)
+        until(check)
         return epochs[0]
 
 

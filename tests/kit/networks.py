@@ -1,8 +1,8 @@
 """Two connected machines as network namespaces, which leave the real network untouched.
 
-    with machine() as there:
-        ...                            # this thread and its children run on the machine
-        there.outside(lambda: socket.create_connection((there.address, 31000)))
+with machine() as there:
+    ...                            # this thread and its children run on the machine
+    there.outside(lambda: socket.create_connection((there.address, 31000)))
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class Machine:
         return namespaces.inside(self.neighbour, work)
 
 
-def beside(work: Callable[P, T]) -> Callable[P, T]:
+def in_own_thread(work: Callable[P, T]) -> Callable[P, T]:
     """Run the function in a thread, because pyroute2's event loop conflicts with the test's."""
 
     @functools.wraps(work)
@@ -65,16 +65,16 @@ def machine() -> Iterator[Machine]:
         _connect(neighbour)
         set_up("eth0", ADDRESS)
         namespaces.inside(neighbour, lambda: set_up("eth0", NEIGHBOUR))
-        made = Machine(neighbour)
-        made.forward(True)
-        yield made
+        created = Machine(neighbour)
+        created.forward(True)
+        yield created
     finally:
         _enter(home)
         for fd in (home, here, neighbour):
             os.close(fd)
 
 
-@beside
+@in_own_thread
 def _connect(neighbour: int) -> None:
     with IPRoute() as route:
         route.link("set", index=route.link_lookup(ifname="lo")[0], state="up")
@@ -87,7 +87,7 @@ def _enter(namespace: int) -> None:
     assert namespaces._libc.setns(namespace, 0) == 0
 
 
-@beside
+@in_own_thread
 def set_up(device: str, address: str, prefixlen: int = 24) -> None:
     with IPRoute() as route:
         index = route.link_lookup(ifname=device)[0]
@@ -95,7 +95,7 @@ def set_up(device: str, address: str, prefixlen: int = 24) -> None:
         route.link("set", index=index, state="up")
 
 
-@beside
+@in_own_thread
 def add_device(name: str, alias: str | None = None, kind: str = "ifb") -> None:
     with IPRoute() as route:
         route.link("add", ifname=name, kind=kind)
@@ -103,13 +103,13 @@ def add_device(name: str, alias: str | None = None, kind: str = "ifb") -> None:
             route.link("set", index=route.link_lookup(ifname=name)[0], ifalias=alias)
 
 
-@beside
+@in_own_thread
 def device_names() -> set[str]:
     with IPRoute() as route:
         return {each.get_attr("IFLA_IFNAME") for each in route.get_links()}
 
 
-@beside
+@in_own_thread
 def mtu_of(device: str) -> int:
     with IPRoute() as route:
         (found,) = route.link("get", ifname=device)
@@ -174,7 +174,7 @@ def greet_udp(address: str, port: int) -> str:
         return sending.recv(100).decode()
 
 
-@beside
+@in_own_thread
 def rates_of(device: str) -> list[int]:
     """Return the rates of the device's token buckets in bits per second."""
     with IPRoute() as route:

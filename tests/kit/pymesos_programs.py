@@ -68,7 +68,7 @@ class Program:
         self.process.stdin.write(json.dumps(what).encode() + b"\n")
         self.process.stdin.flush()
 
-    def said(self, what: str) -> list[Any]:
+    def printed(self, what: str) -> list[Any]:
         """Return all values that the program has printed under this name."""
         lines = self._out.read_text().split("\n")[:-1]
         return [value for name, value in map(json.loads, lines) if name == what]
@@ -76,15 +76,15 @@ class Program:
     def wait(self, what: str, value: object = ..., count: int = 1) -> Any:
         """Wait until the program has printed `count` matching values, and return the last."""
 
-        def heard() -> list[Any]:
-            return [each for each in self.said(what) if value in (..., each)]
+        def matching() -> list[Any]:
+            return [each for each in self.printed(what) if value in (..., each)]
 
-        until(lambda: len(heard()) >= count or self.process.poll() is not None, LIMIT_S)
-        found = heard()
-        assert len(found) >= count, self.account()
+        until(lambda: len(matching()) >= count or self.process.poll() is not None, LIMIT_S)
+        found = matching()
+        assert len(found) >= count, self.transcript()
         return found[-1]
 
-    def account(self) -> str:
+    def transcript(self) -> str:
         """Return the program's stdout and stderr for a failure message."""
         return f"wrote: {self._out.read_text()} {self._err.read_text()}"
 
@@ -97,8 +97,8 @@ class Scheduler(Program):
     returned = "reregistered"
 
     def __init__(self, directory: Path, master: str, framework_id: str = "", executor: str = ""):
-        asked = {"master": master, "id": framework_id, "executor": executor}
-        super().__init__(directory, self.program, json.dumps(asked))
+        config = {"master": master, "id": framework_id, "executor": executor}
+        super().__init__(directory, self.program, json.dumps(config))
 
     def launch(self, name: str, text: str) -> None:
         """Launch a task. `text` is its command, or its data if there is an executor."""
@@ -121,22 +121,22 @@ class TaskProcessing(Program):
     def __init__(
         self, directory: Path, master: str, *, pool: str | None = None, retries: int | None = None
     ) -> None:
-        asked = {"master": master, "pool": pool, "retries": retries}
-        super().__init__(directory, "task_processing_program", json.dumps(asked))
+        config = {"master": master, "pool": pool, "retries": retries}
+        super().__init__(directory, "task_processing_program", json.dumps(config))
 
     def run(self, name: str, command: str, **config: object) -> None:
         """Run a task with the ID NAME.1."""
         self.tell({"run": {"name": name, "cmd": command, **config}})
 
-    def until_said(self, what: str, task_id: str) -> tuple[str, str | None]:
+    def wait_for_task_event(self, what: str, task_id: str) -> tuple[str, str | None]:
         """Wait for this event of a task, and return its agent ID and remaining tries."""
 
-        def heard() -> list[Any]:
-            return [each for each in self.said(what) if each[0] == task_id]
+        def matching() -> list[Any]:
+            return [each for each in self.printed(what) if each[0] == task_id]
 
-        until(lambda: heard() or self.process.poll() is not None, LIMIT_S)
-        assert heard(), self.account()
-        [_, agent_id, tries] = heard()[0]
+        until(lambda: matching() or self.process.poll() is not None, LIMIT_S)
+        assert matching(), self.transcript()
+        [_, agent_id, tries] = matching()[0]
         return agent_id, tries
 
 
@@ -148,7 +148,7 @@ class Operator(Program):
 
     def ask(self, method: str, *arguments: object) -> Any:
         """Make a call and return its response."""
-        before = len(self.said(method))
+        before = len(self.printed(method))
         self.tell([method, *arguments])
         return self.wait(method, count=before + 1)
 
@@ -173,7 +173,7 @@ class MesosCli:
             check=False,
         )
 
-    def said(self, *args: str) -> str:
+    def printed(self, *args: str) -> str:
         """Run the command, assert that it succeeds and return its output."""
         ended = self.run(*args)
         assert (ended.returncode, ended.stderr) == (0, ""), ended
@@ -181,7 +181,7 @@ class MesosCli:
 
     def table(self, *args: str) -> list[list[str]]:
         """Run the command and return the cells of its table, without the header."""
-        lines = self.said(*args).splitlines()[1:]
+        lines = self.printed(*args).splitlines()[1:]
         return [re.split(r"\s{2,}", line.strip()) for line in lines]
 
 

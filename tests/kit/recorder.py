@@ -11,7 +11,7 @@ T = TypeVar("T")
 R = TypeVar("R")
 
 # Generous, for busy machines. Only a failing test waits this long.
-PATIENCE_S: Final = 60.0
+TIMEOUT_S: Final = 60.0
 _SHOWN: Final = 5
 
 
@@ -19,28 +19,30 @@ class Recorder(Generic[T]):
     """An append-only list that supports waiting for a condition."""
 
     def __init__(self) -> None:
-        self._things: list[T] = []
+        self._items: list[T] = []
         self._changed = threading.Condition()
 
-    def note(self, thing: T) -> None:
+    def note(self, item: T) -> None:
         with self._changed:
-            self._things.append(thing)
+            self._items.append(item)
             self._changed.notify_all()
 
     def all(self) -> list[T]:
         with self._changed:
-            return list(self._things)
+            return list(self._items)
 
     def wait(
-        self, look: Callable[[list[T]], R | None], what: str, limit_s: float = PATIENCE_S
+        self, check: Callable[[list[T]], R | None], what: str, limit_s: float = TIMEOUT_S
     ) -> R:
-        """Call `look` after each change, and return its first result other than None."""
+        """Call `check` after each change, and return its first result other than None."""
         end = time.monotonic() + limit_s
         with self._changed:
-            while (found := look(self._things)) is None:
+            while (found := check(self._items)) is None:
                 left = end - time.monotonic()
                 if left <= 0:
-                    last = "\n".join(str(thing) for thing in self._things[-_SHOWN:])
-                    raise AssertionError(f"not within {limit_s:g} s: {what}; the last:\n{last}")
+                    last = "\n".join(str(item) for item in self._items[-_SHOWN:])
+                    raise AssertionError(
+                        f"not within {limit_s:g} s: {what}; latest events:\n{last}"
+                    )
                 self._changed.wait(left)
             return found

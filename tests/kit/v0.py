@@ -20,7 +20,7 @@ from mesos_py.http.libprocess import framing
 from mesos_py.v1 import libprocess_pb2 as v0
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.http.raw_http import PATIENCE_S
+from tests.kit.http.raw_http import TIMEOUT_S
 
 _FIXTURES = Path(__file__).parents[1] / "fixtures"
 # One request per line, as the driver sent it.
@@ -65,7 +65,7 @@ def request(sender: str, message_type: str, body: bytes, receiver: str = "master
 
 async def response(reader: asyncio.StreamReader) -> tuple[int, str]:
     """Read the status and text of one response."""
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         head = await reader.readuntil(b"\r\n\r\n")
         length = head.lower().partition(b"content-length:")[2].split()[0]
         return int(head.split()[1]), (await reader.readexactly(int(length))).decode()
@@ -123,7 +123,7 @@ class FakeDriver:
         return await self.send(self.make_call(kind, **parts))
 
     async def receive(self) -> Message:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             head, body = await self._received.get()
         assert str(head.sender) == f"master@127.0.0.1:{self._master_port}"
         assert missing_fields(head.type, body) == []

@@ -50,7 +50,7 @@ _JAVA: Final = (
     *("-Dzookeeper.forceSync=no", "-Dorg.slf4j.simpleLogger.showDateTime=true"),
 )
 # A script that sends its stdin and prints the response until the peer closes.
-_TALK: Final = """
+_EXCHANGE_SCRIPT: Final = """
 import socket, sys
 with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=5) as peer:
     peer.sendall(sys.stdin.buffer.read())
@@ -60,7 +60,7 @@ with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=5) as pee
 
 
 @dataclass(frozen=True)
-class Place:
+class ServerLocation:
     """A server's address, command prefix and ports.
 
     Ports that are 0 are chosen automatically. Set them if the server runs on another machine.
@@ -72,14 +72,14 @@ class Place:
     quorum_port: int = 0
     election_port: int = 0
 
-    def with_ports(self) -> Place:
+    def with_ports(self) -> ServerLocation:
         given = (self.client_port, self.quorum_port, self.election_port)
         if all(given):
             return self
         # In its own namespace, a server can use the standard ports.
         picked = (2181, 2888, 3888) if self.prefix else _free_ports(3)
         ports = [own or free for own, free in zip(given, picked, strict=True)]
-        return Place(self.address, self.prefix, *ports)
+        return ServerLocation(self.address, self.prefix, *ports)
 
 
 def _free_ports(count: int) -> list[int]:
@@ -95,7 +95,7 @@ def _free_ports(count: int) -> list[int]:
 class Server:
     """A server that keeps its data, ports and ID across `kill` and `start`."""
 
-    def __init__(self, directory: Path, number: int, place: Place) -> None:
+    def __init__(self, directory: Path, number: int, place: ServerLocation) -> None:
         self.place = place
         self.number = number
         self.tls_port = 0
@@ -113,7 +113,7 @@ class Server:
 
     def launch(self) -> Self:
         """Start the server without waiting for it."""
-        assert not self.alive, f"server {self.number} runs"
+        assert not self.alive, f"server {self.number} is already running"
         # The parent death signal fires when the starting thread exits.
         main = threading.current_thread() is threading.main_thread()
         argv = [*(END_WITH_THE_TESTS if main else ()), *self.place.prefix]
@@ -179,7 +179,7 @@ class Server:
 
     def ask(self, word: str) -> str:
         """Send a four-letter command such as "srvr" and return the response, which may be empty."""
-        return self.talk(word.encode()).decode(errors="replace")
+        return self.exchange(word.encode()).decode(errors="replace")
 
     @property
     def mode(self) -> str:
@@ -191,7 +191,7 @@ class Server:
     def serves(self) -> bool:
         """Return whether the server is serving. Fail the test if it has exited."""
         tail = "\n".join(self.log.splitlines()[-_LOG_LINES:])
-        assert self.alive, f"server {self.number} has ended: {tail}"
+        assert self.alive, f"server {self.number} has exited: {tail}"
         if self.mode:
             return True
         # Frequent polling slows down a starting server.
@@ -206,27 +206,35 @@ class Server:
         connect = struct.pack("!iqiqi", 0, 0, 10_000, session_id, len(password)) + password
         close = struct.pack("!ii", 1, -11)
         frames = b"".join(struct.pack("!i", len(each)) + each for each in (connect, close))
-        answer = self.talk(frames)
+        response = self.exchange(frames)
         # The length, protocol version and timeout precede the ID, which is 0 if expired.
-        assert len(answer) >= 20, "the server did not answer"
-        (granted,) = struct.unpack_from("!q", answer, 12)
-        assert granted == session_id, f"session {session_id:#x} is not there"
+        assert len(response) >= 20, "the server did not answer"
+        (granted,) = struct.unpack_from("!q", response, 12)
+        assert granted == session_id, f"session {session_id:#x} does not exist"
 
-    def talk(self, said: bytes) -> bytes:
+    def exchange(self, data: bytes) -> bytes:
         """Send bytes to the client port from the server's namespace, and return the response."""
         where = (self.place.address, self.place.client_port)
         if self.place.prefix:
-            argv = [*self.place.prefix, sys.executable, "-I", "-S", "-c", _TALK, *map(str, where)]
-            return subprocess.run(argv, input=said, capture_output=True, timeout=LIMIT_S).stdout
-        heard = b""
+            argv = [
+                *self.place.prefix,
+                sys.executable,
+                "-I",
+                "-S",
+                "-c",
+                _EXCHANGE_SCRIPT,
+                *map(str, where),
+            ]
+            return subprocess.run(argv, input=data, capture_output=True, timeout=LIMIT_S).stdout
+        received = b""
         try:
             with socket.create_connection(where, timeout=5) as peer:
-                peer.sendall(said)
+                peer.sendall(data)
                 while part := peer.recv(65536):
-                    heard += part
+                    received += part
         except OSError:
             pass  # not up yet, or exited during the exchange
-        return heard
+        return received
 
 
 class Ensemble:
@@ -244,13 +252,13 @@ class Ensemble:
         directory: Path,
         size: int = 1,
         *,
-        places: Sequence[Place] | None = None,
+        places: Sequence[ServerLocation] | None = None,
         tick_ms: int = 200,
         identity: Path | None = None,
     ) -> None:
         self._identity = identity
         self.directory = directory
-        self._wanted = list(places) if places is not None else [Place()] * size
+        self._wanted = list(places) if places is not None else [ServerLocation()] * size
         self._tick_ms = tick_ms
         self.servers: list[Server] = []
 

@@ -64,7 +64,7 @@ def offer(agent, resources=ROOMY):
     return make_offer(f"o-{agent}", agent, resources=resources)
 
 
-def said(name, state):
+def operation_status(name, state):
     status = OperationStatus(state=state, message="why")
     status.operation_id.value = name
     return status
@@ -133,7 +133,7 @@ def test_where_nothing_was_made_another_place_is_looked_for(notes, driver, state
     notes.write(agent_id="a", attempt=1)
     made = counter(notes, driver)
     assert driver.made("reconcile_operations") == [([("make-1", "a")],)]
-    made.operation_update(driver, said("make-1", state))
+    made.operation_update(driver, operation_status("make-1", state))
     made.resource_offers(driver, [offer("b")])
     assert accepted(driver)[0] == "b"
     assert (notes.agent_id, notes.attempt) == ("b", 2)
@@ -142,10 +142,10 @@ def test_where_nothing_was_made_another_place_is_looked_for(notes, driver, state
 def test_what_was_made_once_is_not_given_up(notes, driver):
     notes.write(agent_id="a", attempt=1)
     made = counter(notes, driver)
-    made.operation_update(driver, said("make-1", types_pb2.OPERATION_FINISHED))
+    made.operation_update(driver, operation_status("make-1", types_pb2.OPERATION_FINISHED))
     assert json.loads(notes.file.read_text())["made"] is True
-    made.operation_update(driver, said("make-1", types_pb2.OPERATION_UNKNOWN))
-    made.operation_update(driver, said("make-0", types_pb2.OPERATION_ERROR))
+    made.operation_update(driver, operation_status("make-1", types_pb2.OPERATION_UNKNOWN))
+    made.operation_update(driver, operation_status("make-0", types_pb2.OPERATION_ERROR))
     assert notes.agent_id == "a"
 
 
@@ -160,10 +160,14 @@ def test_where_no_volume_can_be_made_it_is_not_tried_for_ever(notes, driver):
     made = counter(notes, driver)
     for attempt in range(1, MAX_FAILURES):
         made.resource_offers(driver, [offer("a")])
-        made.operation_update(driver, said(f"make-{attempt}", types_pb2.OPERATION_ERROR))
+        made.operation_update(
+            driver, operation_status(f"make-{attempt}", types_pb2.OPERATION_ERROR)
+        )
     made.resource_offers(driver, [offer("a")])
     with pytest.raises(MesosPyError, match=f"make-{MAX_FAILURES}: failed: why"):
-        made.operation_update(driver, said(f"make-{MAX_FAILURES}", types_pb2.OPERATION_ERROR))
+        made.operation_update(
+            driver, operation_status(f"make-{MAX_FAILURES}", types_pb2.OPERATION_ERROR)
+        )
 
 
 def test_all_is_given_back_when_it_is_removed(notes, driver):
@@ -179,7 +183,7 @@ def test_all_is_given_back_when_it_is_removed(notes, driver):
         there = conversion_of(each).apply(there)
     assert not there.has_reserved
     assert not driver.made("stop")
-    made.operation_update(driver, said("remove-0", types_pb2.OPERATION_FINISHED))
+    made.operation_update(driver, operation_status("remove-0", types_pb2.OPERATION_FINISHED))
     assert driver.made("stop")
     assert not notes.file.exists()
 
@@ -194,7 +198,7 @@ def test_what_is_not_there_is_removed_at_once(notes, driver):
 def test_an_offer_that_was_gone_is_no_end_of_removing(notes, driver):
     made = at_home(notes, driver, remove=True)
     made.resource_offers(driver, [offer("a", ROOMY + PLACE + VOLUME)])
-    made.operation_update(driver, said("remove-0", types_pb2.OPERATION_ERROR))
+    made.operation_update(driver, operation_status("remove-0", types_pb2.OPERATION_ERROR))
     assert not driver.made("stop")
     driver.calls.clear()
     # What was destroyed may not have been unreserved.
@@ -202,7 +206,7 @@ def test_an_offer_that_was_gone_is_no_end_of_removing(notes, driver):
     made.resource_offers(driver, [offer("b", ROOMY + left), offer("a", ROOMY + left)])
     _, (unreserve,) = accepted(driver)
     assert conversion_of(unreserve).consumed == left
-    made.operation_update(driver, said("remove-1", types_pb2.OPERATION_FINISHED))
+    made.operation_update(driver, operation_status("remove-1", types_pb2.OPERATION_FINISHED))
     assert driver.made("stop")
 
 

@@ -21,7 +21,7 @@ from mesos_py.v1 import operator_pb2 as op
 from mesos_py.v1.types_pb2 import ExecutorInfo, Offer, TaskInfo, TaskStatus
 from tests.kit import echo_executor, transports
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, what
+from tests.kit.framework import Framework, offer_resources
 from tests.kit.waiting import gone, until
 
 ECHO = [sys.executable, echo_executor.__file__]
@@ -106,18 +106,18 @@ def test_tasks_of_one_call_reach_their_executor_in_order(cluster, framework):
 
 def test_an_executor_is_charged_once_beside_its_tasks_and_stays_when_they_end(framework):
     first = framework.offer()
-    whole = what(first)
+    whole = offer_resources(first)
     framework.driver.launch_tasks(first, task_for(echo(), first, "one"), filters=0)
     framework.status("one", TASK_RUNNING)
     second = framework.offer()
-    assert what(second) == whole - Resources.parse("cpus:1.5;mem:164")
+    assert offer_resources(second) == whole - Resources.parse("cpus:1.5;mem:164")
     framework.driver.launch_tasks(second, task_for(echo(), second, "two"), filters=0)
     framework.status("two", TASK_RUNNING)
-    assert what(framework.offer()) == whole - Resources.parse("cpus:2.5;mem:264")
+    assert offer_resources(framework.offer()) == whole - Resources.parse("cpus:2.5;mem:264")
     for task_id in ("one", "two"):
         framework.driver.kill_task(task_id)
         framework.status(task_id, TASK_KILLED)
-    until(lambda: sum(what(o).scalar("cpus") for o in framework.live_offers()) == 2)
+    until(lambda: sum(offer_resources(o).scalar("cpus") for o in framework.live_offers()) == 2)
     assert framework.all("executor lost") == []
 
 
@@ -165,7 +165,7 @@ def test_a_shutdown_is_told_to_the_executor_and_its_tasks_end_as_it_says(cluster
 
 
 def test_a_killed_executor_takes_its_tasks_with_it_and_its_room_is_free_again(cluster, framework):
-    whole = what(framework.offer())
+    whole = offer_resources(framework.offer())
     framework.driver.decline_offers(framework.all("offers")[0][0], filters=0)
     running = start(framework, echo())
     os.kill(int(running.data), signal.SIGKILL)
@@ -175,7 +175,7 @@ def test_a_killed_executor_takes_its_tasks_with_it_and_its_room_is_free_again(cl
     assert failed.message == "Executor terminated with signal SIGKILL"
     agent_id, executor_id, status = framework.wait_for("executor lost")
     assert (agent_id, executor_id, status) == (cluster.agent_id("a"), "echo", signal.SIGKILL)
-    assert what(framework.gather("cpus:4;mem:4096")) == whole
+    assert offer_resources(framework.gather("cpus:4;mem:4096")) == whole
 
 
 def test_what_a_killed_executor_has_started_dies_with_it(framework, tmp_path):

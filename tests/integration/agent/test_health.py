@@ -50,8 +50,8 @@ async def healthy(master: FakeMaster, task_id: str, wanted: bool = True) -> pb.T
     """Wait until the task is said to be healthy, or not to be."""
 
     def found() -> pb.TaskStatus | None:
-        told = [s for s in master.updates(task_id) if s.HasField("healthy")]
-        return next((s for s in told if s.healthy is wanted), None)
+        reported = [s for s in master.updates(task_id) if s.HasField("healthy")]
+        return next((s for s in reported if s.healthy is wanted), None)
 
     status: pb.TaskStatus = await master.until(found)
     return status
@@ -80,8 +80,8 @@ async def test_a_command_check_that_fails_kills_the_task_and_says_why(master, ag
         "Health check failed (2 of 2 in a row): the command exited with status 3: it is broken; "
         "Command terminated with signal SIGTERM"
     )
-    told = [s.healthy for s in master.updates("t") if s.HasField("healthy")]
-    assert told == [False, False, False]
+    reported = [s.healthy for s in master.updates("t") if s.HasField("healthy")]
+    assert reported == [False, False, False]
     # Nothing of the probes is in the task's own output.
     assert (agent.sandbox("t") / "stderr").read_text() == ""
     assert not processes_of("t")
@@ -110,8 +110,8 @@ async def test_a_task_becomes_healthy_once_its_server_answers(master, agent, unu
     assert status.message.endswith("returned 204")
 
     def answered() -> pb.TaskStatus | None:
-        told = [s for s in master.updates("t") if s.check_status.http.HasField("status_code")]
-        return told[-1] if told else None
+        reported = [s for s in master.updates("t") if s.check_status.http.HasField("status_code")]
+        return reported[-1] if reported else None
 
     result = await master.until(answered)
     assert result.check_status.http.status_code == 503

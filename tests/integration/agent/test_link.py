@@ -217,8 +217,8 @@ async def test_what_ends_between_register_and_its_answer_is_told_after_the_answe
             agent_pb2.Call(type=agent_pb2.Call.EXECUTOR_EXITED, executor_exited=exited)
         )
         master.answer()
-        told = await master.call(agent_pb2.Call.EXECUTOR_EXITED)
-        assert told.executor_exited == exited
+        reported = await master.call(agent_pb2.Call.EXECUTOR_EXITED)
+        assert reported.executor_exited == exited
         assert [call.type for call in master.calls] == [agent_pb2.Call.EXECUTOR_EXITED]
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)

@@ -27,7 +27,7 @@ from tests.kit.agent.fake_master import (
     processes_of,
     until_gone,
 )
-from tests.kit.agent.host import Host, clean_up, told, warden_of
+from tests.kit.agent.host import Host, clean_up, distinct_states, warden_of
 
 Call = agent_pb2.Call
 ECHO = Path(__file__).parents[2] / "kit/echo_executor.py"
@@ -71,7 +71,7 @@ async def test_what_runs_keeps_its_pid_and_is_told_with_its_true_end(master, hos
     go(starts)
     ended = await master.status("t", pb.TASK_FAILED)
     assert ended.exit_status.exit_code == 7
-    assert told(master, "t") == ["STARTING", "RUNNING", "FAILED"]
+    assert distinct_states(master, "t") == ["STARTING", "RUNNING", "FAILED"]
     assert starts.read_text() == "x\n"
     assert agent.process.poll() is None
 
@@ -100,7 +100,7 @@ async def test_a_task_that_ends_meanwhile_is_told_once_with_its_status(
     await host.start()
     master.run(command("last"))
     await master.status("last", pb.TASK_FINISHED)
-    assert told(master, "t") == ["STARTING", "RUNNING", "FAILED"]
+    assert distinct_states(master, "t") == ["STARTING", "RUNNING", "FAILED"]
     assert starts.read_text() == "x\n"
     assert not (host.work_dir / "warden.ends").exists()
 
@@ -133,7 +133,7 @@ async def test_updates_that_were_not_acknowledged_come_again_in_order(master, ho
     master.acks = True
     await host.start()
     await master.status("t", pb.TASK_FAILED)
-    assert told(master, "t") == ["STARTING", "RUNNING", "FAILED"]
+    assert distinct_states(master, "t") == ["STARTING", "RUNNING", "FAILED"]
     assert [status.uuid for status in master.updates("t")].count(first.uuid) >= 2
 
 
@@ -167,7 +167,7 @@ async def test_an_executor_comes_back_with_its_tasks(master, host, over):
     assert processes_of("ex") == [pid]
     master.kill("a")
     await master.status("a", pb.TASK_KILLED)
-    assert told(master, "a") == ["RUNNING", "KILLED"]
+    assert distinct_states(master, "a") == ["RUNNING", "KILLED"]
 
 
 async def test_one_damaged_record_settles_that_task_alone(master, host, tmp_path):
@@ -340,7 +340,7 @@ async def test_checks_of_a_task_go_on_after_a_restart(master, host, how):
     (agent.sandbox("t") / "up").unlink()
     ended = await master.status("t", pb.TASK_KILLED)
     assert ended.healthy is False
-    assert told(master, "t")[-2:] == ["RUNNING", "KILLED"]
+    assert distinct_states(master, "t")[-2:] == ["RUNNING", "KILLED"]
     await eventually(lambda: not processes_of("t"))
 
 
@@ -373,7 +373,7 @@ async def test_orders_of_an_older_leadership_are_refused_after_a_restart_too(mas
     await host.kill()
     master.epoch = 4
     # It leaves as soon as it hears of that epoch: what is said to it is said together.
-    master.greeting = master.run_order(command("u"))
+    master.greeting = master.run_event(command("u"))
     await host.start()
     await master.registered(len(master.registrations) + 1)
     master.greeting = None

@@ -32,7 +32,7 @@ from mesos_py.v1.types_pb2 import CheckInfo, ContainerInfo, ExecutorInfo, TaskSt
 from tests.kit import echo_executor
 from tests.kit.cluster import ON, Cluster
 from tests.kit.framework import Framework
-from tests.kit.recorder import PATIENCE_S
+from tests.kit.recorder import TIMEOUT_S
 from tests.kit.waiting import gone, until
 
 SandboxPath = Volume.Source.SandboxPath
@@ -146,10 +146,10 @@ def test_each_task_has_its_directory_and_the_executor_ends_with_the_last(cluster
         where = output(cluster, framework, name, "where").strip()
         assert where.endswith(f"/tasks/{name}")
         environment = output(cluster, framework, name, "environment").splitlines()
-        told = dict(line.split("=", 1) for line in environment)
-        assert (told["MESOS_TASK_ID"], told["MESOS_SANDBOX"]) == (name, where)
+        reported = dict(line.split("=", 1) for line in environment)
+        assert (reported["MESOS_TASK_ID"], reported["MESOS_SANDBOX"]) == (name, where)
         # Nothing that is meant for the executor.
-        assert not [each for each in told if "ENDPOINT" in each or "GRPC" in each]
+        assert not [each for each in reported if "ENDPOINT" in each or "GRPC" in each]
     until(lambda: executors(cluster) == [])
 
 
@@ -181,7 +181,7 @@ def test_one_that_is_not_well_is_killed_with_its_group(cluster, framework):
         "&& cat well && touch seen"
     )
     text = "touch well; until test -f seen; do sleep 0.02; done; rm well; exec sleep 1000"
-    health = health_command(look, delay_s=0, interval_s=0.1, grace_s=PATIENCE_S, failures=1)
+    health = health_command(look, delay_s=0, interval_s=0.1, grace_s=TIMEOUT_S, failures=1)
     offer = framework.offer()
     ill = command_task("ill", "ill", offer, text, cpus=0.3, mem=32, health=health, user="nobody")
     other = command_task("other", "other", offer, STAY, cpus=0.3, mem=32)
@@ -189,8 +189,8 @@ def test_one_that_is_not_well_is_killed_with_its_group(cluster, framework):
     status = framework.status("ill", TASK_KILLED)
     assert status.healthy is False
     assert "Health check failed (1 of 1 in a row): the command exited with" in status.message
-    told = [each.healthy for each in framework.statuses("ill") if each.HasField("healthy")]
-    assert told == [True, False, False]
+    reported = [each.healthy for each in framework.statuses("ill") if each.HasField("healthy")]
+    assert reported == [True, False, False]
     assert output(cluster, framework, "ill", "stderr") == ""
     framework.status("other", TASK_KILLED)
 
@@ -202,10 +202,10 @@ def test_a_check_tells_what_it_has_found(cluster, framework):
     task.check.command.command.value = "exit 7"
     framework.driver.launch_group(offer, default_executor("pod"), [task], filters=0)
 
-    def told() -> list[int]:
+    def reported() -> list[int]:
         return [s.check_status.command.exit_code for s in framework.statuses("looked-at")]
 
-    until(lambda: 7 in told())
+    until(lambda: 7 in reported())
     assert framework.states("looked-at") == ["STARTING", "RUNNING"]
     framework.driver.kill_task("looked-at")
     framework.status("looked-at", TASK_KILLED)
@@ -233,7 +233,7 @@ def test_uris_are_fetched_into_the_tasks_own_directory(cluster, framework, tmp_p
 
 def test_a_kill_stops_what_is_fetched(cluster, framework):
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        silent.settimeout(PATIENCE_S)
+        silent.settimeout(TIMEOUT_S)
         uris = {"fetches": [f"http://127.0.0.1:{silent.getsockname()[1]}/file"]}
         launch(framework, {"fetches": "true", "runs": STAY}, uris=uris)
         framework.status("runs", TASK_RUNNING)

@@ -117,7 +117,7 @@ def test_what_cannot_be_run_is_told_with_the_reason(warden, way, exe, words):
         (warden.sandbox("t") / name).write_text(text)
         (warden.sandbox("t") / name).chmod(0o755)
     warden.start("t", exe, **way)
-    assert words in warden.hear("failed", "t")
+    assert words in warden.receive("failed", "t")
     assert warden.run("next")[1] == 0
 
 
@@ -129,7 +129,7 @@ def test_a_program_is_looked_up_in_the_path_of_the_task(warden, tmp_path):
     warden.run("t", "mine", env={"PATH": f"/no/such:{tools}"})
     assert warden.output("t") == "mine\n"
     warden.start("u", "mine", env={})
-    assert "No such file or directory" in warden.hear("failed", "u")
+    assert "No such file or directory" in warden.receive("failed", "u")
 
 
 @pytest.mark.needs("root")
@@ -147,11 +147,11 @@ def test_another_user_gets_the_process_and_the_sandbox_and_no_rights_of_ours(war
 @pytest.mark.needs("root")
 def test_steps_before_the_program_name_what_failed(warden):
     warden.start("t", enter=["/no/such/cgroup.procs"])
-    assert warden.hear("failed", "t") == "cannot enter /no/such/cgroup.procs: " + os.strerror(2)
+    assert warden.receive("failed", "t") == "cannot enter /no/such/cgroup.procs: " + os.strerror(2)
     warden.start("u", namespaces=["/no/such/ns"])
-    assert "cannot enter the namespace /no/such/ns" in warden.hear("failed", "u")
+    assert "cannot enter the namespace /no/such/ns" in warden.receive("failed", "u")
     warden.start("v", rlimits=[(7, 20, 10)])
-    assert "cannot set the limit 7 to 20:10" in warden.hear("failed", "v")
+    assert "cannot set the limit 7 to 20:10" in warden.receive("failed", "v")
 
 
 @pytest.mark.needs("root")
@@ -183,22 +183,22 @@ def test_a_link_planted_as_stdout_is_not_written_through(warden, tmp_path):
     warden.sandbox("t").mkdir(parents=True)
     (warden.sandbox("t") / "stdout").symlink_to(canary)
     warden.start("t", *sh("echo overwritten"))
-    assert "cannot open stdout" in warden.hear("failed", "t")
+    assert "cannot open stdout" in warden.receive("failed", "t")
     assert canary.read_text() == "secret"
 
 
 @pytest.mark.parametrize("part", ["..", "a/b", ""])
 def test_a_sandbox_elsewhere_is_refused(warden, part):
     warden.start("t", sandbox=["agents", part])
-    assert "cannot create the sandbox" in warden.hear("failed", "t")
+    assert "cannot create the sandbox" in warden.receive("failed", "t")
 
 
 def test_a_request_that_makes_no_sense_fails_alone(warden):
     warden.send(["start", {"id": "t"}], ["start", make("u")])
-    assert "KeyError" in warden.hear("failed", "t")
-    warden.hear("ended", "u")
+    assert "KeyError" in warden.receive("failed", "t")
+    warden.receive("ended", "u")
     warden.start("v", "/bin/echo", "a\0b")
-    assert "null" in warden.hear("failed", "v")
+    assert "null" in warden.receive("failed", "v")
 
 
 # ---- Signals ------------------------------------------------------------------------
@@ -228,7 +228,7 @@ def shell_started(warden: Warden, name: str, program: str) -> int:
     warden.sandbox(name).mkdir(parents=True)
     (warden.sandbox(name) / "srv.py").write_text(program)
     warden.start(name, *sh(f"{sys.executable} srv.py; echo x"))
-    pid: int = warden.hear("started", name)
+    pid: int = warden.receive("started", name)
     until((warden.sandbox(name) / "ready").exists)
     return pid
 
@@ -236,7 +236,7 @@ def shell_started(warden: Warden, name: str, program: str) -> int:
 def test_kill_grace_reaches_a_program_that_a_shell_has_started(warden):
     shell_started(warden, "t", POLITE)
     warden.signal("t", signal.SIGTERM)
-    status = warden.hear("ended", "t")
+    status = warden.receive("ended", "t")
     # The shell dies at once, its program in its own time: not before is it the end.
     assert (warden.sandbox("t") / "polite").read_text() == "said goodbye"
     assert os.WTERMSIG(status) == signal.SIGTERM
@@ -244,11 +244,11 @@ def test_kill_grace_reaches_a_program_that_a_shell_has_started(warden):
 
 def test_a_process_that_left_the_session_is_asked_to_end_when_its_parent_is_gone(warden):
     warden.start("t", *sh("(setsid sleep 1000 &); sleep 1000"))
-    warden.hear("started", "t")
+    warden.receive("started", "t")
     until(lambda: len(processes_of("t")) == 3)
     warden.signal("t", signal.SIGTERM)
     # No KILL is needed.
-    warden.hear("ended", "t")
+    warden.receive("ended", "t")
     assert not processes_of("t")
 
 
@@ -256,17 +256,17 @@ def test_kill_ends_a_whole_group_that_does_not_listen(warden):
     shell = shell_started(warden, "t", RUDE)
     warden.signal("t", signal.SIGTERM)
     until(lambda: gone(shell))
-    assert not warden.heard("ended", "t")
+    assert not warden.has_received("ended", "t")
     warden.signal("t", signal.SIGKILL)
-    warden.hear("ended", "t")
+    warden.receive("ended", "t")
     assert not processes_of("t")
 
 
 def test_a_signal_before_the_start_takes_the_request_back(warden):
     # Busy with the first, it reads both messages about the second together.
     warden.send(["start", make("a")], ["start", make("b")], ["signal", "b", 15])
-    assert warden.hear("failed", "b") == "stopped before it was started"
-    warden.hear("ended", "a")
+    assert warden.receive("failed", "b") == "stopped before it was started"
+    warden.receive("ended", "a")
 
 
 def test_a_signal_for_a_container_that_is_gone_or_unknown_is_nothing(warden):
@@ -309,14 +309,14 @@ def test_children_that_forked_twice_and_left_the_session_are_ended_and_reaped(wa
 
 def test_other_containers_are_left_alone_by_the_end_of_one(warden):
     warden.start("other", *sh("(setsid sleep 1000 &); sleep 1000"))
-    warden.hear("started", "other")
+    warden.receive("started", "other")
     until(lambda: len(processes_of("other")) == 3)
     for number in range(5):
         warden.run(f"t{number}", *sh("(setsid sleep 1000 &); exit 0"))
         assert not processes_of(f"t{number}")
     assert len(processes_of("other")) == 3
     warden.signal("other", signal.SIGKILL)
-    warden.hear("ended", "other")
+    warden.receive("ended", "other")
     assert not processes_of("other")
 
 
@@ -326,7 +326,7 @@ def test_many_short_tasks_leave_no_process_descriptor_or_zombie(warden):
         scripts = {f"t{n}": "(sleep 1000 &); exit 0" if n % 2 else "exit 0" for n in range(200)}
         warden.send(*(["start", make(name, *sh(script))] for name, script in scripts.items()))
         for name in scripts:
-            assert warden.hear("ended", name) == 0
+            assert warden.receive("ended", name) == 0
         assert children(warden.process.pid) == []
 
 
@@ -342,7 +342,7 @@ def test_the_death_of_the_agent_ends_everything(tmp_path):
     warden.start("a", *sh("sleep 1000 & (setsid sleep 1000 &); sleep 1000"))
     warden.start("b", *sh("trap '' TERM; while :; do sleep 1000; done"))
     for name in ("a", "b"):
-        warden.hear("started", name)
+        warden.receive("started", name)
     until(lambda: len(processes_of("a")) == 4 and len(processes_of("b")) == 2)
     warden.close()
     assert not processes_of("a")

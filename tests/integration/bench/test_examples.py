@@ -89,11 +89,11 @@ def test_batch_is_told_why_nothing_fits(cluster, tmp_path):
     try:
         while not any(row["connected"] for row in frameworks(cluster)):
             assert batch.poll() is None
-        told = ""
-        while "10000" not in told:
+        output = ""
+        while "10000" not in output:
             assert batch.poll() is None
-            told = cluster.cli("explain", "--json").out.decode()
-        assert "cpus" in json.dumps(told)
+            output = cluster.cli("explain", "--json").out.decode()
+        assert "cpus" in json.dumps(output)
     finally:
         batch.send_signal(signal.SIGINT)
         batch.communicate(timeout=LIMIT_S)

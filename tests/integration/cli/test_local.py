@@ -161,11 +161,11 @@ def in_a_terminal(directory: Path, *args: str) -> tuple[int, int]:
 
 
 def read_until(terminal: int, wanted: bytes) -> bytes:
-    said = b""
-    while wanted not in said:
-        assert select.select([terminal], [], [], LIMIT_S)[0], said
-        said += os.read(terminal, 1000)
-    return said
+    output = b""
+    while wanted not in output:
+        assert select.select([terminal], [], [], LIMIT_S)[0], output
+        output += os.read(terminal, 1000)
+    return output
 
 
 # --- without a command --------------------------------------------------------

@@ -22,8 +22,8 @@ def test_an_operator_reserves_a_part_of_an_agent_and_gives_it_back(cluster):
     (agent,) = cluster.json("agents")
     host = agent["hostname"]
     given = ("--role", "db", "--principal", "olga", "--label", "for=orders")
-    said = done(cluster, "reserve", host, "cpus:1;disk:100", *given)
-    assert said.startswith(
+    output = done(cluster, "reserve", host, "cpus:1;disk:100", *given)
+    assert output.startswith(
         f"requested: reserve cpus:1;disk:100 on agent {agent['id']} ({host}) for db;"
     )
     (row,) = cluster.json("reservations")

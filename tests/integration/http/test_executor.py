@@ -90,8 +90,8 @@ async def test_a_conversation_in_json(master, agent, executor):
     master.send(MasterEvent(type=MasterEvent.EXECUTOR_MESSAGE, executor_message=order))
     assert await executor.event("MESSAGE") == {"data": "aGkK"}
     assert (await executor.call("MESSAGE", message={"data": "eW8="})).status == 202
-    said = await master.call(agent_pb2.Call.EXECUTOR_MESSAGE)
-    assert said.executor_message.data == b"yo"
+    message = await master.call(agent_pb2.Call.EXECUTOR_MESSAGE)
+    assert message.executor_message.data == b"yo"
 
     master.kill("a", grace_s=2.5)
     kill = await executor.event("KILL")
@@ -133,20 +133,20 @@ async def test_a_conversation_in_protobuf(master, agent, executor):
     call, event = executor_pb2.Call, executor_pb2.Event
     ids = {"framework_id": master.framework.id, "executor_id": pb.ExecutorID(value="ex")}
 
-    async def told() -> executor_pb2.Event:
+    async def reported() -> executor_pb2.Event:
         return Media.PROTOBUF.loads(event, await executor.record())
 
     head = await executor.subscribe(accept=PROTOBUF)
     assert head.headers["content-type"] == PROTOBUF
-    assert (await told()).subscribed.agent_info.port == executor.port
-    assert (await told()).launch.task.task_id.value == "a"
+    assert (await reported()).subscribed.agent_info.port == executor.port
+    assert (await reported()).launch.task.task_id.value == "a"
     status = pb.TaskStatus(task_id=pb.TaskID(value="a"), state=pb.TASK_STARTING)
     status.source = pb.TaskStatus.SOURCE_EXECUTOR
     status.uuid = uuid.uuid4().bytes
     body = call(type=call.UPDATE, update=call.Update(status=status), **ids)
     reply = await executor.ask(Media.PROTOBUF.dumps(body), media=PROTOBUF)
     assert (reply.status, reply.body) == (202, b"")
-    assert (await told()).acknowledged.uuid == status.uuid
+    assert (await reported()).acknowledged.uuid == status.uuid
     await master.status("a", pb.TASK_STARTING)
 
 
@@ -287,8 +287,8 @@ async def test_a_body_may_come_in_chunks_and_be_large(master, agent, executor):
             await connection.send(b"%x\r\n%b\r\n" % (len(part), part))
         await connection.send(b"0\r\n\r\n")
         assert (await connection.head()).status == 202
-    said = await master.call(agent_pb2.Call.EXECUTOR_MESSAGE)
-    assert said.executor_message.data == b"x" * 600_000
+    message = await master.call(agent_pb2.Call.EXECUTOR_MESSAGE)
+    assert message.executor_message.data == b"x" * 600_000
 
 
 async def test_repeated_and_late_updates_are_acknowledged_and_count_once(master, agent, executor):

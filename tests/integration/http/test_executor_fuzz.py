@@ -68,20 +68,20 @@ def valid() -> list[Call]:
     ]
 
 
-def bodies(dice: random.Random) -> Iterator[tuple[Media, bytes]]:
+def bodies(rng: random.Random) -> Iterator[tuple[Media, bytes]]:
     """Calls with a few things altered, then with a few bytes altered; and oddities."""
-    fuzz = Fuzz(dice, ids=[FRAMEWORK, "ex", "a"])
+    fuzz = Fuzz(rng, ids=[FRAMEWORK, "ex", "a"])
     for _ in range(ROUNDS):
         for call in valid():
-            altered = fuzz.altered(call)
-            media = dice.choice(list(Media))
+            altered = fuzz.mutate(call)
+            media = rng.choice(list(Media))
             body = media.dumps(altered)
             yield media, body
             broken = bytearray(body)
-            for _ in range(dice.randint(1, 3)):
-                broken[dice.randrange(len(broken))] = dice.randrange(256)
+            for _ in range(rng.randint(1, 3)):
+                broken[rng.randrange(len(broken))] = rng.randrange(256)
             yield media, bytes(broken)
-            yield media, body[: dice.randrange(len(body))]
+            yield media, body[: rng.randrange(len(body))]
     for body in ODD:
         yield from ((media, body) for media in Media)
 

@@ -14,7 +14,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import FRAMEWORK, executor_info, for_executor
 from tests.kit.agent.fake_master import FakeMaster, eventually, processes_of
-from tests.kit.agent.host import Host, told
+from tests.kit.agent.host import Host, distinct_states
 from tests.kit.http.executor import HttpExecutor
 
 PROGRAM = Path(__file__).parents[2] / "kit/http/plain_http_executor.py"
@@ -101,7 +101,7 @@ async def test_it_comes_back_to_an_agent_that_is_started_again(master, host, how
     await master.status("b", pb.TASK_FINISHED)
     assert running.container_status.executor_pid in processes_of("ex")
     assert agent.output("ex").count("LAUNCH") == 2
-    assert told(master, "a") == ["RUNNING"]
+    assert distinct_states(master, "a") == ["RUNNING"]
     master.kill("a")
     await master.status("a", pb.TASK_KILLED)
 
@@ -135,7 +135,7 @@ async def test_after_a_restart_nobody_is_subscribed_until_he_has(master, host, t
         await master.until(lambda: any(u.message == "meanwhile" for u in master.updates("a")))
         assert (await executor.update("a", "TASK_FINISHED")).status == 202
         await master.status("a", pb.TASK_FINISHED)
-    assert told(master, "a") == ["RUNNING", "RUNNING", "FINISHED"]
+    assert distinct_states(master, "a") == ["RUNNING", "RUNNING", "FINISHED"]
 
 
 async def test_one_that_does_not_come_back_in_time_is_ended(master, host):

@@ -99,7 +99,7 @@ class Framework:
         await self.call("ACCEPT", accept={**accept, "filters": {"refuse_seconds": 0}})
         return offer
 
-    async def told(self, task_id: str, state: str) -> dict[str, Any]:
+    async def wait_for_update(self, task_id: str, state: str) -> dict[str, Any]:
         """The next status, which must be this one; acknowledged.  One that comes again, as it
         may when its acknowledgement was lost, is only that."""
         status: dict[str, Any] = {}
@@ -123,22 +123,22 @@ async def test_tasks_messages_kills_and_the_end_of_an_executor(master, work_dir)
     ):
         framework = Framework(client, await welcomed(stream))
         offer = await framework.launch("a", b"hold")
-        running = await framework.told("a", "TASK_RUNNING")
+        running = await framework.wait_for_update("a", "TASK_RUNNING")
         assert running["source"] == "SOURCE_EXECUTOR"
         assert running["executor_id"] == {"value": "ex"}
         (network,) = running["container_status"]["network_infos"]
         assert network["ip_addresses"] == [{"protocol": "IPv4", "ip_address": "127.0.0.1"}]
         there = {"agent_id": offer["agent_id"], "executor_id": {"value": "ex"}}
         await framework.call("MESSAGE", message={**there, "data": "YWJj"})
-        said = await framework.event("MESSAGE")
-        assert (said["data"], said["executor_id"]) == ("Y2Jh", {"value": "ex"})
+        message = await framework.event("MESSAGE")
+        assert (message["data"], message["executor_id"]) == ("Y2Jh", {"value": "ex"})
         # A second task goes to the executor that is there.
         await framework.launch("b", b"finish")
-        await framework.told("b", "TASK_RUNNING")
-        await framework.told("b", "TASK_FINISHED")
+        await framework.wait_for_update("b", "TASK_RUNNING")
+        await framework.wait_for_update("b", "TASK_FINISHED")
         assert len(processes_of("ex")) == 1
         await framework.call("KILL", kill={"task_id": {"value": "a"}})
-        await framework.told("a", "TASK_KILLED")
+        await framework.wait_for_update("a", "TASK_KILLED")
         await framework.call("SHUTDOWN", shutdown=there)
         failure = await framework.event("FAILURE")
         assert failure == {**there, "status": 0}
@@ -153,11 +153,11 @@ async def test_an_executor_that_outlives_its_agent_goes_on_with_the_next(master,
         framework = Framework(client, await welcomed(stream))
         async with agent_of(master, work_dir, *keep):
             await framework.launch("a", b"hold")
-            await framework.told("a", "TASK_RUNNING")
+            await framework.wait_for_update("a", "TASK_RUNNING")
         pids = processes_of("ex")
         async with agent_of(master, work_dir):
             # Whenever it comes: it reaches the executor through the agent that is there then.
             await framework.call("KILL", kill={"task_id": {"value": "a"}})
-            await framework.told("a", "TASK_KILLED")
+            await framework.wait_for_update("a", "TASK_KILLED")
             assert processes_of("ex") == pids
         await eventually(lambda: not processes_of("ex"))

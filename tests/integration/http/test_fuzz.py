@@ -37,18 +37,18 @@ def sound(master: HttpMaster) -> None:
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("media", list(Media), ids=["json", "protobuf"])
 async def test_calls_that_are_made_up(media: Media, seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     async with serving() as master, master.client(media) as client:
         master.agent("a")
         async with client.subscribed(failover_timeout=1000) as stream:
             await welcomed(stream)
             offer = (await stream.event("OFFERS"))["offers"]["offers"][0]
             fuzz = Fuzz(
-                dice, [stream.framework_id, *(offer[n]["value"] for n in ("id", "agent_id"))]
+                rng, [stream.framework_id, *(offer[n]["value"] for n in ("id", "agent_id"))]
             )
             for _ in range(CALLS):
-                call = fuzz.made_up(Call)
-                if dice.random() < 0.8:
+                call = fuzz.generate(Call)
+                if rng.random() < 0.8:
                     call.framework_id.value = stream.framework_id
                 if call.type in (Call.SUBSCRIBE, Call.TEARDOWN):
                     call.type = Call.ACCEPT
@@ -61,11 +61,11 @@ async def test_calls_that_are_made_up(media: Media, seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(2))
 async def test_requests_of_every_kind(seed: int) -> None:
-    dice = random.Random(seed)
-    fuzz = Fuzz(dice)
+    rng = random.Random(seed)
+    fuzz = Fuzz(rng)
 
     def call(_: random.Random) -> bytes:
-        made = fuzz.made_up(Call)
+        made = fuzz.generate(Call)
         if made.type == Call.SUBSCRIBE:
             made.type = Call.REVIVE
         return Media.JSON.dumps(made)
@@ -76,7 +76,7 @@ async def test_requests_of_every_kind(seed: int) -> None:
             before = known(master)
             async with Client(master.port) as other:
                 scheduler = Endpoint(("POST",), call, often=40)
-                for asked in requests(dice, PATH, scheduler, 2, [scheduler]):
+                for asked in requests(rng, PATH, scheduler, 2, [scheduler]):
                     head, body = await other.ask(asked)
                     check(asked, head, body)
                     # It has no stream, so nobody is heard.
@@ -98,7 +98,7 @@ async def test_subscriptions_that_are_made_up(media: Media, seed: int) -> None:
     fuzz = Fuzz(random.Random(seed))
     async with serving() as master:
         for _ in range(CALLS):
-            call = Call(type=Call.SUBSCRIBE, subscribe=fuzz.made_up(Call.Subscribe))
+            call = Call(type=Call.SUBSCRIBE, subscribe=fuzz.generate(Call.Subscribe))
             call.framework_id.value = call.subscribe.framework_info.id.value
             async with connected(master.port) as connection:
                 headers = {"Content-Type": media.value}
@@ -112,14 +112,14 @@ async def test_subscriptions_that_are_made_up(media: Media, seed: int) -> None:
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("media", list(Media), ids=["json", "protobuf"])
 async def test_bodies_that_are_damaged(media: Media, seed: int) -> None:
-    dice = random.Random(seed)
-    fuzz = Fuzz(dice)
+    rng = random.Random(seed)
+    fuzz = Fuzz(rng)
     async with serving() as master, master.client(media) as client:
         for _ in range(CALLS):
-            body = bytearray(media.dumps(fuzz.made_up(Call)))
-            for _ in range(dice.randint(1, 5)):
-                at = dice.randrange(len(body) + 1)
-                body[at : at + dice.randint(0, 3)] = dice.randbytes(dice.randint(0, 4))
+            body = bytearray(media.dumps(fuzz.generate(Call)))
+            for _ in range(rng.randint(1, 5)):
+                at = rng.randrange(len(body) + 1)
+                body[at : at + rng.randint(0, 3)] = rng.randbytes(rng.randint(0, 4))
             head, text = await client.connection.ask("POST", PATH, client.head(), bytes(body))
             assert head.status in ANSWERS, (head, text, body)
         sound(master)

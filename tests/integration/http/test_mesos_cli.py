@@ -22,7 +22,7 @@ def cluster(tmp_path: Path, lacking: Callable[[str], NoReturn]) -> Iterator[Clus
 
 def test_what_it_shows(cluster: Cluster, tmp_path: Path) -> None:
     mesos = MesosCli(tmp_path / "cli", master_of(cluster))
-    assert mesos.said("agent", "list") == "The cluster does not have any agents.\n"
+    assert mesos.printed("agent", "list") == "The cluster does not have any agents.\n"
     cluster.start_agent("a")
     agent_id = cluster.agent_id("a")
     assert mesos.table("agent", "list") == [[agent_id, "a", "True"]]
@@ -36,13 +36,13 @@ def test_what_it_shows(cluster: Cluster, tmp_path: Path) -> None:
         cluster.wait_for_history(framework_id)
         row = [framework_id, "True", "localhost", "pymesos"]
         assert mesos.table("framework", "list") == [row]
-        shown = json.loads(mesos.said("framework", "inspect", framework_id))
+        shown = json.loads(mesos.printed("framework", "inspect", framework_id))
         assert shown["used_resources"] == {"cpus": 0.1, "mem": 32.0, "disk": 0.0, "gpus": 0.0}
         # What a column has no text for it prints as nothing.
         long, good = ["long", "TASK_RUNNING", framework_id], ["good", "TASK_FINISHED", framework_id]
         assert mesos.table("task", "list") == [long]
         assert sorted(mesos.table("task", "list", "--all")) == [good, long]
-        task = json.loads(mesos.said("task", "inspect", "long"))
+        task = json.loads(mesos.printed("task", "inspect", "long"))
         assert (task["slave_id"], task["state"]) == (agent_id, "TASK_RUNNING")
         assert [each["state"] for each in task["statuses"]] == ["TASK_STARTING", "TASK_RUNNING"]
         scheduler.tell({"stop": None})
@@ -56,8 +56,8 @@ def test_a_command_in_the_container_of_a_task(cluster: Cluster, tmp_path: Path) 
         scheduler.wait("registered")
         scheduler.launch("long", "touch here; exec sleep 1000")
         scheduler.wait("TASK_RUNNING", "long")
-        told = "until [ -e here ]; do sleep 0.1; done; echo some; echo wrong >&2; exit 4"
-        ended = mesos.run("task", "exec", "long", "sh", "-c", told)
+        script = "until [ -e here ]; do sleep 0.1; done; echo some; echo wrong >&2; exit 4"
+        ended = mesos.run("task", "exec", "long", "sh", "-c", script)
         assert (ended.returncode, ended.stdout, ended.stderr) == (4, "some\n", "wrong\n")
         ended = mesos.run(
             "task", "exec", "--interactive", "long", "tr", "a-z", "A-Z", stdin="abc\n"

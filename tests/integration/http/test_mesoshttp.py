@@ -45,7 +45,7 @@ def test_command_tasks(cluster: Cluster, tmp_path: Path) -> None:
         cluster.wait_for_history(framework_id, 3)
         scheduler.tell({"stop": None})
         assert scheduler.process.wait(60) == 0
-        assert scheduler.said("error") == []
+        assert scheduler.printed("error") == []
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 

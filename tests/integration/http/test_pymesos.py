@@ -74,7 +74,7 @@ def test_a_scheduler_that_was_killed_comes_back(cluster: Cluster, tmp_path: Path
         second.wait("TASK_FINISHED", "short")
         second.tell({"kill": "long"})
         second.wait("TASK_KILLED", "long")
-        assert second.said("TASK_LOST") == []
+        assert second.printed("TASK_LOST") == []
         assert second.leave() == 0
 
 
@@ -100,7 +100,7 @@ def test_its_executor_lives_through_a_restart_of_the_agent(
         scheduler.wait("TASK_FINISHED", "c")
         scheduler.tell({"kill": "a"})
         scheduler.wait("TASK_KILLED", "a")
-        assert scheduler.said("TASK_LOST") == []
+        assert scheduler.printed("TASK_LOST") == []
         scheduler.tell({"stop": None})
         assert scheduler.process.wait(60) == 0
     # The executor ends itself when it is told.

@@ -30,12 +30,12 @@ async def test_a_subscription_begins_with_subscribed_and_a_heartbeat(media: Medi
             assert 0 < len(head["mesos-stream-id"]) <= 128
             event = await stream.next()
             assert event is not None
-            told = event["subscribed"]
-            assert told["framework_id"]["value"] == f"{master.term.info.id}-0000"
-            assert told["heartbeat_interval_seconds"] == 7.0
-            address = told["master_info"]["address"]
+            reported = event["subscribed"]
+            assert reported["framework_id"]["value"] == f"{master.term.info.id}-0000"
+            assert reported["heartbeat_interval_seconds"] == 7.0
+            address = reported["master_info"]["address"]
             assert (address["ip"], address["port"]) == ("127.0.0.1", master.port)
-            assert told["master_info"]["pid"] == f"master@127.0.0.1:{master.port}"
+            assert reported["master_info"]["pid"] == f"master@127.0.0.1:{master.port}"
             assert await stream.next() == {"type": "HEARTBEAT"}
 
 

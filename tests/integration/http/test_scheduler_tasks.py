@@ -123,8 +123,8 @@ async def test_a_task_from_its_launch_to_its_acknowledged_end(media: Media) -> N
             assert base64.b64decode(status["uuid"]) == uuid
             acknowledge = {name: status[name] for name in ("agent_id", "task_id", "uuid")}
             await client.call(stream, "ACKNOWLEDGE", acknowledge=acknowledge)
-            (told,) = agent.take(agent_pb2.Event.ACKNOWLEDGE)
-            assert told.acknowledge.uuid == uuid
+            (reported,) = agent.take(agent_pb2.Event.ACKNOWLEDGE)
+            assert reported.acknowledge.uuid == uuid
         # The resources are offered again.
         assert (await offered(stream))["agent_id"] == {"value": agent.id}
 
@@ -203,8 +203,8 @@ async def test_reconciliation_of_all_tasks() -> None:
         agent.report(stream.framework_id, "t", pb.TASK_RUNNING)
         await status_of(stream)
         await client.call(stream, "RECONCILE", reconcile={})
-        told = [await status_of(stream) for _ in range(2)]
-        assert {s["task_id"]["value"]: s["state"] for s in told} == {
+        reported = [await status_of(stream) for _ in range(2)]
+        assert {s["task_id"]["value"]: s["state"] for s in reported} == {
             "s": "TASK_STAGING",
             "t": "TASK_RUNNING",
         }

@@ -44,15 +44,17 @@ def test_agents_are_chosen_by_their_attributes(cluster: Cluster, tmp_path: Path)
             constraints=[["rack", "==", "r2"]],
         )
         program.run("long", "exec sleep 1000", constraints=[["rack", "LIKE", ".*1"]])
-        assert program.until_said("finished", "good.1")[0] == cluster.agent_id("b")
-        assert program.until_said("running", "long.1")[0] == cluster.agent_id("a")
+        assert program.wait_for_task_event("finished", "good.1")[0] == cluster.agent_id("b")
+        assert program.wait_for_task_event("running", "long.1")[0] == cluster.agent_id("a")
         program.tell({"kill": "long.1"})
-        program.until_said("killed", "long.1")
+        program.wait_for_task_event("killed", "long.1")
         for state in ("staging", "starting"):
             # More than once if an offer has gone before it was accepted: it tries again.
-            assert {each[0] for each in program.said(state)} == {"good.1", "long.1"}
+            assert {each[0] for each in program.printed(state)} == {"good.1", "long.1"}
         assert program.leave() == 0
-        assert program.said("error") == program.said("failed") == program.said("lost") == []
+        assert (
+            program.printed("error") == program.printed("failed") == program.printed("lost") == []
+        )
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 
@@ -62,12 +64,12 @@ def test_it_tries_again_and_follows_what_its_tasks_write(cluster: Cluster, tmp_p
         program.wait("control", "registered")
         program.run("writes", "echo some; echo more; echo wrong >&2; exec sleep 1000")
         program.run("bad", "exit 3")
-        assert program.until_said("failed", "bad.1") == (cluster.agent_id("a"), "0/1")
-        assert ["bad.1", cluster.agent_id("a"), "1/1"] in program.said("running")
-        assert [each[0] for each in program.said("failed")] == ["bad.1"]
+        assert program.wait_for_task_event("failed", "bad.1") == (cluster.agent_id("a"), "0/1")
+        assert ["bad.1", cluster.agent_id("a"), "1/1"] in program.printed("running")
+        assert [each[0] for each in program.printed("failed")] == ["bad.1"]
         # It looks every ten seconds.
         program.wait("stdout", "more")
         program.wait("stderr", "wrong")
-        assert program.said("stdout") == ["some", "more"]
+        assert program.printed("stdout") == ["some", "more"]
         assert program.leave() == 0
     cluster.wait_until(lambda: not cluster.used())

@@ -263,13 +263,13 @@ def test_progress_is_what_the_program_has_read_and_all_of_it_is_not_the_end(
         "&& echo reporter:status:read >&2; exec sleep 600'",
         text=("x" * 999 + "\n") * 100,
     )
-    said = attempts.until(Reported).running
-    while said.status != "read" or said.counters[TASKS].get("MAP_INPUT_RECORDS") != 100:
-        said = attempts.until(Reported).running
+    reported = attempts.until(Reported).running
+    while reported.status != "read" or reported.counters[TASKS].get("MAP_INPUT_RECORDS") != 100:
+        reported = attempts.until(Reported).running
     # The feeder can count the records of a chunk one report before it advances its position.
-    while count and not said.progress:
-        said = attempts.until(Reported).running
-    assert said.progress == progress
+    while count and not reported.progress:
+        reported = attempts.until(Reported).running
+    assert reported.progress == progress
 
 
 def test_the_zygote_has_one_thread_though_it_has_loaded_all(attempts):

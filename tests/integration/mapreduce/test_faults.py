@@ -91,9 +91,9 @@ def test_what_is_killed_with_a_worker_is_done_again(cluster, role):
             failed = all_failed(cluster, tracker, phase, len(there))
             assert len({each.worker_id for each in failed}) == 1
             assert {each.attempt for each in failed} == {each.attempt for each in there}
-            said = {each.failure.message for each in failed}
+            reported = {each.failure.message for each in failed}
             how = "signal SIGKILL" if role == "worker" else "(zygote) was killed by SIGKILL"
-            assert all(how in text for text in said), said
+            assert all(how in text for text in reported), reported
         for each in all_run(cluster, tracker, phase, count):
             cluster.open(each.attempt)
     assert cluster.end_of(tracker).state == "succeeded"

@@ -211,7 +211,7 @@ def test_a_key_that_is_not_the_same_everywhere_is_refused(shared, kind):
     here = shared.directory()
     (here / "in").write_text("x\n")
     keys = {"frozenset": frozenset("ab"), "object": object(), "list": [1], "nan": float("nan")}
-    said = {"frozenset": "frozenset", "object": "object", "list": "list", "nan": "NaN"}[kind]
+    output = {"frozenset": "frozenset", "object": "object", "list": "list", "nan": "NaN"}[kind]
 
     def mapper(line):
         made = object() if kind == "object" else keys[kind]
@@ -220,7 +220,7 @@ def test_a_key_that_is_not_the_same_everywhere_is_refused(shared, kind):
     keys.pop("object")
     with pytest.raises(api.JobFailed) as caught:
         shared.run(here / "in", here / "out", mapper=mapper, reducer=total)
-    assert said in caught.value.message
+    assert output in caught.value.message
     assert caught.value.failure is not None
     assert "key" in caught.value.failure.message
     assert not (here / "out").exists()
@@ -251,13 +251,13 @@ def test_of_eight_maps_the_traceback_of_the_one_that_raised_comes_first(shared):
     assert "int('x'" in script.read_text().splitlines()[36]
     conf = [word for name, text in SMALL.items() for word in ("-D", f"{name}={text}")]
     conf += ["-D", "mapreduce.map.speculative=false", "-D", "mapreduce.job.reduces=1"]
-    said = shared.cli(
+    output = shared.cli(
         *conf,
         *("-input", str(here / "in"), "-output", str(here / "out"), "-file", str(script)),
         *("-mapper", f"{PY} words.py {gates}", "-reducer", "cat"),
     )
-    assert said.returncode == 1
-    lines = said.stderr.splitlines()
+    assert output.returncode == 1
+    lines = output.stderr.splitlines()
     first = next(at for at, line in enumerate(lines) if line.startswith("Traceback"))
     rest = lines[first:]
     assert 'words.py", line 37, in <module>' in rest[1]
@@ -295,12 +295,12 @@ def test_a_syntax_error_is_said_once_and_nothing_is_tried_again(shared):
     assert 'broken.py", line 2' in caught.value.message
     (task, *_) = shared.tracker.client.tasks(caught.value.view.job_id)
     assert [each.state for each in task.attempts] == ["failed"]
-    said = shared.cli(
+    output = shared.cli(
         *("-input", str(here / "in"), "-output", str(here / "out"), "-file", str(script)),
         *("-mapper", f"{PY} broken.py", "-reducer", "cat"),
     )
-    assert said.returncode == 1
-    assert said.stderr.count('broken.py", line 2') == 1
+    assert output.returncode == 1
+    assert output.stderr.count('broken.py", line 2') == 1
 
 
 # ---- Rooms --------------------------------------------------------------------------------------
@@ -371,12 +371,12 @@ def test_jobs_that_come_and_are_killed_all_come_to_an_end(shared):
     errors: list[BaseException] = []
 
     def client(number: int) -> None:
-        chance = random.Random(seed + number)
+        rng = random.Random(seed + number)
         try:
             for at in range(number, JOBS, CLIENTS):
                 shared.tracker.client.submit(specs[at])
                 if at in to_kill:
-                    wait_a_while(shared, specs[at].job_id, chance)
+                    wait_a_while(shared, specs[at].job_id, rng)
                     shared.tracker.client.kill(specs[at].job_id, "by chance")
         except BaseException as error:
             errors.append(error)
@@ -417,9 +417,9 @@ def job_of(here: Path, number: int) -> JobSpec:
     )
 
 
-def wait_a_while(shared: Shared, job_id: str, chance: random.Random) -> None:
+def wait_a_while(shared: Shared, job_id: str, rng: random.Random) -> None:
     """Not at all, or until it has come to some point."""
-    point = chance.choice(["now", "running", "maps", "reduces"])
+    point = rng.choice(["now", "running", "maps", "reduces"])
 
     def reached() -> bool:
         view = shared.tracker.client.view(job_id)

@@ -110,7 +110,7 @@ assert outcome.failure is None, outcome.failure
 assert outcome.maps == 4
 print("".join(sorted(jobs.text.splitlines(keepends=True))), end="")
 """
-    said = [
+    expected = [
         subprocess.run(
             [sys.executable, "-c", program, str(tmp_path / seed)],
             env={**os.environ, "PYTHONHASHSEED": seed},
@@ -120,9 +120,9 @@ print("".join(sorted(jobs.text.splitlines(keepends=True))), end="")
         )
         for seed in ("1", "random")
     ]
-    assert said[0].stderr == ""
-    assert said[0].stdout == said[1].stdout
-    counts = dict(line.rsplit("\t", 1) for line in said[0].stdout.splitlines())
+    assert expected[0].stderr == ""
+    assert expected[0].stdout == expected[1].stdout
+    counts = dict(line.rsplit("\t", 1) for line in expected[0].stdout.splitlines())
     assert counts == {
         "'a'": "4",
         "b'a'": "4",
@@ -221,7 +221,7 @@ def test_the_user_s_own_frames_come_first_with_the_record(jobs):
 
 
 @pytest.mark.parametrize(
-    ("record", "said"),
+    ("record", "expected"),
     [
         ((frozenset("a"), 1), "is or contains a frozenset"),
         ((("a", {}), 1), "is or contains a dict"),
@@ -230,12 +230,12 @@ def test_the_user_s_own_frames_come_first_with_the_record(jobs):
         ("ab", "must be a pair (tuple) of key and value"),
     ],
 )
-def test_records_that_are_none_are_said(jobs, record, said):
+def test_records_that_are_none_are_said(jobs, record, expected):
     def mapper(line):
         yield record
 
     failure = jobs.run("x\n", here(mapper), total(), conf=ONCE).failure
-    assert said in failure.message
+    assert expected in failure.message
 
 
 def test_a_reducer_s_error_is_that_of_the_job(jobs):

@@ -157,17 +157,17 @@ def test_others_are_read_beside_it(programs):
     read, write = os.pipe()
     os.write(write, b"told")
     os.close(write)
-    heard = []
+    received = []
 
     def take():
-        heard.append(os.read(read, 100))
-        return bool(heard[-1])
+        received.append(os.read(read, 100))
+        return bool(received[-1])
 
     running = programs.launcher.start(Program(command="sleep 0.5"), "mapper", RecordFormat(False))
     programs.started.append(running)
     list(Pump(running, programs.reports, programs.watch, {read: take}).run(iter([])))
     os.close(read)
-    assert heard == [b"told", b""]
+    assert received == [b"told", b""]
 
 
 def test_the_exit_code_counts_unless_it_is_not_to(programs):

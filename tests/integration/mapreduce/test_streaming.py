@@ -90,10 +90,10 @@ def test_without_reduces_each_map_has_a_part(jobs):
 
 
 def test_keys_of_any_bytes_come_through_as_they_are(jobs):
-    chance = random.Random(7)
+    rng = random.Random(7)
     usual = bytes(byte for byte in range(256) if byte != 10)
     lines = [
-        bytes(chance.choices(usual, k=chance.randrange(6))) + b"\t" * chance.randrange(3)
+        bytes(rng.choices(usual, k=rng.randrange(6))) + b"\t" * rng.randrange(3)
         for _ in range(4000)
     ]
     outcome = jobs.run(b"".join(line + b"\n" for line in lines), "cat", "cat")
@@ -436,15 +436,15 @@ def test_a_full_disk_is_the_machine_s_fault(jobs, reduces, tmp_path):
         f"    {'cat' if reduces else None!r}, conf={ONCE!r})\n"
         "print(outcome.failure.blame, outcome.failure.message, jobs.output.exists())\n"
     )
-    said = subprocess.run(
+    output = subprocess.run(
         [PY, "-c", program, str(tmp_path / "jobs")],
         capture_output=True,
         text=True,
         timeout=300,
     )
-    assert said.stdout.startswith("place "), said.stderr
-    assert "File too large" in said.stdout
-    assert said.stdout.endswith("False\n")
+    assert output.stdout.startswith("place "), output.stderr
+    assert "File too large" in output.stdout
+    assert output.stdout.endswith("False\n")
 
 
 @pytest.mark.parametrize(

@@ -96,7 +96,7 @@ class Tracker:
     def say(self, message) -> None:
         self.framework.driver.send_framework_message(WORKER, self.agent_id, codec.encode(message))
 
-    def heard(self, kind, where=lambda _: True):
+    def wait_for_message(self, kind, where=lambda _: True):
         """The first message of this kind."""
 
         def wanted(seen):
@@ -143,7 +143,7 @@ def test_maps_and_a_reduce_of_one_worker_over_http(tracker):
     reduce = "attempt_20261128141500_0001_r_000000_0"
     out = tracker.directory / "out" / "_temporary" / reduce / "part-00000"
     tracker.launch(reduce, codec.encode(Work(attempt=reduce, job_url=job, maps=2, out=str(out))))
-    assert tracker.heard(GetMapOutputs) == GetMapOutputs(reduce, 0)
+    assert tracker.wait_for_message(GetMapOutputs) == GetMapOutputs(reduce, 0)
     tracker.say(
         MapOutputs(
             reduce,
@@ -194,7 +194,7 @@ def test_progress_is_told_while_attempts_run(tracker):
     wait = f"while [ ! -e {go} ]; do sleep 0.05; done"
     job = tracker.job(f"sh -c 'cat; echo reporter:status:nearly there >&2; {wait}'")
     attempt = tracker.map(0, job, tracker.split("a.txt", "a\n"))
-    progress = tracker.heard(
+    progress = tracker.wait_for_message(
         Progress, lambda one: attempt in one.attempts and one.attempts[attempt].status
     )
     running = progress.attempts[attempt]
@@ -209,7 +209,7 @@ def test_a_job_is_forgotten_with_all_its_files_also_while_it_runs(tracker):
     stuck = tracker.map(1, job, tracker.split("b.txt", "b\n"))
     tracker.framework.status(stuck, mesos_py.TASK_RUNNING)
     tracker.say(PurgeJob(JOB))
-    assert tracker.heard(JobPurged) == JobPurged(JOB)
+    assert tracker.wait_for_message(JobPurged) == JobPurged(JOB)
     tracker.framework.status(stuck, mesos_py.TASK_KILLED)
     with pytest.raises(urllib.error.HTTPError, match="404"):
         fetched(done.url)

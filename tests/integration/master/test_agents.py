@@ -20,7 +20,7 @@ from mesos_py.model.task_states import (
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import PLENTY, Cluster, Daemon
-from tests.kit.framework import Framework, pid_of, what
+from tests.kit.framework import Framework, offer_resources, pid_of
 from tests.kit.proxy import Proxy
 from tests.kit.waiting import gone, until
 
@@ -56,7 +56,7 @@ def test_an_agent_whose_link_breaks_is_offered_no_more_and_comes_back_as_if_noth
             way.restore()
             cluster.wait_for_agent("a", "connected")
             assert cluster.agent_id("a") == agent_id
-            assert what(framework.offer()) == what(offer)
+            assert offer_resources(framework.offer()) == offer_resources(offer)
             assert framework.states(running.task_id.value) == ["STARTING", "RUNNING"]
             assert not gone(pid_of(running))
 
@@ -359,8 +359,8 @@ def test_a_port_in_use_is_named_and_nothing_is_left_behind(tmp_path, kind):
             second = cluster.agent("b", port=str(cluster.master.port))
         second.launch()
         assert second.wait() == 1
-        said = f"port {cluster.master.port} on 127.0.0.1 is in use by another process"
-        assert said in second.log.splitlines()[-1]
+        expected = f"port {cluster.master.port} on 127.0.0.1 is in use by another process"
+        assert expected in second.log.splitlines()[-1]
         if kind == "agent":
             cluster.agents.remove(second)
         assert cluster.operator.agents() == []

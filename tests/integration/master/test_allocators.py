@@ -35,8 +35,8 @@ def test_fair_shares_go_down_the_tree_of_roles(tmp_path):
             frameworks[role].run("exec sleep 600", cpus=1)
             count[role] += 1
         assert count == {"a/x": 6, "a/y": 2, "b": 4}
-        told = cluster.operator.explain_role("a").standings
-        shares = {each.role: round(each.weighted_share, 3) for each in told}
+        reported = cluster.operator.explain_role("a").standings
+        shares = {each.role: round(each.weighted_share, 3) for each in reported}
         assert shares == {"a": 0.333, "a/x": 0.167, "a/y": 0.167}
 
 

@@ -186,7 +186,7 @@ BAD_SUBSCRIPTIONS = {
 
 @pytest.mark.parametrize("case", BAD_SUBSCRIPTIONS)
 def test_a_subscription_that_cannot_be_is_an_error_and_the_end_of_the_stream(cluster, case):
-    text, said = BAD_SUBSCRIPTIONS[case]
+    text, expected = BAD_SUBSCRIPTIONS[case]
     call = text_format.Parse(f"type: SUBSCRIBE subscribe {{ {text} }}", Call())
     call.framework_id.CopyFrom(call.subscribe.framework_info.id)
     with RawScheduler(cluster.address) as raw:
@@ -194,7 +194,7 @@ def test_a_subscription_that_cannot_be_is_an_error_and_the_end_of_the_stream(clu
         raw.ended()
         (error,) = raw.events()
         assert error.type == raw.Event.ERROR
-        assert error.error.message.startswith(said)
+        assert error.error.message.startswith(expected)
     assert not cluster.operator.frameworks().frameworks
 
 
@@ -262,14 +262,14 @@ BAD_AGENTS = {
 
 @pytest.mark.parametrize("case", BAD_AGENTS)
 def test_an_agent_that_cannot_be_is_refused_for_good(cluster, case):
-    text, said = BAD_AGENTS[case]
+    text, expected = BAD_AGENTS[case]
     with RawAgent(cluster.address) as raw:
         raw.send(text_format.Parse(f"type: REGISTER register {{ {text} }}", raw.Call()))
         raw.ended()
         (refused,) = raw.events()
         assert refused.type == raw.Event.REFUSED
         assert refused.refused.final
-        assert refused.refused.message.startswith(said)
+        assert refused.refused.message.startswith(expected)
 
 
 def test_an_agents_call_before_its_registration_ends_the_stream(cluster):
@@ -294,13 +294,13 @@ def test_an_agents_id_does_not_move_to_another_host(cluster):
 
 
 @pytest.mark.parametrize(
-    ("version", "said"),
+    ("version", "expected"),
     [
         (rpc.PROTOCOL_VERSION, "no executor 'e' of framework 'f' is expected here"),
         (NEWER, f"protocol version {NEWER}"),
     ],
 )
-def test_an_executor_that_cannot_be_is_refused(cluster, version, said):
+def test_an_executor_that_cannot_be_is_refused(cluster, version, expected):
     """One that nobody has started, and one of a newer protocol."""
     text = (
         'calls { type: SUBSCRIBE framework_id { value: "f" } executor_id { value: "e" } '
@@ -312,7 +312,7 @@ def test_an_executor_that_cannot_be_is_refused(cluster, version, said):
         batches = list(ExecutorServiceStub(channel).Subscribe(iter([calls]), timeout=60))
     (event,) = [event for batch in batches for event in batch.events]
     assert event.type == executor_pb2.Event.ERROR
-    assert said in event.error.message
+    assert expected in event.error.message
     assert str(rpc.PROTOCOL_VERSION) in event.error.message or version != NEWER
 
 
@@ -377,10 +377,10 @@ BAD_QUESTIONS = {
 
 @pytest.mark.parametrize("case", BAD_QUESTIONS)
 def test_an_operators_call_that_cannot_be_is_an_error(cluster, case):
-    text, error, said = BAD_QUESTIONS[case]
+    text, error, expected = BAD_QUESTIONS[case]
     with pytest.raises(error) as caught:
         cluster.operator.execute(text_format.Parse(text, operator_pb2.Call()))
-    assert str(caught.value).startswith(said)
+    assert str(caught.value).startswith(expected)
 
 
 @pytest.mark.parametrize("path", ["../secret", "/etc/passwd", "a/../../x", "", "a\0b", "x" * 5000])

@@ -150,11 +150,11 @@ def test_the_command_waits_until_the_agent_is_drained(cluster, framework, tmp_pa
     env = environment(cluster.address)
     with subprocess.Popen(argv, env=env, stderr=subprocess.PIPE, text=True) as command:
         assert command.stderr is not None
-        said = ""
-        while "waiting: 1 task left" not in said:
+        output = ""
+        while "waiting: 1 task left" not in output:
             line = command.stderr.readline()
-            assert line, said
-            said += line
+            assert line, output
+            output += line
         (tmp_path / "go").touch()
         command.communicate(timeout=LIMIT_S)
     assert command.returncode == 0

@@ -100,7 +100,7 @@ def _ask_much_and_read_nothing(slow: RawScheduler) -> None:
 
 def test_failovers_of_master_and_scheduler_in_any_order_kill_nothing(tmp_path):
     """Long tasks keep their processes, and whoever comes next knows them all."""
-    dice = random.Random(7)
+    rng = random.Random(7)
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", registration_backoff="50ms")
         framework = Framework(cluster.address)
@@ -108,7 +108,7 @@ def test_failovers_of_master_and_scheduler_in_any_order_kill_nothing(tmp_path):
             running = [framework.run("exec sleep 600") for _ in range(3)]
             framework_id = framework.id
             framework.driver.abort()
-        for who in dice.sample(["master"] * 3 + ["scheduler"] * 5, 8):
+        for who in rng.sample(["master"] * 3 + ["scheduler"] * 5, 8):
             if who == "master":
                 cluster.restart_master()
                 cluster.wait_until(partial(_connected, cluster))

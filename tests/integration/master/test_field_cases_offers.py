@@ -12,7 +12,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1.scheduler_pb2 import AttributeConstraint, OfferConstraints
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, pid_of, what
+from tests.kit.framework import Framework, offer_resources, pid_of
 from tests.kit.jobs import Jobs
 from tests.kit.master.raw_peers import RawScheduler
 from tests.kit.waiting import gone, until
@@ -55,7 +55,7 @@ def test_a_silent_frameworks_offer_goes_to_the_one_that_waits(tmp_path):
                 # At once: it, too, is there for a second only.
                 task = waiting.task("true", taken)
                 waiting.driver.launch_tasks(taken, task)
-                assert what(taken) == Resources.from_proto("offer", offer.resources)
+                assert offer_resources(taken) == Resources.from_proto("offer", offer.resources)
                 rescinded = silent.event(silent.Event.RESCIND).rescind
                 assert rescinded.offer_id == offer.id
                 late = waiting.task(f"touch {tmp_path}/ran", offer, task_id="late")
@@ -85,9 +85,9 @@ def test_a_launch_on_an_offer_that_lapsed_is_told_from_a_task_that_failed(tmp_pa
             assert dropped.state == TASK_DROPPED
             # The id has not been used: the same task may be tried again.
             while not framework.statuses("late")[-1].uuid:
-                told = len(framework.all("update"))
+                reported = len(framework.all("update"))
                 framework.launch("true", task_id="late")
-                framework.wait_for("update", count=told + 1)
+                framework.wait_for("update", count=reported + 1)
             framework.status("late", TASK_FINISHED)
 
 
@@ -237,7 +237,7 @@ def test_a_port_is_in_no_offer_until_the_task_that_holds_it_is_gone(framework, t
 
 
 def ports(offer) -> list[tuple[int, int]]:
-    return [(begin, end) for begin, end in what(offer).ranges.get("ports", ())]
+    return [(begin, end) for begin, end in offer_resources(offer).ranges.get("ports", ())]
 
 
 def test_ports_that_an_agent_finds_by_itself_are_not_those_that_the_kernel_gives_away(tmp_path):
@@ -259,8 +259,8 @@ def explained(cluster: Cluster, framework: Framework) -> str:
 
 def test_too_large_a_wish_is_explained_by_the_largest_agent(cluster, framework):
     framework.driver.state_waiting([("huge", Resources.of(cpus=100), 1)])
-    said = "'huge' needs 100 cpus, largest agent has 2"
-    cluster.wait_until(lambda: said in explained(cluster, framework))
+    expected = "'huge' needs 100 cpus, largest agent has 2"
+    cluster.wait_until(lambda: expected in explained(cluster, framework))
 
 
 def test_an_attribute_that_no_agent_has_is_named(cluster, framework):
@@ -271,22 +271,22 @@ def test_an_attribute_that_no_agent_has_is_named(cluster, framework):
     group = rules.Group(attribute_constraints=[constraint])
     framework.driver.set_filters(constraints=rules(groups=[group]))
     framework.driver.state_waiting([("drawing", Resources.of(cpus=1), 1)])
-    said = "'drawing' needs an agent with gpu exists, and none of the 1 agent matches"
-    cluster.wait_until(lambda: said in explained(cluster, framework))
+    expected = "'drawing' needs an agent with gpu exists, and none of the 1 agent matches"
+    cluster.wait_until(lambda: expected in explained(cluster, framework))
 
 
 def test_hosts_that_are_all_excluded_are_named(cluster, framework):
     framework.driver.set_filters(hosts=["elsewhere", "nowhere"])
     framework.driver.state_waiting([("picky", Resources.of(cpus=1), 1)])
     cluster.wait_until(lambda: "'picky' needs an agent with" in explained(cluster, framework))
-    said = explained(cluster, framework)
-    assert "elsewhere" in said
-    assert "nowhere" in said
+    expected = explained(cluster, framework)
+    assert "elsewhere" in expected
+    assert "nowhere" in expected
 
 
 def test_what_is_only_taken_at_the_moment_is_told_from_what_is_not_there(cluster, framework):
     filled(framework, "cpus:1.5", "holder")
     with Framework(cluster.address, "other") as other:
         other.driver.state_waiting([("waits", Resources.of(cpus=1), 1)])
-        said = "'waits' needs 1 cpus, at most "
-        cluster.wait_until(lambda: said in explained(cluster, other))
+        expected = "'waits' needs 1 cpus, at most "
+        cluster.wait_until(lambda: expected in explained(cluster, other))

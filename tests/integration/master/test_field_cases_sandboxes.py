@@ -17,7 +17,7 @@ from mesos_py.model.task_states import TASK_FAILED, TASK_FINISHED, TASK_RUNNING
 from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
 from tests.kit.local import MESOS_PY, environment
-from tests.kit.recorder import PATIENCE_S
+from tests.kit.recorder import TIMEOUT_S
 from tests.kit.waiting import until
 
 GC = {"gc_delay": "0s", "disk_watch_interval": "50ms"}
@@ -46,7 +46,7 @@ def sandbox(cluster: Cluster, framework: Framework, task_id: str) -> Path | None
 
 
 def until_removed(cluster: Cluster, framework: Framework, task_id: str) -> None:
-    until(lambda: sandbox(cluster, framework, task_id) is None, PATIENCE_S)
+    until(lambda: sandbox(cluster, framework, task_id) is None, TIMEOUT_S)
 
 
 def test_the_logs_of_a_task_whose_fetch_failed_are_there_and_say_so(cluster):

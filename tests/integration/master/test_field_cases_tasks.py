@@ -24,7 +24,7 @@ from tests.kit.framework import Framework, pid_of
 from tests.kit.jobs import Jobs
 from tests.kit.master.raw_peers import RawAgent
 from tests.kit.proxy import Proxy
-from tests.kit.recorder import PATIENCE_S
+from tests.kit.recorder import TIMEOUT_S
 from tests.kit.waiting import gone, until
 
 SIZE = "cpus:4;mem:4096;disk:0;ports:[21700-21701]"
@@ -154,14 +154,14 @@ while True:
 def test_the_grace_reaches_the_real_program_and_then_everything_is_killed(framework, tmp_path):
     """A shell in front of it, and more to do after it."""
     (tmp_path / "srv.py").write_text(SERVER)
-    told, ready = tmp_path / "told", tmp_path / "ready"
-    program = f"{sys.executable} {tmp_path}/srv.py {told} {ready}"
+    marker, ready = tmp_path / "told", tmp_path / "ready"
+    program = f"{sys.executable} {tmp_path}/srv.py {marker} {ready}"
     running = framework.run(["sh", "-c", f"{program}; echo x"], kill_grace_s=3)
     until(ready.exists)
     server = child_of(pid_of(running))
     framework.driver.kill_task(running.task_id)
     framework.status(running.task_id.value, TASK_KILLING)
-    until(lambda: told.exists() and told.read_text() == "told")
+    until(lambda: marker.exists() and marker.read_text() == "told")
     framework.status(running.task_id.value, TASK_KILLED)
     assert gone(pid_of(running))
     assert gone(server)
@@ -200,7 +200,7 @@ def test_two_thousand_short_tasks_leave_nothing_though_half_of_them_fork_away(tm
         # SQLite keeps a descriptor for reuse after its first WAL checkpoint.
         with no_descriptor_leak(*daemons, allowed=2):
             with Jobs(cluster.address, ["true", fork_away] * 1000) as jobs:
-                jobs.wait_for_all(limit_s=5 * PATIENCE_S)
+                jobs.wait_for_all(limit_s=5 * TIMEOUT_S)
                 assert jobs.states_at_end == {"FINISHED": 2000}
                 assert set(jobs.ends.values()) == {1}
             cluster.wait_until(lambda: not cluster.used())
@@ -234,12 +234,12 @@ def test_a_log_is_followed_until_the_task_ends(cluster, framework, tmp_path):
     go = tmp_path / "go"
     task_id = framework.launch(f"echo one; while ! [ -e {go} ]; do sleep 0.02; done; echo two")
     framework.status(task_id, TASK_RUNNING)
-    said = b""
+    output = b""
     for part in cluster.operator.read_log(framework.id, task_id, follow=True):
-        said += part.data
-        if said == b"one\n":
+        output += part.data
+        if output == b"one\n":
             go.touch()
-    assert said == b"one\ntwo\n"
+    assert output == b"one\ntwo\n"
 
 
 def test_a_part_of_a_large_log(cluster, framework):

@@ -9,10 +9,10 @@ from mesos_py.model.task_states import TASK_FINISHED, TASK_KILLED, TASK_RUNNING,
 from mesos_py.v1.operator_pb2 import Response
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, pid_of, what
+from tests.kit.framework import Framework, offer_resources, pid_of
 from tests.kit.master.raw_peers import RawScheduler, framework_info
 from tests.kit.proxy import Proxy
-from tests.kit.recorder import PATIENCE_S
+from tests.kit.recorder import TIMEOUT_S
 from tests.kit.waiting import gone, until
 
 
@@ -118,13 +118,13 @@ def test_each_successor_is_told_at_once_what_its_predecessors_have_not_acknowled
     careless = {"implicit_acknowledgements": False}
     with Framework(cluster.address, driver=careless) as framework:
         task_id = framework.launch("true")
-        told = [framework.wait_for("update").uuid]
+        reported = [framework.wait_for("update").uuid]
         framework.driver.abort()
     for _ in range(5):
         with Framework(cluster.address, framework_id=framework.id, driver=careless) as framework:
-            told.append(framework.wait_for("update").uuid)
+            reported.append(framework.wait_for("update").uuid)
             framework.driver.abort()
-    assert len(set(told)) == 1
+    assert len(set(reported)) == 1
     with Framework(cluster.address, framework_id=framework.id) as last:
         last.status(task_id, TASK_FINISHED)
 
@@ -161,7 +161,7 @@ def test_a_second_instance_displaces_the_first(cluster, framework):
         assert str(error) == "Framework failed over"
         assert framework.all("error") == ["Framework failed over"]
         offer = second.offer()
-        assert what(offer) == what(held)
+        assert offer_resources(offer) == offer_resources(held)
         assert offer.id != held.id
         assert not gone(pid_of(running))
         second.driver.reconcile_tasks()
@@ -190,7 +190,7 @@ def test_a_scheduler_that_raises_ends_but_its_tasks_wait_for_a_better_one(cluste
     first.driver.start()
     first.launch("exec sleep 600", task_id="one")
     with pytest.raises(ZeroDivisionError, match="one"):
-        first.driver.join(PATIENCE_S)
+        first.driver.join(TIMEOUT_S)
     with Framework(cluster.address, framework_id=first.id) as second:
         second.driver.reconcile_tasks()
         running = second.status("one", TASK_RUNNING)

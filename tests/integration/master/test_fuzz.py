@@ -25,7 +25,7 @@ from mesos_py.v1.executor_pb2_grpc import ExecutorServiceStub
 from mesos_py.v1.operator_pb2_grpc import OperatorServiceStub
 from mesos_py.v1.types_pb2 import DRAINING, RolePolicy
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, what
+from tests.kit.framework import Framework, offer_resources
 from tests.kit.master.fuzz import Fuzz
 from tests.kit.master.raw_peers import RawAgent, RawScheduler, framework_info
 
@@ -36,7 +36,7 @@ FUZZED = settings(
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture],
     deadline=None,
 )
-DICE = st.integers(0, 2**32 - 1).map(random.Random)
+RNGS = st.integers(0, 2**32 - 1).map(random.Random)
 
 
 @pytest.fixture
@@ -94,34 +94,34 @@ SUBSCRIBE = text_format.Parse(
 
 
 @FUZZED
-@given(dice=DICE)
-def test_subscriptions(cluster, dice):
-    fuzz = Fuzz(dice)
+@given(rng=RNGS)
+def test_subscriptions(cluster, rng):
+    fuzz = Fuzz(rng)
     with RawScheduler(cluster.address) as raw:
-        raw.send(fuzz.altered(SUBSCRIBE) if dice.random() < 0.8 else fuzz.made_up(Call))
+        raw.send(fuzz.mutate(SUBSCRIBE) if rng.random() < 0.8 else fuzz.generate(Call))
         raw.half_close()
         answered(raw)
 
 
 @FUZZED
-@given(dice=DICE)
-def test_calls_of_schedulers(cluster, dice):
+@given(rng=RNGS)
+def test_calls_of_schedulers(cluster, rng):
     with RawScheduler(cluster.address) as raw:
         raw.subscribe(framework_info(failover_timeout=0.0))
         ids = [raw.framework_id, cluster.agent_id("a")]
-        for _ in range(dice.randint(1, 8)):
-            fuzz = Fuzz(dice, ids)
-            if dice.random() < 0.2:
-                raw.send(fuzz.made_up(Call))
+        for _ in range(rng.randint(1, 8)):
+            fuzz = Fuzz(rng, ids)
+            if rng.random() < 0.2:
+                raw.send(fuzz.generate(Call))
             else:
-                raw.send(fuzz.altered(dice.choice(VALID_CALLS)))
+                raw.send(fuzz.mutate(rng.choice(VALID_CALLS)))
         raw.half_close()
         answered(raw)
 
 
 @FUZZED
-@given(dice=DICE)
-def test_launches(cluster, dice):
+@given(rng=RNGS)
+def test_launches(cluster, rng):
     with RawScheduler(cluster.address) as raw:
         raw.subscribe(framework_info(failover_timeout=0.0))
         offer = raw.offer()
@@ -129,10 +129,10 @@ def test_launches(cluster, dice):
             command_task("c", "c", offer, "true", cpus=0.1, mem=16),
             executor_task("e", "e", offer, custom_executor("x", "true"), cpus=0.1, mem=16),
         ]
-        fuzz = Fuzz(dice, [raw.framework_id, offer.agent_id.value, offer.id.value, "c", "e", "x"])
+        fuzz = Fuzz(rng, [raw.framework_id, offer.agent_id.value, offer.id.value, "c", "e", "x"])
         accept = Call.Accept(offer_ids=[offer.id], operations=[launch(tasks)])
-        raw.send(fuzz.altered(raw.made(Call.ACCEPT, accept=accept), dice.randint(1, 6)))
-        if dice.random() < 0.5:
+        raw.send(fuzz.mutate(raw.made(Call.ACCEPT, accept=accept), rng.randint(1, 6)))
+        if rng.random() < 0.5:
             raw.send(raw.made(Call.RECONCILE))
         raw.half_close()
         answered(raw)
@@ -178,23 +178,23 @@ VALID_AGENT_CALLS = parsed(
 
 
 @FUZZED
-@given(dice=DICE)
-def test_registrations_and_calls_of_agents(cluster, dice):
+@given(rng=RNGS)
+def test_registrations_and_calls_of_agents(cluster, rng):
     """Also in the name of frameworks and of an agent that there are."""
     ids = ["f", "t", "e"]
-    if dice.random() < 0.3:
+    if rng.random() < 0.3:
         ids.append(cluster.operator.agents()[-1].agent_info.id.value)
-    fuzz = Fuzz(dice, ids)
+    fuzz = Fuzz(rng, ids)
     with RawAgent(cluster.address) as raw:
-        register = fuzz.altered(REGISTER) if dice.random() < 0.8 else REGISTER
+        register = fuzz.mutate(REGISTER) if rng.random() < 0.8 else REGISTER
         # The real agent's id is its own: it would be displaced, and rightly end.
         if register.register.agent_info.hostname == "a":
             return
         raw.send(register)
-        for _ in range(dice.randint(0, 6)):
-            made_up = dice.random() < 0.2
-            call = fuzz.made_up(agent_pb2.Call) if made_up else None
-            raw.send(call or fuzz.altered(dice.choice(VALID_AGENT_CALLS)))
+        for _ in range(rng.randint(0, 6)):
+            made_up = rng.random() < 0.2
+            call = fuzz.generate(agent_pb2.Call) if made_up else None
+            raw.send(call or fuzz.mutate(rng.choice(VALID_AGENT_CALLS)))
         raw.half_close()
         answered(raw)
 
@@ -218,8 +218,8 @@ VALID_EXECUTOR_CALLS = parsed(
 
 
 @FUZZED
-@given(dice=DICE)
-def test_calls_of_executors(cluster, dice):
+@given(rng=RNGS)
+def test_calls_of_executors(cluster, rng):
     """In the name of an executor that is expected, and of others."""
     with Framework(cluster.address) as framework:
         offer = framework.offer()
@@ -227,14 +227,14 @@ def test_calls_of_executors(cluster, dice):
         task = executor_task("t", "t", offer, executor, cpus=0.1, mem=16)
         framework.driver.launch_tasks(offer, task, filters=0)
         cluster.wait_until(lambda: cluster.strays() != [])
-        fuzz = Fuzz(dice, [framework.id, "x", "t"])
+        fuzz = Fuzz(rng, [framework.id, "x", "t"])
         calls = []
-        for number in range(dice.randint(1, 6)):
-            valid = VALID_EXECUTOR_CALLS[0] if number == 0 else dice.choice(VALID_EXECUTOR_CALLS)
+        for number in range(rng.randint(1, 6)):
+            valid = VALID_EXECUTOR_CALLS[0] if number == 0 else rng.choice(VALID_EXECUTOR_CALLS)
             call = executor_pb2.Call()
             call.CopyFrom(valid)
             call.framework_id.value, call.executor_id.value = framework.id, "x"
-            calls.append(fuzz.altered(call) if number or dice.random() < 0.5 else call)
+            calls.append(fuzz.mutate(call) if number or rng.random() < 0.5 else call)
         with grpc.insecure_channel(f"unix:{cluster.directory}/a/executors.sock") as channel:
             batch = executor_pb2.Calls(calls=calls)
             stream = ExecutorServiceStub(channel).Subscribe(iter([batch]), timeout=60)
@@ -245,14 +245,14 @@ def test_calls_of_executors(cluster, dice):
 
 
 @FUZZED
-@given(dice=DICE)
-def test_calls_of_operators(cluster, dice):
-    fuzz = Fuzz(dice, [cluster.agent_id("a"), "x"])
+@given(rng=RNGS)
+def test_calls_of_operators(cluster, rng):
+    fuzz = Fuzz(rng, [cluster.agent_id("a"), "x"])
     kinds = operator_pb2.Call.Type.values()
     with asking(cluster.address) as channel:
         for _ in range(10):
-            call = fuzz.made_up(operator_pb2.Call, density=0.6)
-            call.type = dice.choice([*kinds, 4711])
+            call = fuzz.generate(operator_pb2.Call, density=0.6)
+            call.type = rng.choice([*kinds, 4711])
             # From there it could not come back.
             call.drain_agent.mark_gone = False
             call.mark_agent_gone.agent_id.value = "x"
@@ -273,19 +273,19 @@ def _put_back(cluster: Cluster) -> None:
 
 
 @FUZZED
-@given(dice=DICE)
-def test_questions_for_logs(cluster, dice):
+@given(rng=RNGS)
+def test_questions_for_logs(cluster, rng):
     """Through the master, and to the agent itself."""
     with Framework(cluster.address) as framework:
         task_id = framework.launch("echo x; mkdir d")
         framework.status(task_id, TASK_FINISHED)
-        fuzz = Fuzz(dice, [framework.id, task_id, "stdout", "d"])
+        fuzz = Fuzz(rng, [framework.id, task_id, "stdout", "d"])
         valid = agent_pb2.ReadLogRequest(path="stdout")
         valid.framework_id.value, valid.task_id.value = framework.id, task_id
         agent = f"127.0.0.1:{cluster.agents[0].port}"
         with asking(cluster.address) as to_master, asking(agent) as to_agent:
             for _ in range(4):
-                request = fuzz.altered(valid)
+                request = fuzz.mutate(valid)
                 for stub in (OperatorServiceStub(to_master), AgentFilesStub(to_agent)):
                     assert_foreseen(lambda s=stub, r=request: list(s.ReadLog(r, timeout=60)))
 
@@ -308,14 +308,14 @@ def test_resources_of_any_kind_leave_the_ledger_exact(cluster):
     """Ten thousandths and their sums: what is free in the end is what there was at first."""
     with Framework(cluster.address) as framework:
         all_of_it = "cpus:4;mem:4096;ports:[21000-21099]"
-        dice = random.Random(3)
+        rng = random.Random(3)
         for _ in range(10):
             offer = framework.gather(all_of_it)
             tasks = [
-                framework.task("true", offer, cpus=dice.choice((0.001, 0.1, 0.2, 0.66)), mem=0.5)
+                framework.task("true", offer, cpus=rng.choice((0.001, 0.1, 0.2, 0.66)), mem=0.5)
                 for _ in range(5)
             ]
             framework.driver.launch_tasks(offer, tasks, filters=0)
             for task in tasks:
                 framework.status(task.task_id.value, TASK_FINISHED)
-        assert what(framework.gather(all_of_it)) == Resources.parse(all_of_it)
+        assert offer_resources(framework.gather(all_of_it)) == Resources.parse(all_of_it)

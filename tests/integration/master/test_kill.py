@@ -17,7 +17,7 @@ from mesos_py.model.task_states import (
 )
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, pid_of, what
+from tests.kit.framework import Framework, offer_resources, pid_of
 from tests.kit.waiting import gone, until
 
 # Says that it has got SIGTERM, and goes on.
@@ -83,13 +83,13 @@ def test_killing_is_said_only_to_those_who_know_it(cluster, tmp_path):
 
 def test_the_program_behind_a_shell_gets_sigterm_too(framework, tmp_path):
     """A shell that waits for its child keeps the signal to itself: the group is told."""
-    ready, told = tmp_path / "ready", tmp_path / "told"
-    program = f"trap 'touch {told}; exit' TERM; touch {ready}; while :; do sleep 0.02; done"
+    ready, marker = tmp_path / "ready", tmp_path / "told"
+    program = f"trap 'touch {marker}; exit' TERM; touch {ready}; while :; do sleep 0.02; done"
     task_id = framework.launch(f'sh -c "{program}"; echo after', kill_grace_s=60)
     until(ready.exists)
     framework.driver.kill_task(task_id)
     framework.status(task_id, TASK_KILLED)
-    assert told.exists()
+    assert marker.exists()
 
 
 # --- by force -----------------------------------------------------------------
@@ -142,7 +142,7 @@ def test_its_resources_are_nobodys_before_it_is_gone(framework, tmp_path):
     task = Stubborn(framework, tmp_path, cpus=4)
     framework.driver.kill_task(task.task_id, grace_s=3600)
     until(task.told.exists)
-    assert "cpus" not in what(framework.offer()).scalars
+    assert "cpus" not in offer_resources(framework.offer()).scalars
     framework.driver.kill_task(task.task_id, grace_s=0)
     framework.offer(has="cpus:4")
     assert gone(task.pid)

@@ -13,7 +13,7 @@ from mesos_py.model.task_states import TASK_ERROR, TASK_FAILED, TASK_FINISHED, T
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import TASK_KILLED, ContainerInfo, TaskStatus
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, pid_of, what
+from tests.kit.framework import Framework, offer_resources, pid_of
 from tests.kit.waiting import gone, until
 
 RESOURCES = "cpus:4;mem:4096;disk:100;ports:[21200-21205]"
@@ -179,8 +179,8 @@ def test_several_tasks_of_one_accept_share_the_offer_and_the_rest_comes_back(fra
     framework.driver.launch_tasks(offer, tasks, filters=0)
     pids = {pid_of(framework.status(task.task_id.value, TASK_RUNNING)) for task in tasks}
     assert len(pids) == 3
-    rest = what(framework.offer())
-    assert rest == what(offer) - Resources.parse("cpus:3;mem:300")
+    rest = offer_resources(framework.offer())
+    assert rest == offer_resources(offer) - Resources.parse("cpus:3;mem:300")
 
 
 def test_of_several_tasks_only_the_one_that_is_wrong_is_not_launched(framework):
@@ -218,7 +218,7 @@ def test_six_ports_are_six_tasks_room_and_a_seventh_is_refused(framework):
         framework.status(task.task_id.value, TASK_RUNNING)
     error = framework.status(tasks[2].task_id.value, TASK_ERROR)
     assert "21206" in error.message
-    assert "ports" not in what(framework.offer()).ranges
+    assert "ports" not in offer_resources(framework.offer()).ranges
 
 
 def test_ten_tenths_of_a_cpu_fit_on_one(framework):
@@ -229,7 +229,7 @@ def test_ten_tenths_of_a_cpu_fit_on_one(framework):
     framework.driver.launch_tasks(offer, tasks, filters=0)
     for task in tasks:
         framework.status(task.task_id.value, TASK_RUNNING)
-    assert "cpus" not in what(framework.offer()).scalars
+    assert "cpus" not in offer_resources(framework.offer()).scalars
 
 
 # --- afterwards ---------------------------------------------------------------
@@ -239,9 +239,9 @@ def test_what_a_task_had_is_offered_again_when_it_has_ended(framework, tmp_path)
     until_told = f"while ! [ -e {tmp_path}/go ]; do sleep 0.02; done"
     task_id = framework.launch(until_told, cpus=4)
     framework.status(task_id, TASK_RUNNING)
-    assert "cpus" not in what(framework.offer()).scalars
+    assert "cpus" not in offer_resources(framework.offer()).scalars
     (tmp_path / "go").touch()
-    assert what(framework.offer(has="cpus:4")).scalar("cpus") == 4
+    assert offer_resources(framework.offer(has="cpus:4")).scalar("cpus") == 4
 
 
 def test_the_id_of_a_task_that_has_ended_may_be_used_again(cluster, framework):

@@ -54,8 +54,8 @@ def test_explain_says_that_a_silent_framework_is_left_alone(tmp_path):
             offer = silent.offer()
             with rival(cluster):
                 silent.wait_for("rescinded", lambda offer_id: offer_id == offer.id.value)
-            (said,) = cluster.operator.explain(silent.id)
-            assert any("left offers unanswered" in line for line in said.findings)
+            (reported,) = cluster.operator.explain(silent.id)
+            assert any("left offers unanswered" in line for line in reported.findings)
             # A late answer: the driver passes on that somebody is there.
             silent.driver.decline_offers(offer)
             again = silent.wait_for("offers", count=2)

@@ -9,7 +9,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1.scheduler_pb2 import AttributeConstraint, OfferConstraints
 from mesos_py.v1.types_pb2 import Offer, OfferID
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, what
+from tests.kit.framework import Framework, offer_resources
 from tests.kit.master.raw_peers import RawScheduler
 from tests.kit.waiting import until
 
@@ -61,8 +61,8 @@ def test_each_agent_is_offered_whole_with_its_host_and_attributes(cluster, frame
     for offer in both(framework):
         assert offer.agent_id.value == cluster.agent_id(offer.hostname)
         assert offer.framework_id.value == framework.id
-        assert what(offer).scalar("cpus") == 2
-        assert what(offer).scalar("mem") == 1024
+        assert offer_resources(offer).scalar("cpus") == 2
+        assert offer_resources(offer).scalar("mem") == 1024
     attributes = {a.name: a for a in framework.all("offers")[0][0].attributes}
     assert set(attributes) in ({"rack", "disk"}, {"rack", "level"})
 
@@ -121,7 +121,9 @@ def test_what_is_declined_goes_to_another_framework(framework, other):
     offers = both(framework)
     other.driver.set_needs_offers(True)
     framework.driver.decline_offers(offers, filters=HOUR)
-    assert {what(offer) for offer in both(other)} == {what(offer) for offer in offers}
+    assert {offer_resources(offer) for offer in both(other)} == {
+        offer_resources(offer) for offer in offers
+    }
 
 
 def test_a_refusal_lasts_as_long_as_it_says(framework):
@@ -142,7 +144,7 @@ def test_a_refused_agent_is_offered_when_it_has_more_than_was_refused(framework)
     framework.status(task_id, TASK_RUNNING)
     framework.driver.decline_offers(framework.offer("a"), filters=HOUR)
     framework.driver.kill_task(task_id, grace_s=0)
-    assert what(framework.offer("a")).scalar("cpus") == 2
+    assert offer_resources(framework.offer("a")).scalar("cpus") == 2
 
 
 def test_reviving_forgets_refusals_every_time(framework):
@@ -217,7 +219,7 @@ def test_at_least_so_much_free(framework):
         assert offer.hostname == "b"
         framework.driver.decline_offers(offer, filters=0)
     framework.driver.kill_task(task_id, grace_s=0)
-    assert what(framework.offer("a")).scalar("cpus") == 2
+    assert offer_resources(framework.offer("a")).scalar("cpus") == 2
 
 
 @pytest.mark.parametrize(
@@ -260,21 +262,23 @@ def test_several_offers_of_one_agent_are_merged(framework):
     framework.driver.kill_task(task_id, grace_s=0)
     framework.status(task_id, TASK_KILLED)
     second = framework.offer("a")
-    assert what(first) == Resources.parse("cpus:1;mem:512;ports:[21300-21301]")
-    assert what(second) == Resources.parse("cpus:1;mem:512")
+    assert offer_resources(first) == Resources.parse("cpus:1;mem:512;ports:[21300-21301]")
+    assert offer_resources(second) == Resources.parse("cpus:1;mem:512")
     task = framework.task("exec sleep 600", first, cpus=1.5, mem=1000)
     framework.driver.launch_tasks([first, second], task, filters=0)
     framework.status(task.task_id.value, TASK_RUNNING)
-    assert what(framework.offer("a")) == Resources.parse("cpus:0.5;mem:24;ports:[21300-21301]")
+    assert offer_resources(framework.offer("a")) == Resources.parse(
+        "cpus:0.5;mem:24;ports:[21300-21301]"
+    )
 
 
 def test_what_tasks_leave_is_offered_again_unless_it_is_refused(framework, other):
     framework.launch("exec sleep 600", host="a", cpus=0.5)
-    assert what(framework.offer("a")).scalar("cpus") == 1.5
+    assert offer_resources(framework.offer("a")).scalar("cpus") == 1.5
     offer = framework.offer("b")
     other.driver.set_needs_offers(True)
     framework.driver.launch_tasks(offer, framework.task("exec sleep 600", offer), filters=HOUR)
-    assert what(other.offer("b")).scalar("cpus") == 1.9
+    assert offer_resources(other.offer("b")).scalar("cpus") == 1.9
 
 
 def test_what_a_task_had_goes_to_whoever_waits(framework, other):
@@ -283,7 +287,7 @@ def test_what_a_task_had_goes_to_whoever_waits(framework, other):
     framework.driver.set_needs_offers(False)
     other.driver.set_needs_offers(True)
     framework.driver.kill_task(task_id, grace_s=0)
-    assert what(other.offer("a")) == Resources.parse(SIZE)
+    assert offer_resources(other.offer("a")) == Resources.parse(SIZE)
 
 
 # --- withdrawn ------------------------------------------------------------------------

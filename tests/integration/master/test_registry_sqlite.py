@@ -99,14 +99,14 @@ def test_killed_before_a_statement(tmp_path, kill_at):
 def test_killed_at_any_moment(tmp_path):
     process = writer(tmp_path, 0)
     assert process.stdout is not None
-    heard: list[bytes] = []
+    received: list[bytes] = []
     for _ in range(50):
-        heard.append(process.stdout.readline())
+        received.append(process.stdout.readline())
     os.kill(process.pid, signal.SIGKILL)
-    heard += process.stdout.readlines()
+    received += process.stdout.readlines()
     process.stdout.close()
     process.wait()
-    confirmed = len(heard)
+    confirmed = len(received)
     # The next write may have been done, or not; of each, both operations or none.
     epoch, found = read(tmp_path)
     assert epoch == 2

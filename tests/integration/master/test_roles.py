@@ -9,7 +9,7 @@ from mesos_py.errors import Conflict, InsufficientResources, InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, what
+from tests.kit.framework import Framework, offer_resources
 
 
 @pytest.fixture
@@ -30,11 +30,11 @@ def rows(cluster: Cluster) -> dict[str, dict]:
 
 
 def test_what_was_said_is_shown_and_outlives_the_master(cluster):
-    said = cluster.cli(
+    output = cluster.cli(
         *("roles", "set", "eng/web", "--weight", "2", "--priority", "-3", "--limit", "cpus:3"),
         *("--guarantee", "cpus:1.5;mem:64", "--need-limit", "cpus:1", "--agents", "a,later"),
     )
-    assert (said.code, said.err) == (
+    assert (output.code, output.err) == (
         0,
         "note: no agent is known as later (it may register later)\n",
     )
@@ -58,8 +58,8 @@ def test_what_cannot_be_is_refused_word_by_word(cluster):
     def refusal(*args: str) -> str:
         ended = cluster.cli("roles", "set", *args)
         assert ended.code in (1, 2)
-        said: str = ended.err
-        return said.strip().removeprefix("mesos-py: error: ")
+        output: str = ended.err
+        return output.strip().removeprefix("mesos-py: error: ")
 
     assert refusal("web", "--guarantee", "cpus:5") == (
         "changes[web].policy.guarantees.cpus: 5: all guarantees come to 5 cpus, "
@@ -104,7 +104,7 @@ def test_a_lower_limit_takes_an_offer_back_and_no_task(cluster):
     with Framework(cluster.address, roles=["web"]) as framework:
         framework.run("exec sleep 600", cpus=2)
         offer = framework.offer()
-        assert what(offer).scalar("cpus") == 2
+        assert offer_resources(offer).scalar("cpus") == 2
         assert cluster.cli("roles", "set", "web", "--limit", "cpus:2").code == 0
         framework.wait_for("rescinded", lambda offer_id: offer_id == offer.id.value)
         (row,) = cluster.operator.agents()

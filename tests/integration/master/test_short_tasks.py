@@ -7,7 +7,7 @@ import pytest
 from mesos_py.model.task_states import TASK_FAILED, TASK_RUNNING
 from mesos_py.v1.types_pb2 import Offer, TaskStatus
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, what
+from tests.kit.framework import Framework, offer_resources
 
 
 @pytest.fixture
@@ -32,7 +32,10 @@ def offers_of(cluster: Cluster, framework: Framework) -> list[Offer]:
 def test_half_of_an_agent_is_for_tasks_that_end_in_time(cluster):
     with Framework(cluster.address) as framework:
         long, short = offers_of(cluster, framework)
-        assert (what(long).scalar("cpus"), what(short).scalar("cpus")) == (1, 1)
+        assert (offer_resources(long).scalar("cpus"), offer_resources(short).scalar("cpus")) == (
+            1,
+            1,
+        )
         assert short.max_task_duration.nanoseconds == 10**9
         for name, offer in (("long", long), ("short", short)):
             task = framework.task("exec sleep 600", offer, cpus=1)

@@ -110,11 +110,11 @@ def test_an_active_instance_that_stands_still_is_replaced_and_stands_by_when_it_
         active = one_of((one, two), is_active)
         waiting = two if active is one else one
         waiting.wait_for("standby 0")
-        said = len(active.lines)
+        line_count = len(active.lines)
         active.pause()
         waiting.wait_for("registered")
         active.cont()
-        active.wait_for("standby 0", since=said)
+        active.wait_for("standby 0", since=line_count)
         assert not [line for line in active.lines if line.startswith("error ")]
         assert len(listed(cluster, framework_id)) == 1
         teardown(cluster, framework_id)

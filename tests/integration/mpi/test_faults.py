@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from tests.kit.cluster import Cluster
-from tests.kit.mpi.jobs import MPICH, Parts, end, run
+from tests.kit.mpi.jobs import MPICH, RunningJob, end, run
 from tests.kit.mpi.programs import build
 
 pytestmark = pytest.mark.needs("mpiexec.hydra", "mpicc.mpich")
@@ -29,7 +29,7 @@ def cluster(tmp_path) -> Iterator[Cluster]:
 
 
 def test_a_job_outlives_a_change_of_the_master_and_ends_with_an_agent(cluster, program, tmp_path):
-    with closing(Parts(cluster, MPICH, program, tmp_path)) as parts:
+    with closing(RunningJob(cluster, MPICH, program, tmp_path)) as parts:
         cluster.restart_master()
         cluster.wait_until(lambda: cluster.operator.frameworks().frameworks)
         with pytest.raises(subprocess.TimeoutExpired):

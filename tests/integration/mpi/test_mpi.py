@@ -13,14 +13,14 @@ import pytest
 
 from tests.kit.cluster import Cluster
 from tests.kit.mpi.jobs import (
-    DEADLY,
+    KILLABLE_MPIS,
     MPICH,
     OPENMPI,
     Mpi,
-    Parts,
+    RunningJob,
     end,
     end_of,
-    ended_at_last,
+    killed_on_exit,
     run,
 )
 from tests.kit.mpi.programs import build
@@ -68,8 +68,8 @@ def nothing_left(cluster) -> Iterator[None]:
 
 
 @pytest.fixture
-def parts(cluster, mpi, program, tmp_path) -> Iterator[Parts]:
-    with closing(Parts(cluster, mpi, program, tmp_path)) as parts:
+def parts(cluster, mpi, program, tmp_path) -> Iterator[RunningJob]:
+    with closing(RunningJob(cluster, mpi, program, tmp_path)) as parts:
         yield parts
 
 
@@ -124,7 +124,7 @@ ENDS = {
 }
 
 
-@pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
 def test_a_rank_that_ends_ends_the_job_and_is_named(cluster, mpi, program, tmp_path):
     """Jobs beside each other, from the same host; one of them may go on, long after one of its
     ranks has left MPI."""
@@ -136,7 +136,7 @@ def test_a_rank_that_ends_ends_the_job_and_is_named(cluster, mpi, program, tmp_p
 
     jobs = {how: start(how) for how in [f"0:post:{tmp_path}", *ENDS]}
     lasting, *others = jobs.values()
-    with ended_at_last(lasting):
+    with killed_on_exit(lasting):
         ended = dict(zip(ENDS, end(*others), strict=True))
         for how, (code, words) in ENDS.items():
             assert (ended[how].code, words in ended[how].err) == (code, True), (how, ended[how])
@@ -157,39 +157,39 @@ def test_a_program_that_is_not_there_is_told(cluster, mpi):
 # --- each part, killed in turn ----------------------------------------------------------------
 
 
-@pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
 def test_the_death_of_a_rank_ends_all(parts):
     parts.ranks[1].kill()
     code, err = parts.end()
     assert (code, "rank 1 on b was terminated by SIGKILL" in err) == (137, True), err
 
 
-@pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
 def test_the_death_of_a_ranks_keeper_ends_all(parts, mpi):
     parts.keepers[1].kill()
     code, err = parts.end()
-    told = {4: "b: a rank's wrapper shell was killed"}
+    expected = {4: "b: a rank's wrapper shell was killed"}
     if mpi is OPENMPI:
         # Its launcher tells too, of the keeper as if it were the rank.
-        told[137] = "rank 1 on b was terminated by SIGKILL"
-    assert told.get(code, "no such code") in err, err
+        expected[137] = "rank 1 on b was terminated by SIGKILL"
+    assert expected.get(code, "no such code") in err, err
 
 
-@pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
 def test_the_death_of_a_proxy_ends_all(parts):
     parts.proxies[1].kill()
     code, err = parts.end()
     assert (code, "the proxy on b" in err) == (4, True), err
 
 
-@pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
 def test_the_death_of_the_launcher_ends_all(parts):
     parts.launcher.kill()
     code, err = parts.end()
     assert (code, "the launcher was terminated by SIGKILL" in err) == (137, True), err
 
 
-@pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
 def test_the_death_of_the_wrapper_ends_all(parts):
     sockets = [
         Path(str(each.laddr)) for each in psutil.Process(parts.wrapper.pid).net_connections("unix")
@@ -200,7 +200,7 @@ def test_the_death_of_the_wrapper_ends_all(parts):
     shutil.rmtree(directory)  # a killed wrapper cannot remove it
 
 
-@pytest.mark.parametrize("mpi", DEADLY, indirect=True, ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
 def test_an_interrupt_ends_all(parts):
     parts.wrapper.send_signal(signal.SIGINT)
     code, err = parts.end()

@@ -23,8 +23,8 @@ def program(tmp_path_factory) -> str:
 def cluster(tmp_path_factory) -> Iterator[Cluster]:
     with Cluster(tmp_path_factory.mktemp("mpi"), first_offer_timeout="2s") as cluster:
         cluster.start_agents("a", "b", resources="cpus:4;mem:2048")
-        for name, said in {"limited": "--limit", "promised": "--guarantee"}.items():
-            assert cluster.cli("roles", "set", name, said, "cpus:1").code == 0
+        for name, output in {"limited": "--limit", "promised": "--guarantee"}.items():
+            assert cluster.cli("roles", "set", name, output, "cpus:1").code == 0
         yield cluster
 
 

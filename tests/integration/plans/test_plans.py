@@ -9,7 +9,7 @@ from mesos_py import TASK_KILLED, TASK_RUNNING
 from mesos_py.resources import Resources
 from mesos_py.v1.types_pb2 import TaskStatus
 from tests.kit.cluster import Cluster
-from tests.kit.framework import Framework, pid_of, what
+from tests.kit.framework import Framework, offer_resources, pid_of
 from tests.kit.masters import Masters
 from tests.kit.waiting import gone
 from tests.kit.zookeeper import NEEDS
@@ -50,7 +50,7 @@ class Workers(Framework):
 
     def resource_offers(self, driver, offers):
         for offer in offers:
-            free, tasks = what(offer).plain, []
+            free, tasks = offer_resources(offer).plain, []
             while self._waiting and free.contains(SLOT):
                 free -= SLOT
                 task_id = self._waiting.pop(0)

@@ -13,7 +13,7 @@ from frameworks.rdd.errors import JobCancelled
 from tests.kit.rdd.actions import ActionsContract
 from tests.kit.rdd.elements import ElementsContract
 from tests.kit.rdd.files import FilesContract
-from tests.kit.rdd.numbers import FiguresContract, SamplingContract, SortingContract
+from tests.kit.rdd.numbers import SamplingContract, SortingContract, StatisticsContract
 from tests.kit.rdd.pairs import PairsContract
 from tests.kit.rdd.sharing import SharingContract
 from tests.kit.waiting import until
@@ -47,7 +47,7 @@ class TestSampling(SamplingContract):
     pass
 
 
-class TestFigures(FiguresContract):
+class TestFigures(StatisticsContract):
     pass
 
 

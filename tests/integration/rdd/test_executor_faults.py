@@ -26,7 +26,7 @@ from frameworks.rdd.protocol.messages import (
     StageWork,
     Succeeded,
 )
-from tests.kit.rdd.drivers import PATIENCE_S, Driver, dependency, mapped, payloads, slices
+from tests.kit.rdd.drivers import TIMEOUT_S, Driver, dependency, mapped, payloads, slices
 from tests.kit.waiting import until
 
 ROOT = Path(__file__).parents[3]
@@ -42,7 +42,7 @@ def driver():
 
 def gone(*pids: int) -> bool:
     """Whether they have ended, after a while."""
-    end_s = time.monotonic() + PATIENCE_S
+    end_s = time.monotonic() + TIMEOUT_S
     while time.monotonic() < end_s:
         if not any(_runs(pid) for pid in pids):
             return True
@@ -73,7 +73,7 @@ class Needs(Exception):
 
 
 @pytest.mark.parametrize(
-    ("act", "said"),
+    ("act", "expected"),
     [
         (lambda: os._exit(3), "exit code 3"),
         (lambda: os._exit(0), "exit code 0"),
@@ -82,10 +82,10 @@ class Needs(Exception):
         (lambda: os.closerange(3, 256), "close file descriptors that it does not own"),
     ],
 )
-def test_a_worker_that_dies_is_told_of_and_replaced(driver, act, said):
+def test_a_worker_that_dies_is_told_of_and_replaced(driver, act, expected):
     outcome = driver.outcome(driver.start(act))
     assert isinstance(outcome, Died)
-    assert said in outcome.message
+    assert expected in outcome.message
     assert driver.call(lambda: "next") == "next"
 
 
@@ -274,14 +274,14 @@ def test_nothing_is_left_of_a_driver_that_was_killed(tmp_path):
     )
     assert driver.stderr is not None
     with driver, driver.stderr:
-        said: dict[str, str] = {}
-        while not {"executor", "pids"} <= said.keys():
+        expected: dict[str, str] = {}
+        while not {"executor", "pids"} <= expected.keys():
             # Beside it others may have something to say.
             word, _, rest = driver.stderr.readline().partition(" ")
             assert word, "it has ended"
-            said[word] = rest
-        executor, directory = said["executor"].split()
-        pids = [int(pid) for pid in (executor, *said["pids"].split())]
+            expected[word] = rest
+        executor, directory = expected["executor"].split()
+        pids = [int(pid) for pid in (executor, *expected["pids"].split())]
         assert all(_runs(pid) for pid in pids)
         driver.kill()
         driver.wait()
@@ -297,7 +297,7 @@ def test_an_executor_that_is_killed_leaves_no_process_and_is_replaced(tmp_path):
         until(lambda: len(executor.children(recursive=True)) >= 3)
         pids = [each.pid for each in executor.children(recursive=True)]
         executor.kill()
-        number, reason = driver.lost.get(timeout=PATIENCE_S)
+        number, reason = driver.lost.get(timeout=TIMEOUT_S)
         assert (number, "SIGKILL" in reason) == ("1", True)
         assert gone(*pids)
         assert driver.executor().executor_id == "2"

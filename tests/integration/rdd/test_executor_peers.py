@@ -37,7 +37,7 @@ from frameworks.rdd.protocol.messages import (
 )
 from frameworks.rdd.storage import StorageLevel
 from mesos_py.errors import Unavailable
-from tests.kit.rdd.drivers import PATIENCE_S, mapped, payloads, slices
+from tests.kit.rdd.drivers import TIMEOUT_S, mapped, payloads, slices
 
 SECRET = secrets.token_hex(16)
 
@@ -47,7 +47,7 @@ class Ends:
 
     def __init__(self) -> None:
         self.hellos: queue.Queue[Hello] = queue.Queue()
-        self.said: queue.Queue = queue.Queue()
+        self.messages: queue.Queue = queue.Queue()
         self.gone: queue.Queue[tuple[str, str]] = queue.Queue()
         self.addresses: dict[str, str] = {}
         self.has: dict = {}
@@ -65,7 +65,7 @@ class Ends:
             found = {block: tuple(self.has.get(block, ())) for block in message.wanted}
             self.link.send(executor_id, Locations(message.number, found))
         elif not isinstance(message, Heartbeat):
-            self.said.put((executor_id, message))
+            self.messages.put((executor_id, message))
 
     def on_disconnect(self, executor_id: str, reason: str) -> None:
         self.gone.put((executor_id, reason))
@@ -77,7 +77,7 @@ class Ends:
         task = RunTask(1, key, 1, 0, 0, pickle.dumps(payloads(work.node, 0)))
         self.link.send(executor_id, task)
         while True:
-            _, message = self.said.get(timeout=PATIENCE_S)
+            _, message = self.messages.get(timeout=TIMEOUT_S)
             if isinstance(message, TaskEnded):
                 assert isinstance(message.outcome, Succeeded)
                 assert message.outcome.result is not None
@@ -106,12 +106,12 @@ def two(ends, tmp_path):
             )
         )
     for _ in started:
-        ends.hellos.get(timeout=PATIENCE_S)
+        ends.hellos.get(timeout=TIMEOUT_S)
     yield ends
     for name, process in zip(("one", "two"), started, strict=True):
         ends.link.send(name, Shutdown("the test is over"))
-        assert process.wait(PATIENCE_S) == 0
-    assert {ends.gone.get(timeout=PATIENCE_S)[0] for _ in started} == {"one", "two"}
+        assert process.wait(TIMEOUT_S) == 0
+    assert {ends.gone.get(timeout=TIMEOUT_S)[0] for _ in started} == {"one", "two"}
 
 
 def test_executors_give_one_another_what_they_have(two):
@@ -169,7 +169,7 @@ async def test_an_id_is_taken_as_long_as_its_executor_is_there(ends):
         calls = [method(metadata=wire.call_metadata(SECRET)) for _ in range(2)]
         (piece,) = wire.encode_frames([hello])
         await calls[0].write(piece)
-        await asyncio.to_thread(ends.hellos.get, timeout=PATIENCE_S)
+        await asyncio.to_thread(ends.hellos.get, timeout=TIMEOUT_S)
         await calls[1].write(piece)
         with pytest.raises(grpc.aio.AioRpcError, match="is already connected"):
             await calls[1].read()
@@ -185,7 +185,7 @@ async def test_an_id_is_taken_as_long_as_its_executor_is_there(ends):
         ]
         ends.link.disconnect("a", "it is not wanted")
         assert await calls[0].read() is grpc.aio.EOF
-    assert await asyncio.to_thread(ends.gone.get, timeout=PATIENCE_S) == ("a", "it is not wanted")
+    assert await asyncio.to_thread(ends.gone.get, timeout=TIMEOUT_S) == ("a", "it is not wanted")
 
 
 async def test_no_connection_is_kept_to_an_executor_that_has_left(ends):
@@ -198,12 +198,12 @@ async def test_no_connection_is_kept_to_an_executor_that_has_left(ends):
         call = method(metadata=wire.call_metadata(SECRET))
         (piece,) = wire.encode_frames([hello])
         await call.write(piece)
-        await asyncio.to_thread(ends.hellos.get, timeout=PATIENCE_S)
+        await asyncio.to_thread(ends.hellos.get, timeout=TIMEOUT_S)
         fetched = link.fetch(link.address, ("broadcast", 1, 0))
         assert await asyncio.wrap_future(fetched) == b"content"
         assert list(link._channels._entries) == [link.address]
         call.cancel()
-        await asyncio.to_thread(ends.gone.get, timeout=PATIENCE_S)
+        await asyncio.to_thread(ends.gone.get, timeout=TIMEOUT_S)
 
     async def kept() -> list[str]:
         return list(link._channels._entries)
@@ -227,7 +227,7 @@ def test_whoever_waits_for_a_block_is_woken_however_the_link_ends(ends):
     link._thread.join()
     for future in (early, *late, link.fetch("127.0.0.1:1", block)):
         with pytest.raises(Unavailable):
-            future.result(PATIENCE_S)
+            future.result(TIMEOUT_S)
     # And whoever has something to say is not hurt.
     link.send("a", Shutdown("too late"))
     link.disconnect("a", "too late")

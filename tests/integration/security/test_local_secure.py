@@ -66,10 +66,10 @@ def test_a_secure_cluster_admits_its_admin_and_restarts_with_more_agents(tmp_pat
         ):
             client.agents()
         assert cluster.process.stderr is not None
-        told = b"".join(cluster.process.stderr.readline() for _ in range(4)).decode()
-        assert f"export MESOS_PY_MASTER={cluster.master} MESOS_PY_IDENTITY={admin}\n" in told
-        port, console_port = re.findall(r"https://127\.0\.0\.1:(\d+)", told)
-        assert f"web console: https://127.0.0.1:{port}/ui/\n" in told
+        output = b"".join(cluster.process.stderr.readline() for _ in range(4)).decode()
+        assert f"export MESOS_PY_MASTER={cluster.master} MESOS_PY_IDENTITY={admin}\n" in output
+        port, console_port = re.findall(r"https://127\.0\.0\.1:(\d+)", output)
+        assert f"web console: https://127.0.0.1:{port}/ui/\n" in output
         assert console_port == port
         assert request(identity, int(port), "/state")[0] == 200
         assert request(anonymous, int(port), "/state")[0] == 401

@@ -16,7 +16,7 @@ from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import libprocess_pb2 as v0
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.http.fuzz import damaged
-from tests.kit.http.raw_http import PATIENCE_S
+from tests.kit.http.raw_http import TIMEOUT_S
 from tests.kit.http.scheduler import serving, welcomed
 from tests.kit.v0 import fake_driver, recorded_requests, request
 
@@ -26,7 +26,7 @@ def cluster_of(master):
 
 
 async def until(done) -> None:
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while not done():  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
@@ -221,12 +221,12 @@ async def test_unsupported_messages_are_logged(name, why, caplog):
 
 
 async def test_damaged_messages_cause_no_internal_error():
-    dice = random.Random(0)
+    rng = random.Random(0)
     async with serving() as master, fake_driver(master.port, "f") as driver:
         await driver.subscribe()
         for data in recorded_requests() * 10:
             name = data.split()[1].decode().removeprefix("/master/")
             body = data.partition(b"\r\n\r\n")[2].partition(b"\r\n")[2][: -len("\r\n0\r\n\r\n")]
-            status, text = await driver.post(request(driver.pid, name, damaged(dice, body)))
+            status, text = await driver.post(request(driver.pid, name, damaged(rng, body)))
             assert status in (202, 400, 403, 501), text
         assert master.term.shell.failures == 0

@@ -30,7 +30,15 @@ from tests.kit.local import LIMIT_S
 from tests.kit.master.operators import window
 from tests.kit.waiting import gone, until
 from tests.kit.webfarm.alternatives import ListBalancer, PythonServer, other_settings, page
-from tests.kit.webfarm.cluster import FIRST_PORT, PORTS_EACH, Farm, Ground, Users, web_server, wrk
+from tests.kit.webfarm.cluster import (
+    FIRST_PORT,
+    PORTS_EACH,
+    Farm,
+    FarmCluster,
+    LoadGenerator,
+    web_server,
+    wrk,
+)
 
 pytestmark = pytest.mark.needs("haproxy", "apache2")
 AGENTS = 6
@@ -42,21 +50,21 @@ QUICK = (
 
 
 @pytest.fixture(scope="module")
-def ground() -> Iterator[Ground]:
-    with Ground(AGENTS) as ground:
+def ground() -> Iterator[FarmCluster]:
+    with FarmCluster(AGENTS) as ground:
         yield ground
 
 
 @pytest.fixture
-def farm(ground: Ground) -> Iterator[Farm]:
+def farm(ground: FarmCluster) -> Iterator[Farm]:
     with ground.farm() as farm:
         yield farm
 
 
 @pytest.fixture
-def users(farm: Farm) -> Iterator[Users]:
+def users(farm: Farm) -> Iterator[LoadGenerator]:
     """At work; none of them may have missed anything."""
-    users = Users(farm.port)
+    users = LoadGenerator(farm.port)
     with users.in_background():
         yield users
     assert users.failures == []
@@ -64,7 +72,7 @@ def users(farm: Farm) -> Iterator[Users]:
 
 
 @pytest.fixture
-def operator(ground: Ground) -> Iterator[OperatorClient]:
+def operator(ground: FarmCluster) -> Iterator[OperatorClient]:
     """Of this test: the one that a cluster keeps would outlive it."""
     with OperatorClient(ground.cluster.address, timeout_s=LIMIT_S) as client:
         yield client
@@ -155,14 +163,14 @@ def test_servers_leave_before_their_room_does(ground, operator, farm, users):
 
 @pytest.mark.extended
 def test_each_part_is_killed_in_turn():
-    with Ground(agents=4) as ground, ground.farm() as farm:
-        users = Users(farm.port)
+    with FarmCluster(agents=4) as ground, ground.farm() as farm:
+        users = LoadGenerator(farm.port)
         with users.in_background():
             kill_each_part(ground, farm, users)
         assert users.failures == []
 
 
-def kill_each_part(ground: Ground, farm: Farm, users: Users) -> None:
+def kill_each_part(ground: FarmCluster, farm: Farm, users: LoadGenerator) -> None:
     options = ("--min", "3", "--max", "3", "--log-requests", *QUICK)
     farm.up(*options)
     farm.until_serving(3)
@@ -176,7 +184,7 @@ def kill_each_part(ground: Ground, farm: Farm, users: Users) -> None:
             os.kill(each, signal.SIGKILL)
     farm.until(lambda: victim["task_id"] not in ids(farm) and len(farm.servers()) == 3)
     farm.until_serving(3)
-    tries = farm.tries_again()
+    tries = farm.retry_counts()
     assert len(tries) > 60
     assert max(tries) <= 1
 
@@ -221,7 +229,7 @@ def test_a_balancer_that_is_killed_is_back_with_its_servers(farm):
     farm.until_serving(2)
     before, pid = ids(farm), farm.haproxy_pid
     assert pid is not None
-    users = Users(farm.port)
+    users = LoadGenerator(farm.port)
     with users.in_background():
         users.per_s = 20
         until(lambda: users.answered > 20)
@@ -318,7 +326,7 @@ def test_up_registers_again_after_removal_and_serves_odd_paths(farm, operator):
 
 
 def test_a_farm_starts_on_a_full_cluster_and_uses_its_reserved_ports():
-    ground = Ground(0)
+    ground = FarmCluster(0)
     ground.cluster.master.flags["revocation_grace"] = "1s"
     port = FIRST_PORT + AGENTS * PORTS_EACH
     with ground:

@@ -16,7 +16,7 @@ ROOT: Final = f"mesos_py_test_{os.getpid()}"
 FLAGS: Final = {"cgroups_root": ROOT}
 
 
-def lacks() -> str | None:
+def missing_prerequisite() -> str | None:
     """Return the prerequisite that this machine lacks for these tests, or None."""
     if os.geteuid() != 0:
         return "root"

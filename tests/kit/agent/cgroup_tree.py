@@ -2,8 +2,6 @@
 
 `make` creates the files that the kernel would, and writes that the kernel would reject fail.
 
-group is put there by `make`, and what it would refuse is refused.
-
 tree = FakeTree(tmp_path)
 layout = tree.v1()          # or v2(), or hybrid()
 """
@@ -203,7 +201,7 @@ class FakeTree:
         if number is not None:
             raise CgroupError("write", group.file(name), number, value)
         if name == "cgroup.subtree_control":
-            self._hand_down(group, value)
+            self._write_subtree_control(group, value)
         elif name == "cgroup.procs":
             if self._is_threaded_domain(Path(group.path).parent):
                 raise CgroupError("write", group.file(name), errno.EOPNOTSUPP, value)
@@ -225,14 +223,14 @@ class FakeTree:
         enabled = (path / "cgroup.subtree_control").read_text().split()
         return bool(THREADED.intersection(enabled) and (path / "cgroup.procs").read_text())
 
-    def _hand_down(self, group: Group, value: str) -> None:
+    def _write_subtree_control(self, group: Group, value: str) -> None:
         path = Path(group.path)
         if value.startswith("-"):
             file = path / "cgroup.subtree_control"
             file.write_text(" ".join(x for x in file.read_text().split() if x != value[1:]))
             return
         if path != self.root / "unified" and group.pids():
-            self._vet(group, value)
+            self._check_internal_processes(group, value)
         if value.removeprefix("+") not in (path / "cgroup.controllers").read_text().split():
             raise CgroupError("write", group.file("cgroup.subtree_control"), errno.ENOENT, value)
         file = path / "cgroup.subtree_control"
@@ -242,7 +240,7 @@ class FakeTree:
                 (below / "cgroup.controllers").unlink()
                 self.populate(below)
 
-    def _vet(self, group: Group, value: str) -> None:
+    def _check_internal_processes(self, group: Group, value: str) -> None:
         """Apply the kernel's rule: a group with processes may enable only threaded controllers."""
         on = {*group.read("cgroup.subtree_control").split()}
         if value.removeprefix("+") in THREADED:

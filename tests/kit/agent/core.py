@@ -3,7 +3,7 @@
 world = AgentWorld()
 world.run(world.command("t1"))
 world.started("t1", pid=7)
-assert world.states("t1") == ["STARTING"]      # the head alone is in flight
+assert world.states("t1") == ["STARTING"]      # one update is in flight at a time
 world.acknowledge("t1")
 """
 
@@ -67,12 +67,12 @@ class AgentWorld:
         self, *, registered: bool = True, directories: VolumeStorage = NO_STORAGE, **settings: Any
     ) -> None:
         self.clock = ManualClock()
-        made = Settings(
+        created = Settings(
             work_dir="/srv/agent", executor_endpoint="unix:/srv/agent/executors.sock", **settings
         )
-        self._settings, self._ids = made, CountingIds()
+        self._settings, self._ids = created, CountingIds()
         self.directories = directories
-        self.core = AgentCore(made, agent_info(), self._ids, directories)
+        self.core = AgentCore(created, agent_info(), self._ids, directories)
         self.effects: list[Effect] = []
         # The contents of the checkpoint.
         self.records: dict[tuple[Kind, RecordKey], bytes] = {}
@@ -129,31 +129,31 @@ class AgentWorld:
         return self.collect()
 
     def run(self, *tasks: pb.TaskInfo) -> list[Effect]:
-        order = Event.RunTasks(framework_info=self.framework, tasks=tasks)
-        return self.master(Event(type=Event.RUN_TASKS, run_tasks=order))
+        payload = Event.RunTasks(framework_info=self.framework, tasks=tasks)
+        return self.master(Event(type=Event.RUN_TASKS, run_tasks=payload))
 
     def run_group(self, *tasks: pb.TaskInfo, new: Collection[str] = ("ex",)) -> list[Effect]:
         """Launch a task group. `new` lists the executors that the master considers new."""
-        order = Event.RunTasks(framework_info=self.framework, tasks=tasks, group=True)
-        order.new_executors.extend(pb.ExecutorID(value=each) for each in new)
-        return self.master(Event(type=Event.RUN_TASKS, run_tasks=order))
+        payload = Event.RunTasks(framework_info=self.framework, tasks=tasks, group=True)
+        payload.new_executors.extend(pb.ExecutorID(value=each) for each in new)
+        return self.master(Event(type=Event.RUN_TASKS, run_tasks=payload))
 
     def kill(self, task_id: str, grace_s: float | None = None, **cause: Any) -> list[Effect]:
-        order = Event.KillTask(
+        payload = Event.KillTask(
             framework_id=self.framework.id, task_id=pb.TaskID(value=task_id), **cause
         )
         if grace_s is not None:
-            order.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
-        return self.master(Event(type=Event.KILL_TASK, kill_task=order))
+            payload.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
+        return self.master(Event(type=Event.KILL_TASK, kill_task=payload))
 
     def acknowledge(self, task_id: str, uuid: bytes | None = None) -> list[Effect]:
         """Acknowledge the update with this `uuid`, by default the task's latest."""
         if uuid is None:
             uuid = self.updates(task_id)[-1].status.uuid
-        order = Event.Acknowledge(
+        payload = Event.Acknowledge(
             framework_id=self.framework.id, task_id=pb.TaskID(value=task_id), uuid=uuid
         )
-        return self.master(Event(type=Event.ACKNOWLEDGE, acknowledge=order))
+        return self.master(Event(type=Event.ACKNOWLEDGE, acknowledge=payload))
 
     def acknowledge_all(self, task_id: str) -> None:
         """Acknowledge the task's updates until no new one arrives."""
@@ -162,20 +162,20 @@ class AgentWorld:
             seen.add(uuid)
             self.acknowledge(task_id, uuid)
 
-    def scheduler_is_new(self) -> list[Effect]:
+    def scheduler_resubscribed(self) -> list[Effect]:
         """Tell the core that the scheduler has resubscribed."""
-        order = Event.RepeatUpdates(framework_id=self.framework.id)
-        return self.master(Event(type=Event.REPEAT_UPDATES, repeat_updates=order))
+        payload = Event.RepeatUpdates(framework_id=self.framework.id)
+        return self.master(Event(type=Event.REPEAT_UPDATES, repeat_updates=payload))
 
     def shut_down_framework(self) -> list[Effect]:
-        order = Event.ShutdownFramework(framework_id=self.framework.id)
-        return self.master(Event(type=Event.SHUTDOWN_FRAMEWORK, shutdown_framework=order))
+        payload = Event.ShutdownFramework(framework_id=self.framework.id)
+        return self.master(Event(type=Event.SHUTDOWN_FRAMEWORK, shutdown_framework=payload))
 
     def shut_down_executor(self, executor_id: str) -> list[Effect]:
-        order = Event.ShutdownExecutor(
+        payload = Event.ShutdownExecutor(
             framework_id=self.framework.id, executor_id=pb.ExecutorID(value=executor_id)
         )
-        return self.master(Event(type=Event.SHUTDOWN_EXECUTOR, shutdown_executor=order))
+        return self.master(Event(type=Event.SHUTDOWN_EXECUTOR, shutdown_executor=payload))
 
     def advance(self, seconds: float) -> list[Effect]:
         """Advance the clock, waking the core at each deadline."""
@@ -277,12 +277,14 @@ class AgentWorld:
     def stopped_probes(self) -> list[tuple[str, str]]:
         return [(each.container_id, each.kind) for each in self.of(StopProbe)]
 
-    def told(self, executor_id: str) -> list[executor_pb2.Event]:
+    def executor_events(self, executor_id: str) -> list[executor_pb2.Event]:
         key = (FRAMEWORK, executor_id)
         return [each.event for each in self.of(SendExecutor) if each.key == key]
 
-    def told_types(self, executor_id: str) -> list[str]:
-        return [executor_pb2.Event.Type.Name(each.type) for each in self.told(executor_id)]
+    def executor_event_types(self, executor_id: str) -> list[str]:
+        return [
+            executor_pb2.Event.Type.Name(each.type) for each in self.executor_events(executor_id)
+        ]
 
     def drops(self) -> list[str]:
         return [drop.reason for drop in self.of(Drop)]

@@ -79,7 +79,7 @@ def saved_container(container_id: str, pid: int | None) -> SavedContainer:
     )
 
 
-class Heard:
+class RecordingListener:
     """A record of the launcher's callbacks: ("started", id), ("ended", id, Exit) and so on."""
 
     def __init__(self) -> None:
@@ -118,7 +118,7 @@ class Heard:
         return found
 
 
-class FetchedByHand:
+class ManualFetcher:
     """A fetcher whose completion and result the test controls."""
 
     def __init__(self) -> None:
@@ -126,8 +126,8 @@ class FetchedByHand:
 
     async def run(self, spec: ContainerSpec, find_user: Callable[[str], User]) -> None:
         find_user(spec.user)
-        made = self.begun[spec.container_id] = asyncio.get_running_loop().create_future()
-        await made
+        created = self.begun[spec.container_id] = asyncio.get_running_loop().create_future()
+        await created
 
 
 class Rig:
@@ -136,8 +136,8 @@ class Rig:
     def __init__(self, dockerd: PrivateDockerd, work_dir: Path, **settings: Any) -> None:
         self.work_dir = work_dir
         work_dir.mkdir(exist_ok=True)
-        self.heard = Heard()
-        self.fetcher = FetchedByHand()
+        self.listener = RecordingListener()
+        self.fetcher = ManualFetcher()
         self.crashed = False
         self.metrics = Metrics()
         given: dict[str, Any] = {
@@ -150,11 +150,11 @@ class Rig:
             DockerSettings(**given),
             str(work_dir),
             f"unix:{work_dir}/executors.sock",
-            self.heard,
+            self.listener,
             self.fetcher,
             self.metrics,
         )
-        self.heard.forget = self.launcher.forget
+        self.listener.forget = self.launcher.forget
 
     @property
     def orphans(self) -> float:
@@ -185,9 +185,9 @@ class Rig:
 @contextlib.asynccontextmanager
 async def rig(dockerd: PrivateDockerd, work_dir: Path, **settings: Any) -> AsyncIterator[Rig]:
     """Start a launcher, and close it when the block ends."""
-    made = Rig(dockerd, work_dir, **settings)
+    created = Rig(dockerd, work_dir, **settings)
     try:
-        await made.launcher.start()
-        yield made
+        await created.launcher.start()
+        yield created
     finally:
-        await made.launcher.close()
+        await created.launcher.close()

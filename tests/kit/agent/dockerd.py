@@ -226,28 +226,28 @@ class PrivateDockerd:
         found = {}
         for pid in {pid for group in groups for pid in _members(group)}:
             with contextlib.suppress(OSError):
-                words = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
-                found[" ".join(words).strip()] = pid
+                args = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+                found[" ".join(args).strip()] = pid
         return found
 
-    def kill_process(self, docker_id: str, words: str) -> None:
+    def kill_process(self, docker_id: str, args: str) -> None:
         """Send SIGKILL to the container's only process whose command line contains `words`."""
         lines = self.command_lines(docker_id)
         # The init process has the same arguments.
-        (found,) = (pid for line, pid in lines.items() if words in line and "init" not in line)
+        (found,) = (pid for line, pid in lines.items() if args in line and "init" not in line)
         os.kill(found, signal.SIGKILL)
 
-    def run_stranger(self, labels: dict[str, str], name: str | None = None) -> str:
+    def run_foreign_container(self, labels: dict[str, str], name: str | None = None) -> str:
         """Start a sleeping container that no agent launched, and return its Docker ID."""
-        made = self.client.create_container(
+        created = self.client.create_container(
             IMAGE,
             ["sleep", "1000"],
             labels=labels,
             name=name,
             host_config=self.client.create_host_config(network_mode="none", init=True),
         )
-        self.client.start(made["Id"])
-        return str(made["Id"])
+        self.client.start(created["Id"])
+        return str(created["Id"])
 
     def running(self, docker_id: str) -> bool:
         return bool(self.client.inspect_container(docker_id)["State"]["Running"])
@@ -323,10 +323,10 @@ def add_busybox(archive: tarfile.TarFile) -> None:
 
 def busybox_root() -> bytes:
     """Return the tar archive from which IMAGE is imported."""
-    made = io.BytesIO()
-    with tarfile.open(fileobj=made, mode="w") as archive:
+    created = io.BytesIO()
+    with tarfile.open(fileobj=created, mode="w") as archive:
         add_busybox(archive)
-    return made.getvalue()
+    return created.getvalue()
 
 
 def _processes() -> list[int]:

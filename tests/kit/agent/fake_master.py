@@ -1,7 +1,7 @@
 """A fake master for agent tests, and the agent daemon as a process.
 
-    master.run(command("t", "exit 3"))
-    status = await master.status("t", pb.TASK_FAILED)
+master.run(command("t", "exit 3"))
+status = await master.status("t", pb.TASK_FAILED)
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         self.calls: list[Call] = []
         self._server: grpc.aio.Server | None = None
         self._stream: asyncio.Queue[agent_pb2.Events | None] | None = None
-        self._news = asyncio.Condition()
+        self._changed = asyncio.Condition()
         self._pings = itertools.count(1000)
 
     async def __aenter__(self) -> FakeMaster:
@@ -105,9 +105,11 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
                 while not stream.empty():
                     waiting.append(stream.get_nowait())
                 ended = None in waiting
-                told = itertools.takewhile(lambda each: each is not None, waiting)
+                batches = itertools.takewhile(lambda each: each is not None, waiting)
                 # Batch the queued events, as a real master does.
-                for epoch, group in itertools.groupby(filter(None, told), lambda each: each.epoch):
+                for epoch, group in itertools.groupby(
+                    filter(None, batches), lambda each: each.epoch
+                ):
                     events = [event for each in group for event in each.events]
                     yield agent_pb2.Events(events=events, epoch=epoch)
         finally:
@@ -122,15 +124,15 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
                     self._register(call.register, stream)
                 else:
                     self._take(call)
-            async with self._news:
-                self._news.notify_all()
+            async with self._changed:
+                self._changed.notify_all()
         stream.put_nowait(None)
 
     def _register(self, call: Call.Register, stream: asyncio.Queue[Any]) -> None:
         self.registrations.append(call)
         if self.refusal is not None:
-            answer = Event(type=Event.REFUSED, refused=self.refusal)
-            stream.put_nowait(agent_pb2.Events(events=[answer], epoch=self.epoch))
+            response = Event(type=Event.REFUSED, refused=self.refusal)
+            stream.put_nowait(agent_pb2.Events(events=[response], epoch=self.epoch))
             stream.put_nowait(None)
             return
         self._stream = stream
@@ -156,16 +158,18 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         self._stream.put_nowait(agent_pb2.Events(events=events, epoch=self.epoch))
 
     def run(self, *tasks: pb.TaskInfo) -> None:
-        self.send(self.run_order(*tasks))
+        self.send(self.run_event(*tasks))
 
-    def run_order(self, *tasks: pb.TaskInfo) -> Event:
-        order = Event.RunTasks(framework_info=self.framework, tasks=self._placed(tasks))
-        return Event(type=Event.RUN_TASKS, run_tasks=order)
+    def run_event(self, *tasks: pb.TaskInfo) -> Event:
+        payload = Event.RunTasks(framework_info=self.framework, tasks=self._placed(tasks))
+        return Event(type=Event.RUN_TASKS, run_tasks=payload)
 
     def run_group(self, *tasks: pb.TaskInfo, new: str = "ex") -> None:
-        order = Event.RunTasks(framework_info=self.framework, tasks=self._placed(tasks), group=True)
-        order.new_executors.add(value=new)
-        self.send(Event(type=Event.RUN_TASKS, run_tasks=order))
+        payload = Event.RunTasks(
+            framework_info=self.framework, tasks=self._placed(tasks), group=True
+        )
+        payload.new_executors.add(value=new)
+        self.send(Event(type=Event.RUN_TASKS, run_tasks=payload))
 
     def _placed(self, tasks: Sequence[pb.TaskInfo]) -> list[pb.TaskInfo]:
         """Add the agent ID, which a real master requires and an HTTP executor must send back."""
@@ -175,22 +179,22 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
         return placed
 
     def kill(self, task_id: str, grace_s: float | None = None) -> None:
-        order = Event.KillTask(framework_id=self.framework.id, task_id=pb.TaskID(value=task_id))
+        payload = Event.KillTask(framework_id=self.framework.id, task_id=pb.TaskID(value=task_id))
         if grace_s is not None:
-            order.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
-        self.send(Event(type=Event.KILL_TASK, kill_task=order))
+            payload.kill_policy.grace_period.nanoseconds = int(grace_s * 1e9)
+        self.send(Event(type=Event.KILL_TASK, kill_task=payload))
 
     def acknowledge(self, status: pb.TaskStatus) -> None:
-        order = Event.Acknowledge(
+        payload = Event.Acknowledge(
             framework_id=self.framework.id, task_id=status.task_id, uuid=status.uuid
         )
         if self._stream is not None:
-            self.send(Event(type=Event.ACKNOWLEDGE, acknowledge=order))
+            self.send(Event(type=Event.ACKNOWLEDGE, acknowledge=payload))
 
     def ping(self, sequence: int = 1) -> None:
         self.send(Event(type=Event.PING, ping=Event.Ping(sequence=sequence)))
 
-    async def heard(self) -> None:
+    async def wait_until_delivered(self) -> None:
         """Wait until the agent has received all events sent so far."""
         sequence = next(self._pings)
         self.ping(sequence)
@@ -204,9 +208,9 @@ class FakeMaster(agent_pb2_grpc.AgentServiceServicer):
 
     async def until(self, done: Callable[[], Any], limit_s: float = LIMIT_S) -> Any:
         """Wait until `done` returns a true value, and return it. Each agent message rechecks it."""
-        async with asyncio.timeout(limit_s), self._news:
+        async with asyncio.timeout(limit_s), self._changed:
             while not (value := done()):
-                await self._news.wait()
+                await self._changed.wait()
             return value
 
     def updates(self, task_id: str) -> list[pb.TaskStatus]:

@@ -73,7 +73,7 @@ def warden_of(agent: AgentProcess) -> int:
     raise AssertionError(agent.log.read_text())
 
 
-def told(master: FakeMaster, task_id: str) -> list[str]:
+def distinct_states(master: FakeMaster, task_id: str) -> list[str]:
     """Return the states of a task's updates, without the duplicates that a restart resends."""
     different = {status.uuid: status for status in master.updates(task_id)}
     return [short_name(status.state) for status in different.values()]

@@ -1,6 +1,6 @@
 """The agent's HTTP server over an isolated core, without a master or processes.
 
-    status, body = await agent.ask({"type": "GET_HEALTH"})
+status, body = await agent.ask({"type": "GET_HEALTH"})
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from agent.usage.collector import UsageCollector
 from mesos_py.http.jsonpb import as_object
 from mesos_py.telemetry.metrics import Metrics
 from tests.kit.agent.core import AgentWorld
-from tests.kit.agent.nested import Host, within
+from tests.kit.agent.nested import Host, nested_containers
 from tests.kit.http.raw_http import Connection, connected, request
 
 JSON: Final = {"Content-Type": "application/json"}
@@ -56,7 +56,7 @@ class ServedAgent:
             _numbers,
             {"work_dir": "/w"},
             self.files,
-            within(self.world, self.host),
+            nested_containers(self.world, self.host),
         )
         self.connection: Connection | None = None
 
@@ -94,14 +94,14 @@ class ServedAgent:
 @contextlib.asynccontextmanager
 async def served(work_dir: Path) -> AsyncIterator[ServedAgent]:
     """Serve an agent that is still recovering. Call `open` to finish the recovery."""
-    made = ServedAgent(work_dir)
-    await made.http.serve("127.0.0.1", 0)
+    agent = ServedAgent(work_dir)
+    await agent.http.serve("127.0.0.1", 0)
     try:
-        async with connected(made.http.port) as connection:
-            made.connection = connection
-            yield made
+        async with connected(agent.http.port) as connection:
+            agent.connection = connection
+            yield agent
     finally:
-        await made.close()
+        await agent.close()
 
 
 async def _used(_: str) -> dict[str, float]:
@@ -113,4 +113,4 @@ def _numbers() -> dict[str, float]:
 
 
 def _not_followed(container_id: str, name: str, directory: int) -> RotationState:
-    raise AssertionError("nobody follows")
+    raise AssertionError("no log should be followed")

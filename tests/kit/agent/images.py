@@ -96,9 +96,9 @@ def build(client: Any, directory: Path) -> None:
             timeout=_BUILD_WITHIN_S,
             decode=True,
         )
-        said = list(steps)
-    errors = [step["error"] for step in said if "error" in step]
-    assert not errors, "".join(step.get("stream", "") for step in said) + "".join(errors)
+        steps_output = list(steps)
+    errors = [step["error"] for step in steps_output if "error" in step]
+    assert not errors, "".join(step.get("stream", "") for step in steps_output) + "".join(errors)
     path.unlink()
 
 

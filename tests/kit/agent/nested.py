@@ -97,7 +97,7 @@ class Host:
         self.killed.append((container_id, number))
 
 
-def within(
+def nested_containers(
     world: AgentWorld,
     host: Host,
     allowed: NestedPolicy = NestedPolicy.OWN_USER,
@@ -125,7 +125,7 @@ class NestedScene:
         self.world.started("t1")
         self.outermost = self.world.container("t1")
         self.host = Host()
-        self.nested = within(self.world, self.host, allowed, start_limit_s)
+        self.nested = nested_containers(self.world, self.host, allowed, start_limit_s)
 
     def id(self, *names: str) -> pb.ContainerID:
         """Build the ID of a nested container from its names, outermost first."""

@@ -45,10 +45,10 @@ class NestedCalls:
 
         `names` identifies the container, outermost first.
         """
-        async with self.http.post(self.url(), json=body(kind, names, **member)) as answer:
-            if answer.content_type == "application/json":
-                return answer.status, (await answer.json())[kind.lower()]
-            return answer.status, await answer.text()
+        async with self.http.post(self.url(), json=body(kind, names, **member)) as response:
+            if response.content_type == "application/json":
+                return response.status, (await response.json())[kind.lower()]
+            return response.status, await response.text()
 
     async def launch(self, names: tuple[str, ...], script: str, **command: Any) -> tuple[int, Any]:
         given = {"value": script, **command}
@@ -77,9 +77,9 @@ class NestedCalls:
         """Run a command in a session and stream its output. Leaving the block ends it."""
         kind = "LAUNCH_NESTED_CONTAINER_SESSION"
         content = body(kind, names, command={"value": script}, **member)
-        async with self.http.post(self.url(), json=content) as answer:
-            assert answer.status == 200, await answer.text()
-            yield Output(answer.content)
+        async with self.http.post(self.url(), json=content) as response:
+            assert response.status == 200, await response.text()
+            yield Output(response.content)
 
     async def write(self, names: tuple[str, ...], *texts: bytes) -> int:
         """Send input to a session, close the input stream, and return the HTTP status."""
@@ -94,8 +94,8 @@ class NestedCalls:
             "Content-Type": "application/recordio",
             "Message-Content-Type": "application/json",
         }
-        async with self.http.post(self.url(), data=records, headers=headers) as answer:
-            return answer.status
+        async with self.http.post(self.url(), data=records, headers=headers) as response:
+            return response.status
 
     async def _shown(self, task_id: str) -> Any:
         _, found = await self.call("GET_CONTAINERS")

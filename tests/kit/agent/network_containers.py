@@ -49,12 +49,12 @@ def container(
     return Container(container_id, "F1", "t", "/s", 0, 0, resources, asked or info(), {})
 
 
-class Inside:
+class PreparedContainer:
     """A prepared container that holds its network namespace open, as its process would."""
 
-    def __init__(self, made: Preparation) -> None:
-        (path,) = made.namespaces
-        self.address = made.environment.get("MESOS_CONTAINER_IP", "")
+    def __init__(self, created: Preparation) -> None:
+        (path,) = created.namespaces
+        self.address = created.environment.get("MESOS_CONTAINER_IP", "")
         self.namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
 
     def greeter(self, name: str, port: int, kind: int = socket.SOCK_STREAM) -> Greeter:
@@ -72,16 +72,16 @@ class Inside:
 @contextmanager
 def running(
     network: NetworkIsolator, *containers: Container, cleanup: bool = True
-) -> Iterator[list[Inside]]:
+) -> Iterator[list[PreparedContainer]]:
     """Prepare and isolate containers, and clean them up when the block ends."""
-    made: list[Inside] = []
+    created: list[PreparedContainer] = []
     try:
         for each in containers:
-            made.append(Inside(network.prepare(each)))
+            created.append(PreparedContainer(network.prepare(each)))
             network.isolate(each.container_id, os.getpid())
-        yield made
+        yield created
     finally:
-        for inside in made:
+        for inside in created:
             inside.end()
         if cleanup:
             for each in containers:

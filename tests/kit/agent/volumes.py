@@ -45,16 +45,16 @@ class VolumeWorld(AgentWorld):
             number = next(self._numbers)
             operation = pb.Operation(info=info, uuid=pb.UUID(value=number.to_bytes(16, "big")))
             operation.framework_id.value = FRAMEWORK
-            order = Event.ApplyOperation(operation=operation)
-            event = Event(type=Event.APPLY_OPERATION, apply_operation=order)
+            payload = Event.ApplyOperation(operation=operation)
+            event = Event(type=Event.APPLY_OPERATION, apply_operation=payload)
             self.core.on_master_event(event, self.clock.now())
 
 
-def made(volume_id: str = "v1", disk_mb: float = 10):
+def ads_volume(volume_id: str = "v1", disk_mb: float = 10):
     return volume(ADS, disk_mb, volume_id)
 
 
-class Listed:
+class RecordingStorage:
     """A VolumeStorage that only records its calls."""
 
     def __init__(self) -> None:

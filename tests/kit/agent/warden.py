@@ -38,7 +38,7 @@ class Warden:
                 start_new_session=True,
             )
         self._unpacker = protocol.Unpacker()
-        self._heard: list[list[Any]] = []
+        self._received: list[list[Any]] = []
 
     def start(self, name: str, *argv: str, **request: Any) -> None:
         self.send(["start", make(name, *argv, **request)])
@@ -49,32 +49,32 @@ class Warden:
     def send(self, *messages: list[Any]) -> None:
         self.link.sendall(protocol.pack(messages))
 
-    def hear(self, what: str, name: str) -> Any:
+    def receive(self, what: str, name: str) -> Any:
         """Wait for a message about a container and return its payload."""
         while True:
-            for message in self._heard:
+            for message in self._received:
                 if message[:2] == [what, name]:
-                    self._heard.remove(message)
+                    self._received.remove(message)
                     return message[2]
             data = self.link.recv(65536)
-            assert data, "the warden has gone"
-            self._heard += self._unpacker.feed(data)
+            assert data, "the warden closed the socket"
+            self._received += self._unpacker.feed(data)
 
-    def heard(self, what: str, name: str) -> bool:
+    def has_received(self, what: str, name: str) -> bool:
         """Return whether the message has arrived, without waiting."""
         self.link.setblocking(False)
         try:
-            self._heard += self._unpacker.feed(self.link.recv(65536))
+            self._received += self._unpacker.feed(self.link.recv(65536))
         except BlockingIOError:
             pass
         finally:
             self.link.settimeout(LIMIT_S)
-        return any(message[:2] == [what, name] for message in self._heard)
+        return any(message[:2] == [what, name] for message in self._received)
 
     def run(self, name: str, *argv: str, **request: Any) -> tuple[int, int]:
         """Run a container to completion and return its pid and wait status."""
         self.start(name, *argv, **request)
-        return self.hear("started", name), self.hear("ended", name)
+        return self.receive("started", name), self.receive("ended", name)
 
     def sandbox(self, name: str) -> Path:
         return self.work_dir / "agents/A/runs" / name
@@ -88,7 +88,7 @@ class Warden:
 
 
 def make(name: str, *argv: str, **request: Any) -> StartRequest:
-    made = StartRequest(
+    request_fields = StartRequest(
         id=name,
         exe=argv[0] if argv else "/bin/true",
         argv=list(argv) or ["/bin/true"],
@@ -100,8 +100,8 @@ def make(name: str, *argv: str, **request: Any) -> StartRequest:
         namespaces=[],
         rlimits=[],
     )
-    made.update(request)  # type: ignore[typeddict-item]
-    return made
+    request_fields.update(request)  # type: ignore[typeddict-item]
+    return request_fields
 
 
 def sh(script: str) -> tuple[str, str, str]:

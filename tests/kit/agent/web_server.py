@@ -1,7 +1,7 @@
 """A web server for fetcher tests, with fault injection.
 
-    web.files["/a.txt"] = b"..."
-    uri = web.uri("/a.txt")
+web.files["/a.txt"] = b"..."
+uri = web.uri("/a.txt")
 """
 
 from __future__ import annotations
@@ -66,17 +66,17 @@ class Web:
         if path not in self.files:
             return web.Response(status=404)
         body = self.files[path]
-        answer = web.StreamResponse()
+        response = web.StreamResponse()
         if path not in self.chunked:
-            answer.content_length = len(body)
-        await answer.prepare(request)
+            response.content_length = len(body)
+        await response.prepare(request)
         if path in self.stalls_after:
-            await answer.write(body[: self.stalls_after[path]])
+            await response.write(body[: self.stalls_after[path]])
             await self._never.wait()
         elif path in self.breaks_after:
-            await answer.write(body[: self.breaks_after[path]])
+            await response.write(body[: self.breaks_after[path]])
             assert request.transport is not None
             request.transport.close()
         else:
-            await answer.write(body)
-        return answer
+            await response.write(body)
+        return response

@@ -21,10 +21,10 @@ from tests.kit.chaos.run import Size, round_of_faults
 
 @click.command()
 @click.option("--minutes", type=float, default=30.0, show_default=True)
-@click.option("--seed", type=int, help="of the first round; one is drawn if none is given")
+@click.option("--seed", type=int, help="first round's seed (default: random)")
 @click.option("--length-s", type=float, default=60.0, show_default=True, help="length of a round")
 @click.option("--masters", type=int, default=3, show_default=True)
-@click.option("--zookeepers", type=int, default=3, show_default=True, help="0: one master alone")
+@click.option("--zookeepers", type=int, default=3, show_default=True, help="0: no election")
 @click.option("--agents", type=int, default=2, show_default=True)
 @click.option("--secure/--no-secure", default=True, show_default=True, help="TLS and ACLs")
 def main(minutes: float, seed: int | None, **size: Any) -> None:
@@ -35,7 +35,7 @@ def main(minutes: float, seed: int | None, **size: Any) -> None:
     while number == 0 or time.monotonic() < end:
         one_round(first + number, Size(**size))
         number += 1
-    click.echo(f"{number} rounds, seeds {first} to {first + number - 1}: nothing is wrong")
+    click.echo(f"{number} rounds, seeds {first} to {first + number - 1}: no violations")
 
 
 def one_round(seed: int, size: Size) -> None:
@@ -44,9 +44,9 @@ def one_round(seed: int, size: Size) -> None:
     click.echo(f"seed {seed}")
     found = round_of_faults(directory, seed, size, click.echo)
     if found:
-        click.echo("\n".join(["wrong:", *found]), err=True)
+        click.echo("\n".join(["violations:", *found]), err=True)
         click.echo(f"logs, ledger and marks are in {directory}", err=True)
-        click.echo(f"once more: make chaos MINUTES=0 SEED={seed}", err=True)
+        click.echo(f"to reproduce: make chaos MINUTES=0 SEED={seed}", err=True)
         sys.exit(1)
     shutil.rmtree(directory)
 

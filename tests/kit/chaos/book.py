@@ -29,7 +29,7 @@ class Attempt:
 
 
 @dataclass
-class Book:
+class WorkloadState:
     """The state of a workload. `enter` applies ledger entries, including those of earlier runs."""
 
     works: list[str]
@@ -68,7 +68,7 @@ class Book:
         work = self._waiting[0]
         return work, f"{work}.{self._tries.get(work, 0) + 1}"
 
-    def unheard(self, before_s: float) -> list[tuple[str, str]]:
+    def stale_attempts(self, before_s: float) -> list[tuple[str, str]]:
         """Return (task ID, agent ID) of the attempts without an update since `before_s`."""
         late = [each for each in self.open.values() if each.heard_s < before_s]
         return [(each.task_id, each.agent_id) for each in late]

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from mesos_py.model.task_states import TERMINAL, short_name
-from tests.kit.chaos.book import Book, works
+from tests.kit.chaos.book import WorkloadState, works
 from tests.kit.chaos.ledger import Entry
 from tests.kit.chaos.marks import Run
 
@@ -47,7 +47,7 @@ class View:
 
 
 @dataclass
-class Told:
+class TaskHistory:
     """The status updates that the framework received for one task."""
 
     task_id: str
@@ -66,25 +66,27 @@ def findings(
     may_fail: Collection[str] = (),
 ) -> list[str]:
     """Return the violations for tasks. Faults may fail tasks on the hosts in `may_fail`."""
-    told = _told(ledger)
+    history = _histories(ledger)
     by_task: dict[str, list[Run]] = defaultdict(list)
     for run in runs:
         by_task[run.task_id].append(run)
-    found = [f"{task_id}: ran and was never launched" for task_id in by_task.keys() - told.keys()]
-    for each in told.values():
-        found += _of_states(each)
-        found += _of_runs(each, by_task.get(each.task_id, []), each.host in may_fail)
-    found += _of_works(short, long, ledger)
+    found = [
+        f"{task_id}: ran and was never launched" for task_id in by_task.keys() - history.keys()
+    ]
+    for each in history.values():
+        found += _check_states(each)
+        found += _check_runs(each, by_task.get(each.task_id, []), each.host in may_fail)
+    found += _check_work(short, long, ledger)
     return found
 
 
-def _told(ledger: Iterable[Entry]) -> dict[str, Told]:
-    told: dict[str, Told] = {}
+def _histories(ledger: Iterable[Entry]) -> dict[str, TaskHistory]:
+    history: dict[str, TaskHistory] = {}
     for entry in ledger:
         if entry["kind"] == "launch":
-            told[entry["task"]] = Told(entry["task"], entry["host"])
+            history[entry["task"]] = TaskHistory(entry["task"], entry["host"])
         elif entry["kind"] == "update":
-            each = told.setdefault(entry["task"], Told(entry["task"]))
+            each = history.setdefault(entry["task"], TaskHistory(entry["task"]))
             state = entry["state"]
             if each.finals and state not in _TERMINAL:
                 each.went_back.append(state)
@@ -92,38 +94,43 @@ def _told(ledger: Iterable[Entry]) -> dict[str, Told]:
             # Delivery is at least once, so a terminal update may repeat.
             if state in _TERMINAL and state not in each.finals:
                 each.finals.append(state)
-    return told
+    return history
 
 
-def _of_states(told: Told) -> list[str]:
-    story = " ".join(told.states) or "nothing"
+def _check_states(history: TaskHistory) -> list[str]:
+    states_text = " ".join(history.states) or "nothing"
     found = []
-    unheard_of = told.states[-1:] == ["UNKNOWN"]
-    if not told.finals and not unheard_of:
-        found.append(f"{told.task_id}: has no final state, was told {story}")
-    if len(told.finals) > 1:
-        found.append(f"{told.task_id}: has several final states, was told {story}")
-    if told.went_back:
-        found.append(f"{told.task_id}: was told something else after its end: {story}")
+    unheard_of = history.states[-1:] == ["UNKNOWN"]
+    if not history.finals and not unheard_of:
+        found.append(f"{history.task_id}: has no final state, was told {states_text}")
+    if len(history.finals) > 1:
+        found.append(f"{history.task_id}: has several final states, was told {states_text}")
+    if history.went_back:
+        found.append(f"{history.task_id}: was told something else after its end: {states_text}")
     return found
 
 
-def _of_runs(told: Told, runs: Sequence[Run], may_fail: bool) -> list[str]:
-    story = " ".join(told.states) or "nothing"
-    task_id = told.task_id
-    final = told.finals[0] if told.finals else "UNKNOWN"
+def _check_runs(history: TaskHistory, runs: Sequence[Run], may_fail: bool) -> list[str]:
+    states_text = " ".join(history.states) or "nothing"
+    task_id = history.task_id
+    final = history.finals[0] if history.finals else "UNKNOWN"
     if len(runs) > 1:
         how = "twice at once" if _overlap(runs) else "twice"
-        return [f"{task_id}: ran {how}: {runs}; was told {story}"]
+        return [f"{task_id}: ran {how}: {runs}; was told {states_text}"]
     if final in NEVER_RAN:
-        return [f"{task_id}: ended as {final} and has run: {run}; was told {story}" for run in runs]
+        return [
+            f"{task_id}: ended as {final} and has run: {run}; was told {states_text}"
+            for run in runs
+        ]
     if final == "FINISHED":
         if not runs or runs[0].ended is None:
-            return [f"{task_id}: FINISHED and has left no mark of it: {runs}; was told {story}"]
+            return [
+                f"{task_id}: FINISHED and has left no mark of it: {runs}; was told {states_text}"
+            ]
         return []
     if may_fail and final == "FAILED":
         return []
-    return [f"{task_id}: nobody ended it, and it ended as {final}: {runs}; was told {story}"]
+    return [f"{task_id}: nobody ended it, and it ended as {final}: {runs}; was told {states_text}"]
 
 
 def _overlap(runs: Sequence[Run]) -> bool:
@@ -135,14 +142,14 @@ def _overlap(runs: Sequence[Run]) -> bool:
     )
 
 
-def _of_works(short: int, long: int, ledger: Sequence[Entry]) -> list[str]:
-    book = Book(works(short, long))
+def _check_work(short: int, long: int, ledger: Sequence[Entry]) -> list[str]:
+    book = WorkloadState(works(short, long))
     book.enter(ledger)
     missing = [work for work in book.works if work not in book.done]
     return [f"work that was never done: {' '.join(missing)}"] if missing else []
 
 
-def of_rest(view: View, agents: int) -> list[str]:
+def idle_findings(view: View, agents: int) -> list[str]:
     """Return the violations for a cluster that should be idle."""
     found = []
     if len(view.agents) != agents:

@@ -5,7 +5,7 @@
     with ChaosCluster(tmp_path, Plan(short=100)) as cluster:
         cluster.agents[0].kill()
         ...
-        cluster.prove()
+        cluster.verify()
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from mesos_py.security.authorization.actions import Action
 from tests.kit.chaos import checker, leaders, ledger, marks, probe, writer
 from tests.kit.chaos.checker import View
 from tests.kit.chaos.daemons import (
-    Anything,
+    AnyDaemon,
     Disk,
     HostDaemon,
     SchedulerDaemon,
@@ -41,7 +41,7 @@ from tests.kit.chaos.ledger import Entry
 from tests.kit.chaos.wires import Wires
 from tests.kit.chaos.workload import Plan
 from tests.kit.cluster import internal_errors
-from tests.kit.zookeeper import Ensemble, Place
+from tests.kit.zookeeper import Ensemble, ServerLocation
 
 MASTER_PORT: Final = "5050"
 ZOOKEEPER_PORT: Final = 2181
@@ -64,7 +64,7 @@ DISK_SIZE: Final = "32m"
 # The time allowed for recovery after all faults are healed.
 DONE_S: Final = 120.0
 REST_S: Final = 90.0
-_LOOK_S: Final = 0.2
+_POLL_S: Final = 0.2
 
 
 class ChaosCluster:
@@ -92,7 +92,7 @@ class ChaosCluster:
         self.wires = Wires(self.network)
         self._ensemble, self.zookeepers = self._zookeepers(zookeepers)
         self.masters = [self._master(f"master{n}", master_flags or {}) for n in range(masters)]
-        self._addresses = ",".join(map(_where, self.masters))
+        self._addresses = ",".join(map(_address_of, self.masters))
         # The master address for agents and schedulers.
         self.address = self._url() if zookeepers else self._addresses
         self.agents = [self._agent(f"agent{n}", disks) for n in range(agents)]
@@ -131,7 +131,7 @@ class ChaosCluster:
     def _zookeepers(self, count: int) -> tuple[Ensemble, list[ZooKeeperDaemon]]:
         hosts = [self.network.host(f"zookeeper{n}") for n in range(count)]
         places = [
-            Place(host.address, ("nsenter", f"--net={namespaces.path_of(host.namespace)}"))
+            ServerLocation(host.address, ("nsenter", f"--net={namespaces.path_of(host.namespace)}"))
             for host in hosts
         ]
         ensemble = Ensemble(self.directory / "zookeeper", places=places)
@@ -159,14 +159,14 @@ class ChaosCluster:
         return agent
 
     @property
-    def daemons(self) -> list[Anything]:
+    def daemons(self) -> list[AnyDaemon]:
         return [*self.zookeepers, *self.masters, *self.agents, self.scheduler, self.shared]
 
     @property
     def hosts(self) -> dict[str, Host]:
         return self.network.hosts
 
-    def daemon(self, name: str) -> Anything:
+    def daemon(self, name: str) -> AnyDaemon:
         (found,) = [daemon for daemon in self.daemons if daemon.name == name]
         return found
 
@@ -246,9 +246,9 @@ class ChaosCluster:
             daemon.kill()
         else:
             # A daemon that is still starting has no signal handlers yet.
-            peaceful = {0} if _is_up(daemon) else {0, -signal.SIGTERM}
+            expected_codes = {0} if _is_up(daemon) else {0, -signal.SIGTERM}
             code = daemon.stop()
-            assert code in peaceful, f"{name} ended with {code} when asked to"
+            assert code in expected_codes, f"{name} exited with {code} after SIGTERM"
 
     def bring_up(self, name: str) -> None:
         """Restart a daemon without waiting for it."""
@@ -259,7 +259,7 @@ class ChaosCluster:
         """Restart the daemons that exited unexpectedly, as a supervisor does."""
         for daemon in self.daemons:
             if daemon.started and not daemon.alive and daemon.name not in self._down:
-                self.ended.append(f"{daemon.name} ended by itself")
+                self.ended.append(f"{daemon.name} exited unexpectedly")
                 daemon.launch()
 
     # ---- Results -------------------------------------------------------------------
@@ -279,11 +279,11 @@ class ChaosCluster:
         self.wait_until(lambda: self.count(kind, **fields) >= count, limit_s)
 
     def wait_until(self, done: Callable[[], object], limit_s: float = REST_S) -> None:
-        assert self._patiently(done, limit_s), f"not within {limit_s:g} s; {self.summary()}"
+        assert self._supervise_until(done, limit_s), f"not within {limit_s:g} s; {self.summary()}"
 
     def sleep(self, seconds: float) -> None:
         """Let the cluster run while supervising its daemons."""
-        self._patiently(lambda: False, seconds)
+        self._supervise_until(lambda: False, seconds)
 
     def finished_on(self, host: str, since_s: float) -> bool:
         """Return whether a task launched on `host` after `since_s` has finished."""
@@ -303,9 +303,9 @@ class ChaosCluster:
         counts.update(f"shared {e.get('state', e['kind'])}" for e in self.shared_ledger())
         return ", ".join(f"{name} {count}" for name, count in sorted(counts.items()))
 
-    def runs_since(self, moment_s: float) -> list[marks.Run]:
+    def runs_since(self, since_s: float) -> list[marks.Run]:
         """Return the runs that started after this time on the `boottime_s` clock."""
-        return [run for run in self.runs() if run.begun > moment_s]
+        return [run for run in self.runs() if run.begun > since_s]
 
     def view(self) -> View | None:
         return probe.ask(self._writer, self._addresses)
@@ -315,17 +315,19 @@ class ChaosCluster:
         for plan in (self.plan, self.shared_plan):
             plan.release.touch()
             plan.enough.touch()
-        self._patiently(lambda: self.count("enough") and self.count("done"), limit_s)
+        self._supervise_until(lambda: self.count("enough") and self.count("done"), limit_s)
         if self.shared.started:
             ends = {"enough", "done"}
-            self._patiently(lambda: ends <= {e["kind"] for e in self.shared_ledger()}, limit_s)
+            self._supervise_until(
+                lambda: ends <= {e["kind"] for e in self.shared_ledger()}, limit_s
+            )
 
     def findings(self, limit_s: float = DONE_S) -> list[str]:
         """Return the violations after all faults are healed; see `checker`."""
         self.finish(limit_s)
         self._writer.stop()
         view, found = self._at_rest()
-        found += self._of_leaders(view)
+        found += self._leader_findings(view)
         plan = self.plan
         # A task is expected to fail if the disk is too full for its sandbox.
         may_fail = [agent.name for agent in self.agents if agent.disk is not None]
@@ -345,7 +347,7 @@ class ChaosCluster:
             for record in internal_errors(daemon.log)
         ]
 
-    def prove(self, limit_s: float = DONE_S) -> None:
+    def verify(self, limit_s: float = DONE_S) -> None:
         found = self.findings(limit_s)
         assert not found, "\n".join(found)
 
@@ -357,22 +359,22 @@ class ChaosCluster:
         def at_rest() -> bool:
             nonlocal view
             view = self.view()
-            found[:] = ["no master answers"]
+            found[:] = ["no master responds"]
             if view is not None:
-                found[:] = checker.of_rest(view, len(self.agents))
+                found[:] = checker.idle_findings(view, len(self.agents))
             return not found
 
-        self._patiently(at_rest, REST_S)
+        self._supervise_until(at_rest, REST_S)
         return view, found
 
     def terms(self) -> list[leaders.Term]:
         """Return all leader terms, in order for each master."""
-        return [term for m in self.masters for term in leaders.terms(_where(m), m.log)]
+        return [term for m in self.masters for term in leaders.terms(_address_of(m), m.log)]
 
     def leader(self) -> HostDaemon:
         """Return the master that became leader most recently."""
         last = max(self.terms(), key=lambda term: term.epoch)
-        (found,) = [master for master in self.masters if _where(master) == last.master]
+        (found,) = [master for master in self.masters if _address_of(master) == last.master]
         return found
 
     def offers_between(self, begin_s: float, end_s: float) -> list[Entry]:
@@ -391,29 +393,31 @@ class ChaosCluster:
     def last_write_s(self, master: HostDaemon) -> float:
         """Return when the last write that the master accepted was sent."""
         taken = [
-            each.sent_s for each in self.writes() if each.accepted and each.master == _where(master)
+            each.sent_s
+            for each in self.writes()
+            if each.accepted and each.master == _address_of(master)
         ]
         return max(taken, default=-math.inf)
 
-    def _of_leaders(self, view: View | None) -> list[str]:
+    def _leader_findings(self, view: View | None) -> list[str]:
         obeyed = {agent.name: leaders.epochs_obeyed(agent.log) for agent in self.agents}
         stored = None if view is None else view.stored
         return leaders.findings(self.terms(), self.writes(), stored, obeyed)
 
-    def _patiently(self, done: Callable[[], object], limit_s: float) -> bool:
+    def _supervise_until(self, done: Callable[[], object], limit_s: float) -> bool:
         """Wait up to `limit_s` for `done` while supervising, and return whether it became true."""
         end = time.monotonic() + limit_s
         while not (is_done := bool(done())) and time.monotonic() < end:
             self.supervise()
-            time.sleep(_LOOK_S)
+            time.sleep(_POLL_S)
         return is_done
 
 
-def _where(master: HostDaemon) -> str:
+def _address_of(master: HostDaemon) -> str:
     return f"{master.host.address}:{MASTER_PORT}"
 
 
-def _is_up(daemon: Anything) -> bool:
+def _is_up(daemon: AnyDaemon) -> bool:
     return isinstance(daemon, ZooKeeperDaemon) or daemon.is_ready
 
 

@@ -118,7 +118,7 @@ class ZooKeeperDaemon:
             self.server.cont()
 
 
-Anything: TypeAlias = HostDaemon | ZooKeeperDaemon
+AnyDaemon: TypeAlias = HostDaemon | ZooKeeperDaemon
 
 
 class Disk:

@@ -101,7 +101,7 @@ class Restart(Kill):
         cluster.take_down(hosts[0], "stop")
 
 
-class Stand(Fault):
+class Pause(Fault):
     """SIGSTOP followed by SIGCONT."""
 
     occupies = True
@@ -142,14 +142,14 @@ class Cut(Wire):
         return both_ways(*(cluster.hosts[name] for name in hosts))
 
 
-class Deaf(Cut):
+class OneWayCut(Cut):
     """A one-way partition that drops packets from the first host to the second."""
 
     def drops(self, cluster: ChaosCluster, hosts: Names) -> list[Drop]:
         return one_way(*(cluster.hosts[name] for name in hosts))
 
 
-class Alone(Wire):
+class Isolate(Wire):
     """A partition between a host and all others except the operator's."""
 
     def targets(self, roster: Roster) -> Sequence[Names]:
@@ -218,10 +218,10 @@ class FullDisk(Fault):
 FAULTS: Final[dict[str, Fault]] = {
     "kill": Kill(),
     "restart": Restart(),
-    "stand still": Stand(),
+    "stand still": Pause(),
     "cut": Cut(),
-    "deaf": Deaf(),
-    "alone": Alone(),
+    "deaf": OneWayCut(),
+    "alone": Isolate(),
     "no zookeeper": NoZooKeeper(),
     "lossy": Lossy(),
     "slow": Slow(),
@@ -246,19 +246,19 @@ class Step:
 
 def schedule(seed: int, roster: Roster, length_s: float) -> list[Step]:
     """Generate a fault schedule, which is deterministic for a seed and roster."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     kinds = {name: list(fault.targets(roster)) for name, fault in FAULTS.items()}
     possible = [name for name, targets in kinds.items() if targets]
     busy: dict[Names, float] = {}
     steps: list[Step] = []
-    at_s = dice.uniform(1.0, 3.0)
+    at_s = rng.uniform(1.0, 3.0)
     while at_s < length_s:
-        name = dice.choice(possible)
-        fault, hosts = FAULTS[name], dice.choice(kinds[name])
-        step = Step(round(at_s, 1), round(at_s + dice.uniform(*fault.lasts_s), 1), name, hosts)
+        name = rng.choice(possible)
+        fault, hosts = FAULTS[name], rng.choice(kinds[name])
+        step = Step(round(at_s, 1), round(at_s + rng.uniform(*fault.lasts_s), 1), name, hosts)
         if not fault.occupies or busy.get(hosts, 0.0) < step.at_s:
             steps.append(step)
             if fault.occupies:
                 busy[hosts] = step.until_s
-        at_s += dice.uniform(*_PAUSE_S)
+        at_s += rng.uniform(*_PAUSE_S)
     return steps

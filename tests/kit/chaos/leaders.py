@@ -46,14 +46,14 @@ class Write:
 def terms(master: str, log: str) -> list[Term]:
     """Parse the leader terms from a master's log, in order."""
     found: list[Term] = []
-    for what, epoch, moment in _RECORD.findall(log):
+    for what, epoch, timestamp in _RECORD.findall(log):
         if what == "leading":
             if found and found[-1].ended_s == math.inf:
                 # The master was killed during that term and has restarted.
-                found[-1] = Term(master, found[-1].epoch, found[-1].begun_s, float(moment))
-            found.append(Term(master, int(epoch), float(moment)))
+                found[-1] = Term(master, found[-1].epoch, found[-1].begun_s, float(timestamp))
+            found.append(Term(master, int(epoch), float(timestamp)))
         else:
-            found[-1] = Term(master, int(epoch), found[-1].begun_s, float(moment))
+            found[-1] = Term(master, int(epoch), found[-1].begun_s, float(timestamp))
     return found
 
 
@@ -69,7 +69,7 @@ def findings(
     registered with, in order.
     """
     asked = list(writes)
-    found = _of_epochs(led)
+    found = _check_epochs(led)
     by_epoch: dict[int, list[Write]] = defaultdict(list)
     for write in asked:
         if not write.accepted:
@@ -79,8 +79,8 @@ def findings(
             found.append(f"{write.master} did not lead, and took a write: {write}")
         elif len(possible) == 1:
             by_epoch[possible[0]].append(write)
-    found += _of_order(by_epoch)
-    found += _of_stored(by_epoch, asked, stored)
+    found += _check_order(by_epoch)
+    found += _check_stored(by_epoch, asked, stored)
     for agent, epochs in obeyed.items():
         if list(epochs) != sorted(epochs):
             found.append(f"{agent} obeyed an earlier leadership after a later one: {epochs}")
@@ -91,7 +91,7 @@ def epochs_obeyed(agent_log: str) -> list[int]:
     return [int(epoch) for epoch in _REGISTERED.findall(agent_log)]
 
 
-def _of_epochs(led: Sequence[Term]) -> list[str]:
+def _check_epochs(led: Sequence[Term]) -> list[str]:
     found = []
     ordered = sorted(led, key=lambda term: term.epoch)
     for earlier, later in itertools.pairwise(ordered):
@@ -113,7 +113,7 @@ def _epochs_of(write: Write, led: Iterable[Term]) -> list[int]:
     ]
 
 
-def _of_order(by_epoch: Mapping[int, Sequence[Write]]) -> list[str]:
+def _check_order(by_epoch: Mapping[int, Sequence[Write]]) -> list[str]:
     found = []
     # The earliest response from any later term. The loop goes from newest to oldest.
     first: Write | None = None
@@ -127,7 +127,7 @@ def _of_order(by_epoch: Mapping[int, Sequence[Write]]) -> list[str]:
     return found
 
 
-def _of_stored(
+def _check_stored(
     by_epoch: Mapping[int, Sequence[Write]], asked: Iterable[Write], stored: int | None
 ) -> list[str]:
     stores = {

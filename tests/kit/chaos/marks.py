@@ -49,11 +49,11 @@ def runs(lines: Iterable[str]) -> list[Run]:
     """Parse the runs from mark lines, in order of their start."""
     found: dict[str, Run] = {}
     for line in lines:
-        task_id, run_id, what, moment, pid = line.split()
+        task_id, run_id, what, timestamp, pid = line.split()
         if what == "start":
-            found[run_id] = Run(task_id, run_id, int(pid), float(moment))
+            found[run_id] = Run(task_id, run_id, int(pid), float(timestamp))
         else:
-            found[run_id].ended = float(moment)
+            found[run_id].ended = float(timestamp)
     return list(found.values())
 
 

@@ -53,7 +53,7 @@ def ask(operator: HostDaemon, master: str) -> View | None:
     return View(agents, tuple(found["tasks"]), found["step_failures"], found["stored"])
 
 
-def look(master: str) -> View:
+def query_cluster(master: str) -> View:
     """Query the cluster. Raise MesosPyError or grpc.RpcError if a daemon does not respond."""
     with OperatorClient(master, timeout_s=_MASTER_S) as client:
         tasks = client.execute(op.Call(type=op.Call.GET_TASKS)).get_tasks
@@ -85,8 +85,8 @@ def _agent(row: op.Response.GetAgents.Agent) -> AgentView:
 def _containers(address: str) -> tuple[str, ...]:
     with rpc.open_blocking_channel(parse_address(address), Identity.from_environment()) as channel:
         call = agent_op.Call(type=agent_op.Call.GET_CONTAINERS)
-        answer = AgentOperatorServiceStub(channel).Execute(call, timeout=_AGENT_S)
-        return tuple(each.container_id.value for each in answer.get_containers.containers)
+        response = AgentOperatorServiceStub(channel).Execute(call, timeout=_AGENT_S)
+        return tuple(each.container_id.value for each in response.get_containers.containers)
 
 
 def _text(resources: Sequence[pb.Resource]) -> str:
@@ -94,7 +94,7 @@ def _text(resources: Sequence[pb.Resource]) -> str:
 
 
 def main(argv: Sequence[str]) -> None:
-    click.echo(json.dumps(asdict(look(argv[0]))))
+    click.echo(json.dumps(asdict(query_cluster(argv[0]))))
 
 
 if __name__ == "__main__":

@@ -32,7 +32,7 @@ class Size:
 
 
 def round_of_faults(
-    directory: Path, seed: int, size: Size, say: Callable[[str], None]
+    directory: Path, seed: int, size: Size, emit: Callable[[str], None]
 ) -> list[str]:
     """Start a cluster, inject and heal the seed's faults, and return the violations."""
     plan = Plan("", "", PLENTY, size.long, size.seconds, size.cpus)
@@ -48,11 +48,11 @@ def round_of_faults(
     ) as cluster:
         steps = schedule(seed, roster_of(cluster), size.length_s)
         for step in steps:
-            say(str(step))
+            emit(str(step))
         cluster.wait_for("update", 1, state="FINISHED")
         perform(cluster, steps)
         found = cluster.findings()
-        say(f"told: {cluster.summary()}")
+        emit(f"ledger: {cluster.summary()}")
         return found
 
 

@@ -22,7 +22,7 @@ from tests.kit.chaos.hosts import Host, Network, index_of
 
 _TABLE: Final = "bridge faults"
 _CHAIN: Final = "chain forward { type filter hook forward priority 0; policy accept;"
-_MOMENT_S: Final = 10.0
+_NFT_TIMEOUT_S: Final = 10.0
 # Must hold one whole veth packet, which is up to 64 KB with offloading.
 _BURST: Final = 65_536
 _QUEUE: Final = "2s"
@@ -118,7 +118,7 @@ class Wires:
     def _nft(self, *args: str, text: str = "") -> str:
         def run() -> str:
             ended = subprocess.run(
-                ["nft", *args], input=text, capture_output=True, text=True, timeout=_MOMENT_S
+                ["nft", *args], input=text, capture_output=True, text=True, timeout=_NFT_TIMEOUT_S
             )
             assert ended.returncode == 0, f"nft {args}: {ended.stderr}\n{text}"
             return ended.stdout

@@ -45,9 +45,9 @@ TIMEOUTS: Final = LinkTimeouts(connect_s=3.0, backoff_first_s=0.05, backoff_cap_
 ROOT: Final = Path(__file__).parents[3]
 FAILOVER_S: Final = 600.0
 # The interval for polling control files and checking for silent tasks.
-_LOOK_S: Final = 0.25
+_POLL_S: Final = 0.25
 # Tasks without an update for this long are reconciled.
-_ASK_AFTER_S: Final = 5.0
+_RECONCILE_AFTER_S: Final = 5.0
 _MEM_MB: Final = 8
 # The decline filter for the unused part of an offer.
 _REFUSE_S: Final = 0.2
@@ -105,7 +105,7 @@ class Workload:
     def __init__(self, plan: Plan) -> None:
         self._plan = plan
         self._file = LedgerFile(plan.ledger)
-        self._book = book.Book(book.works(plan.short, plan.long))
+        self._book = book.WorkloadState(book.works(plan.short, plan.long))
         self._book.enter(read(plan.ledger))
         info = FrameworkInfo(name="chaos", failover_timeout=FAILOVER_S, checkpoint=True)
         info.capabilities.add(type=FrameworkInfo.Capability.PARTITION_AWARE)
@@ -118,15 +118,15 @@ class Workload:
             info, plan.master, implicit_acknowledgements=False, timeouts=TIMEOUTS
         )
         self._needs = True
-        self._said_done = False
-        self._asked_s = 0.0
+        self._recorded_done = False
+        self._reconciled_s = 0.0
 
     async def run(self) -> None:
         """Run until SIGTERM, which tears down the framework and its tasks."""
         loop = asyncio.get_running_loop()
         loop.add_signal_handler(signal.SIGTERM, self._client.stop)
         async with self._client:
-            looking = asyncio.create_task(self._look())
+            looking = asyncio.create_task(self._poll())
             try:
                 async for batch in self._client.batches():
                     self._handle(batch)
@@ -161,7 +161,7 @@ class Workload:
             elif item.type == Event.RESCIND:
                 offers.pop(item.rescind.offer_id.value, None)
             elif item.type == Event.COMMIT_RESULT:
-                entries += _of_result(item.commit_result)
+                entries += _result_entries(item.commit_result)
             elif item.type == Event.REFUSED:
                 entries.append({"kind": "refused", "message": item.refused.message})
             elif item.type == Event.SUBSCRIBED:
@@ -180,7 +180,7 @@ class Workload:
         if self._plan.port_file:
             # The file only signals readiness, since the scheduler has no port.
             write_atomically(Path(self._plan.port_file), "0\n")
-        self._ask(boottime_s())
+        self._reconcile(boottime_s())
         return {
             "kind": "registered",
             "framework": subscribed.framework_id.value,
@@ -217,26 +217,26 @@ class Workload:
         if self._book.wants_offers != self._needs:
             self._needs = self._book.wants_offers
             self._client.set_needs_offers(self._needs)
-        if self._book.finished and not self._said_done:
-            self._said_done = True
+        if self._book.finished and not self._recorded_done:
+            self._recorded_done = True
             self._note({"kind": "done"})
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         enough = False
         while True:
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
             if not enough and self._plan.enough.exists():
                 enough = True
                 self._note({"kind": "enough"})
                 self._settle()
             now = boottime_s()
-            if self._client.connected and now - self._asked_s > _ASK_AFTER_S:
-                self._ask(now - _ASK_AFTER_S)
+            if self._client.connected and now - self._reconciled_s > _RECONCILE_AFTER_S:
+                self._reconcile(now - _RECONCILE_AFTER_S)
 
-    def _ask(self, before_s: float) -> None:
+    def _reconcile(self, before_s: float) -> None:
         """Reconcile the attempts without an update since `before_s`."""
-        self._asked_s = boottime_s()
-        if unheard := self._book.unheard(before_s):
+        self._reconciled_s = boottime_s()
+        if unheard := self._book.stale_attempts(before_s):
             self._client.reconcile_tasks(unheard)
 
 
@@ -290,7 +290,7 @@ class SharedWorkload(Workload):
             self._client.commit(transaction)
 
 
-def _of_result(result: CommitResult) -> list[Entry]:
+def _result_entries(result: CommitResult) -> list[Entry]:
     """Record a result. A rejected task counts as dropped, so the checker proves it never ran."""
     entries: list[Entry] = [{"kind": f"commit {CommitResult.Outcome.Name(result.outcome)}"}]
     if result.outcome != CommitResult.PENDING:

@@ -32,7 +32,7 @@ from tests.kit.chaos.leaders import Write
 
 ROLE: Final = "written"
 _PAUSE_S: Final = 0.1
-_PATIENCE_S: Final = 2.0
+_TIMEOUT_S: Final = 2.0
 # These codes mean that the write never takes effect: the master does not lead, or the call was not
 # sent.
 _REFUSED: Final = frozenset({grpc.StatusCode.FAILED_PRECONDITION, grpc.StatusCode.INVALID_ARGUMENT})
@@ -69,7 +69,7 @@ def _attempt(stub: OperatorServiceStub, master: str, number: int | None) -> Writ
 
 def _code(stub: OperatorServiceStub, call: op.Call) -> grpc.StatusCode:
     try:
-        stub.Execute(call, timeout=_PATIENCE_S)
+        stub.Execute(call, timeout=_TIMEOUT_S)
     except grpc.RpcError as error:
         code: grpc.StatusCode = error.code()
         return code

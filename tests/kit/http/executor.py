@@ -1,8 +1,8 @@
 """An executor that the test plays, which talks to an agent over raw sockets.
 
-    await executor.subscribe()
-    launch = await executor.event("LAUNCH")
-    assert (await executor.update("t", "TASK_RUNNING")).status == 202
+await executor.subscribe()
+launch = await executor.event("LAUNCH")
+assert (await executor.update("t", "TASK_RUNNING")).status == 202
 """
 
 from __future__ import annotations

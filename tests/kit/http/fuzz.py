@@ -76,7 +76,7 @@ class Endpoint:
     often: int = 4
 
 
-class Asked(NamedTuple):
+class FuzzRequest(NamedTuple):
     """A generated request."""
 
     method: str
@@ -88,52 +88,52 @@ class Asked(NamedTuple):
         return request(self.method, self.target, self.headers, self.body)
 
 
-def damaged(dice: random.Random, body: bytes) -> bytes:
+def damaged(rng: random.Random, body: bytes) -> bytes:
     """Return the body with a few bytes changed, removed or inserted, and possibly truncated."""
     found = bytearray(body)
-    for _ in range(dice.randint(1, 3)):
-        at = dice.randrange(len(found) + 1)
-        found[at : at + dice.randint(0, 2)] = dice.randbytes(dice.randint(0, 3))
-    return bytes(found[: dice.randrange(len(found) + 1)] if dice.random() < 0.2 else found)
+    for _ in range(rng.randint(1, 3)):
+        at = rng.randrange(len(found) + 1)
+        found[at : at + rng.randint(0, 2)] = rng.randbytes(rng.randint(0, 3))
+    return bytes(found[: rng.randrange(len(found) + 1)] if rng.random() < 0.2 else found)
 
 
 def requests(
-    dice: random.Random, path: str, endpoint: Endpoint, rounds: int, pool: Sequence[Endpoint]
-) -> Iterator[Asked]:
+    rng: random.Random, path: str, endpoint: Endpoint, rounds: int, pool: Sequence[Endpoint]
+) -> Iterator[FuzzRequest]:
     """Generate requests for a path with every method. Some bodies come from `pool`."""
     for method in METHODS:
         for _ in range(rounds * endpoint.often if method in endpoint.methods else rounds):
-            kind, body = _body(dice, method, endpoint, pool)
+            kind, body = _body(rng, method, endpoint, pool)
             headers = {"Content-Type": kind} if kind is not None else {}
-            for name in dice.sample(sorted(HEADERS), dice.choice((0, 0, 0, 1, 2))):
-                headers[name] = dice.choice(HEADERS[name])
-            yield Asked(method, _target(dice, path, endpoint), headers, body)
+            for name in rng.sample(sorted(HEADERS), rng.choice((0, 0, 0, 1, 2))):
+                headers[name] = rng.choice(HEADERS[name])
+            yield FuzzRequest(method, _target(rng, path, endpoint), headers, body)
 
 
 def _body(
-    dice: random.Random, method: str, endpoint: Endpoint, pool: Sequence[Endpoint]
+    rng: random.Random, method: str, endpoint: Endpoint, pool: Sequence[Endpoint]
 ) -> tuple[str | None, bytes | None]:
     """Choose a Content-Type and a body. None omits either."""
-    if method in ("GET", "HEAD") and dice.random() < 0.7:
+    if method in ("GET", "HEAD") and rng.random() < 0.7:
         return None, None
-    source = endpoint if dice.random() < 0.8 else dice.choice(pool)
-    kind = source.kind if dice.random() < 0.8 else dice.choice((*TYPES, None))
-    body = source.bodies(dice)
-    if kind == Media.PROTOBUF.value and dice.random() < 0.5:
-        body = dice.randbytes(dice.randint(0, 40))
-    if kind == "application/recordio" and dice.random() < 0.5:
+    source = endpoint if rng.random() < 0.8 else rng.choice(pool)
+    kind = source.kind if rng.random() < 0.8 else rng.choice((*TYPES, None))
+    body = source.bodies(rng)
+    if kind == Media.PROTOBUF.value and rng.random() < 0.5:
+        body = rng.randbytes(rng.randint(0, 40))
+    if kind == "application/recordio" and rng.random() < 0.5:
         body = framed(body or b"x")
-    return kind, damaged(dice, body) if dice.random() < 0.5 else body
+    return kind, damaged(rng, body) if rng.random() < 0.5 else body
 
 
-def _target(dice: random.Random, path: str, endpoint: Endpoint) -> str:
-    below = dice.choice(("", "", "", "", "/", "/x", "//", "/%00", "/..", "/%2e%2e/x", ";x"))
+def _target(rng: random.Random, path: str, endpoint: Endpoint) -> str:
+    below = rng.choice(("", "", "", "", "/", "/x", "//", "/%00", "/..", "/%2e%2e/x", ";x"))
     values = (*VALUES, *endpoint.values * 4)
     pairs = [
-        f"{dice.choice(NAMES)}={quote(dice.choice(values), errors='replace')}"
-        for _ in range(dice.choice((0, 1, 1, 2, 3)))
+        f"{rng.choice(NAMES)}={quote(rng.choice(values), errors='replace')}"
+        for _ in range(rng.choice((0, 1, 1, 2, 3)))
     ]
-    broken = dice.choice(("", "", "", "", "&", "%", "&=&", "#x", "&path=%ff", "?"))
+    broken = rng.choice(("", "", "", "", "&", "%", "&=&", "#x", "&path=%ff", "?"))
     return f"{path}{below}?{'&'.join(pairs)}{broken}" if pairs or broken else f"{path}{below}"
 
 
@@ -144,16 +144,16 @@ class Client:
         self._port = port
         self._held: Connection | None = None
 
-    async def ask(self, asked: Asked) -> tuple[Head, bytes]:
+    async def ask(self, fuzz_request: FuzzRequest) -> tuple[Head, bytes]:
         """Send a request and return the response. The body of a stream is not read."""
         if self._held is None:
             self._held = await opened(self._port)
-        head = await _head(self._held, asked)
+        head = await _head(self._held, fuzz_request)
         chunked = head.headers.get("transfer-encoding") == "chunked"
-        empty = asked.method == "HEAD" or head.status == 304
+        empty = fuzz_request.method == "HEAD" or head.status == 304
         body = b"" if chunked or empty else await self._held.body(head)
         # A body that contradicts its headers may close the connection, now or later.
-        if chunked or asked.body is not None or head.headers.get("connection") == "close":
+        if chunked or fuzz_request.body is not None or head.headers.get("connection") == "close":
             await self.close()
         return head, body
 
@@ -170,56 +170,56 @@ class Client:
             await held.close()
 
 
-async def _head(connection: Connection, asked: Asked) -> Head:
+async def _head(connection: Connection, fuzz_request: FuzzRequest) -> Head:
     """Send a request and return the response head, skipping a 100 Continue."""
-    await connection.send(asked.data())
+    await connection.send(fuzz_request.data())
     try:
         head = await connection.head()
         return await connection.head() if head.status == 100 else head
     except EOFError as error:
-        raise AssertionError(f"no answer: {asked}") from error
+        raise AssertionError(f"no response: {fuzz_request}") from error
 
 
-def check(asked: Asked, head: Head, body: bytes) -> None:
+def check(fuzz_request: FuzzRequest, head: Head, body: bytes) -> None:
     """Assert that the response is useful to a client."""
-    assert head.status in ALLOWED, (asked, head, body)
-    if head.status < 400 or asked.method == "HEAD":
+    assert head.status in ALLOWED, (fuzz_request, head, body)
+    if head.status < 400 or fuzz_request.method == "HEAD":
         return
     # An error must state its subject and the problem.
     text = body.decode()
     if head.status == 400 and "server" in head.headers:
         # The HTTP parser rejected the request before any handler ran.
-        assert "Invalid" in text, (asked, head, body)
+        assert "Invalid" in text, (fuzz_request, head, body)
         return
     if head.headers["content-type"].startswith(JSON):
         # The mesos-py file endpoints return machine-readable errors.
         text = f"{json.loads(text)['message']}\n"
-    assert text.endswith("\n"), (asked, head, body)
-    assert len(text) > 8, (asked, head, body)
-    assert "Traceback" not in text, (asked, head, body)
+    assert text.endswith("\n"), (fuzz_request, head, body)
+    assert len(text) > 8, (fuzz_request, head, body)
+    assert "Traceback" not in text, (fuzz_request, head, body)
     if head.status == 405:
-        assert head.headers["allow"], (asked, head, body)
+        assert head.headers["allow"], (fuzz_request, head, body)
     if head.status == 501:
-        _documented(asked, text)
+        _documented(fuzz_request, text)
 
 
-def _documented(asked: Asked, text: str) -> None:
+def _documented(fuzz_request: FuzzRequest, text: str) -> None:
     """Assert that the docs mention the path or call type that is not implemented."""
     what = text.split(": ")[1].strip("'")
     name = f"`/{what.split('/')[1]}`" if what.startswith("/") else what
     if what.endswith("_RESOURCE_PROVIDER_CONFIG"):
         name = f"{what.partition('_')[0]}_"
-    assert name in _DOCS.read_text(), (asked, text)
+    assert name in _DOCS.read_text(), (fuzz_request, text)
 
 
 __all__ = [
     "FORM",
     "JSON",
     "METHODS",
-    "Asked",
     "Bodies",
     "Client",
     "Endpoint",
+    "FuzzRequest",
     "check",
     "damaged",
     "requests",

@@ -26,7 +26,7 @@ tasks: dict = {}
 updates: dict = {}
 
 
-def say(line):
+def emit(line):
     sys.stdout.write(f"{line}\n")
     sys.stdout.flush()
 
@@ -47,13 +47,13 @@ def report(task_id, state):
 def send(status):
     # A lost update is resent when the executor resubscribes.
     with contextlib.suppress(OSError, http.client.HTTPException):
-        connection, answer = post({"type": "UPDATE", "update": {"status": status}})
-        answer.read()
+        connection, response = post({"type": "UPDATE", "update": {"status": status}})
+        response.read()
         connection.close()
 
 
 def handle(event):
-    say(event["type"])
+    emit(event["type"])
     if event["type"] == "LAUNCH":
         task = event["launch"]["task"]
         tasks[task["task_id"]["value"]] = task
@@ -67,38 +67,38 @@ def handle(event):
         tasks.pop(event["acknowledged"]["task_id"]["value"], None)
     elif event["type"] == "MESSAGE":
         data = base64.b64decode(event["message"]["data"])[::-1]
-        connection, answer = post(
+        connection, response = post(
             {"type": "MESSAGE", "message": {"data": base64.b64encode(data).decode()}}
         )
-        answer.read()
+        response.read()
         connection.close()
     elif event["type"] == "SHUTDOWN":
         sys.exit(0)
 
 
-def records(answer):
-    while line := answer.readline():
-        yield json.loads(answer.read(int(line)))
+def records(response):
+    while line := response.readline():
+        yield json.loads(response.read(int(line)))
 
 
-def converse():
+def run_subscription():
     subscribe = {
         "unacknowledged_tasks": list(tasks.values()),
         "unacknowledged_updates": list(updates.values()),
     }
-    connection, answer = post({"type": "SUBSCRIBE", "subscribe": subscribe})
-    if answer.status == 200:
-        for event in records(answer):
+    connection, response = post({"type": "SUBSCRIBE", "subscribe": subscribe})
+    if response.status == 200:
+        for event in records(response):
             handle(event)
     connection.close()
 
 
 def main():
-    say(json.dumps(dict(os.environ)))
-    say(f"{Path.cwd()} {os.getpgrp() == os.getpid()} {os.getsid(0) == os.getpid()}")
+    emit(json.dumps(dict(os.environ)))
+    emit(f"{Path.cwd()} {os.getpgrp() == os.getpid()} {os.getsid(0) == os.getpid()}")
     while True:
         with contextlib.suppress(OSError, ValueError, http.client.HTTPException):
-            converse()
+            run_subscription()
         if os.environ["MESOS_CHECKPOINT"] != "1":
             sys.exit(1)
         time.sleep(0.05)

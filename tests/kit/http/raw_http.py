@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 
-PATIENCE_S = 90.0
+TIMEOUT_S = 90.0
 
 
 def request(
@@ -37,11 +37,11 @@ class Connection:
 
     async def send(self, data: bytes) -> None:
         self.writer.write(data)
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             await self.writer.drain()
 
     async def head(self) -> Head:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             text = (await self.reader.readuntil(b"\r\n\r\n")).decode()
         first, *rest = text.rstrip("\r\n").split("\r\n")
         pairs = (line.partition(": ") for line in rest)
@@ -50,12 +50,12 @@ class Connection:
     async def body(self, head: Head) -> bytes:
         if head.headers.get("transfer-encoding") == "chunked":
             return b"".join([chunk async for chunk in self.chunks()])
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             return await self.reader.readexactly(int(head.headers["content-length"]))
 
     async def chunk(self) -> bytes:
         """Read the next chunk, which is empty at the end of the body."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             size = int(await self.reader.readuntil(b"\r\n"), 16)
             data = await self.reader.readexactly(size + 2)
         assert data.endswith(b"\r\n")
@@ -72,7 +72,7 @@ class Connection:
 
     async def ended(self) -> bool:
         """Wait for data or EOF, and return whether the server closed the connection."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             try:
                 return await self.reader.read(1) == b""
             except ConnectionError:

@@ -33,7 +33,7 @@ from mesos_py.resources import Resources
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
 from mesos_py.v1 import types_pb2 as pb
-from tests.kit.http.raw_http import PATIENCE_S, Connection, Head, connected, request
+from tests.kit.http.raw_http import TIMEOUT_S, Connection, Head, connected, request
 
 PATH = "/api/v1/scheduler"
 INFO = {"user": "nobody", "name": "f"}
@@ -46,7 +46,7 @@ class HttpMaster:
     def __init__(self, daemon: MasterDaemon) -> None:
         self.daemon = daemon
         # The links of simulated agents, which never close by themselves.
-        self.played: list[Link] = []
+        self.agent_links: list[Link] = []
 
     @property
     def port(self) -> int:
@@ -54,9 +54,9 @@ class HttpMaster:
 
     @property
     def server(self) -> HttpServer:
-        front = self.daemon.http
-        assert front is not None
-        return front.server
+        http_server = self.daemon.http
+        assert http_server is not None
+        return http_server.server
 
     @property
     def term(self) -> Term:
@@ -65,13 +65,13 @@ class HttpMaster:
         assert leadership.term is not None
         return leadership.term
 
-    def agent(self, hostname: str, resources: str = "cpus:4;mem:4096") -> PlayedAgent:
+    def agent(self, hostname: str, resources: str = "cpus:4;mem:4096") -> SimulatedAgent:
         """Register a simulated agent."""
-        return PlayedAgent(self, hostname, resources).register()
+        return SimulatedAgent(self, hostname, resources).register()
 
     async def gone(self) -> None:
         """Wait until the master has noticed that every stream is closed."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             await self.term.links.wait_closed()
 
     @contextlib.asynccontextmanager
@@ -91,12 +91,12 @@ async def serving(**flags: Any) -> AsyncIterator[HttpMaster]:
     try:
         yield master
     finally:
-        for link in master.played:
+        for link in master.agent_links:
             master.term.links.forget(link)
         await daemon.stop()
 
 
-class PlayedAgent:
+class SimulatedAgent:
     """An agent that calls the master directly, without a real stream."""
 
     def __init__(self, master: HttpMaster, hostname: str, resources: str) -> None:
@@ -115,7 +115,7 @@ class PlayedAgent:
 
     def register(self) -> Self:
         self.link = self.master.term.links.open(self.info.hostname, lambda: None)
-        self.master.played.append(self.link)
+        self.master.agent_links.append(self.link)
         capability = pb.AgentInfo.Capability(type=pb.AgentInfo.Capability.AGENT_DRAINING)
         asked = ACall.Register(
             agent_info=self.info,
@@ -123,12 +123,12 @@ class PlayedAgent:
             protocol_version=1,
             capabilities=[capability],
         )
-        self._tell(ACall(type=ACall.REGISTER, register=asked))
+        self._send(ACall(type=ACall.REGISTER, register=asked))
         (registered,) = self.take(agent_pb2.Event.REGISTERED)
         self.info.id.CopyFrom(registered.registered.agent_id)
         return self
 
-    def _tell(self, call: ACall) -> None:
+    def _send(self, call: ACall) -> None:
         assert self.link is not None
         assert self.master.term.streams.agents.handle_call(self.link.number, call)
         self.master.term.shell.rearm()
@@ -159,7 +159,7 @@ class PlayedAgent:
             status=status,
             latest_state=status.state,
         )
-        self._tell(ACall(type=ACall.UPDATE, update=update))
+        self._send(ACall(type=ACall.UPDATE, update=update))
         return status.uuid
 
 
@@ -253,10 +253,10 @@ class Client:
         async with connected(self.port) as connection:
             head = self.head(**(headers or {}))
             await connection.send(request("POST", PATH, head, self.body(call)))
-            answer = await connection.head()
-            assert answer.status == 200, await connection.body(answer)
-            accept = Media(answer.headers["content-type"])
-            yield Stream(connection, answer, accept)
+            response = await connection.head()
+            assert response.status == 200, await connection.body(response)
+            accept = Media(response.headers["content-type"])
+            yield Stream(connection, response, accept)
 
     async def ask(
         self, call: Mapping[str, Any], method: str = "POST", path: str = PATH, **headers: str | None

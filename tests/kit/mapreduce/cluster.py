@@ -94,18 +94,18 @@ class MapReduce(Cluster):
     def tracker(self, name: str = "tracker", **flags: str) -> Tracker:
         """Start a tracker. All trackers share one state directory."""
         own = {"master": self.address, "state": str(self.directory / "state")}
-        made = Tracker("tracker", name, self.directory, own | flags)
-        self.trackers.append(made)
-        made.start()
-        return made
+        daemon = Tracker("tracker", name, self.directory, own | flags)
+        self.trackers.append(daemon)
+        daemon.start()
+        return daemon
 
     def resumed(self) -> Resume:
         """Launch `resume` in place of a stopped tracker. It runs until the jobs end."""
         own = {"master": self.address, "state": str(self.directory / "state")}
-        made = Resume("resume", f"resume-{len(self.resumes)}", self.directory, own)
-        self.resumes.append(made)
-        made.launch()
-        return made
+        daemon = Resume("resume", f"resume-{len(self.resumes)}", self.directory, own)
+        self.resumes.append(daemon)
+        daemon.launch()
+        return daemon
 
     def active(self, tracker: Tracker) -> Tracker:
         until(lambda: b'"active":true' in _info(tracker), LIMIT_S)
@@ -167,11 +167,11 @@ class MapReduce(Cluster):
         """Wait until the tracker is active and the job's view satisfies `done`."""
         found: list[JobView] = []
 
-        def look() -> bool:
+        def check() -> bool:
             found[:] = [self.view(tracker, job)]
             return bool(done(found[0]))
 
-        until(look, LIMIT_S)
+        until(check, LIMIT_S)
         return found[0]
 
     def view(self, tracker: Tracker, job: str = JOB) -> JobView:
@@ -181,14 +181,14 @@ class MapReduce(Cluster):
     def wait_running(self, tracker: Tracker, kind: str, count: int, job: str = JOB) -> None:
         """Wait until `count` attempts report running, since a launch may not have arrived yet."""
 
-        def look() -> bool:
+        def check() -> bool:
             self.active(tracker)
             states = [
                 each.state for task in self.tasks(tracker, kind, job) for each in task.attempts
             ]
             return states.count("running") == count
 
-        until(look, LIMIT_S)
+        until(check, LIMIT_S)
 
     def end_of(self, tracker: Tracker, job: str = JOB) -> JobView:
         return self.wait_for(tracker, lambda view: view.state in _ENDED, job)

@@ -149,13 +149,13 @@ class Shell:
             )
         return made
 
-    def offer(self, *rooms: AgentOffer) -> None:
+    def offer(self, *offers: AgentOffer) -> None:
         """Send these offers, or by default all possible ones."""
-        given = list(rooms) or self.rooms()
-        self._offers.update({room.offer_id: room for room in given})
+        given = list(offers) or self.rooms()
+        self._offers.update({offer.offer_id: offer for offer in given})
         self.core.offers(given, self.now_s)
         self.drain()
-        assert not self._offers, f"not answered: {sorted(self._offers)}"
+        assert not self._offers, f"unanswered offers: {sorted(self._offers)}"
 
     def offer_all(self) -> None:
         """Send all possible offers, ignoring decline filters."""
@@ -175,70 +175,70 @@ class Shell:
     # ---- Effects ---------------------------------------------------------------------------
 
     def drain(self) -> None:
-        for order in self.core.take_effects():
-            if isinstance(order, Journal):
-                self.journal.extend(msgspec.json.encode(record) for record in order.records)
-            elif isinstance(order, Launch):
-                self._launch(order)
-            elif isinstance(order, Decline):
-                room = self._offers.pop(order.offer_id)
-                self._refuse(room.agent_id, order.refuse_s)
-            elif isinstance(order, KillAttempt):
-                if order.attempt in self.agent_of and order.attempt not in self.killed:
-                    self.killed.append(order.attempt)
-            elif isinstance(order, Commit):
-                self._commit(order)
-            elif isinstance(order, FinishJob):
-                self.finishes.append(order)
-            elif isinstance(order, Send):
-                self.sent.append(order)
-            elif isinstance(order, ReleaseWorker):
-                self._release(order)
-            elif isinstance(order, ReviveOffers):
+        for effect in self.core.take_effects():
+            if isinstance(effect, Journal):
+                self.journal.extend(msgspec.json.encode(record) for record in effect.records)
+            elif isinstance(effect, Launch):
+                self._launch(effect)
+            elif isinstance(effect, Decline):
+                offer = self._offers.pop(effect.offer_id)
+                self._refuse(offer.agent_id, effect.refuse_s)
+            elif isinstance(effect, KillAttempt):
+                if effect.attempt in self.agent_of and effect.attempt not in self.killed:
+                    self.killed.append(effect.attempt)
+            elif isinstance(effect, Commit):
+                self._commit(effect)
+            elif isinstance(effect, FinishJob):
+                self.finishes.append(effect)
+            elif isinstance(effect, Send):
+                self.sent.append(effect)
+            elif isinstance(effect, ReleaseWorker):
+                self._release(effect)
+            elif isinstance(effect, ReviveOffers):
                 self.asks = True
                 self.revived += 1
                 for agent in self.agents.values():
                     agent.refused_until_s = 0.0
             else:
-                assert isinstance(order, SuppressOffers)
+                assert isinstance(effect, SuppressOffers)
                 self.asks = False
 
-    def _launch(self, order: Launch) -> None:
-        assert order.starts, "a launch of nothing"
-        agent = self.agents[order.agent_id]
-        rooms = [self._offers.pop(offer_id) for offer_id in order.offer_ids]
-        assert {room.agent_id for room in rooms} == {order.agent_id}
-        offered = sum((room.resources for room in rooms), EMPTY)
-        needed = sum((start.resources for start in order.starts), EMPTY)
-        if order.worker_id not in agent.workers:
+    def _launch(self, effect: Launch) -> None:
+        assert effect.starts, "a launch without attempts"
+        agent = self.agents[effect.agent_id]
+        offers = [self._offers.pop(offer_id) for offer_id in effect.offer_ids]
+        assert {offer.agent_id for offer in offers} == {effect.agent_id}
+        offered = sum((offer.resources for offer in offers), EMPTY)
+        needed = sum((start.resources for start in effect.starts), EMPTY)
+        if effect.worker_id not in agent.workers:
             needed += WORKER_NEEDS
-            agent.workers.add(order.worker_id)
+            agent.workers.add(effect.worker_id)
         assert offered.contains(needed), f"{needed} on {offered}"
         self.records()
-        for start in order.starts:
-            assert start.attempt in self._may_launch, "launched before that was kept"
+        for start in effect.starts:
+            assert start.attempt in self._may_launch, "launched before it was journaled"
             assert start.attempt not in self.launch_of, "launched twice"
             assert start.work.attempt == start.attempt
             agent.running[start.attempt] = start
             self.launch_of[start.attempt] = start
-            self.agent_of[start.attempt] = order.agent_id
+            self.agent_of[start.attempt] = effect.agent_id
             self.launched.append(start.attempt)
-        self._refuse(order.agent_id, order.refuse_s)
+        self._refuse(effect.agent_id, effect.refuse_s)
 
     def _refuse(self, agent_id: str, seconds: float) -> None:
         agent = self.agents[agent_id]
         agent.refused_until_s, agent.refused = self.now_s + seconds, agent.free
 
-    def _commit(self, order: Commit) -> None:
+    def _commit(self, effect: Commit) -> None:
         self.records()
-        assert order.attempt in self._may_commit, "committed before that was kept"
-        self.commits.append(order)
+        assert effect.attempt in self._may_commit, "committed before it was journaled"
+        self.commits.append(effect)
 
-    def _release(self, order: ReleaseWorker) -> None:
-        agent = self.agents.get(order.agent_id)
+    def _release(self, effect: ReleaseWorker) -> None:
+        agent = self.agents.get(effect.agent_id)
         if agent is not None:
-            agent.workers.discard(order.worker_id)
-        self.released.append(order.worker_id)
+            agent.workers.discard(effect.worker_id)
+        self.released.append(effect.worker_id)
 
     # ---- Inputs ----------------------------------------------------------------------------
 
@@ -294,9 +294,9 @@ class Shell:
         self.core.agent_lost(agent_id, self.now_s)
         self.drain()
 
-    def commit(self, order: Commit | None = None) -> None:
+    def commit(self, effect: Commit | None = None) -> None:
         """Complete this commit, or by default all of them."""
-        for one in [order] if order is not None else list(self.commits):
+        for one in [effect] if effect is not None else list(self.commits):
             self.commits.remove(one)
             self.core.committed(one.job_id, one.kind, one.task, self.now_s)
             self.drain()
@@ -346,7 +346,7 @@ class Shell:
         return [record.attempt for record in self.records() if isinstance(record, MapOutputKept)]
 
     def messages(self) -> list[ToWorker]:
-        return [order.message for order in self.sent]
+        return [effect.message for effect in self.sent]
 
 
 ENDED = ("succeeded", "failed", "killed")

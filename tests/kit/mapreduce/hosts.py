@@ -3,7 +3,7 @@
 ::
 
     with on_hosts(tmp_path, "a", "b") as cluster:
-        cluster.on_tracker(lambda: ...)       # as if at the tracker's host
+        cluster.on_tracker(lambda: ...)       # runs on the tracker's host
         cluster.wires.add(cluster.cut("a"))
 
 Agents cannot see each other's files, so reduces must fetch map output. The input, output and
@@ -65,19 +65,19 @@ class HostMapReduce(MapReduce):
     def agent(self, name: str, resources: str = "", **flags: str) -> HostDaemon:
         own = {"master": self.address, "hostname": name, "resources": resources}
         own |= {"tasks_on_exit": "end", **flags}
-        made = HostDaemon("agent", self.network.host(name), self.directory, own)
-        made.disk = self.disks[name] = Disk(made.work_dir, _DISK)
-        self._stack.callback(made.disk.close)
-        self.agents.append(made)
-        return made
+        daemon = HostDaemon("agent", self.network.host(name), self.directory, own)
+        daemon.disk = self.disks[name] = Disk(daemon.work_dir, _DISK)
+        self._stack.callback(daemon.disk.close)
+        self.agents.append(daemon)
+        return daemon
 
     def tracker(self, name: str = "tracker", **flags: str) -> HostTracker:
         own = {"master": self.address, "state": str(self.directory / "state")}
-        made = HostTracker("tracker", name, self.directory, own | flags)
-        made.host = self._tracker_host
-        self.trackers.append(made)
-        made.start()
-        return made
+        daemon = HostTracker("tracker", name, self.directory, own | flags)
+        daemon.host = self._tracker_host
+        self.trackers.append(daemon)
+        daemon.start()
+        return daemon
 
     def on_tracker(self, work: Callable[[], T]) -> T:
         """Call `work` on the tracker's host, where the tracker listens on loopback."""

@@ -1,8 +1,8 @@
 """A map output server like an agent's, with fault injection.
 
-    with MapServer() as server:
-        server.files["/m0"] = b"..."
-        server.faults["/m0"] = ["drop", 404]       # one per request, then no faults
+with MapServer() as server:
+    server.files["/m0"] = b"..."
+    server.faults["/m0"] = ["drop", 404]       # one per request, then no faults
 """
 
 from __future__ import annotations

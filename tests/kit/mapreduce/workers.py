@@ -96,7 +96,7 @@ class FakeWorkers(FakeCluster):
                 )
                 self.update(status)
 
-    def ask_back(self, agent_id: str, resources: Resources) -> None:
+    def request_revocation(self, agent_id: str, resources: Resources) -> None:
         offer = InverseOffer(id=OfferID(value="asked"), agent_id=AgentID(value=agent_id))
         offer.resources.extend(resources.to_proto())
         offer.revocation.deadline.nanoseconds = 2**62
@@ -154,16 +154,16 @@ class FakeWorkers(FakeCluster):
 
     def _message(self, message: Call.Message) -> None:
         agent_id, worker_id = message.agent_id.value, message.executor_id.value
-        said = to_worker(message.data)
-        if isinstance(said, PurgeJob):
-            self.forgotten.append((agent_id, worker_id, said.job_id))
+        payload = to_worker(message.data)
+        if isinstance(payload, PurgeJob):
+            self.forgotten.append((agent_id, worker_id, payload.job_id))
             if self.answers_forget:
-                answer = Event.Message(
+                response = Event.Message(
                     agent_id=message.agent_id,
                     executor_id=message.executor_id,
-                    data=encode(JobPurged(said.job_id)),
+                    data=encode(JobPurged(payload.job_id)),
                 )
-                self.reply(Event(type=Event.MESSAGE, message=answer))
+                self.reply(Event(type=Event.MESSAGE, message=response))
 
 
 def succeed(work: Work) -> Result:

@@ -10,8 +10,8 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 def agent_records(count: int) -> dict[str, bytes]:
-    dice = random.Random(1)
-    master = uuid.UUID(int=dice.getrandbits(128))
+    rng = random.Random(1)
+    master = uuid.UUID(int=rng.getrandbits(128))
     records: dict[str, bytes] = {}
     for number in range(count):
         agent = registry_pb2.Agent()
@@ -20,8 +20,8 @@ def agent_records(count: int) -> dict[str, bytes]:
         info.hostname = f"rack{number // 40}-node{number % 40}.dc1.example.com"
         info.port = 5051
         amounts = {
-            "cpus": dice.choice([16, 32]),
-            "mem": dice.randrange(60_000, 66_000),
+            "cpus": rng.choice([16, 32]),
+            "mem": rng.randrange(60_000, 66_000),
             "disk": 2e6,
         }
         for name, amount in amounts.items():

@@ -3,7 +3,7 @@
 world = World()
 agent = world.agent(cpus=4)
 framework = world.framework("a")
-offer = framework.offers()[0]        # allocates when the window has passed
+offer = framework.offers()[0]        # runs the pending allocation
 framework.launch(offer, world.task("t1", cpus=1))
 agent.report("t1", TASK_RUNNING)
 """
@@ -125,12 +125,12 @@ class World:
         old = self.cluster.allocator
         if allocator is None and isinstance(old, DrfAllocator):
             allocator = DrfAllocator(old.options)
-        made = World(options or self.cluster.options, allocator, outbox, epoch)
-        made.clock = ManualClock(self.clock.monotonic_s, self.clock.wall_s)
-        made.records = records
-        made._uuids = self._uuids
-        made.core.recover(records, made.clock.now())
-        return made
+        successor = World(options or self.cluster.options, allocator, outbox, epoch)
+        successor.clock = ManualClock(self.clock.monotonic_s, self.clock.wall_s)
+        successor.records = records
+        successor._uuids = self._uuids
+        successor.core.recover(records, successor.clock.now())
+        return successor
 
     def uuid(self) -> bytes:
         return next(self._uuids).to_bytes(16, "big")
@@ -146,7 +146,7 @@ class World:
         agent.register()
         if not agent.id:
             self.stored()
-            agent.greeted()
+            agent.take_registration()
         return agent
 
     def framework(self, name: str = "f", **info: Any) -> FakeFramework:
@@ -171,7 +171,7 @@ class World:
             self.clock.monotonic_s = max(self.clock.monotonic_s, deadline)
             self.core.tick(self.clock.now())
         else:
-            raise AssertionError("the core asks to be woken without end")
+            raise AssertionError("the core's deadlines never advance")
         self.clock.advance(until - self.clock.monotonic_s)
 
     def check(self) -> None:
@@ -259,9 +259,9 @@ class FakeAgent:
             ),
         )
         self.world.core.agent_call(self.link, call, self.world.clock.now())
-        return self.greeted()
+        return self.take_registration()
 
-    def greeted(self) -> list[Any]:
+    def take_registration(self) -> list[Any]:
         """Take the pending events, and adopt the agent ID if the first is REGISTERED."""
         events = self.take()
         if events and events[0].type == agent_pb2.Event.REGISTERED:

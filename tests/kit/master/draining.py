@@ -41,11 +41,11 @@ class Scene:
         self.world.advance(75)
         self.world.stored()
 
-    def back(self, **what):
+    def reregister(self, **what):
         """Re-register the agent, confirm the registry write, and return the events received."""
         events = self.agent.register(**what)
         self.world.stored()
-        return events + self.agent.greeted()
+        return events + self.agent.take_registration()
 
     def end(self, task_id="t1", acknowledge=True):
         uuid = self.agent.report(task_id, pb.TASK_KILLED, self.framework)
@@ -54,7 +54,7 @@ class Scene:
         self.world.advance(0)
         self.world.stored()
 
-    def look(self):
+    def run_timers(self):
         """Run due timers and confirm the registry writes."""
         self.world.advance(0)
         self.world.stored()

@@ -39,22 +39,22 @@ _BOUNDS: Final = {
 class Fuzz:
     """A seeded message generator. `ids` are extra strings, which it picks often."""
 
-    def __init__(self, dice: random.Random, ids: Sequence[str] = ()) -> None:
-        self._dice = dice
+    def __init__(self, rng: random.Random, ids: Sequence[str] = ()) -> None:
+        self._rng = rng
         self._ids = [word for word in ids if word]
 
     # ---- Mutated messages --------------------------------------------------
 
-    def altered(self, valid: M, times: int | None = None) -> M:
+    def mutate(self, valid: M, times: int | None = None) -> M:
         """Return a copy with a few fields changed at any depth."""
         copy = type(valid)()
         copy.CopyFrom(valid)
-        for _ in range(self._dice.randint(1, 4) if times is None else times):
+        for _ in range(self._rng.randint(1, 4) if times is None else times):
             self._alter(copy)
         return copy
 
     def _alter(self, message: Message) -> None:
-        dice = self._dice
+        rng = self._rng
         while True:
             inner = [
                 part
@@ -62,21 +62,21 @@ class Fuzz:
                 if field.message_type is not None and not _is_map(field)
                 for part in (value if is_repeated(field) else [value])
             ]
-            if not inner or dice.random() < 0.25:
+            if not inner or rng.random() < 0.25:
                 break
-            message = dice.choice(inner)
+            message = rng.choice(inner)
         fields: list[Field] = list(message.DESCRIPTOR.fields)
         if not fields:
             return
-        field = dice.choice(fields)
-        if dice.random() < 0.25:
+        field = rng.choice(fields)
+        if rng.random() < 0.25:
             message.ClearField(field.name)
         else:
             self._set(message, field, _DEPTH - 2)
 
     # ---- Random messages ---------------------------------------------------
 
-    def made_up(self, kind: type[M], density: float = 0.3) -> M:
+    def generate(self, kind: type[M], density: float = 0.3) -> M:
         """Return a message with random fields and values."""
         message = kind()
         self._fill(message, density, _DEPTH)
@@ -84,7 +84,7 @@ class Fuzz:
 
     def _fill(self, message: Message, density: float, depth: int) -> None:
         for field in message.DESCRIPTOR.fields:
-            if self._dice.random() < density:
+            if self._rng.random() < density:
                 self._set(message, field, depth - 1)
 
     def _set(self, message: Message, field: Field, depth: int) -> None:
@@ -94,7 +94,7 @@ class Fuzz:
             self._set_map(message, field, depth)
         elif is_repeated(field):
             items = getattr(message, field.name)
-            for _ in range(self._dice.choice((1, 1, 2, 3))):
+            for _ in range(self._rng.choice((1, 1, 2, 3))):
                 if field.message_type is not None:
                     self._fill(items.add(), 0.5, depth)
                 else:
@@ -116,20 +116,20 @@ class Fuzz:
             entries[key] = self._scalar(value)
 
     def _scalar(self, field: Field) -> Any:
-        dice, kind = self._dice, field.cpp_type
+        rng, kind = self._rng, field.cpp_type
         if kind == FieldDescriptor.CPPTYPE_ENUM:
             known = [value.number for value in field.enum_type.values]
-            return dice.choice([*known, 4711])
+            return rng.choice([*known, 4711])
         if kind in _BOUNDS:
             low, high = _BOUNDS[kind]
-            return dice.choice([number for number in _INTS if low <= number <= high])
+            return rng.choice([number for number in _INTS if low <= number <= high])
         if kind in (FieldDescriptor.CPPTYPE_DOUBLE, FieldDescriptor.CPPTYPE_FLOAT):
-            return dice.choice(_FLOATS)
+            return rng.choice(_FLOATS)
         if kind == FieldDescriptor.CPPTYPE_BOOL:
-            return dice.random() < 0.5
+            return rng.random() < 0.5
         if field.type == FieldDescriptor.TYPE_BYTES:
-            return dice.choice(_BYTES)
-        return dice.choice(self._ids if self._ids and dice.random() < 0.5 else WORDS)
+            return rng.choice(_BYTES)
+        return rng.choice(self._ids if self._ids and rng.random() < 0.5 else WORDS)
 
 
 def _present(message: Message) -> list[tuple[Field, Any]]:

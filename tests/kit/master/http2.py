@@ -49,7 +49,7 @@ class Receiver:
     def __init__(self, stream):
         self.stream = stream
         self.messages = []
-        self.told = []
+        self.callbacks = []
         self.takes = True
 
     def received(self, message):
@@ -57,13 +57,13 @@ class Receiver:
         return self.takes
 
     def half_closed(self):
-        self.told.append("half closed")
+        self.callbacks.append("half closed")
 
     def gone(self):
-        self.told.append("gone")
+        self.callbacks.append("gone")
 
     def writable(self):
-        self.told.append("writable")
+        self.callbacks.append("writable")
 
 
 class Peer:
@@ -74,7 +74,7 @@ class Peer:
         self.fair_queue = FairQueue(budget_s)
         self.receivers = {}
         self.paths = []
-        self.lost_ones = []
+        self.lost_connections = []
         self.transport = Transport()
         self.connection = Connection(
             listener or self, Flusher(), self.fair_queue, lambda: self.now_s
@@ -93,16 +93,16 @@ class Peer:
         pass
 
     def lost(self, connection):
-        self.lost_ones.append(connection)
+        self.lost_connections.append(connection)
 
-    def say(self, *parts):
+    def send_bytes(self, *parts):
         self.connection.data_received(b"".join(parts))
 
     def open(self, number=1):
-        self.say(headers(number))
+        self.send_bytes(headers(number))
         return self.receivers[number]
 
-    def heard(self):
+    def take_frames(self):
         """Return the frames written since the last call, as (type, flags, stream, payload)."""
         self.connection.flush()
         data, found = bytes(self.transport.written), []

@@ -40,8 +40,8 @@ class HttpMaster:
         )
         self.leading = LeaderState()
         self.leading.operator = self.operator
-        front = MasterHttpServer(self.leading, Limits())
-        self.routes, self.server = front.routes, front.server
+        http_server = MasterHttpServer(self.leading, Limits())
+        self.routes, self.server = http_server.routes, http_server.server
         flags = {"port": "5050"}
         body = self.server.body
         add_operator_routes(self.routes, self.leading, body, flags, lambda _: b"metrics 1\n", log)
@@ -71,29 +71,29 @@ class HttpMaster:
     async def call(self, kind: str, **members: Any) -> tuple[int, Any]:
         """POST a JSON call to /api/v1 and return the status and the decoded body."""
         body = json.dumps({"type": kind, **members}).encode()
-        head, answer = await self.ask("/api/v1", body, JSON)
+        head, response = await self.ask("/api/v1", body, JSON)
         if head.headers.get("content-type") == "application/json":
-            return head.status, json.loads(answer)
-        return head.status, answer.decode()
+            return head.status, json.loads(response)
+        return head.status, response.decode()
 
     async def page(self, path: str) -> Any:
         """GET a path and return its body, which must be JSON."""
-        head, answer = await self.ask(path)
-        assert (head.status, head.headers["content-type"]) == (200, "application/json"), answer
-        return json.loads(answer)
+        head, response = await self.ask(path)
+        assert (head.status, head.headers["content-type"]) == (200, "application/json"), response
+        return json.loads(response)
 
 
 @contextlib.asynccontextmanager
 async def http_master(log: OwnLog | None = None) -> AsyncIterator[HttpMaster]:
     """Serve a master for the duration of the block."""
-    made = HttpMaster(log)
-    await made.server.start("127.0.0.1", 0)
+    master = HttpMaster(log)
+    await master.server.start("127.0.0.1", 0)
     try:
-        async with connected(made.server.port) as made.client:
-            yield made
+        async with connected(master.server.port) as master.client:
+            yield master
     finally:
-        await made.server.close()
-        await made.channels.close()
-        made.operator.end()
-        made.shell.stop()
-    made.world.check()
+        await master.server.close()
+        await master.channels.close()
+        master.operator.end()
+        master.shell.stop()
+    master.world.check()

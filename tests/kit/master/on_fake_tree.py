@@ -19,10 +19,10 @@ class OnFake(ZooKeeperStorage):
     ) -> None:
         self.fake = FakeTree(world, fault)
         # Clear this to block the storage at its next retry.
-        self.may_go_on = asyncio.Event()
-        self.may_go_on.set()
+        self.may_retry = asyncio.Event()
+        self.may_retry.set()
         super().__init__(self.fake, PATH, limit_s, self._no_pause)
 
     async def _no_pause(self, seconds: float) -> None:
         await asyncio.sleep(0)
-        await self.may_go_on.wait()
+        await self.may_retry.wait()

@@ -18,9 +18,9 @@ class Operator:
     def __init__(self, world: World) -> None:
         self.world = world
 
-    def _say(self, word: Callable[..., None], *given: Any) -> list[Now]:
+    def _request(self, request: Callable[..., None], *given: Any) -> list[Now]:
         done: list[Now] = []
-        word(self.world.cluster, *given, done.append, self.world.clock.now())
+        request(self.world.cluster, *given, done.append, self.world.clock.now())
         return done
 
     def drain(
@@ -29,25 +29,25 @@ class Operator:
         config = pb.DrainConfig(mark_gone=mark_gone)
         if grace_s is not None:
             config.max_grace_period.nanoseconds = int(grace_s * 1e9)
-        return self._say(draining.drain, _id(agent), config)
+        return self._request(draining.drain, _id(agent), config)
 
     def deactivate(self, agent: FakeAgent | str) -> list[Now]:
-        return self._say(draining.deactivate, _id(agent))
+        return self._request(draining.deactivate, _id(agent))
 
     def reactivate(self, agent: FakeAgent | str) -> list[Now]:
-        return self._say(draining.reactivate, _id(agent))
+        return self._request(draining.reactivate, _id(agent))
 
     def mark_gone(self, agent: FakeAgent | str) -> list[Now]:
-        return self._say(decommission.mark_gone, _id(agent))
+        return self._request(decommission.mark_gone, _id(agent))
 
     def schedule(self, *windows: mt.Window) -> list[Now]:
-        return self._say(maintenance.update_schedule, mt.Schedule(windows=windows))
+        return self._request(maintenance.update_schedule, mt.Schedule(windows=windows))
 
     def start(self, *machines: pb.MachineID) -> list[Now]:
-        return self._say(maintenance.start, machines)
+        return self._request(maintenance.start, machines)
 
     def stop(self, *machines: pb.MachineID) -> list[Now]:
-        return self._say(maintenance.stop, machines)
+        return self._request(maintenance.stop, machines)
 
 
 def machine(hostname: str = "", ip: str = "") -> pb.MachineID:
@@ -59,11 +59,11 @@ def window(
 ) -> mt.Window:
     """Build a maintenance window for these machines. A string is a host name."""
     named = [machine(each) if isinstance(each, str) else each for each in machines]
-    made = mt.Window(machine_ids=named)
-    made.unavailability.start.nanoseconds = int(start_s * 1e9)
+    created = mt.Window(machine_ids=named)
+    created.unavailability.start.nanoseconds = int(start_s * 1e9)
     if duration_s is not None:
-        made.unavailability.duration.nanoseconds = int(duration_s * 1e9)
-    return made
+        created.unavailability.duration.nanoseconds = int(duration_s * 1e9)
+    return created
 
 
 def _id(agent: FakeAgent | str) -> str:

@@ -28,9 +28,9 @@ def apply(world, *args, **kwargs):
 
 
 def successor(world):
-    made = world.successor(allocator=PlanAllocator(AllocatorOptions()))
-    plans.restore(made.cluster, parser.load, made.clock.now())
-    return made
+    successor = world.successor(allocator=PlanAllocator(AllocatorOptions()))
+    plans.restore(successor.cluster, parser.load, successor.clock.now())
+    return successor
 
 
 def join(world, role):

@@ -23,7 +23,7 @@ from mesos_py.v1.types_pb2 import (
     TaskState,
     TaskStatus,
 )
-from tests.kit.recorder import PATIENCE_S, Recorder
+from tests.kit.recorder import TIMEOUT_S, Recorder
 
 Batch = TypeVar("Batch")
 Event = TypeVar("Event")
@@ -56,7 +56,7 @@ class RawStream(Generic[Batch, Event]):
         self._out.put(None)
         self._call.cancel()
         if self._reader.is_alive():
-            self._reader.join(PATIENCE_S)
+            self._reader.join(TIMEOUT_S)
         self._channel.close()
 
     def _sent(self) -> Iterator[Batch]:
@@ -88,14 +88,14 @@ class RawStream(Generic[Batch, Event]):
     ) -> Any:
         """Wait for the `count`-th event of this type that matches `where`."""
 
-        def look(seen: list[Event | _End]) -> list[Any] | None:
+        def check(seen: list[Event | _End]) -> list[Any] | None:
             found = [e for e in seen if not isinstance(e, _End) and e.type == kind and where(e)]  # type: ignore[attr-defined]
             if len(found) < count:
                 assert not (seen and isinstance(seen[-1], _End)), "the stream has ended"
                 return None
             return found
 
-        return self.seen.wait(look, f"{count} x event {kind}")[count - 1]
+        return self.seen.wait(check, f"{count} x event {kind}")[count - 1]
 
     def ended(self) -> tuple[grpc.StatusCode, str]:
         """Wait for the master to end the stream, and return the gRPC status."""
@@ -142,7 +142,7 @@ class RawScheduler(RawStream[scheduler_pb2.Calls, scheduler_pb2.Event]):
     def offer(self, where: Callable[[Offer], object] = lambda _: True) -> Offer:
         """Wait for the first offer that matches `where`, even if it was rescinded or used."""
 
-        def look(seen: list[Any]) -> Offer | None:
+        def check(seen: list[Any]) -> Offer | None:
             for event in seen:
                 if isinstance(event, scheduler_pb2.Event) and event.type == self.Event.OFFERS:
                     for offer in event.offers.offers:
@@ -150,7 +150,7 @@ class RawScheduler(RawStream[scheduler_pb2.Calls, scheduler_pb2.Event]):
                             return offer
             return None
 
-        return self.seen.wait(look, "an offer")
+        return self.seen.wait(check, "an offer")
 
     def status(self, task_id: str, count: int = 1) -> TaskStatus:
         """Wait for the `count`-th status of the task."""

@@ -33,8 +33,8 @@ class Scene:
     def counters(self):
         return self.world.cluster.counters
 
-    def take_back(self, text="cpus:2", *task_ids):
-        return self.world.take_back(self.framework, self.agent, text, *task_ids or ("t1", "t2"))
+    def revoke(self, text="cpus:2", *task_ids):
+        return self.world.revoke(self.framework, self.agent, text, *task_ids or ("t1", "t2"))
 
     def asked(self):
         return [
@@ -49,11 +49,11 @@ class Scene:
         self.world.settle()
 
     def kills(self):
-        orders = self.agent.take(agent_pb2.Event.KILL_TASK)
-        return [order.kill_task for order in orders]
+        events = self.agent.take(agent_pb2.Event.KILL_TASK)
+        return [payload.kill_task for payload in events]
 
     def killed(self):
-        return [order.task_id.value for order in self.kills()]
+        return [payload.task_id.value for payload in self.kills()]
 
     def ends(self):
         return [(each.revocation.task_ids, each.freed) for each in self.world.script.ends()]

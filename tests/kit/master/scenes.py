@@ -84,7 +84,7 @@ class ReturningScene:
         self.world.advance(75)
         self.framework.take()
 
-    def back(self, *tasks, executors=(), frameworks=None):
+    def reregister(self, *tasks, executors=(), frameworks=None):
         """Re-register the agent and return the events after REGISTERED."""
         infos = [self.framework.info] if frameworks is None else frameworks
         events = self.agent.register(tasks=tasks, executors=executors, frameworks=infos)
@@ -150,7 +150,7 @@ class LeaderScene:
     def cluster(self):
         return self.world.cluster
 
-    def back(self, *numbers, **fields):
+    def reregister(self, *numbers, **fields):
         for number in numbers:
             self.agents[number].register(**fields)
         self.world.check()

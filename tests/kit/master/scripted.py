@@ -26,16 +26,16 @@ class Scripted(Allocator):
     def __init__(self) -> None:
         self.grants: list[Grant] = []
         self.plans: list[Revocation] = []
-        self.needless: list[Revocation] = []
+        self.cancelled: list[Revocation] = []
         self.smaller: list[tuple[Revocation, Revocation]] = []
         self.guaranteed: dict[str, dict[str, int]] = {}
-        self.turned_away: dict[str, str] = {}
-        self.heard: list[Event] = []
+        self.waiting_reasons: dict[str, str] = {}
+        self.received: list[Event] = []
         # The number of calls to `guarantees`.
         self.asked_guarantees = 0
 
     def tell(self, event: Event) -> None:
-        self.heard.append(event)
+        self.received.append(event)
 
     def allocate(self, view: ClusterView, now_s: float) -> list[Grant]:
         grants, self.grants = self.grants, []
@@ -50,7 +50,7 @@ class Scripted(Allocator):
         return pairs
 
     def called_off(self) -> list[Revocation]:
-        plans, self.needless = self.needless, []
+        plans, self.cancelled = self.cancelled, []
         return plans
 
     def guarantees(self, view: ClusterView) -> Mapping[str, Mapping[str, int]]:
@@ -58,7 +58,7 @@ class Scripted(Allocator):
         return self.guaranteed
 
     def waiting(self) -> Mapping[str, str]:
-        return self.turned_away
+        return self.waiting_reasons
 
     def explain(self, framework_id: str, view: ClusterView, now_s: float) -> list[Skip]:
         return []
@@ -67,12 +67,12 @@ class Scripted(Allocator):
         return {}
 
     def refusals(self) -> list[Refusal]:
-        return [event for event in self.heard if isinstance(event, Refusal)]
+        return [event for event in self.received if isinstance(event, Refusal)]
 
     def ends(self) -> list[RevocationEnded]:
         """Return the RevocationEnded events since the last call."""
-        found = [event for event in self.heard if isinstance(event, RevocationEnded)]
-        self.heard = [event for event in self.heard if not isinstance(event, RevocationEnded)]
+        found = [event for event in self.received if isinstance(event, RevocationEnded)]
+        self.received = [event for event in self.received if not isinstance(event, RevocationEnded)]
         return found
 
 
@@ -92,7 +92,7 @@ class ScriptedWorld(World):
         self.core.cluster.request_allocation(self.clock.now())
         return framework.offers()[-1]
 
-    def take_back(
+    def revoke(
         self, framework: FakeFramework, agent: FakeAgent, text: str, *task_ids: str
     ) -> Revocation:
         """Revoke these resources for the framework "somebody"."""
@@ -105,7 +105,7 @@ class ScriptedWorld(World):
         self.settle()
         return plan
 
-    def call_off(self, plan: Revocation) -> None:
-        self.script.needless.append(plan)
+    def cancel_revocation(self, plan: Revocation) -> None:
+        self.script.cancelled.append(plan)
         self.core.cluster.request_allocation(self.clock.now())
         self.settle()

@@ -8,10 +8,10 @@ from master.allocator.drf import DrfAllocator
 from mesos_py.allocation import ClusterView, Standing
 
 
-class ToldStandings(DrfAllocator):
+class FixedStandingsAllocator(DrfAllocator):
     """The default allocator with fixed standings."""
 
-    told: tuple[Standing, ...] = ()
+    fixed_standings: tuple[Standing, ...] = ()
 
     def standings(self, view: ClusterView) -> Sequence[Standing]:
-        return self.told
+        return self.fixed_standings

@@ -21,39 +21,39 @@ class StorageContract:
     @pytest.fixture
     async def opened(self, opening) -> AsyncIterator[Open]:
         """Wrap `opening` so that every storage is closed after the test."""
-        made: list[Storage] = []
+        storages: list[Storage] = []
 
         def one_more() -> Storage:
-            made.append(opening())
-            return made[-1]
+            storages.append(opening())
+            return storages[-1]
 
         yield one_more
-        for each in made:
+        for each in storages:
             await each.close()
 
     # ---- Claims ----------------------------------------------------------------------
 
-    async def test_the_first_claim_finds_nothing(self, opened):
+    async def test_first_claim_returns_epoch_1_and_no_records(self, opened):
         claimed = await opened().claim()
         assert (claimed.epoch, claimed.records) == (1, {})
 
-    async def test_each_claim_has_a_newer_epoch(self, opened):
+    async def test_each_claim_increments_the_epoch(self, opened):
         first, second = opened(), opened()
         assert (await first.claim()).epoch == 1
         assert (await second.claim()).epoch == 2
         assert (await first.claim()).epoch == 3
 
-    async def test_a_claim_goes_above_what_it_is_told_and_never_back(self, opened):
+    async def test_claim_exceeds_the_given_epoch_and_never_decreases(self, opened):
         storage = opened()
         assert (await storage.claim(41)).epoch == 42
         assert (await storage.claim(7)).epoch == 43
         assert (await opened().claim()).epoch == 44
 
-    async def test_epochs_of_sixty_bits_are_kept(self, opened):
+    async def test_very_large_epochs_are_stored_exactly(self, opened):
         assert (await opened().claim(2**61)).epoch == 2**61 + 1
         assert (await opened().claim()).epoch == 2**61 + 2
 
-    async def test_an_epoch_that_has_no_next_one_is_refused(self, opened):
+    async def test_claim_beyond_the_maximum_epoch_is_rejected(self, opened):
         storage = opened()
         with pytest.raises(InternalError, match="there is no epoch after"):
             await storage.claim(2**62)
@@ -61,7 +61,7 @@ class StorageContract:
 
     # ---- Writes ----------------------------------------------------------------------
 
-    async def test_what_was_written_is_read_by_the_next_claim(self, opened):
+    async def test_next_claim_returns_written_records(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": b"one", "weight/a": b""}, {"agent/2": b"two"}])
@@ -69,32 +69,32 @@ class StorageContract:
         assert (await storage.claim()).records == written
         assert (await opened().claim()).records == written
 
-    async def test_later_operations_replace_and_remove(self, opened):
+    async def test_later_operations_overwrite_and_delete_records(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": b"a", "agent/2": b"a"}, {"agent/1": b"b"}])
         await storage.write([{"agent/2": None, "agent/3": b"c"}, {"agent/3": None}])
         assert (await opened().claim()).records == {"agent/1": b"b"}
 
-    async def test_what_was_removed_can_come_back(self, opened):
+    async def test_deleted_record_can_be_written_again(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": b"a"}, {"agent/1": None}, {"agent/1": b"b"}])
         assert (await opened().claim()).records == {"agent/1": b"b"}
 
-    async def test_removing_what_is_not_there_does_nothing(self, opened):
+    async def test_deleting_a_missing_record_is_a_no_op(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": None}, {}])
         assert (await opened().claim()).records == {}
 
-    async def test_writing_nothing_does_nothing(self, opened):
+    async def test_empty_write_is_a_no_op(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([])
         assert (await opened().claim()).records == {}
 
-    async def test_any_bytes_and_any_text(self, opened):
+    async def test_arbitrary_keys_and_values_round_trip(self, opened):
         storage = opened()
         await storage.claim()
         records = {
@@ -106,7 +106,7 @@ class StorageContract:
         await storage.write([records])
         assert (await opened().claim()).records == records
 
-    async def test_many_operations_of_many_sizes(self, opened):
+    async def test_large_batches_of_mixed_sizes_are_stored(self, opened):
         storage = opened()
         await storage.claim()
         operations = [{f"agent/{n}": bytes([n % 256]) * (n % 700)} for n in range(3000)]
@@ -115,7 +115,7 @@ class StorageContract:
         expected = {f"agent/{n}": bytes([n % 256]) * (n % 700) for n in range(1, 3000, 2)}
         assert (await opened().claim()).records == expected
 
-    async def test_nothing_is_written_without_a_claim(self, opened):
+    async def test_write_without_a_claim_is_rejected(self, opened):
         storage = opened()
         with pytest.raises(InternalError, match="not claimed"):
             await storage.write([{"agent/1": b"a"}])
@@ -126,7 +126,7 @@ class StorageContract:
 
     # ---- Fencing ---------------------------------------------------------------------
 
-    async def test_an_older_leadership_changes_nothing(self, opened):
+    async def test_superseded_leader_cannot_write_or_raise_the_epoch(self, opened):
         first, second = opened(), opened()
         await first.claim()
         await first.write([{"agent/1": b"first"}])
@@ -141,7 +141,7 @@ class StorageContract:
         assert claimed.epoch == 3
         assert claimed.records == {"agent/1": b"first", "agent/3": b"second"}
 
-    async def test_an_older_leadership_is_not_told_that_nothing_was_to_be_done(self, opened):
+    async def test_superseded_leader_is_rejected_even_for_no_op_writes(self, opened):
         first, second = opened(), opened()
         await first.claim()
         await first.write([{"agent/1": b"first"}])
@@ -152,7 +152,7 @@ class StorageContract:
             with pytest.raises(Superseded):
                 await first.write([operation])
 
-    async def test_who_was_superseded_can_lead_again(self, opened):
+    async def test_superseded_leader_can_claim_again(self, opened):
         first, second = opened(), opened()
         await first.claim()
         await second.claim()
@@ -163,7 +163,7 @@ class StorageContract:
         await first.write([{"agent/1": b"first"}])
         assert (await opened().claim()).records == {"agent/1": b"first"}
 
-    async def test_a_leadership_raises_its_own_epoch_and_goes_on(self, opened):
+    async def test_leader_can_write_after_raising_its_epoch(self, opened):
         first, second = opened(), opened()
         await first.claim()
         assert await first.raise_epoch(40) == 41
@@ -177,9 +177,7 @@ class StorageContract:
 
     # ---- Limits ----------------------------------------------------------------------
 
-    async def test_a_record_that_is_too_large_is_named_and_nothing_of_its_operation_done(
-        self, opened
-    ):
+    async def test_oversized_record_is_named_and_fails_its_whole_operation(self, opened):
         storage = opened()
         await storage.claim()
         with pytest.raises(TooLarge, match="record 'agent/big'") as caught:
@@ -191,7 +189,7 @@ class StorageContract:
 
     # ---- Closing ---------------------------------------------------------------------
 
-    async def test_closing_twice_does_nothing(self, opened):
+    async def test_close_is_idempotent(self, opened):
         storage = opened()
         await storage.claim()
         await storage.close()

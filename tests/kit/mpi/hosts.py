@@ -49,9 +49,9 @@ class MpiHosts(Cluster):
     def agent(self, name: str, resources: str = "", **flags: str) -> HostDaemon:
         own = {"master": self.address, "hostname": name, "resources": resources}
         own |= {"tasks_on_exit": "end", **flags}
-        made = HostDaemon("agent", self._host(name), self.directory, own)
-        self.agents.append(made)
-        return made
+        agent = HostDaemon("agent", self._host(name), self.directory, own)
+        self.agents.append(agent)
+        return agent
 
     def cut(self, name: str) -> list[Drop]:
         """Return the rules that partition a host from all others."""
@@ -67,11 +67,11 @@ class MpiHosts(Cluster):
 
     def _host(self, name: str) -> Host:
         host = self.network.host(name)
-        host.inside(_add_one_more)
+        host.inside(_add_docker_interface)
         return host
 
 
-def _add_one_more() -> None:
+def _add_docker_interface() -> None:
     with IPRoute() as route:
         route.link("add", ifname="docker0", kind="veth", peer={"ifname": "inside0"})
         route.link("set", index=route.link_lookup(ifname="inside0")[0], state="up")

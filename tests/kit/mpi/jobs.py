@@ -42,7 +42,7 @@ OPENMPI: Final = Mpi(
 # which a test cannot tell from a bug in mesos-py. So Open MPI jobs are retried after such a crash,
 # and tests that kill jobs use only MPICH unless MPI_OPENMPI=all.
 CRASHED: Final = ("exited with status 139", "exited with status 213")
-DEADLY: Final = [MPICH, OPENMPI] if os.environ.get("MPI_OPENMPI") == "all" else [MPICH]
+KILLABLE_MPIS: Final = [MPICH, OPENMPI] if os.environ.get("MPI_OPENMPI") == "all" else [MPICH]
 
 
 def run(cluster: Cluster, mpi: Mpi, *args: str, **options: Any) -> subprocess.Popen[bytes]:
@@ -57,9 +57,9 @@ def run(cluster: Cluster, mpi: Mpi, *args: str, **options: Any) -> subprocess.Po
 
 def end(*jobs: subprocess.Popen[bytes]) -> list[Ended]:
     """Wait for the jobs and return their results."""
-    with ended_at_last(*jobs):
-        said = [job.communicate(timeout=LIMIT_S) for job in jobs]
-    return [Ended(job.returncode, *each) for job, each in zip(jobs, said, strict=True)]
+    with killed_on_exit(*jobs):
+        outputs = [job.communicate(timeout=LIMIT_S) for job in jobs]
+    return [Ended(job.returncode, *each) for job, each in zip(jobs, outputs, strict=True)]
 
 
 def end_of(start: Callable[[], Ended]) -> Ended:
@@ -73,7 +73,7 @@ def end_of(start: Callable[[], Ended]) -> Ended:
 
 
 @contextmanager
-def ended_at_last(*jobs: subprocess.Popen[bytes]) -> Iterator[None]:
+def killed_on_exit(*jobs: subprocess.Popen[bytes]) -> Iterator[None]:
     """Kill the jobs that outlive the block, which would disturb later tests."""
     try:
         yield
@@ -90,7 +90,7 @@ def parent_of(process: psutil.Process) -> psutil.Process:
     return parent
 
 
-class Parts:
+class RunningJob:
     """The processes of a running job with one rank per agent."""
 
     def __init__(
@@ -112,7 +112,7 @@ class Parts:
         except BaseException as error:
             self.wrapper.kill()
             _, err = self.wrapper.communicate()
-            raise AssertionError(f"not in the middle of its work: {err.decode()}") from error
+            raise AssertionError(f"the job did not reach its barrier: {err.decode()}") from error
 
     def _find(self, mpi: Mpi, files: Sequence[Path]) -> None:
         ended = self.wrapper.poll

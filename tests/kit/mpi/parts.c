@@ -1,9 +1,9 @@
-/* An MPI program whose ranks end as they are told: RANK:WHEN:HOW ...
+/* An MPI program whose ranks exit as their arguments specify: RANK:WHEN:HOW ...
  *
- * WHEN is pre (before MPI_Init), mid (after a barrier) or post (after MPI_Finalize); HOW is an
- * exit code, k (SIGKILL), a (SIGABRT), s (sleeps on) or DIR, where it makes a file of its
- * rank's name with its pid and sleeps.  Ranks that are told nothing pass a ring, and each
- * prints the sum it got.
+ * WHEN is pre (before MPI_Init), mid (after a barrier) or post (after MPI_Finalize). HOW is an
+ * exit code, k (SIGKILL), a (SIGABRT), s (sleep) or a directory, in which the rank writes its
+ * pid to a file named after its rank and then sleeps. The other ranks pass a sum around a ring,
+ * and each prints the sum that it received.
  */
 #include <mpi.h>
 #include <signal.h>

@@ -12,9 +12,9 @@ _BUILD_WITHIN_S: Final = 60
 
 def build(directory: Path, compiler: str, source: Path = PARTS) -> Path:
     """Compile `source` into a program that every user may run."""
-    made = directory / source.stem
-    argv = [compiler, "-O1", "-o", str(made), str(source)]
+    program = directory / source.stem
+    argv = [compiler, "-O1", "-o", str(program), str(source)]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=_BUILD_WITHIN_S)
     assert done.returncode == 0, done.stderr
-    made.chmod(0o755)
-    return made
+    program.chmod(0o755)
+    return program

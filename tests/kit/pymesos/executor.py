@@ -16,7 +16,7 @@ def report(driver, task_id, state):
     driver.sendStatusUpdate(status)
 
 
-def say(line):
+def emit(line):
     sys.stdout.write(line + "\n")
     sys.stdout.flush()
 
@@ -25,13 +25,13 @@ class Echo(Executor):
     """An executor that logs its callbacks to stdout in its sandbox."""
 
     def registered(self, driver, executor_info, framework_info, agent_info):
-        say("registered")
+        emit("registered")
 
     def reregistered(self, driver, agent_info):
-        say("reregistered")
+        emit("reregistered")
 
     def disconnected(self, driver):
-        say("disconnected")
+        emit("disconnected")
 
     def launchTask(self, driver, task):
         report(driver, task.task_id, "TASK_RUNNING")
@@ -45,7 +45,7 @@ class Echo(Executor):
         driver.sendFrameworkMessage(encode_data(decode_data(message).upper()))
 
     def shutdown(self, driver):
-        say("shutdown")
+        emit("shutdown")
 
 
 driver = MesosExecutorDriver(Echo(), use_addict=True)

@@ -13,13 +13,13 @@ from typing import Any
 
 from mesoshttp.client import MesosClient
 
-ASKED = json.loads(sys.argv[1])
+CONFIG = json.loads(sys.argv[1])
 SIZE = {"cpus": 0.1, "mem": 32}
 # Reconnect quickly. The default is ten seconds.
 MesosClient.WAIT_TIME = 0.5
 
 
-def say(what, value):
+def emit(what, value):
     sys.stdout.write(json.dumps([what, value]) + "\n")
     sys.stdout.flush()
 
@@ -28,7 +28,7 @@ def resources():
     return [{"name": n, "type": "SCALAR", "scalar": {"value": v}} for n, v in SIZE.items()]
 
 
-class Told:
+class CommandScheduler:
     """A scheduler that launches the queued tasks on the next offer."""
 
     def __init__(self):
@@ -37,8 +37,8 @@ class Told:
         self.agent_of = {}
         self.driver: Any = None
         client = self.client = MesosClient(
-            [ASKED["master"]],
-            frameworkId=ASKED["id"] or None,
+            [CONFIG["master"]],
+            frameworkId=CONFIG["id"] or None,
             frameworkUser=getpass.getuser(),
             max_reconnect=1000,
         )
@@ -47,12 +47,12 @@ class Told:
         client.on(MesosClient.SUBSCRIBED, self.subscribed)
         client.on(MesosClient.OFFERS, self.offers)
         client.on(MesosClient.UPDATE, self.update)
-        client.on(MesosClient.ERROR, lambda message: say("error", message))
-        client.on(MesosClient.DISCONNECTED, lambda _: say("disconnected", None))
+        client.on(MesosClient.ERROR, lambda message: emit("error", message))
+        client.on(MesosClient.DISCONNECTED, lambda _: emit("disconnected", None))
 
     def subscribed(self, driver):
         self.driver = driver
-        say("registered", self.client.frameworkId)
+        emit("registered", self.client.frameworkId)
 
     def offers(self, offers):
         for offer in offers:
@@ -68,7 +68,7 @@ class Told:
     def update(self, update):
         status = update["status"]
         self.agent_of[status["task_id"]["value"]] = status["agent_id"]["value"]
-        say(status["state"], status["task_id"]["value"])
+        emit(status["state"], status["task_id"]["value"])
 
     def task(self, agent_id, name, text):
         return {
@@ -93,18 +93,18 @@ class Told:
 
 
 def main():
-    told = Told()
-    loop = threading.Thread(target=told.client.register, daemon=True)
+    scheduler = CommandScheduler()
+    loop = threading.Thread(target=scheduler.client.register, daemon=True)
     loop.start()
     for line in sys.stdin:
         [(what, value)] = json.loads(line).items()
         if what == "stop":
             # Keep the client from reconnecting when the stream ends.
-            told.client.tearDown()
-            told.driver.tearDown()
+            scheduler.client.tearDown()
+            scheduler.driver.tearDown()
             loop.join()
             break
-        getattr(told, what)(value)
+        getattr(scheduler, what)(value)
 
 
 main()

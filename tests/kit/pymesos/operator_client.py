@@ -10,31 +10,31 @@ import sys
 from pymesos import MesosOperatorAgentDriver, MesosOperatorMasterDriver, OperatorMaster
 
 
-def say(what, value):
+def emit(what, value):
     sys.stdout.write(json.dumps([what, value]) + "\n")
     sys.stdout.flush()
 
 
-class Seen(OperatorMaster):
+class EventPrinter(OperatorMaster):
     """A subscriber that prints each event."""
 
     def taskAdded(self, task_info):
-        say("taskAdded", task_info["task_id"]["value"])
+        emit("taskAdded", task_info["task_id"]["value"])
 
     def taskUpdated(self, task_info):
-        say(task_info["state"], task_info["status"]["task_id"]["value"])
+        emit(task_info["state"], task_info["status"]["task_id"]["value"])
 
     def frameworkAdded(self, framework_info):
-        say("frameworkAdded", framework_info["framework_info"]["name"])
+        emit("frameworkAdded", framework_info["framework_info"]["name"])
 
     def frameworkRemoved(self, framework_info):
-        say("frameworkRemoved", framework_info["name"])
+        emit("frameworkRemoved", framework_info["name"])
 
     def agentAdded(self, agent_info):
-        say("agentAdded", agent_info["agent_info"]["hostname"])
+        emit("agentAdded", agent_info["agent_info"]["hostname"])
 
     def agentRemoved(self, agent_info):
-        say("agentRemoved", agent_info)
+        emit("agentRemoved", agent_info)
 
 
 class Driver(MesosOperatorMasterDriver):
@@ -42,19 +42,19 @@ class Driver(MesosOperatorMasterDriver):
 
     def on_subscribed(self, info):
         super().on_subscribed(info)
-        say("subscribed", None)
+        emit("subscribed", None)
 
 
 def main():
     kind, address = sys.argv[1:]
     if kind == "master":
-        driver = Driver(address, Seen())
+        driver = Driver(address, EventPrinter())
         driver.start()
     else:
         driver = MesosOperatorAgentDriver(address)
     for line in sys.stdin:
         method, *arguments = json.loads(line)
-        say(method, getattr(driver, method)(*arguments))
+        emit(method, getattr(driver, method)(*arguments))
     if kind == "master":
         driver.stop()
         driver.join()

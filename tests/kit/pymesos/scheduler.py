@@ -16,11 +16,11 @@ import threading
 from addict import Dict
 from pymesos import MesosSchedulerDriver, Scheduler, decode_data, encode_data
 
-ASKED = json.loads(sys.argv[1])
+CONFIG = json.loads(sys.argv[1])
 SIZE = {"cpus": 0.1, "mem": 32}
 
 
-def say(what, value):
+def emit(what, value):
     sys.stdout.write(json.dumps([what, value]) + "\n")
     sys.stdout.flush()
 
@@ -33,12 +33,12 @@ def executor():
     return {
         "executor_id": {"value": "echo"},
         "name": "echo",
-        "command": {"value": ASKED["executor"]},
+        "command": {"value": CONFIG["executor"]},
         "resources": resources(),
     }
 
 
-class Told(Scheduler):
+class CommandScheduler(Scheduler):
     """A scheduler that launches the queued tasks on the next offer."""
 
     def __init__(self):
@@ -48,16 +48,16 @@ class Told(Scheduler):
         self.agent_of = {}
 
     def registered(self, driver, framework_id, master_info):
-        say("registered", framework_id.value)
+        emit("registered", framework_id.value)
 
     def reregistered(self, driver, master_info):
-        say("reregistered", driver.framework_id)
+        emit("reregistered", driver.framework_id)
 
     def disconnected(self, driver):
-        say("disconnected", None)
+        emit("disconnected", None)
 
     def error(self, driver, message):
-        say("error", message)
+        emit("error", message)
 
     def resourceOffers(self, driver, offers):
         for offer in offers:
@@ -73,17 +73,17 @@ class Told(Scheduler):
 
     def statusUpdate(self, driver, update):
         self.agent_of[update.task_id.value] = update.agent_id.value
-        say(update.state, update.task_id.value)
+        emit(update.state, update.task_id.value)
 
     def frameworkMessage(self, driver, executor_id, agent_id, message):
-        say("message", decode_data(message).decode())
+        emit("message", decode_data(message).decode())
 
     def task(self, offer, name, text):
         task = Dict()
         task.task_id.value = task.name = name
         task.agent_id.value = offer.agent_id.value
         task.resources = resources()
-        if ASKED["executor"]:
+        if CONFIG["executor"]:
             task.executor = executor()
             task.data = encode_data(text.encode())
         else:
@@ -127,24 +127,24 @@ class Told(Scheduler):
 
 def main():
     framework = {
-        "user": ASKED.get("user") or getpass.getuser(),
+        "user": CONFIG.get("user") or getpass.getuser(),
         "name": "pymesos",
         "hostname": "localhost",
         "checkpoint": True,
         "failover_timeout": 3600,
     }
-    if ASKED["id"]:
-        framework["id"] = {"value": ASKED["id"]}
-    told = Told()
-    login = ASKED.get("login", {})
-    driver = MesosSchedulerDriver(told, framework, ASKED["master"], use_addict=True, **login)
+    if CONFIG["id"]:
+        framework["id"] = {"value": CONFIG["id"]}
+    scheduler = CommandScheduler()
+    login = CONFIG.get("login", {})
+    driver = MesosSchedulerDriver(scheduler, framework, CONFIG["master"], use_addict=True, **login)
     driver.start()
     for line in sys.stdin:
         [(what, value)] = json.loads(line).items()
         if what == "stop":
             driver.stop()
             break
-        getattr(told, what)(driver, value)
+        getattr(scheduler, what)(driver, value)
     else:
         driver.stop(failover=True)
     driver.join()

@@ -16,32 +16,32 @@ from threading import Lock, Thread
 from task_processing.plugins.mesos import logging_executor
 from task_processing.task_processor import TaskProcessor
 
-ASKED = json.loads(sys.argv[1])
-SAYING = Lock()
+CONFIG = json.loads(sys.argv[1])
+OUTPUT_LOCK = Lock()
 # The timeout of each log request. The default is five seconds.
 logging_executor.LOG_REQUEST_TIMEOUT = 60
 
 
-def say(what, value):
-    with SAYING:
+def emit(what, value):
+    with OUTPUT_LOCK:
         sys.stdout.write(json.dumps([what, value]) + "\n")
         sys.stdout.flush()
 
 
-def written(task_id, line, stream):
-    say(stream, line)
+def print_log_line(task_id, line, stream):
+    emit(stream, line)
 
 
-def tell(events):
+def print_events(events):
     while True:
         event = events.get()
         if event.kind == "control":
-            say("control", event.message)
+            emit("control", event.message)
         else:
             raw = event.raw
             agent = raw.offer.agent_id if event.platform_type == "staging" else raw.agent_id
             tries = event.extensions.get("RetryingExecutor/tries")
-            say(event.platform_type, [event.task_id, agent.value, tries])
+            emit(event.platform_type, [event.task_id, agent.value, tries])
 
 
 def main():
@@ -51,12 +51,14 @@ def main():
     def made(provider, **config):
         return processor.executor_from_config(provider, config)
 
-    mesos = made("mesos_task", role="*", pool=ASKED["pool"], mesos_address=ASKED["master"])
+    mesos = made("mesos_task", role="*", pool=CONFIG["pool"], mesos_address=CONFIG["master"])
     top = mesos
-    if ASKED["retries"] is not None:
-        top = made("logging", downstream_executor=mesos, handler=written, format_string="{line}")
-        top = made("retrying", downstream_executor=top, retries=ASKED["retries"])
-    Thread(target=tell, args=[top.get_event_queue()], daemon=True).start()
+    if CONFIG["retries"] is not None:
+        top = made(
+            "logging", downstream_executor=mesos, handler=print_log_line, format_string="{line}"
+        )
+        top = made("retrying", downstream_executor=top, retries=CONFIG["retries"])
+    Thread(target=print_events, args=[top.get_event_queue()], daemon=True).start()
     for line in sys.stdin:
         [(what, value)] = json.loads(line).items()
         if what == "run":
@@ -65,7 +67,7 @@ def main():
             top.kill(value)
     mesos.stop()
     # The retry and log threads never exit. Hold the lock so that no output line is cut off.
-    with SAYING:
+    with OUTPUT_LOCK:
         os._exit(0)
 
 

@@ -10,7 +10,7 @@ from mesos_py.errors import InvalidValue
 
 
 class ActionsContract:
-    def test_collect_is_in_order(self, sc):
+    def test_collect_preserves_order(self, sc):
         assert sc.parallelize(range(100), 7).collect() == list(range(100))
         assert sc.parallelize(range(3), 3).collectWithJobGroup("g", "why") == [0, 1, 2]
 
@@ -33,7 +33,7 @@ class ActionsContract:
         assert numbers.take(0) == numbers.take(-1) == []
         assert sc.parallelize(range(100), 20).filter(lambda x: x > 90).take(3) == [91, 92, 93]
 
-    def test_take_computes_what_it_needs(self, sc):
+    def test_take_computes_only_the_needed_elements(self, sc):
         computed = sc.accumulator(0)
 
         def seen(x):
@@ -78,12 +78,12 @@ class ActionsContract:
                 empty.reduce(add)
 
     @pytest.mark.parametrize("depth", [1, 2, 5, 10])
-    def test_trees(self, sc, depth):
+    def test_tree_reduce_and_aggregate_work_at_any_depth(self, sc, depth):
         numbers = sc.parallelize([-5, -4, -3, -2, -1, 1, 2, 3, 4], 10)
         assert numbers.treeReduce(add, depth) == -5
         assert numbers.treeAggregate(0, add, add, depth) == -5
 
-    def test_trees_of_many_leaves_and_of_none(self, sc):
+    def test_tree_reduce_handles_many_partitions_empty_rdds_and_bad_depths(self, sc):
         assert sc.parallelize(range(30), 30).treeReduce(add, 3) == sum(range(30))
         assert sc.parallelize([None], 3).treeReduce(lambda a, b: a) is None
         assert sc.emptyRDD().treeAggregate("zero", add, add) == "zero"
@@ -95,7 +95,7 @@ class ActionsContract:
             with pytest.raises(ValueError, match="Depth cannot be smaller than 1"):
                 sc.parallelize([1]).treeAggregate(0, add, add, depth)
 
-    def test_fold_starts_each_partition_and_the_whole(self, sc):
+    def test_fold_applies_zero_per_partition_and_once_to_merge(self, sc):
         assert sc.parallelize([1, 2, 3, 4, 5]).fold(0, add) == 15
         assert sc.parallelize([1, 2], 4).fold(10, add) == 3 + 5 * 10
         assert sc.emptyRDD().fold(7, add) == 7
@@ -110,7 +110,7 @@ class ActionsContract:
         assert sc.parallelize([1, 2, 3, 4]).aggregate((0, 0), seq, comb) == (10, 4)
         assert sc.parallelize([]).aggregate((0, 0), seq, comb) == (0, 0)
 
-    def test_operations_may_change_their_first_argument(self, sc):
+    def test_aggregation_functions_may_mutate_their_first_argument(self, sc):
         def seq(acc, x):
             acc.append(x)
             return acc
@@ -145,7 +145,7 @@ class ActionsContract:
 
     # ---- Counts ----------------------------------------------------------------------------
 
-    def test_counts(self, sc):
+    def test_count_by_value_and_by_key_return_default_dicts(self, sc):
         numbers = sc.parallelize([1, 2, 1, 2, 2], 2)
         assert numbers.count() == 5
         by_value = numbers.countByValue()
@@ -157,11 +157,11 @@ class ActionsContract:
         assert isinstance(by_key, defaultdict)
         assert sc.parallelize([float("nan"), float("nan"), None], 2).countByValue()[None] == 1
 
-    def test_every_nan_counts_as_the_same(self, sc):
+    def test_count_by_value_treats_all_nans_as_equal(self, sc):
         counts = sc.parallelize([float("nan"), 1.0, float("nan")], 2).countByValue()
         assert sorted(counts.values()) == [1, 2]
 
-    def test_maps(self, sc):
+    def test_collect_as_map_and_reduce_by_key_locally_return_dicts(self, sc):
         assert sc.parallelize([(1, 2), (3, 4)]).collectAsMap() == {1: 2, 3: 4}
         assert sc.parallelize([(1, "a"), (1, "b")], 2).collectAsMap() == {1: "b"}
         pairs = sc.parallelize([("a", 1), ("b", 1), ("a", 1)])

@@ -74,10 +74,10 @@ class CheckedWorld(World):
         super().delete(prefix)
         self.secretly_deleted |= before - set(self.files)
 
-    def evict(self, name: str, block: tuple[int, int], *, told: bool = True) -> None:
-        if not told:
+    def evict(self, name: str, block: tuple[int, int], *, notify: bool = True) -> None:
+        if not notify:
             self.evicted.add((name, *block))
-        super().evict(name, block, told=told)
+        super().evict(name, block, notify=notify)
 
     def lose(self, name: str, *, outputs_lost: bool = False, blame: bool = False) -> None:
         before = self._complete()
@@ -123,7 +123,7 @@ class CheckedWorld(World):
             fatal = isinstance(outcome, Raised) and outcome.fatal
             assert self._is_gone(stage) or not (
                 fatal or self.failures[key] >= rules.max_failures
-            ), "tried again in vain"
+            ), "a task was retried after its final failure"
         elif isinstance(outcome, FetchLost) and outcome.shuffle_id != PAYLOAD:
             assert self._is_gone(stage) or outcome.executor_id or stage.ignore_cache
             counted = before.fetch_failures + before.current
@@ -163,24 +163,24 @@ class CheckedWorld(World):
             for name in sorted(self.leaving & executors.keys())
             if not executors[name].leaving and executors[name].agent_id == dropped.agent_id
         ]
-        assert stays, "it left for no executor on its agent"
+        assert stays, "dropped, but no executor on its agent is leaving"
         self.leaving.remove(stays[0])
 
     def _receive(self, send: Send) -> None:
         message, state = send.message, self.core.state
         if isinstance(message, RunTask):
-            assert send.executor_id not in self.leaving, "it is to get no more tasks"
-            assert send.executor_id not in self.drops, "it was dropped"
-            assert not state.blame.excluded(send.executor_id, self.now_s), "it is excluded"
+            assert send.executor_id not in self.leaving, "task sent to a leaving executor"
+            assert send.executor_id not in self.drops, "task sent to a dropped executor"
+            assert not state.blame.excluded(send.executor_id, self.now_s), "executor is excluded"
             beside = [
-                place.name
-                for place in self.locations.values()
-                for task_id, task in place.running.items()
+                executor_state.name
+                for executor_state in self.locations.values()
+                for task_id, task in executor_state.running.items()
                 if (task.stage_id, task.split) == (message.stage_id, message.split)
-                and task_id not in place.cancelled
+                and task_id not in executor_state.cancelled
             ]
-            assert len(beside) <= state.rules.speculation, "it runs already"
-            assert send.executor_id not in beside, "a twin is beside the first"
+            assert len(beside) <= state.rules.speculation, "the task is already running"
+            assert send.executor_id not in beside, "speculative attempt on the same executor"
         elif isinstance(message, Locations):
             live = {f"{name}:1" for name in self.locations if name != send.executor_id}
             assert {each for found in message.addresses.values() for each in found} <= live
@@ -197,10 +197,10 @@ class CheckedWorld(World):
         self._check_results()
         paths = {each.path for each in self.outputs()}
         assert paths <= self.files.keys() | self.secretly_deleted
-        assert len(self.added) == len(set(self.added)), "a sum counts twice"
+        assert len(self.added) == len(set(self.added)), "an accumulator update was applied twice"
 
     def check_readers(self, before: set[int]) -> None:
-        """Check that no task starts with lost input. `before` has the shuffles that were complete."""
+        """Check that no task starts with lost input. `before` has the once complete shuffles."""
         outputs, kept = self.core.state.outputs, self.core.state.cached
         lost = before - self._complete()
         for stage in self.core.state.stages.values():
@@ -218,22 +218,24 @@ class CheckedWorld(World):
     def _check_attempts(self) -> None:
         state = self.core.state
         for attempt in state.tasks.values():
-            place = self.locations[attempt.executor.id]
-            assert bool(attempt.cancelled) == (attempt.task_id in place.cancelled)
+            executor_state = self.locations[attempt.executor.id]
+            assert bool(attempt.cancelled) == (attempt.task_id in executor_state.cancelled)
             wanted = attempt.stage.jobs and attempt.index in attempt.stage.unfinished
-            assert wanted or attempt.cancelled, "it runs for nobody"
+            assert wanted or attempt.cancelled, "no job needs this running attempt"
             key = f"{attempt.stage.id}.{attempt.stage_attempt}"
             assert attempt.epoch == attempt.executor.defined_stages.get(key, attempt.epoch)
 
     def _check_executors(self) -> None:
         state = self.core.state
-        for name, place in self.locations.items():
+        for name, executor_state in self.locations.items():
             executor = state.executors[name]
-            held = {task.stage_key for task in place.running.values()}
-            assert set(place.stages) == set(executor.defined_stages) | held
-            assert (executor.idle_since_s is None) == bool(place.running)
-            assert not (name in self.drops and place.running), "it was dropped while it worked"
-        running = sum(len(place.running) for place in self.locations.values())
+            held = {task.stage_key for task in executor_state.running.values()}
+            assert set(executor_state.stages) == set(executor.defined_stages) | held
+            assert (executor.idle_since_s is None) == bool(executor_state.running)
+            assert not (name in self.drops and executor_state.running), (
+                "a busy executor was dropped"
+            )
+        running = sum(len(executor_state.running) for executor_state in self.locations.values())
         waiting = sum(len(each.pending) for each in state.queued_stages.values())
         assert (self.wants or [0])[-1] == running + waiting
 
@@ -245,7 +247,11 @@ class CheckedWorld(World):
             for split, by_name in places.items()
             for name in by_name
         }
-        there = {(place.name, *block) for place in self.locations.values() for block in place.cache}
+        there = {
+            (executor_state.name, *block)
+            for executor_state in self.locations.values()
+            for block in executor_state.cache
+        }
         self.evicted -= there
         assert there <= believed <= there | self.evicted
 

@@ -32,7 +32,7 @@ from frameworks.rdd.protocol.messages import (
     TaskEnded,
 )
 
-PATIENCE_S = 90.0
+TIMEOUT_S = 90.0
 
 
 class Driver:
@@ -62,7 +62,7 @@ class Driver:
 
     def executor(self) -> Hello:
         """Wait for the next executor to join."""
-        self.hello = self.joined.get(timeout=PATIENCE_S)
+        self.hello = self.joined.get(timeout=TIMEOUT_S)
         return self.hello
 
     # ---- Listener --------------------------------------------------------------------------
@@ -124,7 +124,7 @@ class Driver:
         return task_id
 
     def outcome(self, task_id: int) -> Outcome:
-        until = time.monotonic() + PATIENCE_S
+        until = time.monotonic() + TIMEOUT_S
         while task_id not in self.ended:
             end = self._ends.get(timeout=max(0.0, until - time.monotonic()))
             self.ended[end.task_id] = end.outcome
@@ -138,7 +138,7 @@ class Driver:
         assert self.hello is not None
         assert outcome.result_block is not None
         address = self.hello.block_address
-        data = self.backend.blocks.fetch(address, outcome.result_block).result(PATIENCE_S)
+        data = self.backend.blocks.fetch(address, outcome.result_block).result(TIMEOUT_S)
         assert len(data) == outcome.result_bytes
         self.send(Forget(results=(task_id,)))
         return pickle.loads(data)

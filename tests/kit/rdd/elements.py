@@ -28,32 +28,32 @@ class ElementsContract:
             ([None, [], {}], 1, [[None, [], {}]]),
         ],
     )
-    def test_slices_are_cut_where_pyspark_cuts_them(self, sc, elements, count, slices):
-        made = sc.parallelize(elements, count)
-        assert made.getNumPartitions() == count
-        assert made.glom().collect() == slices
+    def test_parallelize_slices_like_pyspark(self, sc, elements, count, slices):
+        rdd = sc.parallelize(elements, count)
+        assert rdd.getNumPartitions() == count
+        assert rdd.glom().collect() == slices
 
-    def test_a_generator_is_taken_once(self, sc):
+    def test_parallelized_generator_can_be_collected_twice(self, sc):
         letters = sc.parallelize((x for x in "abc"), 2)
         assert letters.glom().collect() == letters.glom().collect() == [["a"], ["b", "c"]]
 
-    def test_partitions_without_a_number_are_as_many_as_slots(self, sc):
+    def test_default_partition_count_equals_the_slot_count(self, sc):
         assert sc.defaultParallelism == sc.parallelize([]).getNumPartitions() == 2
         assert sc.defaultMinPartitions == 2
 
     @pytest.mark.parametrize("count", [0, -1])
-    def test_no_partitions_are_refused(self, sc, count):
+    def test_non_positive_partition_count_is_rejected(self, sc, count):
         with pytest.raises(InvalidValue, match="numSlices"):
             sc.parallelize([1], count)
         with pytest.raises(ValueError, match="must be positive"):
             sc.parallelize([1]).coalesce(count)
 
-    def test_ranges(self, sc):
+    def test_range_supports_start_stop_and_step(self, sc):
         assert sc.range(5).collect() == [0, 1, 2, 3, 4]
         assert sc.range(2, 4).collect() == [2, 3]
         assert sc.range(1, 7, 2, numSlices=2).glom().collect() == [[1], [3, 5]]
 
-    def test_a_data_set_without_partitions(self, sc):
+    def test_empty_rdd_has_no_partitions_and_supports_operations(self, sc):
         empty = sc.emptyRDD()
         assert empty.getNumPartitions() == 0
         assert empty.isEmpty()
@@ -62,7 +62,7 @@ class ElementsContract:
         assert empty.union(sc.parallelize([1])).collect() == [1]
         assert empty.groupByKey().collect() == empty.sortByKey().collect() == []
 
-    def test_coalesce_joins_neighbours(self, sc):
+    def test_coalesce_merges_adjacent_partitions(self, sc):
         numbers = sc.parallelize([1, 2, 3, 4, 5], 3)
         assert numbers.coalesce(1).glom().collect() == [[1, 2, 3, 4, 5]]
         assert numbers.coalesce(2).glom().collect() == [[1], [2, 3, 4, 5]]
@@ -85,10 +85,10 @@ class ElementsContract:
         assert numbers.flatMap(lambda x: range(1, x)).collect() == [1, 1, 2, 1, 2, 3]
         assert numbers.flatMap(lambda x: [(x, x)] * 2).count() == 6
 
-    def test_a_filter_takes_any_truth(self, sc):
+    def test_filter_accepts_truthy_values(self, sc):
         assert sc.parallelize([0, "", None, [], "x", 2]).filter(lambda x: x).collect() == ["x", 2]
 
-    def test_functions_of_partitions_may_be_generators(self, sc):
+    def test_map_partitions_accepts_generators(self, sc):
         def total(elements):
             yield sum(elements)
 
@@ -105,7 +105,7 @@ class ElementsContract:
         with pytest.warns(FutureWarning, match="mapPartitionsWithIndex"):
             numbers.mapPartitionsWithSplit(numbered)
 
-    def test_elements_are_computed_as_they_are_taken(self, sc):
+    def test_elements_are_computed_lazily(self, sc):
         def endless(_):
             n = 0
             while True:
@@ -160,7 +160,7 @@ class ElementsContract:
             with pytest.raises(JobFailed, match="same number of elements"):
                 sc.parallelize(range(5), 1).zip(sc.parallelize(fewer, 1)).collect()
 
-    def test_numbers_for_elements(self, sc):
+    def test_zip_with_index_and_unique_id_number_the_elements(self, sc):
         letters = sc.parallelize("abcde", 3)
         assert letters.zipWithUniqueId().collect() == [
             ("a", 0), ("b", 1), ("c", 4), ("d", 2), ("e", 5),
@@ -177,13 +177,13 @@ class ElementsContract:
         assert sc.parallelize([], 2).pipe("wc -l").map(int).collect() == [0, 0]
         assert sc.parallelize([0], 1).pipe("sh -c 'echo $WHO'", {"WHO": "me"}).collect() == ["me"]
 
-    def test_pipe_needs_no_one_who_reads_all(self, sc):
+    def test_pipe_tolerates_partly_read_input_and_output(self, sc):
         lines = sc.parallelize(["x" * 100] * 20_000, 1)
         assert lines.pipe("head -n 2").count() == 2
         assert lines.pipe("cat").count() == 20_000
         assert lines.pipe("cat").take(1) == ["x" * 100]
 
-    def test_pipe_looks_at_the_exit_code_if_it_is_told_to(self, sc):
+    def test_pipe_checks_the_exit_code_only_with_check_code(self, sc):
         failing = sc.parallelize([1], 1)
         assert failing.pipe("false").collect() == []
         with pytest.raises(JobFailed, match="exited with error code 1"):
@@ -191,13 +191,13 @@ class ElementsContract:
         with pytest.raises(JobFailed, match="no-such-program"):
             failing.pipe("no-such-program").collect()
 
-    def test_an_error_among_the_elements_for_a_program_is_the_users(self, sc):
+    def test_error_in_pipe_input_fails_the_job_with_that_error(self, sc):
         with pytest.raises(JobFailed, match="ZeroDivisionError"):
             sc.parallelize([1, 0], 1).map(lambda x: 1 // x).pipe("cat").collect()
 
     # ---- Names -----------------------------------------------------------------------------
 
-    def test_names_and_lineages(self, sc):
+    def test_debug_string_shows_names_and_lineage(self, sc):
         numbers = sc.range(5)
         assert numbers.name() is None
         assert numbers.setName("numbers") is numbers
@@ -218,7 +218,7 @@ class ElementsContract:
 
     # ---- Errors ----------------------------------------------------------------------------
 
-    def test_an_error_names_what_the_user_has_raised(self, sc):
+    def test_job_failure_has_the_user_exception_as_its_cause(self, sc):
         def fails(x):
             raise LookupError(f"no {x}")
 
@@ -226,7 +226,7 @@ class ElementsContract:
             sc.parallelize([7]).map(fails).collect()
         assert isinstance(failed.value.__cause__, LookupError)
 
-    def test_an_error_in_the_midst_of_a_generator_fails_the_job(self, sc):
+    def test_error_inside_a_generator_fails_the_job(self, sc):
         def breaks(elements):
             yield from elements
             raise OSError("torn")
@@ -235,24 +235,24 @@ class ElementsContract:
             sc.parallelize([1, 2]).mapPartitions(breaks).collect()
 
     @pytest.mark.parametrize("operator", ["map", "filter", "flatMap", "mapValues", "keyBy"])
-    def test_a_stop_iteration_of_the_users_ends_no_partition_in_silence(self, sc, operator):
+    def test_stop_iteration_in_user_code_fails_the_job(self, sc, operator):
         def stops(x):
             raise StopIteration
 
-        made = getattr(sc.parallelize([(1, 1), (2, 2)]), operator)(stops)
+        rdd = getattr(sc.parallelize([(1, 1), (2, 2)]), operator)(stops)
         with pytest.raises(JobFailed, match="StopIteration"):
-            made.collect()
+            rdd.collect()
 
-    def test_what_a_function_uses_comes_along(self, sc):
+    def test_closure_variables_and_local_classes_reach_tasks(self, sc):
         class Local:
             factor = 3
 
         factor = 2
         here = os.sep
-        made = sc.parallelize([1, 2]).map(lambda x: (x * factor * Local.factor, here))
-        assert made.collect() == [(6, "/"), (12, "/")]
+        rdd = sc.parallelize([1, 2]).map(lambda x: (x * factor * Local.factor, here))
+        assert rdd.collect() == [(6, "/"), (12, "/")]
 
-    def test_what_is_absent_says_why(self, sc):
+    def test_unsupported_method_raises_an_explanatory_attribute_error(self, sc):
         with pytest.raises(AttributeError, match="JVM"):
             sc.parallelize([1]).saveAsSequenceFile("x")
         with pytest.raises(AttributeError, match="no attribute 'nonsense'"):

@@ -98,7 +98,7 @@ class Executor:
                 reason = self.cancelled.get(message.task_id)
                 outcome = Killed(reason) if reason is not None else self._task(message)
                 if not self.gone:
-                    self.backend.hear(self.name, TaskEnded(message.task_id, outcome))
+                    self.backend.deliver(self.name, TaskEnded(message.task_id, outcome))
 
     def _forget(self, message: Forget) -> None:
         for key in message.stages:
@@ -112,9 +112,9 @@ class Executor:
 
     def _task(self, task: RunTask) -> Outcome:
         work = self.works[task.stage_key]
-        place = _Place(self, task)
+        environment = _TaskEnvironment(self, task)
         try:
-            elements = place.iterate(work.node, task.split)
+            elements = environment.iterate(work.node, task.split)
             if work.shuffle is not None:
                 return Succeeded(output=self._write(work.shuffle, task, elements))
             result = cloudpickle.dumps(work.function(task.split, elements), protocol=5)
@@ -190,7 +190,7 @@ class ThreadBackend:
         if threading.current_thread() is not executor.thread:
             executor.thread.join()
 
-    def hear(self, name: str, message: Any) -> None:
+    def deliver(self, name: str, message: Any) -> None:
         assert self.listener is not None
         self.listener.on_message(name, message)
 
@@ -217,7 +217,7 @@ class ThreadBackend:
             executor.thread.join()
 
 
-class _Place:
+class _TaskEnvironment:
     """The Environment of one task."""
 
     def __init__(self, executor: Executor, task: RunTask) -> None:
@@ -234,7 +234,7 @@ class _Place:
         if (node.id, split) not in cache:
             cache[node.id, split] = list(node.compute(split, self))
             block: BlockId = ("rdd", node.id, split)
-            self.executor.backend.hear(self.executor.name, CacheUpdate({block: (1, True)}))
+            self.executor.backend.deliver(self.executor.name, CacheUpdate({block: (1, True)}))
         return iter(cache[node.id, split])
 
     def payload(self, node: Node) -> Any:

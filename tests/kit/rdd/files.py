@@ -21,7 +21,7 @@ def names(directory: Path) -> list[str]:
 class FilesContract:
     # ---- Text ------------------------------------------------------------------------------
 
-    def test_lines_end_as_they_like(self, sc, tmp_path):
+    def test_text_file_accepts_all_line_endings(self, sc, tmp_path):
         file = tmp_path / "text"
         file.write_bytes(b"one\ntwo\r\nthree\rfour\n\nfive")
         assert sc.textFile(str(file), 1).collect() == ["one", "two", "three", "four", "", "five"]
@@ -30,22 +30,22 @@ class FilesContract:
         file.write_bytes(b"")
         assert sc.textFile(str(file)).collect() == []
 
-    def test_each_line_is_read_once_however_a_file_is_cut(self, sc, tmp_path):
+    def test_each_line_is_read_once_for_any_partition_count(self, sc, tmp_path):
         file = tmp_path / "text"
         file.write_bytes(b"a\nbb\r\n\r\rccc\n" * 3 + b"end")
         lines = ["a", "bb", "", "", "ccc"] * 3 + ["end"]
         for parts in (1, 2, 3, 7, 20, 50):
-            made = sc.textFile(str(file), parts)
-            assert made.getNumPartitions() >= min(parts, file.stat().st_size)
-            assert made.collect() == lines
+            rdd = sc.textFile(str(file), parts)
+            assert rdd.getNumPartitions() >= min(parts, file.stat().st_size)
+            assert rdd.collect() == lines
 
-    def test_text_that_is_no_utf_8(self, sc, tmp_path):
+    def test_invalid_utf_8_is_replaced_or_returned_as_bytes(self, sc, tmp_path):
         (tmp_path / "text").write_bytes("größe\u2028x\x85\n".encode() + b"\xff\n")
         path = str(tmp_path / "text")
         assert sc.textFile(path, 1).collect() == ["größe\u2028x\x85", "\ufffd"]
         assert sc.textFile(path, 1, use_unicode=False).collect()[1] == b"\xff"
 
-    def test_paths(self, sc, tmp_path):
+    def test_text_file_resolves_directories_globs_and_lists(self, sc, tmp_path):
         for name in ("a1.txt", "a2.txt", "b.txt", "_hidden", ".hidden"):
             (tmp_path / name).write_text(name)
         here = str(tmp_path)
@@ -64,19 +64,19 @@ class FilesContract:
         with pytest.raises(InvalidValue, match="nonsense"):
             sc.textFile("nonsense://x/y")
 
-    def test_packed_text_is_read_as_one(self, sc, tmp_path):
+    def test_compressed_file_is_read_as_one_partition(self, sc, tmp_path):
         (tmp_path / "x.gz").write_bytes(gzip.compress(b"a\nb\n") + gzip.compress(b"c"))
         (tmp_path / "y.bz2").write_bytes(bz2.compress(b"d\ne"))
-        made = sc.textFile(str(tmp_path), 8)
-        assert made.getNumPartitions() == 2
-        assert made.collect() == ["a", "b", "c", "d", "e"]
+        rdd = sc.textFile(str(tmp_path), 8)
+        assert rdd.getNumPartitions() == 2
+        assert rdd.collect() == ["a", "b", "c", "d", "e"]
         (tmp_path / "z.gz").write_bytes(b"no gzip")
         with pytest.raises(JobFailed, match="gzip"):
             sc.textFile(str(tmp_path / "z.gz")).collect()
 
     # ---- Whole files and records -------------------------------------------------------------
 
-    def test_whole_files(self, sc, tmp_path):
+    def test_whole_text_and_binary_files_yield_one_element_per_file(self, sc, tmp_path):
         (tmp_path / "1.txt").write_text("123")
         (tmp_path / "2.txt").write_bytes(b"x\ny\xff")
         texts = sc.wholeTextFiles(str(tmp_path)).collect()
@@ -89,12 +89,12 @@ class FilesContract:
         assert sc.wholeTextFiles(str(tmp_path), use_unicode=False).values().first() == b"123"
         assert sc.binaryFiles(str(tmp_path), 1).getNumPartitions() == 1
 
-    def test_records(self, sc, tmp_path):
+    def test_binary_records_splits_by_record_length(self, sc, tmp_path):
         file = tmp_path / "records"
         file.write_bytes(b"".join(b"%03d" % i for i in range(100)))
-        made = sc.binaryRecords(str(file), 3)
-        assert made.getNumPartitions() >= 2
-        assert made.map(int).collect() == list(range(100))
+        rdd = sc.binaryRecords(str(file), 3)
+        assert rdd.getNumPartitions() >= 2
+        assert rdd.map(int).collect() == list(range(100))
         with pytest.raises(JobFailed, match="not a multiple of the record length"):
             sc.binaryRecords(str(file), 7).collect()
         with pytest.raises(InvalidValue, match="recordLength"):
@@ -112,13 +112,13 @@ class FilesContract:
         assert sc.textFile(str(out)).count() == 5
 
     @pytest.mark.parametrize(("codec", "extension"), [(GZIP, ".gz"), (BZIP2, ".bz2")])
-    def test_text_is_saved_packed(self, sc, tmp_path, codec, extension):
+    def test_text_is_saved_compressed_with_a_codec(self, sc, tmp_path, codec, extension):
         out = tmp_path / "out"
         sc.parallelize(["foo", "bar"], 1).saveAsTextFile(str(out), codec)
         assert names(out) == ["_SUCCESS", f"part-00000{extension}"]
         assert sc.textFile(str(out)).collect() == ["foo", "bar"]
 
-    def test_pickles(self, sc, tmp_path):
+    def test_pickle_files_round_trip(self, sc, tmp_path):
         elements = [1, None, {"a": [1]}, "x", ("t",), b"b", 2.5]
         out = str(tmp_path / "out")
         sc.parallelize(elements, 3).saveAsPickleFile(out, 2)
@@ -127,7 +127,7 @@ class FilesContract:
         sc.range(1000).saveAsPickleFile(out + "0", 0)
         assert sc.pickleFile(out + "0").sum() == 499500
 
-    def test_what_is_there_is_not_written_over(self, sc, tmp_path):
+    def test_save_rejects_an_existing_directory_or_unknown_codec(self, sc, tmp_path):
         (tmp_path / "out").mkdir()
         with pytest.raises(AlreadyExists, match="already exists"):
             sc.parallelize(["x"]).saveAsTextFile(str(tmp_path / "out"))
@@ -135,7 +135,7 @@ class FilesContract:
         with pytest.raises(InvalidValue, match="compressionCodecClass"):
             sc.parallelize(["x"]).saveAsTextFile(str(tmp_path / "new"), "my.Codec")
 
-    def test_a_job_that_fails_leaves_nothing(self, sc, tmp_path):
+    def test_failed_save_leaves_no_output(self, sc, tmp_path):
         out = tmp_path / "out"
         failing = sc.parallelize([1, 0], 2).map(lambda x: 1 // x)
         with pytest.raises(JobFailed, match="ZeroDivisionError"):
@@ -144,7 +144,7 @@ class FilesContract:
 
     # ---- Caching ---------------------------------------------------------------------------
 
-    def test_levels(self, sc):
+    def test_persist_and_unpersist_update_the_storage_level(self, sc):
         numbers = sc.parallelize([1, 2])
         assert not numbers.is_cached
         assert repr(numbers.getStorageLevel()) == "StorageLevel(False, False, False, False, 1)"
@@ -162,7 +162,7 @@ class FilesContract:
         numbers.unpersist(blocking=True)
 
     @pytest.mark.parametrize("level", ["MEMORY_ONLY", "MEMORY_AND_DISK", "DISK_ONLY"])
-    def test_what_is_kept_is_computed_once(self, sc, level):
+    def test_persisted_rdd_is_computed_once(self, sc, level):
         computed = sc.accumulator(0)
 
         def counted(x):
@@ -181,7 +181,7 @@ class FilesContract:
 
     # ---- Checkpoints -----------------------------------------------------------------------
 
-    def test_a_checkpoint_cuts_the_lineage(self, sc, tmp_path):
+    def test_checkpoint_truncates_the_lineage(self, sc, tmp_path):
         computed = sc.accumulator(0)
 
         def counted(x):
@@ -206,7 +206,7 @@ class FilesContract:
         assert doubled.take(1) == [0]
         assert computed.value == 4
 
-    def test_a_checkpoint_behind_a_shuffle(self, sc, tmp_path):
+    def test_checkpoint_after_a_shuffle_removes_it_from_the_lineage(self, sc, tmp_path):
         sc.setCheckpointDir(str(tmp_path))
         counts = sc.parallelize([(1, 1), (2, 1), (1, 1)], 2).reduceByKey(lambda a, b: a + b)
         counts.checkpoint()
@@ -220,7 +220,7 @@ class FilesContract:
         with pytest.raises(Conflict, match="Checkpoint directory has not been set"):
             sc.parallelize([1]).checkpoint()
 
-    def test_local_checkpoints(self, sc):
+    def test_local_checkpoint_has_no_checkpoint_file(self, sc):
         numbers = sc.range(5)
         assert not numbers.isLocallyCheckpointed()
         numbers.localCheckpoint()

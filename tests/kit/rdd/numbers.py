@@ -14,17 +14,17 @@ class SortingContract:
     def test_sort_by_key(self, sc):
         pairs = [("a", 1), ("b", 2), ("1", 3), ("d", 4), ("2", 5)]
         ordered = [("1", 3), ("2", 5), ("a", 1), ("b", 2), ("d", 4)]
-        made = sc.parallelize(pairs)
-        assert made.sortByKey().first() == ("1", 3)
+        rdd = sc.parallelize(pairs)
+        assert rdd.sortByKey().first() == ("1", 3)
         for parts in (1, 2, 4, 9):
-            assert made.sortByKey(True, parts).collect() == ordered
-            assert made.sortByKey(False, parts).collect() == ordered[::-1]
+            assert rdd.sortByKey(True, parts).collect() == ordered
+            assert rdd.sortByKey(False, parts).collect() == ordered[::-1]
         words = ["Mary", "had", "a", "little", "lamb", "whose", "fleece", "was", "white"]
         by_text = sc.parallelize([(word, i) for i, word in enumerate(words)])
         found = by_text.sortByKey(True, 3, keyfunc=lambda k: k.lower()).keys().collect()
         assert found == sorted(words, key=str.lower)
 
-    def test_ranges_are_about_equally_full(self, sc):
+    def test_sort_by_key_balances_partitions(self, sc):
         pairs = sc.parallelize(range(1000), 5).map(lambda x: (x * 7919 % 1000, x))
         sizes = pairs.sortByKey(numPartitions=4).glom().map(len).collect()
         assert sum(sizes) == 1000
@@ -43,16 +43,16 @@ class SortingContract:
             values = pairs.sortByKey(ascending, 2).filter(lambda p: p[0]).values().collect()
             assert values == list(range(1, 40, 2))
 
-    def test_little_to_sort(self, sc):
+    def test_sort_handles_empty_equal_and_incomparable_keys(self, sc):
         assert sc.parallelize([], 3).sortByKey(numPartitions=4).collect() == []
         assert sc.parallelize([(1, 1)] * 10, 3).sortByKey(numPartitions=4).count() == 10
         with pytest.raises(JobFailed, match="TypeError"):
             sc.parallelize([(1, 1), ("a", 1)], 1).sortByKey(numPartitions=1).collect()
 
-    def test_sorted_within_partitions(self, sc):
+    def test_repartition_and_sort_orders_each_partition(self, sc):
         pairs = sc.parallelize([(0, 5), (3, 8), (2, 6), (0, 8), (3, 8), (1, 3)])
-        made = pairs.repartitionAndSortWithinPartitions(2, lambda x: x % 2, True)
-        assert made.glom().collect() == [[(0, 5), (0, 8), (2, 6)], [(1, 3), (3, 8), (3, 8)]]
+        rdd = pairs.repartitionAndSortWithinPartitions(2, lambda x: x % 2, True)
+        assert rdd.glom().collect() == [[(0, 5), (0, 8), (2, 6)], [(1, 3), (3, 8), (3, 8)]]
         down = pairs.repartitionAndSortWithinPartitions(1, ascending=False, keyfunc=lambda k: -k)
         assert down.keys().collect() == [0, 0, 1, 2, 3, 3]
 
@@ -68,7 +68,7 @@ class SamplingContract:
         with pytest.raises(ValueError, match="nonnegative"):
             numbers.sample(False, -0.1)
 
-    def test_a_sample_is_the_same_when_it_is_computed_again(self, sc):
+    def test_sample_is_stable_across_recomputation(self, sc):
         sample = sc.parallelize(range(1000), 4).sample(False, 0.1)
         assert sample.collect() == sample.collect()
         numbers = sc.parallelize(range(1000), 4)
@@ -112,8 +112,8 @@ class SamplingContract:
             pairs.sampleByKey(False, {"a": 1.0}).count()
 
 
-class FiguresContract:
-    def test_extremes(self, sc):
+class StatisticsContract:
+    def test_min_and_max_accept_a_key_and_reject_empty_rdds(self, sc):
         numbers = sc.parallelize([1.0, 5.0, 43.0, 10.0])
         assert (numbers.max(), numbers.max(key=str)) == (43.0, 5.0)
         assert (numbers.min(), numbers.min(key=str)) == (1.0, 1.0)
@@ -121,7 +121,7 @@ class FiguresContract:
             with pytest.raises(ValueError, match="empty RDD"):
                 empty.max()
 
-    def test_moments(self, sc):
+    def test_sum_mean_variance_and_stdev_are_correct(self, sc):
         numbers = sc.parallelize([1, 2, 3])
         assert (numbers.sum(), numbers.mean(), numbers.count()) == (6, 2.0, 3)
         assert sc.parallelize([1.0, 2.0, 3.0]).sum() == 6.0
@@ -157,7 +157,7 @@ class FiguresContract:
         assert found == (bounds, counts)
         assert type(found[0]) is type(bounds)
 
-    def test_histograms_of_what_is_no_number(self, sc):
+    def test_histogram_handles_strings_none_and_nan(self, sc):
         words = sc.parallelize(["ab", "ac", "b", "bd", "ef"])
         assert words.histogram(("a", "b", "c")) == (("a", "b", "c"), [2, 2])
         assert words.histogram(1) == (["ab", "ef"], [5])
@@ -181,17 +181,17 @@ class FiguresContract:
             (2.5, TypeError, "list or tuple or number"),
         ],
     )
-    def test_bad_buckets(self, sc, buckets, error, text):
+    def test_histogram_rejects_invalid_buckets(self, sc, buckets, error, text):
         with pytest.raises(error, match=text):
             sc.parallelize([1, 2, 3]).histogram(buckets)
 
-    def test_no_buckets_can_be_made_of_nothing_or_infinity(self, sc):
+    def test_histogram_cannot_derive_buckets_from_empty_or_infinite_data(self, sc):
         with pytest.raises(ValueError, match="empty RDD"):
             sc.parallelize([]).histogram(2)
         with pytest.raises(ValueError, match="infinite"):
             sc.parallelize([1, math.inf]).histogram(2)
 
-    def test_approximations_of_what_is_done_in_time_are_exact(self, sc):
+    def test_approximations_are_exact_if_the_job_finishes_in_time(self, sc):
         numbers = sc.parallelize(range(1000), 5)
         assert numbers.countApprox(60_000, 1.0) == 1000
         total = numbers.sumApprox(60_000)
@@ -200,7 +200,7 @@ class FiguresContract:
         assert numbers.meanApprox(60_000) == pytest.approx(499.5)
         assert sc.emptyRDD().countApprox(1000) == 0
 
-    def test_bad_approximations(self, sc):
+    def test_approximations_report_bad_arguments_and_task_errors(self, sc):
         with pytest.raises(InvalidValue, match="timeout"):
             sc.parallelize([1]).countApprox(-1)
         with pytest.raises(InvalidValue, match="confidence"):

@@ -39,7 +39,7 @@ class PairsContract:
             [2], [3], [1, 4],
         ]  # fmt: skip
 
-    def test_what_is_placed_is_not_placed_again(self, sc):
+    def test_partitioner_is_preserved_and_avoids_a_second_shuffle(self, sc):
         placed = sc.parallelize([(1, 2)]).partitionBy(3)
         assert placed.partitionBy(3) is placed
         assert placed.partitionBy(4) is not placed
@@ -49,7 +49,7 @@ class PairsContract:
         assert placed.map(lambda p: p, preservesPartitioning=True).partitioner is not None
         assert placed.reduceByKey(add, 3).toDebugString().count(b"+-") == 1
 
-    def test_partitions_are_as_many_as_before_if_nothing_is_said(self, sc):
+    def test_shuffle_partition_count_defaults_to_that_of_the_inputs(self, sc):
         pairs = sc.parallelize([(1, 2)], 5)
         assert pairs.reduceByKey(add).getNumPartitions() == 5
         assert pairs.join(pairs).getNumPartitions() == 10
@@ -74,19 +74,19 @@ class PairsContract:
         ],
         ids=lambda keys: type(keys[0]).__name__,
     )
-    def test_each_key_comes_out_once(self, sc, keys):
+    def test_reduce_by_key_yields_each_key_once(self, sc, keys):
         pairs = sc.parallelize([(key, 1) for key in keys] * 4, 4)
         counted = pairs.reduceByKey(add, 3).collect()
         assert len(counted) == len(keys)
         assert dict(counted) == dict.fromkeys(keys, 4)
 
-    def test_equal_keys_of_different_types_are_one(self, sc):
+    def test_equal_keys_of_different_types_are_merged(self, sc):
         pairs = sc.parallelize([(key, 1) for key in (1, 1.0, True, 0, False, -0.0)], 6)
         assert sorted(pairs.reduceByKey(add, 4).collect()) == [(0, 3), (1, 3)]
         texts = sc.parallelize([("1", 1), (b"1", 1), (1, 1)], 3)
         assert texts.reduceByKey(add, 4).count() == 3
 
-    def test_every_nan_is_one_key(self, sc):
+    def test_all_nans_are_one_key(self, sc):
         nans = [(float("nan"), 1), (math.nan, 1), (0.0, 1), (float("nan"), 1)]
         pairs = sc.parallelize(nans, 4)
         assert sorted(value for _, value in pairs.reduceByKey(add, 3).collect()) == [1, 3]
@@ -97,20 +97,20 @@ class PairsContract:
         assert within.reduceByKey(add).values().collect() == [2]
 
     @pytest.mark.parametrize("key", [[1], {"a": 1}, {1}, ([1], 2)], ids=repr)
-    def test_an_unhashable_key_is_named(self, sc, key):
-        for made in (
+    def test_unhashable_key_fails_with_its_type_name(self, sc, key):
+        for rdd in (
             sc.parallelize([(key, 1)]).reduceByKey(add),
             sc.parallelize([(key, 1)]).groupByKey(),
             sc.parallelize([(key, 1)]).partitionBy(2),
             sc.parallelize([key]).distinct(),
         ):
             with pytest.raises(JobFailed) as failed:
-                made.collect()
+                rdd.collect()
             assert isinstance(failed.value.__cause__, Unstable)
             assert "of type builtins." in str(failed.value)
             assert "cannot be hashed" in str(failed.value)
 
-    def test_a_key_that_is_hashed_by_its_address_is_named(self, sc):
+    def test_identity_hashed_key_fails_with_its_type_name(self, sc):
         class Thing:
             pass
 
@@ -119,7 +119,7 @@ class PairsContract:
             sc.parallelize([(thing, 1)]).reduceByKey(add).collect()
         assert isinstance(failed.value.__cause__, Unstable)
 
-    def test_one_huge_key(self, sc):
+    def test_key_with_many_values_is_reduced_and_grouped(self, sc):
         pairs = sc.parallelize(range(20_000), 4).map(lambda x: ("same", x))
         assert pairs.reduceByKey(add).collect() == [("same", sum(range(20_000)))]
         ((key, values),) = pairs.groupByKey(3).collect()
@@ -135,19 +135,19 @@ class PairsContract:
 
     def test_combine_by_key(self, sc):
         pairs = sc.parallelize([("a", 1), ("b", 1), ("a", 2)], 3)
-        made = pairs.combineByKey(lambda v: [v], lambda c, v: [*c, v], add)
-        assert lists(made) == [("a", [1, 2]), ("b", [1])]
+        rdd = pairs.combineByKey(lambda v: [v], lambda c, v: [*c, v], add)
+        assert lists(rdd) == [("a", [1, 2]), ("b", [1])]
 
-    def test_a_zero_that_is_changed_is_each_keys_own(self, sc):
+    def test_aggregate_by_key_copies_the_zero_value_per_key(self, sc):
         def into(values, value):
             values.append(value)
             return values
 
         pairs = sc.parallelize([("a", 1), ("b", 2), ("a", 3), ("b", 4)], 2)
-        made = pairs.aggregateByKey([], into, lambda a, b: a + b)
-        assert lists(made) == [("a", [1, 3]), ("b", [2, 4])]
+        rdd = pairs.aggregateByKey([], into, lambda a, b: a + b)
+        assert lists(rdd) == [("a", [1, 3]), ("b", [2, 4])]
 
-    def test_groups(self, sc):
+    def test_group_by_key_yields_reusable_sized_iterables(self, sc):
         pairs = sc.parallelize([("a", 1), ("b", 1), ("a", 1)])
         grouped = pairs.groupByKey()
         assert sorted(grouped.mapValues(len).collect()) == [("a", 2), ("b", 1)]
@@ -184,7 +184,7 @@ class PairsContract:
             ("a", (1, None)), ("b", (4, None)),
         ]  # fmt: skip
 
-    def test_values_that_are_nothing_are_values(self, sc):
+    def test_join_keeps_none_keys_and_values(self, sc):
         left = sc.parallelize([(None, None), (None, 0)])
         assert sorted(left.join(left).values().collect(), key=str) == [
             (0, 0), (0, None), (None, 0), (None, None),
@@ -196,13 +196,13 @@ class PairsContract:
         found = [(k, tuple(map(list, v))) for k, v in sorted(left.cogroup(right).collect())]
         assert found == [("a", ([1], [2])), ("b", ([4], []))]
 
-    def test_group_with_many(self, sc):
+    def test_group_with_accepts_several_rdds(self, sc):
         w, x = sc.parallelize([("a", 5), ("b", 6)]), sc.parallelize([("a", 1), ("b", 4)])
         y, z = sc.parallelize([("a", 2)]), sc.parallelize([("b", 42)])
         found = [(k, tuple(map(list, v))) for k, v in sorted(w.groupWith(x, y, z).collect())]
         assert found == [("a", ([5], [1], [2], [])), ("b", ([6], [4], [], [42]))]
 
-    def test_what_is_placed_alike_is_joined_without_a_shuffle(self, sc):
+    def test_co_partitioned_rdds_join_without_a_shuffle(self, sc):
         left = sc.parallelize([(i, "l") for i in range(20)], 3).partitionBy(4)
         right = sc.parallelize([(i, "r") for i in range(10)], 2).partitionBy(4)
         shuffles = left.join(right).toDebugString().count(b"+-")
@@ -216,13 +216,13 @@ class PairsContract:
         assert left.union(right).getNumPartitions() == 4
         assert left.union(right).partitioner == left.partitioner
 
-    def test_with_itself(self, sc):
+    def test_self_join_pairs_each_value_with_itself(self, sc):
         pairs = sc.parallelize([("a", 1), ("b", 2)]).partitionBy(2)
         assert sorted(pairs.join(pairs).collect()) == [("a", (1, 1)), ("b", (2, 2))]
 
     # ---- Set operations --------------------------------------------------------------------
 
-    def test_sets(self, sc):
+    def test_distinct_intersection_and_subtract_compare_elements(self, sc):
         assert sorted(sc.parallelize([1, 1, 2, 3]).distinct().collect()) == [1, 2, 3]
         left = sc.parallelize([1, 10, 2, 3, 4, 5])
         right = sc.parallelize([1, 6, 2, 3, 7, 8, 1])
@@ -230,7 +230,7 @@ class PairsContract:
         assert sorted(left.subtract(right).collect()) == [4, 5, 10]
         assert sc.parallelize([1, 1, 2]).subtract(sc.parallelize([2])).collect() == [1, 1]
 
-    def test_sets_of_keys(self, sc):
+    def test_subtract_and_intersect_by_key_compare_keys(self, sc):
         left = sc.parallelize([("a", 1), ("b", 4), ("b", 5), ("a", 2)])
         right = sc.parallelize([("a", 3), ("c", None)])
         assert sorted(left.subtractByKey(right).collect()) == [("b", 4), ("b", 5)]

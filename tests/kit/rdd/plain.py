@@ -126,12 +126,12 @@ class PlainRunner:
         source, broadcasts.source = broadcasts.source, self._broadcast
         # Hide the driver's accumulators, as a separate process would.
         of_driver, accumulators._registered = accumulators._registered, WeakValueDictionary()
-        place = _Place(self, self._payloads(job))
+        environment = _TaskEnvironment(self, self._payloads(job))
         try:
             # Each task gets its own copy.
             work: StageWork = pickle.loads(blob)
             accumulators.begin_task()
-            elements = place.iterate(work.node, split)
+            elements = environment.iterate(work.node, split)
             if work.shuffle is None:
                 value = work.function(split, elements)
             else:
@@ -164,7 +164,7 @@ class PlainRunner:
         return pickle.loads(self.shared[number])
 
 
-class _Place:
+class _TaskEnvironment:
     """The Environment of one task."""
 
     def __init__(self, runner: PlainRunner, payloads: dict[int, Callable[[int], Any]]) -> None:

@@ -68,13 +68,13 @@ class SharingContract:
         with pytest.raises(TypeError, match="No default accumulator param"):
             sc.accumulator([])
 
-    def test_accumulators_of_other_types(self, sc):
+    def test_accumulators_support_custom_params(self, sc):
         vector = sc.accumulator([1.0, 2.0], Vectors())
         found = sc.accumulator(set(), Sets())
         sc.parallelize([1, 2, 3], 3).foreach(lambda x: (vector.add([x, 0]), found.add({x})))
         assert (vector.value, found.value) == ([7.0, 2.0], {1, 2, 3})
 
-    def test_accumulators_of_classes_that_only_the_program_has(self, sc):
+    def test_accumulators_support_locally_defined_classes(self, sc):
         class Amount:
             def __init__(self, number):
                 self.number = number
@@ -90,14 +90,14 @@ class SharingContract:
         sc.parallelize([1, 2, 3], 3).foreach(lambda x: total.add(Amount(x)))
         assert total.value.number == 7
 
-    def test_tasks_do_not_read_accumulators(self, sc):
+    def test_reading_an_accumulator_in_a_task_fails(self, sc):
         total = sc.accumulator(0)
         with pytest.raises(JobFailed, match="cannot be accessed inside tasks"):
             sc.parallelize([1]).map(lambda x: total.value).collect()
 
     # ---- Unpicklable closures ----------------------------------------------------------------
 
-    def test_a_data_set_or_the_context_in_a_task_is_refused_with_a_lesson(self, sc):
+    def test_capturing_an_rdd_or_the_context_fails_with_an_explanation(self, sc):
         other = sc.parallelize([1])
         for function in (lambda x: other.count(), lambda x: other.filter(lambda y: y == x)):
             with pytest.raises(NotPicklable, match=r"only the driver|driver only"):
@@ -107,7 +107,7 @@ class SharingContract:
         with pytest.raises(NotPicklable):
             sc.broadcast(other)
 
-    def test_what_cannot_be_pickled_is_named(self, sc):
+    def test_pickling_error_names_the_object(self, sc):
         lock = threading.Lock()
         with pytest.raises(NotPicklable, match="lock"):
             sc.parallelize([1]).map(lambda x: lock.locked()).collect()
@@ -116,7 +116,7 @@ class SharingContract:
 
     # ---- Tasks -----------------------------------------------------------------------------
 
-    def test_the_task_context(self, sc):
+    def test_task_context_exposes_ids_and_local_properties(self, sc):
         assert TaskContext.get() is None
         sc.setLocalProperty("color", "blue")
         sc.setLocalProperty("gone", "x")
@@ -144,7 +144,7 @@ class SharingContract:
         sc.setLocalProperty("color", None)
         assert sc.getLocalProperty("color") is None
 
-    def test_files(self, sc, tmp_path):
+    def test_added_files_and_modules_reach_tasks(self, sc, tmp_path):
         (tmp_path / "factor.txt").write_text("100")
         (tmp_path / "a_module_of_the_users.py").write_text("def twice(x):\n    return 2 * x\n")
         sc.addFile(str(tmp_path / "factor.txt"))
@@ -170,7 +170,7 @@ class SharingContract:
             with pytest.raises(InvalidValue, match="path"):
                 sc.addFile(bad)
 
-    def test_archives(self, sc, tmp_path):
+    def test_added_archives_are_unpacked_for_tasks(self, sc, tmp_path):
         (tmp_path / "value.txt").write_text("100")
         with zipfile.ZipFile(tmp_path / "one.zip", "w") as archive:
             archive.write(tmp_path / "value.txt", "value.txt")
@@ -196,7 +196,7 @@ class SharingContract:
 
     # ---- Jobs ------------------------------------------------------------------------------
 
-    def test_groups_and_their_state(self, sc, tmp_path):
+    def test_status_tracker_reports_the_jobs_of_a_group(self, sc, tmp_path):
         group = str(tmp_path)
         sc.setJobGroup(group, "why")
         assert sc.parallelize([1, 2], 2).count() == 2
@@ -213,7 +213,7 @@ class SharingContract:
         assert sc.parallelize([1, 2], 2).reduce(functools.partial(max)) == 2
         assert len(tracker.getJobIdsForGroup(group)) == 1
 
-    def test_tags(self, sc):
+    def test_job_tags_can_be_added_removed_and_cleared(self, sc):
         sc.addJobTag("one")
         sc.addJobTag("two")
         sc.removeJobTag("one")
@@ -226,7 +226,7 @@ class SharingContract:
             with pytest.raises(ValueError, match="tag"):
                 sc.addJobTag(bad)
 
-    def test_threads_can_inherit_what_was_set(self, sc):
+    def test_only_inheritable_threads_inherit_local_properties(self, sc):
         seen = {}
 
         def look(name):
@@ -243,7 +243,7 @@ class SharingContract:
         sc.setLocalProperty("color", None)
         assert seen == {"heir": "blue", "other": None}
 
-    def test_what_is_known_of_a_context(self, sc):
+    def test_context_exposes_its_version_name_and_configuration(self, sc):
         assert sc.version
         assert sc.applicationId
         assert sc.getConf().get("spark.app.name") == sc.appName == "tests"

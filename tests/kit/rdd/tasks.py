@@ -15,7 +15,7 @@ from frameworks.rdd.protocol.messages import MapOutput, RunTask
 MEMORY = "spark.python.worker.memory"
 
 
-class Place:
+class ExecutorDirectory:
     """An executor's directory and the tasks that use it."""
 
     def __init__(self, path: Path) -> None:

@@ -71,7 +71,7 @@ class Modulo:
 
 
 @dataclass
-class Place:
+class ModelExecutor:
     """The state of one executor."""
 
     name: str
@@ -105,7 +105,7 @@ class World:
         self.core = Core(rules or SchedulerOptions(), self.pack, elastic=elastic)
         self.now_s = 0.0
         self.wake_s: float | None = None
-        self.locations: dict[str, Place] = {}
+        self.locations: dict[str, ModelExecutor] = {}
         self.nodes: list[Node] = []
         # path -> value of each partition
         self.files: dict[str, list[int]] = {}
@@ -206,13 +206,13 @@ class World:
         self.settle()
         return number
 
-    def join(self, name: str, host: str = "h1", slots: int = 1) -> Place:
-        place = self.locations[name] = Place(name, host, slots)
+    def join(self, name: str, host: str = "h1", slots: int = 1) -> ModelExecutor:
+        executor = self.locations[name] = ModelExecutor(name, host, slots)
         self.core.executor_joined(
             Hello(name, host, slots, f"{name}:1", (3, 11, 0), f"agent of {host}"), self.now_s
         )
         self.settle()
-        return place
+        return executor
 
     def lose(self, name: str, *, outputs_lost: bool = False, blame: bool = False) -> None:
         del self.locations[name]
@@ -224,8 +224,8 @@ class World:
         self.settle()
 
     def lose_agent(self, host: str) -> None:
-        for place in [each for each in self.locations.values() if each.host == host]:
-            self.lose(place.name)
+        for executor in [each for each in self.locations.values() if each.host == host]:
+            self.lose(executor.name)
         for path in [path for path in self.files if path.split("/")[1] == host]:
             del self.files[path]
         self.core.agent_lost(f"agent of {host}", self.now_s)
@@ -244,9 +244,9 @@ class World:
         self.now_s += seconds
         self.settle()
 
-    def evict(self, name: str, block: tuple[int, int], *, told: bool = True) -> None:
+    def evict(self, name: str, block: tuple[int, int], *, notify: bool = True) -> None:
         del self.locations[name].cache[block]
-        if not told:
+        if not notify:
             return
         self.core.on_message(name, CacheUpdate({("rdd", *block): None}), self.now_s)
         self.settle()
@@ -261,7 +261,11 @@ class World:
 
     def running(self) -> list[tuple[str, int]]:
         """Return (executor, task ID) of the running tasks, in order of their start."""
-        pairs = [(place.name, task) for place in self.locations.values() for task in place.running]
+        pairs = [
+            (executor.name, task)
+            for executor in self.locations.values()
+            for task in executor.running
+        ]
         return sorted(pairs, key=lambda pair: pair[1])
 
     def maps(self) -> list[tuple[str, int]]:
@@ -272,17 +276,17 @@ class World:
             if self._work(self.locations[name], task_id).shuffle is not None
         ]
 
-    def _work(self, place: Place, task_id: int) -> StageWork:
-        return self.works[place.stages[place.running[task_id].stage_key].blob]
+    def _work(self, executor: ModelExecutor, task_id: int) -> StageWork:
+        return self.works[executor.stages[executor.running[task_id].stage_key].blob]
 
     def finish(self, name: str, task_id: int, outcome: Outcome | None = None) -> Outcome:
         """End a task with `outcome`, by default the one that it computes."""
-        place = self.locations[name]
-        task = place.running.pop(task_id)
-        reason = place.cancelled.pop(task_id, None)
+        executor = self.locations[name]
+        task = executor.running.pop(task_id)
+        reason = executor.cancelled.pop(task_id, None)
         if outcome is None:
-            outcome = Killed(reason) if reason is not None else self._outcome(place, task)
-        self._drop_stages(place)
+            outcome = Killed(reason) if reason is not None else self._outcome(executor, task)
+        self._drop_stages(executor)
         ended = TaskEnded(task_id, outcome)
         self.defined_stages.append(ended)
         self.core.on_message(name, ended, self.now_s)
@@ -300,14 +304,14 @@ class World:
                 self.pass_time(max(0.0, self.wake_s - self.now_s))
             else:
                 return
-        raise AssertionError("it does not come to an end")
+        raise AssertionError("the jobs never finish")
 
-    def _outcome(self, place: Place, task: RunTask) -> Outcome:
-        stage = place.stages[task.stage_key]
+    def _outcome(self, executor: ModelExecutor, task: RunTask) -> Outcome:
+        stage = executor.stages[task.stage_key]
         work = self.works[stage.blob]
         self.ran.append((work.node.id, task.split))
         try:
-            value = self._value(place, stage, task, work.node, task.split)
+            value = self._value(executor, stage, task, work.node, task.split)
         except Gone as gone:
             return gone.lost
         if work.shuffle is None:
@@ -316,25 +320,30 @@ class World:
             if not self.big_results:
                 return Succeeded(result, accumulators=sums)
             self.big[task.task_id] = result
-            place.results.add(task.task_id)
+            executor.results.add(task.task_id)
             block = ("result", task.task_id, 0)
             return Succeeded(result_block=block, result_bytes=len(result), accumulators=sums)
         shuffle = work.shuffle
         count = shuffle.partitioner.partitions
-        path = f"{place.name}/{place.host}/{shuffle.shuffle_id}/{task.split}-{task.task_id}"
+        path = f"{executor.name}/{executor.host}/{shuffle.shuffle_id}/{task.split}-{task.task_id}"
         self.files[path] = [value * (each + 1) for each in range(count)]
         return Succeeded(
             output=MapOutput(
-                shuffle.shuffle_id, task.split, place.name, place.host, path, "",
+                shuffle.shuffle_id, task.split, executor.name, executor.host, path, "",
                 bytes(8 * (count + 1)),
             )
         )  # fmt: skip
 
     def _value(
-        self, place: Place, stage: DefineStage, task: RunTask, node: Node, split: int
+        self,
+        executor: ModelExecutor,
+        stage: DefineStage,
+        task: RunTask,
+        node: Node,
+        split: int,
     ) -> int:
-        if node.storage and (node.id, split) in place.cache:
-            return place.cache[node.id, split]
+        if node.storage and (node.id, split) in executor.cache:
+            return executor.cache[node.id, split]
         if node.shuffle is not None:
             value = self._read(stage, node.shuffle, split)
         elif not node.parents:
@@ -345,13 +354,13 @@ class World:
             value = 1000 * node.id + split
         else:
             value = node.id + sum(
-                self._value(place, stage, task, node.parents[index], each)
+                self._value(executor, stage, task, node.parents[index], each)
                 for index, each in node.splits(split)
             )
         if node.storage:
-            place.cache[node.id, split] = value
+            executor.cache[node.id, split] = value
             self.core.on_message(
-                place.name, CacheUpdate({("rdd", node.id, split): (8, True)}), self.now_s
+                executor.name, CacheUpdate({("rdd", node.id, split): (8, True)}), self.now_s
             )
         return value
 
@@ -395,33 +404,33 @@ class World:
 
     def _receive(self, send: Send) -> None:
         self.sent.append(send)
-        place = self.locations.get(send.executor_id)
+        executor = self.locations.get(send.executor_id)
         message = send.message
-        if place is None:
+        if executor is None:
             return
         if isinstance(message, DefineStage):
-            assert message.key not in place.stages
-            place.stages[message.key] = message
+            assert message.key not in executor.stages
+            executor.stages[message.key] = message
         elif isinstance(message, RunTask):
-            assert message.stage_key in place.stages, "a task of a stage that is not known"
-            place.running[message.task_id] = message
-            assert len(place.running) <= place.slots, "a slot is used twice"
-        elif isinstance(message, CancelTask) and message.task_id in place.running:
-            place.cancelled[message.task_id] = message.reason
+            assert message.stage_key in executor.stages, "a task of an undefined stage"
+            executor.running[message.task_id] = message
+            assert len(executor.running) <= executor.slots, "a slot is used twice"
+        elif isinstance(message, CancelTask) and message.task_id in executor.running:
+            executor.cancelled[message.task_id] = message.reason
         elif isinstance(message, Forget):
-            place.forgotten.update(message.stages)
-            self._drop_stages(place)
+            executor.forgotten.update(message.stages)
+            self._drop_stages(executor)
             for rdd_id in message.rdds:
-                for block in [block for block in place.cache if block[0] == rdd_id]:
-                    del place.cache[block]
-            place.results.difference_update(message.results)
+                for block in [block for block in executor.cache if block[0] == rdd_id]:
+                    del executor.cache[block]
+            executor.results.difference_update(message.results)
 
-    def _drop_stages(self, place: Place) -> None:
+    def _drop_stages(self, executor: ModelExecutor) -> None:
         """Drop the forgotten stages that no running task uses."""
-        held = {task.stage_key for task in place.running.values()}
-        for key in place.forgotten - held:
-            del place.stages[key]
-        place.forgotten &= held
+        held = {task.stage_key for task in executor.running.values()}
+        for key in executor.forgotten - held:
+            del executor.stages[key]
+        executor.forgotten &= held
 
     # ---- Queries -----------------------------------------------------------------------------
 
@@ -452,8 +461,8 @@ class World:
         for executor in state.executors.values():
             assert not executor.running
             assert not executor.defined_stages
-        for place in self.locations.values():
-            assert not place.results
+        for executor_state in self.locations.values():
+            assert not executor_state.results
 
 
 def raised(kind: str = "ValueError", *, fatal: bool = False) -> Raised:

@@ -23,7 +23,7 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit.local import END_WITH_THE_TESTS
 from tests.kit.waiting import LIMIT_S, until
 
-_LOOK_S: Final = 0.005
+_POLL_S: Final = 0.005
 
 
 def info_of(port: int) -> pb.MasterInfo:
@@ -116,15 +116,15 @@ async def _run(url: str, port: int, timeout_s: float) -> None:
     await contender.elected(info_of(port))
     standing = Standing.LEADING
 
-    async def look() -> None:
+    async def check() -> None:
         certain_until_s = 0.0
         while True:
             if contender.certain_until_s() != certain_until_s:
                 certain_until_s = contender.certain_until_s()
                 _report(contender, standing)
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
 
-    looking = asyncio.create_task(look())
+    looking = asyncio.create_task(check())
     async for standing in contender.watch():
         _report(contender, standing)
     looking.cancel()

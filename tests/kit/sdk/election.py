@@ -22,7 +22,7 @@ from tests.kit.proxy import Proxy
 from tests.kit.sdk.candidate import info_of
 
 LIMIT_S: Final = 90.0
-_LOOK_S: Final = 0.005
+_POLL_S: Final = 0.005
 
 
 async def until(done: Callable[[], object], limit_s: float = LIMIT_S) -> None:
@@ -30,7 +30,7 @@ async def until(done: Callable[[], object], limit_s: float = LIMIT_S) -> None:
     end_s = time.monotonic() + limit_s
     while not done():
         assert time.monotonic() < end_s, f"not within {limit_s:g} s"
-        await asyncio.sleep(_LOOK_S)
+        await asyncio.sleep(_POLL_S)
 
 
 @contextlib.contextmanager
@@ -62,7 +62,7 @@ def candidates(client: KazooClient, path: str) -> list[dict[str, Any]]:
             client.get_children(path)  # raises if the path itself is missing
 
 
-class Watched:
+class WatchedContender:
     """A contender with a record of its standings. Use it in an `async with` block."""
 
     def __init__(self, contender: Contender, port: int = 5050) -> None:
@@ -70,13 +70,13 @@ class Watched:
         self.port = port
         self.standings: list[Standing] = []
         # When each standing was observed.
-        self.moments: list[float] = []
+        self.observed_s: list[float] = []
         self.elected_s: float | None = None
         self._certain_until_s = -math.inf
         self._tasks: list[asyncio.Task[None]] = []
 
     async def __aenter__(self) -> Self:
-        self._tasks = [asyncio.create_task(self._stand()), asyncio.create_task(self._look())]
+        self._tasks = [asyncio.create_task(self._stand()), asyncio.create_task(self._poll())]
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -90,12 +90,12 @@ class Watched:
         self.elected_s = time.monotonic()
         async for standing in self.contender.watch():
             self.standings.append(standing)
-            self.moments.append(time.monotonic())
+            self.observed_s.append(time.monotonic())
 
-    async def _look(self) -> None:
+    async def _poll(self) -> None:
         while True:
             self._note()
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
 
     @property
     def certain_until_s(self) -> float:
@@ -114,7 +114,7 @@ class Watched:
         """Wait until the current standing is `standing`, and return when it was observed."""
         await until(lambda: self.standings[-1:] == [standing] or self._tasks[0].done())
         assert self.standings[-1:] == [standing], self._tasks[0]
-        return self.moments[-1]
+        return self.observed_s[-1]
 
     @property
     def session(self) -> tuple[int, bytes]:
@@ -138,12 +138,14 @@ class Watched:
 
 
 @contextlib.asynccontextmanager
-async def contending(url: str, timeout_s: float = 10.0, port: int = 5050) -> AsyncIterator[Watched]:
-    async with Watched(parse_contender(url, session_timeout_s=timeout_s), port) as watched:
+async def contending(
+    url: str, timeout_s: float = 10.0, port: int = 5050
+) -> AsyncIterator[WatchedContender]:
+    async with WatchedContender(parse_contender(url, session_timeout_s=timeout_s), port) as watched:
         yield watched
 
 
-class AnswerLost(Proxy):
+class ResponseDroppingProxy(Proxy):
     """A proxy that forwards the first request to create a candidate and drops the response."""
 
     lost = 0

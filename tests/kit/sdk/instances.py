@@ -89,11 +89,11 @@ class Instance:
         return self._process.wait(LIMIT_S)
 
 
-def one_of(instances: Sequence[Instance], is_it: Callable[[Instance], object]) -> Instance:
+def one_of(instances: Sequence[Instance], predicate: Callable[[Instance], object]) -> Instance:
     """Wait for an instance that satisfies the predicate, and return the first."""
 
     def found() -> list[Instance]:
-        return [each for each in instances if is_it(each)]
+        return [each for each in instances if predicate(each)]
 
     until(found, LIMIT_S)
     return found()[0]

@@ -11,7 +11,7 @@ from mesos_py.testing.builders import make_framework
 from mesos_py.transport.rpc import LinkTimeouts
 
 QUICK = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02, connect_s=5)
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 # A call type from a future protocol version.
@@ -34,7 +34,7 @@ class Recorder(Scheduler):
 
     def next(self, name):
         """Return the arguments of the next callback, which must be `name`."""
-        found, args = self.notes.get(timeout=PATIENCE_S)
+        found, args = self.notes.get(timeout=TIMEOUT_S)
         assert found == name
         return args
 
@@ -86,6 +86,6 @@ def drivers_on(master) -> Iterator[Any]:
     for driver in drivers:
         driver.abort()
         try:
-            assert driver.join(PATIENCE_S)
+            assert driver.join(TIMEOUT_S)
         except Exception:
             assert not driver.connected  # the test has already checked the error

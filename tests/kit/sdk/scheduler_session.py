@@ -43,8 +43,8 @@ def heartbeat():
     return Event(type=Event.HEARTBEAT)
 
 
-def offers(*made):
-    return Event(type=Event.OFFERS, offers=Event.Offers(offers=made))
+def offers(*offer_list):
+    return Event(type=Event.OFFERS, offers=Event.Offers(offers=offer_list))
 
 
 def rescind(offer_id):
@@ -55,10 +55,10 @@ def update(status):
     return Event(type=Event.UPDATE, update=Event.Update(status=status))
 
 
-def subscribed_session(*made, **fields):
+def subscribed_session(*offer_list, **fields):
     sess = subscribe(make_session(**fields))
-    if made:
-        sess.receive([offers(*made)])
+    if offer_list:
+        sess.receive([offers(*offer_list)])
     sess.take_items()
     return sess
 

@@ -20,31 +20,31 @@ from mesos_py import (
 from tests.kit.framework import TIMEOUTS
 
 
-class Speaker(Scheduler):
+class PrintingScheduler(Scheduler):
     def registered(self, driver: SchedulerDriver, framework_id: str, master: MasterInfo) -> None:
-        say("registered")
+        emit("registered")
         driver.reconcile_tasks()
 
     def reregistered(self, driver: SchedulerDriver, master: MasterInfo) -> None:
-        say("reregistered")
+        emit("reregistered")
 
     def standby(self, driver: SchedulerDriver, ahead: int) -> None:
-        say(f"standby {ahead}")
+        emit(f"standby {ahead}")
 
     def disconnected(self, driver: SchedulerDriver) -> None:
-        say("disconnected")
+        emit("disconnected")
 
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
-        say("offers")
+        emit("offers")
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        say(f"{status.task_id.value} {short_name(status.state)}")
+        emit(f"{status.task_id.value} {short_name(status.state)}")
 
     def error(self, driver: SchedulerDriver, message: str) -> None:
-        say(f"error {message}")
+        emit(f"error {message}")
 
 
-def say(what: str) -> None:
+def emit(what: str) -> None:
     sys.stdout.write(f"{what}\n")
     sys.stdout.flush()
 
@@ -52,7 +52,7 @@ def say(what: str) -> None:
 def main(master: str, framework_id: str) -> None:
     framework = FrameworkInfo(name="instances")
     framework.id.value = framework_id
-    SchedulerDriver(Speaker(), framework, master, standby=True, timeouts=TIMEOUTS).run()
+    SchedulerDriver(PrintingScheduler(), framework, master, standby=True, timeouts=TIMEOUTS).run()
 
 
 if __name__ == "__main__":

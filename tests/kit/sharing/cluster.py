@@ -103,7 +103,7 @@ class Cluster:
         if self._tick_s > now_s:
             return
         last_s, count = self._last_tick
-        assert count < _MAX_TICKS_AT_ONCE, "the master asks to be woken without end"
+        assert count < _MAX_TICKS_AT_ONCE, "the master's deadlines never advance"
         self._last_tick = now_s, count + 1 if now_s == last_s else 0
         self._tick_s = math.inf
         self.core.tick(self.now())

@@ -89,7 +89,7 @@ class FakeBatch:
         given = {"mem_mb": 100, **more}
         self.queue.append(Job(job_id, "job", "me", "waiting", nodes=nodes, cpus=cpus, **given))
 
-    def comes(self, name: str) -> None:
+    def bring_up(self, name: str) -> None:
         """Simulate the registration of a node's daemon."""
         size = self.registered[name]
         node = Node(name, "up", size.cpus, size.mem_mb, size.cpus, size.mem_mb, busy=False)
@@ -197,7 +197,7 @@ class Scene:
         self.round()
         name = self.cluster.launched[-1].task_id.value
         self.status(name, TASK_RUNNING)
-        self.batch.comes(name)
+        self.batch.bring_up(name)
         self.round()
         return name
 

@@ -120,9 +120,9 @@ class HostCluster(Cluster):
         self.mesos_py = (*self.server.prefix(), *MESOS_PY)
 
     def _host(self, name: str, hostname: str, hosts: str) -> BatchHost:
-        made = BatchHost(self.network.host(name), hostname, self.directory, hosts)
-        self._stack.callback(made.close)
-        return made
+        created = BatchHost(self.network.host(name), hostname, self.directory, hosts)
+        self._stack.callback(created.close)
+        return created
 
     @property
     def address(self) -> str:
@@ -134,10 +134,10 @@ class HostCluster(Cluster):
         there = self._host(name, hostname, hosts)
         own = {"master": self.address, "hostname": hostname, "resources": resources}
         own |= {"tasks_on_exit": "end"}
-        made = HostAgent("agent", there.host, self.directory, own)
-        made.there = there
-        self.agents.append(made)
-        return made
+        created = HostAgent("agent", there.host, self.directory, own)
+        created.there = there
+        self.agents.append(created)
+        return created
 
     def cli(self, *args: str, **options: Any) -> Ended:
         run = super().cli

@@ -33,7 +33,7 @@ PORTS_EACH: Final = 20
 FIRST_PORT: Final = 22000
 
 
-class Ground:
+class FarmCluster:
     """A master and agents on loopback that successive farms share.
 
     The first agent has four CPUs and the others have two.
@@ -203,13 +203,13 @@ class Farm:
         assert host not in {each["host"] for each in self.servers()}
 
     def until(self, done: Callable[[], object]) -> None:
-        def look() -> object:
+        def check() -> object:
             code = self.wrapper.poll()
             assert code is None, f"the wrapper has ended ({code}): {self.log[-2000:]}"
             return done()
 
         try:
-            until(look, LIMIT_S)
+            until(check, LIMIT_S)
         except AssertionError as error:
             raise AssertionError(f"{error}: {self.status}\n{self.log[-3000:]}") from error
 
@@ -237,7 +237,7 @@ class Farm:
                 found.append(int(process.name))
         return found
 
-    def tries_again(self) -> list[int]:
+    def retry_counts(self) -> list[int]:
         """Return the number of retries of each request so far. Needs `--log-requests`."""
         log = (self.state / "haproxy.log").read_text()
         # A "+" marks a redispatch to another server.
@@ -270,7 +270,7 @@ class Farm:
         return archive
 
 
-class Users:
+class LoadGenerator:
     """A client that sends `per_s` requests a second on new connections, and records failures."""
 
     def __init__(self, port: int) -> None:
@@ -425,8 +425,8 @@ __all__ = [
     "FIRST_PORT",
     "PORTS_EACH",
     "Farm",
-    "Ground",
-    "Users",
+    "FarmCluster",
+    "LoadGenerator",
     "Wrk",
     "free_port",
     "web_server",

@@ -69,7 +69,7 @@ class World:
     def reading(self):
         return Reading("1", 0, 0, 0, tuple(self.slots))
 
-    def _look(self):
+    def _check_health(self):
         """Run the balancer's health checks."""
         well = {each.instance.at for each in self.running.values() if each.well}
         self.slots = [
@@ -90,32 +90,32 @@ class World:
         """Make offers, run one round and return its actions."""
         self.now_s += seconds
         self.offer_all()
-        self._look()
-        orders = self.farm.round(self.now_s, self.reading())
-        self.orders += orders
+        self._check_health()
+        actions = self.farm.round(self.now_s, self.reading())
+        self.orders += actions
         if not self.deaf:
-            self.carry_out(orders)
-        return orders
+            self.carry_out(actions)
+        return actions
 
     def steps(self, count):
         for _ in range(count):
             self.step()
         return self
 
-    def carry_out(self, orders):
-        for order in orders:
-            match order.kind:
+    def carry_out(self, actions):
+        for action in actions:
+            match action.kind:
                 case "put":
-                    at = order.instance
-                    self.set(order.slot, mode=Mode.HELD, address=at.address, port=at.port)
+                    at = action.instance
+                    self.set(action.slot, mode=Mode.HELD, address=at.address, port=at.port)
                 case "open":
-                    self.set(order.slot, mode=Mode.OPEN)
+                    self.set(action.slot, mode=Mode.OPEN)
                 case "hold":
-                    self.set(order.slot, mode=Mode.HELD)
+                    self.set(action.slot, mode=Mode.HELD)
                 case "free":
-                    self.set(order.slot, mode=Mode.FREE, sessions=0)
+                    self.set(action.slot, mode=Mode.FREE, sessions=0)
                 case "kill":
-                    self.end(order.instance.task_id, fault=False)
+                    self.end(action.instance.task_id, fault=False)
 
     # ---- Queries ---------------------------------------------------------------------
 
@@ -130,8 +130,10 @@ class World:
         farm = self.farm
         assert len(farm.pool) <= self.rules.most + self.rules.batch
         pairs = [(each.agent_id, each.version) for each in farm.instances]
-        assert len(pairs) == len(set(pairs)), "two of a version on an agent"
-        assert len({each.at for each in farm.instances}) == len(pairs), "two at one place"
+        assert len(pairs) == len(set(pairs)), "two instances of one version on an agent"
+        assert len({each.at for each in farm.instances}) == len(pairs), (
+            "two instances at one address"
+        )
         used = [slot.at for slot in self.slots if slot.mode is not Mode.FREE]
         assert len(used) == len(set(used)), "one server in two slots"
 

@@ -45,7 +45,7 @@ class Machine(RuleBasedStateMachine):
         self.containers: dict[str, Container] = {}
         self.forgotten: set[str] = set()
         # What was told of each task: uuid and state, each update once, in order.
-        self.told: dict[str, dict[bytes, State]] = {}
+        self.reported: dict[str, dict[bytes, State]] = {}
         self.acknowledged: set[bytes] = set()
         self.count = 0
         self.carry_out()
@@ -68,7 +68,7 @@ class Machine(RuleBasedStateMachine):
                 self.forgotten.add(effect.container_id)
             elif isinstance(effect, SendMaster) and effect.call.type == Call.UPDATE:
                 status = effect.call.update.status
-                updates = self.told.setdefault(status.task_id.value, {})
+                updates = self.reported.setdefault(status.task_id.value, {})
                 assert updates.get(status.uuid, status.state) == status.state
                 updates[status.uuid] = status.state
 
@@ -160,7 +160,7 @@ class Machine(RuleBasedStateMachine):
 
     @rule(task_id=tasks, crash=crashes)
     def acknowledge(self, task_id: str, crash: str | None) -> None:
-        waiting = [uuid for uuid in self.told.get(task_id, {}) if uuid not in self.acknowledged]
+        waiting = [uuid for uuid in self.reported.get(task_id, {}) if uuid not in self.acknowledged]
         if waiting:
             self._acknowledge(task_id, waiting[0])
             self.step(crash)
@@ -179,7 +179,7 @@ class Machine(RuleBasedStateMachine):
 
     @invariant()
     def ends_are_single_and_last(self) -> None:
-        for task_id, updates in self.told.items():
+        for task_id, updates in self.reported.items():
             states = list(updates.values())
             ends = [state for state in states if is_terminal(state)]
             assert len(ends) <= 1, (task_id, [short_name(state) for state in states])
@@ -195,14 +195,14 @@ class Machine(RuleBasedStateMachine):
             self.world.core.on_container_ended(container_id, Exit(container.status), now)
         self.carry_out()
         for _ in range(5):
-            for task_id, updates in list(self.told.items()):
+            for task_id, updates in list(self.reported.items()):
                 for uuid in list(updates):
                     self._acknowledge(task_id, uuid)
             self.carry_out()
         left = {kind for kind, _ in self.world.records}
         assert left <= {Kind.AGENT, Kind.FRAMEWORK}, self.world.records.keys()
         for container_id, container in self.containers.items():
-            states = list(self.told[container.task_id].values())
+            states = list(self.reported[container.task_id].values())
             assert is_terminal(states[-1]), (container, states)
             assert container_id in self.forgotten
             if not container.killed:

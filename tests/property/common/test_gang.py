@@ -107,9 +107,9 @@ class World:
     that has least, which is fair, and as bad as it can be for gangs."""
 
     def __init__(
-        self, dice: random.Random, rooms: Sequence[int], asks: Sequence[GangRequest]
+        self, random_source: random.Random, rooms: Sequence[int], asks: Sequence[GangRequest]
     ) -> None:
-        self.dice = dice
+        self.rng = random_source
         self.free = Counter({f"a{number}": room for number, room in enumerate(rooms)})
         self.jobs = [Job(ask) for ask in asks]
         self.ran: list[Job] = []
@@ -121,7 +121,7 @@ class World:
             now_s = tick / 10
             for job in self.jobs:
                 self._look(job, now_s)
-            for agent in self.dice.sample(sorted(self.free), len(self.free)):
+            for agent in self.rng.sample(sorted(self.free), len(self.free)):
                 self._offer(agent, now_s)
             if all(job.done for job in self.jobs):
                 assert self.free == whole
@@ -135,8 +135,8 @@ class World:
         if job.gang.due(now_s):
             assert job.gang.release()
             self._release(job)
-            job.contest.back_off(now_s, HOLD_S, self.dice.random())
-        job.contest.poll(Resources(), now_s, self.dice.random())
+            job.contest.back_off(now_s, HOLD_S, self.rng.random())
+        job.contest.poll(Resources(), now_s, self.rng.random())
 
     def _release(self, job: Job) -> None:
         self.free.update(job.slots)
@@ -147,9 +147,9 @@ class World:
         if not wanting or not self.free[agent]:
             return
         least = min(job.slots.total() for job in wanting)
-        job = self.dice.choice([job for job in wanting if job.slots.total() == least])
+        job = self.rng.choice([job for job in wanting if job.slots.total() == least])
         piece = GangOffer(f"{agent}@{now_s}", agent, scale_resources(EACH, self.free[agent]))
-        if not job.gang.offered(piece, now_s, HOLD_S * (1 + self.dice.random())):
+        if not job.gang.offered(piece, now_s, HOLD_S * (1 + self.rng.random())):
             return
         job.slots[agent] += self.free[agent]
         self.free[agent] = 0
@@ -168,8 +168,8 @@ class World:
 def test_gangs_beside_each_other_all_run_whatever_the_agents(data):
     rooms = data.draw(st.lists(st.integers(1, 4), min_size=1, max_size=6))
     slots = data.draw(st.lists(st.integers(1, sum(rooms)), min_size=2, max_size=4))
-    dice = random.Random(data.draw(st.integers(0, 2**32)))
-    world = World(dice, rooms, [GangRequest(count, EACH) for count in slots])
+    rng = random.Random(data.draw(st.integers(0, 2**32)))
+    world = World(rng, rooms, [GangRequest(count, EACH) for count in slots])
     world.play()
     assert len(world.ran) == len(slots)
 

@@ -220,8 +220,8 @@ class BrainMachine(RuleBasedStateMachine):
     @rule(data=st.data(), progress=st.floats(0, 1))
     def attempt_gets_on(self, data: st.DataObject, progress: float) -> None:
         attempt = self.pick(data)
-        said = Progress(attempts={attempt: AttemptReport(progress)})
-        self.shell.core.on_message(self.shell.agent_of[attempt], said, self.shell.now_s)
+        message = Progress(attempts={attempt: AttemptReport(progress)})
+        self.shell.core.on_message(self.shell.agent_of[attempt], message, self.shell.now_s)
         self.shell.drain()
 
     @precondition(lambda self: self.shell.running() and self.shell.kept_outputs())

@@ -42,10 +42,10 @@ class Reduce(RuleBasedStateMachine):
 
     @rule(since=st.integers(0, 10), count=st.integers(0, 10))
     def the_tracker_says(self, since: int, count: int) -> None:
-        said = tuple(self.listed[since : since + count])
+        message = tuple(self.listed[since : since + count])
         before = self.outputs.since
-        self.outputs.add_locations(MapOutputs("r", since, said), self.now_s)
-        assert self.outputs.since in (before, since + len(said))
+        self.outputs.add_locations(MapOutputs("r", since, message), self.now_s)
+        assert self.outputs.since in (before, since + len(message))
 
     @rule()
     def it_hears_all_again(self) -> None:

@@ -65,11 +65,11 @@ def stored(directory, given_inputs):
 def piped(reader):
     """What `copy_to` writes, and how much it said."""
     incoming, outgoing = os.pipe()
-    told: list[int] = []
+    reported: list[int] = []
 
     def copy():
         try:
-            reader.copy_to(outgoing, told.append)
+            reader.copy_to(outgoing, reported.append)
         finally:
             os.close(outgoing)
 
@@ -78,7 +78,7 @@ def piped(reader):
     with os.fdopen(incoming, "rb") as file:
         data = file.read()
     writer.join()
-    assert sum(told) == len(data)
+    assert sum(reported) == len(data)
     return data
 
 

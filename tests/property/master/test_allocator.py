@@ -116,36 +116,36 @@ ROLES = ("a", "a/b", "a/b/c", "a/d", "e/f", "e/g/h", "i")
 def dealt(name: str, seed: int) -> int:
     """One small cluster, where frameworks neither come nor leave.  How many grants had
     somebody else who was able."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     h = FairHarness(name, seed, exact=True)
-    for number in range(dice.randint(1, 6)):
-        h.agent(f"a{number}", f"cpus:{dice.randint(1, 4)};mem:{dice.choice((64, 512))}")
-    for number in range(dice.randint(1, 6)):
-        roles = dice.sample(ROLES, dice.randint(1, 3))
-        h.framework(f"f{number}", *roles, priority=dice.choice((0, 0, 1, -1)))
-    for _ in range(dice.randint(1, 30)):
-        happens(h, dice)
+    for number in range(rng.randint(1, 6)):
+        h.agent(f"a{number}", f"cpus:{rng.randint(1, 4)};mem:{rng.choice((64, 512))}")
+    for number in range(rng.randint(1, 6)):
+        roles = rng.sample(ROLES, rng.randint(1, 3))
+        h.framework(f"f{number}", *roles, priority=rng.choice((0, 0, 1, -1)))
+    for _ in range(rng.randint(1, 30)):
+        happens(h, rng)
         h.cycle()
     return h.checked
 
 
-def happens(h: FairHarness, dice: random.Random) -> None:
-    match dice.randint(0, 5):
+def happens(h: FairHarness, rng: random.Random) -> None:
+    match rng.randint(0, 5):
         case 0:
-            weight, priority = dice.choice((0.5, 1.0, 2.0, 3.0)), dice.choice((0, 0, 1, -1))
-            role = dice.choice((*ROLES, "e", "e/g"))
+            weight, priority = rng.choice((0.5, 1.0, 2.0, 3.0)), rng.choice((0, 0, 1, -1))
+            role = rng.choice((*ROLES, "e", "e/g"))
             h.rule(role, weight=weight, priority=priority)
         case 1:
-            h.revive(dice.choice(list(h.frameworks)))
+            h.revive(rng.choice(list(h.frameworks)))
         case 2 if h.held:
-            h.decline(dice.choice(h.held), dice.choice((0.0, 5.0)))
+            h.decline(rng.choice(h.held), rng.choice((0.0, 5.0)))
         case 3:
-            h.advance(dice.choice((1.0, 5.0)))
+            h.advance(rng.choice((1.0, 5.0)))
         case 4:
-            framework_id = dice.choice(list(h.frameworks))
-            h.change_framework(framework_id, priority=dice.choice((0, 1)))
+            framework_id = rng.choice(list(h.frameworks))
+            h.change_framework(framework_id, priority=rng.choice((0, 1)))
         case _ if h.held:
-            h.give_back(dice.choice(h.held))
+            h.give_back(rng.choice(h.held))
 
 
 @pytest.mark.extended
@@ -189,18 +189,18 @@ def test_nobody_starves_under_constant_demand(name):
 def kept_waiting(name: str, seed: int) -> None:
     """All want all that they can get, and keep it for as long.  Nobody waits for more
     grants to others than some times the number in which chance would have one for it."""
-    dice = random.Random(seed)
-    policies = {role: RolePolicy(weight=dice.choice((1.0, 2.0, 4.0))) for role in ROLES}
+    rng = random.Random(seed)
+    policies = {role: RolePolicy(weight=rng.choice((1.0, 2.0, 4.0))) for role in ROLES}
     options = AllocatorOptions(policies=policies, seed=seed)
     h = AllocatorHarness(EVERYBODY[name](options), options)
     roles = {}
-    for number in range(dice.randint(2, 8)):
-        roles[f"f{number}"] = dice.choice(ROLES)
+    for number in range(rng.randint(2, 8)):
+        roles[f"f{number}"] = rng.choice(ROLES)
         h.framework(f"f{number}", roles[f"f{number}"])
     # With priorities those below get nothing while the others want it: that is no fault.
     h.framework("low", "low")
     h.rule("low", priority=-1, weight=0.1)
-    for number in range(dice.randint(1, 6)):
+    for number in range(rng.randint(1, 6)):
         h.agent(f"a{number}", "cpus:1;mem:100")
     waited = dict.fromkeys(roles, 0)
     patience = {

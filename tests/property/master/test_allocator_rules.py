@@ -28,9 +28,9 @@ ROLES = ("a", "a/x", "a/x/u", "a/y", "b", "b/z/w")
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 300), explain=st.booleans())
 @settings(max_examples=min(40, settings().max_examples))
 def test_rules_are_kept_and_nobody_is_left_out(seed, steps, explain):
-    dice = random.Random(seed)
-    options = random_options(dice)
-    RuledRun(AllocatorHarness(DrfAllocator(options), options), dice, explain=explain).go(steps)
+    rng = random.Random(seed)
+    options = random_options(rng)
+    RuledRun(AllocatorHarness(DrfAllocator(options), options), rng, explain=explain).go(steps)
 
 
 @pytest.mark.parametrize(
@@ -44,9 +44,9 @@ def test_rules_are_kept_and_nobody_is_left_out(seed, steps, explain):
     ],
 )
 def test_regression_seeds(run, make, seed, steps):
-    dice = random.Random(seed)
-    options = random_options(dice)
-    run(AllocatorHarness(make(options), options), dice, explain=run is RuledRun).go(steps)
+    rng = random.Random(seed)
+    options = random_options(rng)
+    run(AllocatorHarness(make(options), options), rng, explain=run is RuledRun).go(steps)
 
 
 class PlainRoom(Headroom):
@@ -108,20 +108,20 @@ class View:
     takes=st.lists(st.tuples(st.sampled_from(ROLES), st.integers(1, 6)), max_size=12),
 )
 def test_grants_told_one_by_one_come_to_the_same_as_a_new_cycle(policies, free, takes):
-    view, told = View(), Quota(policies)
-    told.begin(view, {"": {"cpus": free}})
+    view, quota = View(), Quota(policies)
+    quota.begin(view, {"": {"cpus": free}})
     for role, wanted in takes:
-        cap = told.caps(role, own=False).get("cpus")
+        cap = quota.caps(role, own=False).get("cpus")
         amount = wanted if cap is None else min(wanted, cap.maximum)
         amount = min(amount, free)
-        told.charge(role, {"cpus": amount}, "")
+        quota.charge(role, {"cpus": amount}, "")
         view.take(role, amount)
         free -= amount
         anew = Quota(policies)
         anew.begin(view, {"": {"cpus": free}})
         for one in ROLES:
-            assert told.caps(one, own=False) == anew.caps(one, own=False)
-            assert told.owed(one) == anew.owed(one)
+            assert quota.caps(one, own=False) == anew.caps(one, own=False)
+            assert quota.owed(one) == anew.owed(one)
 
 
 @given(

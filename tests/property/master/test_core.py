@@ -37,7 +37,7 @@ def _played(seed: int, steps: int) -> Run:
         return histories.play(seed, numbers)
     except Exception as error:
         fewer = histories.shortened(seed, numbers, tries=200)
-        story = histories.told(seed, fewer)[-15_000:]
+        story = histories.describe_history(seed, fewer)[-15_000:]
         again = f"MASTER_CORE_HISTORY={seed}:{steps} repeats it; shortened to {len(fewer)} steps:"
         raise AssertionError(f"{error}\n{again}\n{story}") from error
 

@@ -28,17 +28,17 @@ class Campaign:
     """
 
     def __init__(self, seed, victims="youngest"):
-        self.dice = random.Random(seed)
+        self.rng = random.Random(seed)
         # Whether an operator has promised something: else what is kept on an agent matters
         # there only.
-        self.promised = self.dice.random() < 0.5
+        self.promised = self.rng.random() < 0.5
         self.h = RevocableHarness(
             policies=POLICIES if self.promised else {"s": POLICIES["s"]},
             victims=victims,
-            revocation_patience_s=self.dice.choice((0.0, 1.0)),
-            revocation_interval_s=self.dice.choice((0.0, 1.0)),
-            revocation_cap=self.dice.choice((0.1, 1.0)),
-            revocation_hold_s=self.dice.choice((2.0, 30.0)),
+            revocation_patience_s=self.rng.choice((0.0, 1.0)),
+            revocation_interval_s=self.rng.choice((0.0, 1.0)),
+            revocation_cap=self.rng.choice((0.1, 1.0)),
+            revocation_hold_s=self.rng.choice((2.0, 30.0)),
         )
         assert isinstance(self.h.allocator, DrfAllocator)
         self.holds = self.h.allocator.revoker.progress.holds
@@ -63,7 +63,7 @@ class Campaign:
 
     def go(self, steps):
         weights, actions = zip(*self.choices, strict=True)
-        for action in self.dice.choices(actions, weights, k=steps):
+        for action in self.rng.choices(actions, weights, k=steps):
             action()
         self.wind_up()
 
@@ -196,26 +196,26 @@ class Campaign:
     def add_agent(self):
         if len(self.h.agents) < 4:
             self.born += 1
-            self.h.agent(f"a{self.born}", f"cpus:{self.dice.randint(1, 8)};mem:100000")
+            self.h.agent(f"a{self.born}", f"cpus:{self.rng.randint(1, 8)};mem:100000")
 
     def remove_agent(self):
         if self.h.agents:
-            agent_id = self.dice.choice(list(self.h.agents))
+            agent_id = self.rng.choice(list(self.h.agents))
             self.h.remove_agent(agent_id)
             for one in [one for one in self.h.open if one.agent_id == agent_id]:
                 self.h.open.remove(one)
-                if self.dice.random() < 0.5:
+                if self.rng.random() < 0.5:
                     self.h.allocator.tell(RevocationEnded(one, freed=False))
 
     def toggle_agent(self):
         if self.h.agents:
-            agent_id = self.dice.choice(list(self.h.agents))
-            self.h.change_agent(agent_id, active=self.dice.random() < 0.8)
+            agent_id = self.rng.choice(list(self.h.agents))
+            self.h.change_agent(agent_id, active=self.rng.random() < 0.8)
 
     def add_framework(self):
         if len(self.h.frameworks) < 5:
             self.born += 1
-            roles = self.dice.sample(ROLES, self.dice.randint(1, 2))
+            roles = self.rng.sample(ROLES, self.rng.randint(1, 2))
             self.h.framework(f"f{self.born}", *roles)
 
     def remove_framework(self):
@@ -231,60 +231,60 @@ class Campaign:
             row = self.h.frameworks[self.framework()]
             needs = tuple(
                 Need(
-                    self.dice.choice(row.roles),
-                    Resources.of(cpus=self.dice.choice((0.5, 1, 2, 3)), mem=1),
-                    self.dice.randint(1, 6),
-                    self.dice.choice((*self.h.agents, "", "", "")),
+                    self.rng.choice(row.roles),
+                    Resources.of(cpus=self.rng.choice((0.5, 1, 2, 3)), mem=1),
+                    self.rng.randint(1, 6),
+                    self.rng.choice((*self.h.agents, "", "", "")),
                 )
-                for _ in range(self.dice.choice((0, 1, 1, 2)))
+                for _ in range(self.rng.choice((0, 1, 1, 2)))
             )
             self.h.change_framework(row.framework_id, needs=needs)
 
     def toggle_framework(self):
         if self.h.frameworks:
             framework_id = self.framework()
-            if self.dice.random() < 0.5:
-                self.h.change_framework(framework_id, active=self.dice.random() < 0.7)
-            elif self.dice.random() < 0.5:
+            if self.rng.random() < 0.5:
+                self.h.change_framework(framework_id, active=self.rng.random() < 0.7)
+            elif self.rng.random() < 0.5:
                 self.h.suppress(framework_id)
             else:
                 self.h.revive(framework_id)
 
     def launch(self):
         if self.h.held:
-            grant = self.dice.choice(self.h.held)
-            size = self.dice.choice((0.5, 1, 1, 2))
+            grant = self.rng.choice(self.h.held)
+            size = self.rng.choice((0.5, 1, 1, 2))
             most = int(grant.resources.scalar("cpus") // size)
             if most and grant.resources.scalar("mem") >= most:
-                self.h.launch(grant, f"cpus:{size};mem:1", self.dice.randint(1, most))
+                self.h.launch(grant, f"cpus:{size};mem:1", self.rng.randint(1, most))
 
     def decline(self):
         if self.h.held:
-            self.h.decline(self.dice.choice(self.h.held), self.dice.choice((0.0, 5.0, 60.0)))
+            self.h.decline(self.rng.choice(self.h.held), self.rng.choice((0.0, 5.0, 60.0)))
 
     def finish(self):
         if self.h.tasks:
-            self.h.end(self.dice.choice(list(self.h.tasks)))
+            self.h.end(self.rng.choice(list(self.h.tasks)))
 
     def answer(self):
         if self.h.open:
-            one = self.dice.choice(self.h.open)
-            if one not in self.h.stopped and self.dice.random() < 0.9:
+            one = self.rng.choice(self.h.open)
+            if one not in self.h.stopped and self.rng.random() < 0.9:
                 self.kills += len(self.h.carry_out([one]))
             else:
                 self.h.answer(one, freed=False)
-            if self.dice.random() < 0.1:
-                self.h.allocator.tell(RevocationEnded(one, self.dice.random() < 0.5))
+            if self.rng.random() < 0.1:
+                self.h.allocator.tell(RevocationEnded(one, self.rng.random() < 0.5))
 
     def advance(self):
         wake_s = self.h.allocator.next_wake_s()
-        if wake_s is not None and wake_s > self.h.now_s and self.dice.random() < 0.5:
+        if wake_s is not None and wake_s > self.h.now_s and self.rng.random() < 0.5:
             self.h.now_s = wake_s
         else:
-            self.h.advance(self.dice.choice((0.0, 0.1, 1.0, 10.0, 700.0)))
+            self.h.advance(self.rng.choice((0.0, 0.1, 1.0, 10.0, 700.0)))
 
     def framework(self):
-        return self.dice.choice(list(self.h.frameworks))
+        return self.rng.choice(list(self.h.frameworks))
 
 
 @given(seed=st.integers(0, 2**32), victims=st.sampled_from(["youngest", "most-over", "cost"]))
@@ -305,15 +305,15 @@ def test_100_000_random_steps_keep_the_rules():
     assert alone > steps / 2000, "nothing was shown to be minimal"
 
 
-def roles_policies(dice):
+def roles_policies(rng):
     """Whatever operators may say, of roles of which some are there."""
     return {
         role: RolePolicy(
-            weight=float(dice.randint(1, 3)),
-            priority=dice.randint(0, 2),
-            guarantee={"cpus": dice.choice((1000, 3000))} if dice.random() < 0.3 else {},
-            limit={"cpus": dice.choice((3000, 8000))} if dice.random() < 0.3 else {},
-            agents=frozenset({f"a{dice.randint(0, 3)}"}) if dice.random() < 0.2 else frozenset(),
+            weight=float(rng.randint(1, 3)),
+            priority=rng.randint(0, 2),
+            guarantee={"cpus": rng.choice((1000, 3000))} if rng.random() < 0.3 else {},
+            limit={"cpus": rng.choice((3000, 8000))} if rng.random() < 0.3 else {},
+            agents=frozenset({f"a{rng.randint(0, 3)}"}) if rng.random() < 0.2 else frozenset(),
         )
         for role in ("r", "s", "s/t", "idle")
     }
@@ -340,30 +340,30 @@ def roles_policies(dice):
 def test_what_is_taken_back_reaches_the_one_it_was_taken_for(
     seed, make, min_offer_share, preempt, short_share
 ):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     h = RevocableHarness(
         make,
-        policies=roles_policies(dice),
+        policies=roles_policies(rng),
         min_offer_share=min_offer_share,
         preempt=preempt,
         short_share=short_share,
     )
-    for number in range(dice.randint(1, 4)):
-        h.agent(f"a{number}", f"cpus:{dice.randint(2, 10)};mem:100000")
+    for number in range(rng.randint(1, 4)):
+        h.agent(f"a{number}", f"cpus:{rng.randint(2, 10)};mem:100000")
     for name in ("x", "y", "z"):
-        h.framework(name, dice.choice(("r", "s", "s/t")))
+        h.framework(name, rng.choice(("r", "s", "s/t")))
     # They take what they are offered.
     for _ in range(4):
         h.cycles()
         for grant in list(h.held):
-            size = dice.choice((0.5, 1, 2))
+            size = rng.choice((0.5, 1, 2))
             most = int(grant.resources.scalar("cpus") // size)
             if most and grant.resources.scalar("mem") >= most and grant.max_task_s is None:
                 h.launch(grant, f"cpus:{size};mem:1", most)
             else:
                 h.decline(grant, 1000.0)
-    role = dice.choice(("r", "s", "s/t"))
-    wanted = Need(role, Resources.of(cpus=dice.choice((0.5, 1, 2, 4)), mem=1), dice.randint(1, 4))
+    role = rng.choice(("r", "s", "s/t"))
+    wanted = Need(role, Resources.of(cpus=rng.choice((0.5, 1, 2, 4)), mem=1), rng.randint(1, 4))
     h.framework("needy", role, needs=(wanted,))
     h.cycle()
     found = h.revocations()

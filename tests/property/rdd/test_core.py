@@ -166,14 +166,14 @@ class Cluster(RuleBasedStateMachine):
         path = sorted(self.world.files)[pick % len(self.world.files)]
         self.world.delete(path.split("/")[0] + "/" if all_of_one else path)
 
-    @rule(pick=st.integers(0, 100), told=st.booleans())
-    def evict(self, pick: int, told: bool) -> None:
+    @rule(pick=st.integers(0, 100), notify=st.booleans())
+    def evict(self, pick: int, notify: bool) -> None:
         blocks = [
             (p.name, block) for p in self.world.locations.values() for block in sorted(p.cache)
         ]
         if blocks:
-            self.silent += not told
-            self.world.evict(*blocks[pick % len(blocks)], told=told)
+            self.silent += not notify
+            self.world.evict(*blocks[pick % len(blocks)], notify=notify)
 
     # ---- Tasks ---------------------------------------------------------------------------------
 
@@ -203,8 +203,8 @@ class Cluster(RuleBasedStateMachine):
     @rule(pick=st.integers(0, 100), name=few)
     def twice(self, pick: int, name: int) -> None:
         """What was said is said again, perhaps by another."""
-        told = self.world.defined_stages[pick % len(self.world.defined_stages)]
-        self.world.core.on_message(self._name(name), told, self.world.now_s)
+        reported = self.world.defined_stages[pick % len(self.world.defined_stages)]
+        self.world.core.on_message(self._name(name), reported, self.world.now_s)
         self.world.settle()
 
     @precondition(lambda self: self.world.running() and len(self.world.locations) > 1)

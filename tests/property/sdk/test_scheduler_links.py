@@ -51,7 +51,7 @@ class SessionMachine(RuleBasedStateMachine):
         self.seen_offers: list[str] = []
         self.answered: set[str] = set()
         self.asked: set[str] = set()
-        self.told: dict[str, list[TaskStatus]] = {}
+        self.reported: dict[str, list[TaskStatus]] = {}
         self.shown: list[bytes] = []
         self.unacknowledged: list[TaskStatus] = []
 
@@ -205,7 +205,7 @@ class SessionMachine(RuleBasedStateMachine):
                 self.seen_offers.extend(offer.id.value for offer in item.offers.offers)
             elif item.type == Event.UPDATE:
                 status = item.update.status
-                self.told.setdefault(status.task_id.value, []).append(status)
+                self.reported.setdefault(status.task_id.value, []).append(status)
                 if status.uuid:
                     self.shown.append(status.uuid)
                     self.unacknowledged.append(status)
@@ -243,7 +243,7 @@ class SessionMachine(RuleBasedStateMachine):
 
     @invariant()
     def what_was_answered_here_was_not_launched(self) -> None:
-        for task_id, statuses in self.told.items():
+        for task_id, statuses in self.reported.items():
             answered_here = any(
                 status.reason == TaskStatus.REASON_INVALID_OFFERS for status in statuses
             )
@@ -262,11 +262,11 @@ class SessionMachine(RuleBasedStateMachine):
                 self.session_reads(5)
             self.session.acknowledge(self.unacknowledged)
             self.unacknowledged = []
-            if not self.tasks and self.asked <= set(self.told):
+            if not self.tasks and self.asked <= set(self.reported):
                 break
         assert not self.tasks, "an acknowledgement never arrived"
         for task_id in self.asked:
-            assert any(is_terminal(s.state) for s in self.told[task_id]), f"{task_id} is lost"
+            assert any(is_terminal(s.state) for s in self.reported[task_id]), f"{task_id} is lost"
 
 
 TestSessionMachine = SessionMachine.TestCase

@@ -62,7 +62,7 @@ class Play:
             if name in self.scene.cluster.killed:
                 self.over(name, TASK_KILLED)
             elif name not in self.batch.known:
-                self.batch.comes(name)
+                self.batch.bring_up(name)
 
     def wrapper_dies(self, number):
         """kill -9 of the wrapper: the next one is told what runs."""
@@ -99,7 +99,7 @@ class Play:
 
     def comes(self, number):
         if name := self.pick(self.running.keys() - self.batch.known.keys(), number):
-            self.batch.comes(name)
+            self.batch.bring_up(name)
 
     def dies(self, number):
         if name := self.pick(self.running, number):

@@ -29,7 +29,7 @@ SPIN = "while :; do :; done"
 
 @pytest.fixture(autouse=True)
 def host(lacking) -> Iterator[None]:
-    if (what := cgroup_host.lacks()) is not None:
+    if (what := cgroup_host.missing_prerequisite()) is not None:
         lacking(what)
     yield
     assert cgroup_host.remove_all() == []
@@ -68,10 +68,12 @@ class TestContract(IsolatorContract):
 def test_a_task_over_its_memory_is_told_by_the_kernels_own_counter(h, isolator):
     running = h.start(isolator, h.container(), "exec " + TAKE.format(mb=200, then="time.sleep(99)"))
     assert running.wait() == -signal.SIGKILL
-    told = isolator.end("c1")
-    assert told.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
-    assert told.message.startswith("Memory limit exceeded: limit 64 MB, peak 64 MB; the kernel")
-    assert (told.resources, told.fatal) == (Resources.of(mem=64), True)
+    limitation = isolator.end("c1")
+    assert limitation.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
+    assert limitation.message.startswith(
+        "Memory limit exceeded: limit 64 MB, peak 64 MB; the kernel"
+    )
+    assert (limitation.resources, limitation.fatal) == (Resources.of(mem=64), True)
     assert isolator.usage("c1")["memory_oom_kills"] == 1
 
 
@@ -89,9 +91,9 @@ def test_a_killed_child_is_told_while_its_parent_lives(h, isolator):
 def test_a_shell_that_ends_with_its_killed_child_is_told_at_the_end(h, isolator):
     running = h.start(isolator, h.container(), TAKE.format(mb=200, then="0") + " || exit 5")
     assert running.wait() == 5
-    told = isolator.end("c1")
-    assert told is not None
-    assert told.fatal
+    limitation = isolator.end("c1")
+    assert limitation is not None
+    assert limitation.fatal
     assert running.told == []
 
 

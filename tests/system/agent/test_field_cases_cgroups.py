@@ -33,7 +33,7 @@ HOG = "python3 -c 'b = bytearray(200 * 1048576)'"
 
 @pytest.fixture(autouse=True)
 async def host(lacking) -> AsyncIterator[None]:
-    if (what := cgroup_host.lacks()) is not None:
+    if (what := cgroup_host.missing_prerequisite()) is not None:
         lacking(what)
     yield
     assert cgroup_host.remove_all() == []
@@ -93,11 +93,13 @@ async def test_a_kill_after_the_grace_is_killed_and_not_out_of_memory(master, ag
 
 async def test_a_killed_child_is_told_while_the_task_goes_on(master, agent):
     master.run(task("t", f"{HOG}; until [ -e go ]; do sleep 0.02; done"))
-    told = await master.until(
+    limitation = await master.until(
         lambda: next((s for s in master.updates("t") if s.reason == MEMORY), None)
     )
-    assert told.state == pb.TASK_RUNNING
-    assert told.message.endswith("the kernel killed 1 process of the task, which is still running")
+    assert limitation.state == pb.TASK_RUNNING
+    assert limitation.message.endswith(
+        "the kernel killed 1 process of the task, which is still running"
+    )
     (agent.sandbox("t") / "go").touch()
     finished = await master.status("t", pb.TASK_FINISHED)
     assert not finished.HasField("reason")
@@ -134,14 +136,14 @@ STRAY = "(setsid env -i sh -c 'echo $$ > stray; exec sleep 1000' &)"
 
 
 async def stray_of(agent: AgentProcess, name: str) -> int:
-    def said() -> str:
+    def output() -> str:
         try:
             return (agent.sandbox(name) / "stray").read_text().strip()
         except FileNotFoundError:
             return ""
 
-    await eventually(said)
-    return int(said())
+    await eventually(output)
+    return int(output())
 
 
 async def test_a_kill_reaches_a_child_that_has_left_its_session(master, agent):

@@ -37,7 +37,7 @@ SOON: dict[str, Any] = {"delay_s": 0, "interval_s": 0.1, "grace_s": 60, "failure
 @pytest.fixture
 async def agent(lacking, tmp_path: Path) -> AsyncIterator[tuple[FakeMaster, AgentProcess]]:
     """With control groups."""
-    if (what := cgroup_host.lacks()) is not None:
+    if (what := cgroup_host.missing_prerequisite()) is not None:
         lacking(what)
     async with FakeMaster() as master, running_agent(master, tmp_path / "agent", *GROUPS) as made:
         yield master, made

@@ -18,7 +18,7 @@ FLAGS = ("--isolation", "cgroups,rlimits", "--cgroups-root", cgroup_host.ROOT)
 
 @pytest.fixture(autouse=True)
 async def host(lacking) -> AsyncIterator[None]:
-    if (what := cgroup_host.lacks()) is not None:
+    if (what := cgroup_host.missing_prerequisite()) is not None:
         lacking(what)
     yield
     assert cgroup_host.remove_all() == []

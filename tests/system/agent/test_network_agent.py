@@ -17,7 +17,7 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import command
 from tests.kit.agent.fake_master import AgentProcess, FakeMaster, eventually, running_agent
 from tests.kit.cluster import Cluster
-from tests.kit.networks import ADDRESS, Machine, beside, device_names, greet
+from tests.kit.networks import ADDRESS, Machine, device_names, greet, in_own_thread
 
 pytestmark = pytest.mark.needs("root")
 
@@ -136,7 +136,7 @@ async def test_after_a_kill_of_the_agent_its_next_run_removes_what_is_left(
 RATE = pb.Label(key="egress", value="100mbit")
 
 
-@beside
+@in_own_thread
 def mapped_ports() -> list[Entry]:
     return Nat(names.table("A1")).ports()
 

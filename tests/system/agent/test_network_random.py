@@ -16,7 +16,7 @@ from tests.kit.agent.network_containers import (
     AGENT,
     BRIDGE,
     PLAIN,
-    Inside,
+    PreparedContainer,
     container,
     info,
     isolator,
@@ -39,7 +39,7 @@ class Lives:
         self.network: NetworkIsolator = isolator()
         self.network.recover([])
         self.numbers: Iterator[int] = iter(range(1000))
-        self.running: dict[str, Inside] = {}
+        self.running: dict[str, PreparedContainer] = {}
         self.ports: dict[str, list[int]] = {}
         self.egress: dict[str, str | None] = {}
         # Ended, and not cleaned up yet.
@@ -63,7 +63,7 @@ class Lives:
         self.egress[name] = self.random.choice([None, None, "10mbit"])
         self.ports[name] = self.some(self.free())
         made = self.network.prepare(container(name, *self.ports[name], asked=self.asked(name)))
-        self.running[name] = Inside(made)
+        self.running[name] = PreparedContainer(made)
         self.network.isolate(name, os.getpid())
 
     def update(self) -> None:

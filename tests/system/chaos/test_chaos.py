@@ -23,7 +23,7 @@ def test_without_faults_all_work_is_done_and_nothing_is_left(tmp_path, masters, 
         tmp_path, plan, masters=masters, zookeepers=zookeepers, master_flags=patient, secure=True
     ) as cluster:
         cluster.wait_for("update", 40, state="FINISHED")
-        cluster.prove()
+        cluster.verify()
         assert len(cluster.runs()) == 42
         assert any(entry.get("state") == "FINISHED" for entry in cluster.shared_ledger())
         assert len(cluster.terms()) == 1
@@ -33,7 +33,7 @@ def test_without_faults_all_work_is_done_and_nothing_is_left(tmp_path, masters, 
 @pytest.mark.parametrize("seed", [1350])
 @pytest.mark.extended
 def test_a_round_of_random_faults_loses_nothing(tmp_path, seed):
-    told: list[str] = []
+    output: list[str] = []
     size = Size(length_s=40, masters=3, zookeepers=3, secure=True)
-    found = round_of_faults(tmp_path, seed, size, told.append)
-    assert not found, "\n".join([*found, *told, f"once more: make chaos MINUTES=0 SEED={seed}"])
+    found = round_of_faults(tmp_path, seed, size, output.append)
+    assert not found, "\n".join([*found, *output, f"once more: make chaos MINUTES=0 SEED={seed}"])

@@ -129,7 +129,7 @@ async def test_an_agent_that_is_stopped_ends_its_containers(master, agent, docke
 async def test_after_kill_9_of_the_agent_containers_go_on_and_ends_are_told_once(
     master, dockerd, tmp_path
 ):
-    stranger = dockerd.run_stranger({"mesos_py.agent_id": "A11"})
+    stranger = dockerd.run_foreign_container({"mesos_py.agent_id": "A11"})
     flags = (*dockerd.flags, "--tasks-on-exit", "keep")
     async with running_agent(master, tmp_path / "agent", *flags) as agent:
         master.run(docker_task("runs", "echo on; sleep 1000"))

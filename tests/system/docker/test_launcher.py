@@ -32,12 +32,12 @@ async def here(dockerd, tmp_path):
 
 
 async def ended(here: Rig, container_id: str = "c1") -> Exit:
-    exit: Exit = (await here.heard.until("ended", container_id))[2]
+    exit: Exit = (await here.listener.until("ended", container_id))[2]
     return exit
 
 
 async def message(here: Rig, container_id: str = "c1") -> str:
-    text: str = (await here.heard.until("failed", container_id))[2]
+    text: str = (await here.listener.until("failed", container_id))[2]
     return text
 
 
@@ -98,12 +98,12 @@ async def test_output_is_not_written_through_a_link_that_the_task_has_planted(he
 async def test_exit_code_137_alone_is_no_matter_of_memory(here):
     here.launcher.launch(container_spec("exit 137"))
     assert await ended(here) == code(137)
-    assert here.heard.of("limited") is None
+    assert here.listener.of("limited") is None
 
 
 async def test_over_its_memory_limit_it_ends_for_that_reason(here):
     here.launcher.launch(container_spec("tr '\\0' x </dev/zero | head -c 200m | grep y"))
-    _, _, limitation = await here.heard.until("limited")
+    _, _, limitation = await here.listener.until("limited")
     assert limitation.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
     assert limitation.message.endswith("at its limit of 64 MB")
     assert limitation.resources == Resources.of(mem=64)
@@ -113,7 +113,7 @@ async def test_over_its_memory_limit_it_ends_for_that_reason(here):
 async def test_the_loss_of_a_child_to_memory_is_no_failure_of_its_parent(here):
     script = "(dd if=/dev/zero of=/dev/null bs=200M count=1); echo $?; sleep 2; exit 0"
     here.launcher.launch(container_spec(script))
-    _, _, limitation = await here.heard.until("limited")
+    _, _, limitation = await here.listener.until("limited")
     assert not limitation.fatal
     assert (
         "a process of the container, which is still running, at its limit of 64 MB"
@@ -121,7 +121,7 @@ async def test_the_loss_of_a_child_to_memory_is_no_failure_of_its_parent(here):
     )
     assert await ended(here) == OK
     assert here.output() == "137\n"
-    assert [event[0] for event in here.heard.events] == ["started", "limited", "ended"]
+    assert [event[0] for event in here.listener.events] == ["started", "limited", "ended"]
     assert here.metrics.snapshot()["docker_oom_kills_total"] >= 1
 
 
@@ -136,7 +136,7 @@ async def test_what_ignores_sigterm_is_killed_when_that_is_asked(here, dockerd):
 
 async def test_a_container_that_somebody_has_paused_can_be_killed(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
-    await here.heard.until("started")
+    await here.listener.until("started")
     dockerd.client.pause(dockerd.ids()[0])
     here.launcher.kill("c1", Signal.TERM)
     here.launcher.kill("c1", Signal.KILL)
@@ -165,7 +165,7 @@ async def test_a_script_interrupted_by_sigterm_does_not_succeed(here, interrupt,
 
 async def test_a_container_that_somebody_removes_has_ended_in_an_unknown_way(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
-    await here.heard.until("started")
+    await here.listener.until("started")
     dockerd.client.remove_container(dockerd.ids()[0], force=True)
     # Which of the two we see first is a race of dockerd's.
     assert await ended(here) in (code(137), Exit(None, GONE))
@@ -206,7 +206,7 @@ async def test_a_user_that_is_not_there_is_named(here):
 
 
 async def test_a_name_that_is_taken_is_not_taken_over(here, dockerd):
-    stranger = dockerd.run_stranger({}, name="mesos-c1")
+    stranger = dockerd.run_foreign_container({}, name="mesos-c1")
     here.launcher.launch(container_spec())
     assert "Conflict" in await message(here)
     assert dockerd.running(stranger)
@@ -287,9 +287,9 @@ async def test_mapped_ports_are_reached_from_the_host(here, dockerd):
             resources=Resources.of([(21000, 21009)], cpus=1, mem=64),
         )
     )
-    await here.heard.until("started")
+    await here.listener.until("started")
     await eventually(lambda: "hello" in dockerd.inside("nc", "-w", "1", "127.0.0.1", "21007"))
-    (address,) = here.heard.addresses["c1"]
+    (address,) = here.listener.addresses["c1"]
     await eventually(lambda: "hello" in dockerd.inside("nc", "-w", "1", address, "80"))
 
 
@@ -317,7 +317,7 @@ async def test_the_mac_address_parameter_is_applied(here):
 
 async def test_a_command_runs_beside_the_containers_own(here):
     here.launcher.launch(container_spec("touch /there; sleep 1000"))
-    await here.heard.until("started")
+    await here.listener.until("started")
     argv = ["/bin/sh", "-c", "ls /there; echo $A >&2; exit 3"]
     ran = await here.launcher.run_in("c1", argv, {"A": "b"})
     assert ran is not None
@@ -331,7 +331,7 @@ async def test_a_command_runs_beside_the_containers_own(here):
 
 async def test_a_command_that_is_given_up_does_not_outlive_its_question(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
-    await here.heard.until("started")
+    await here.listener.until("started")
     running = asyncio.create_task(here.launcher.run_in("c1", ["sleep", "987"], {}))
     (docker_id,) = dockerd.ids()
     await eventually(lambda: "sleep 987" in dockerd.command_lines(docker_id))
@@ -347,7 +347,7 @@ async def test_a_command_that_is_given_up_does_not_outlive_its_question(here, do
 async def test_limits_are_set_and_follow_the_resources(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent", cpu_quota=True, pids_limit=50) as here:
         here.launcher.launch(container_spec("sleep 1000", resources=Resources.of(cpus=1, mem=64)))
-        await here.heard.until("started")
+        await here.listener.until("started")
 
         def limits() -> list[int]:
             host = dockerd.inspect(container_id="c1")["HostConfig"]
@@ -404,8 +404,8 @@ async def test_closing_ends_and_removes_all_and_leaves_no_cgroup(dockerd, tmp_pa
     async with rig(dockerd, tmp_path / "agent") as here:
         here.launcher.launch(container_spec("sleep 1000"))
         here.launcher.launch(container_spec("sleep 1000", container_id="c2"))
-        await here.heard.until("started")
-        await here.heard.until("started", "c2")
+        await here.listener.until("started")
+        await here.listener.until("started", "c2")
         assert any("A1" in group.parts for group in dockerd.groups())
     assert not dockerd.ids()
     assert not any("A1" in group.parts for group in dockerd.groups())

@@ -58,7 +58,7 @@ async def rig_that_leaves(dockerd, work_dir):
 
 async def started(here: Rig, script: str, container_id: str) -> None:
     here.launcher.launch(container_spec(script, container_id=container_id))
-    await here.heard.until("started", container_id)
+    await here.listener.until("started", container_id)
 
 
 # ---- The agent --------------------------------------------------------------------------
@@ -78,11 +78,11 @@ async def test_after_a_restart_what_runs_goes_on_and_what_has_ended_is_told_once
         await second.launcher.recover(
             "A1", [saved_container("runs", 1), saved_container("ends", 2)]
         )
-        assert (await second.heard.until("ended", "ends"))[2] == Exit(7 << 8)
+        assert (await second.listener.until("ended", "ends"))[2] == Exit(7 << 8)
         assert dockerd.inspect(container_id="runs")["State"]["Pid"] == pid
         stop(second, "runs")
-        assert (await second.heard.until("ended", "runs"))[2] == Exit(0)
-        assert [event[:2] for event in second.heard.events] == [
+        assert (await second.listener.until("ended", "runs"))[2] == Exit(0)
+        assert [event[:2] for event in second.listener.events] == [
             ("ended", "ends"),
             ("ended", "runs"),
         ]
@@ -97,12 +97,12 @@ async def test_what_was_taken_up_can_be_killed_and_measured(first, dockerd, tmp_
     await first.crash()
     async with rig(dockerd, tmp_path / "agent") as second:
         await second.launcher.recover("A1", [saved_container("c1", None)])
-        await second.heard.until("started")  # it was not known to have
+        await second.listener.until("started")  # it was not known to have
         assert (await second.launcher.usage("c1"))["memory_limit_bytes"] == 64 << 20
         second.launcher.update("c1", Resources.of(cpus=2, mem=64))
         await eventually(lambda: dockerd.inspect()["HostConfig"]["CpuShares"] == 2048)
         second.launcher.kill("c1", Signal.TERM)
-        assert (await second.heard.until("ended"))[2] == Exit(15)
+        assert (await second.listener.until("ended"))[2] == Exit(15)
 
 
 @pytest.mark.extended
@@ -110,10 +110,10 @@ async def test_leftovers_of_this_agent_go_and_look_alikes_stay(first, dockerd, t
     """Field case: containers of others were killed since their names began like ours."""
     await started(first, "sleep 1000", "mine")
     strangers = [
-        dockerd.run_stranger({"mesos_py.agent_id": "A11", "mesos_py.container_id": "x"}),
-        dockerd.run_stranger({"mesos_py.agent_id": "A", "mesos_py.container_id": "mine"}),
-        dockerd.run_stranger({"mesos_py.agent_idx": "A1"}, name="mesos-mine-2"),
-        dockerd.run_stranger({"agent_id": "A1", "mesos_py.framework_id": "F1"}),
+        dockerd.run_foreign_container({"mesos_py.agent_id": "A11", "mesos_py.container_id": "x"}),
+        dockerd.run_foreign_container({"mesos_py.agent_id": "A", "mesos_py.container_id": "mine"}),
+        dockerd.run_foreign_container({"mesos_py.agent_idx": "A1"}, name="mesos-mine-2"),
+        dockerd.run_foreign_container({"agent_id": "A1", "mesos_py.framework_id": "F1"}),
     ]
     await first.crash()
     for _ in range(3):
@@ -133,27 +133,27 @@ async def test_an_agent_with_a_new_id_removes_what_its_old_one_left(first, docke
 
 
 async def test_an_end_that_the_agent_has_not_written_down_is_told_again(first, dockerd, tmp_path):
-    first.heard.forget = lambda _: None
+    first.listener.forget = lambda _: None
     await started(first, "exit 7", "c1")
-    assert (await first.heard.until("ended"))[2] == Exit(7 << 8)
+    assert (await first.listener.until("ended"))[2] == Exit(7 << 8)
     await first.crash()
     for _ in range(2):
         async with rig_that_leaves(dockerd, tmp_path / "agent") as second:
-            second.heard.forget = lambda _: None
+            second.listener.forget = lambda _: None
             second.launcher.recover("A1", [saved_container("c1", 5)])
-            assert (await second.heard.until("ended"))[2] == Exit(7 << 8)
+            assert (await second.listener.until("ended"))[2] == Exit(7 << 8)
     async with rig(dockerd, tmp_path / "agent") as third:
         third.launcher.recover("A1", [saved_container("c1", 5)])
-        await third.heard.until("ended")
+        await third.listener.until("ended")
         await eventually(lambda: not dockerd.ids())
 
 
 async def test_what_is_forgotten_as_the_agent_is_closed_is_removed(dockerd, tmp_path):
     """The removal had not made its first step when it was cancelled, and nobody knew of it."""
     async with rig(dockerd, tmp_path / "agent") as here:
-        here.heard.forget = lambda _: None
+        here.listener.forget = lambda _: None
         await started(here, "exit 7", "c1")
-        await here.heard.until("ended")
+        await here.listener.until("ended")
         here.launcher.forget("c1")
     assert not dockerd.ids()
 
@@ -166,7 +166,7 @@ async def test_a_kill_that_comes_before_a_container_is_found_again_is_not_lost(
     async with rig(dockerd, tmp_path / "agent") as second:
         second.launcher.recover("A1", [saved_container("c1", 5)])
         second.launcher.kill("c1", Signal.KILL)
-        assert (await second.heard.until("ended"))[2] == Exit(9)
+        assert (await second.listener.until("ended"))[2] == Exit(9)
 
 
 async def test_an_agent_that_comes_back_before_dockerd_waits_for_it(own_dockerd, tmp_path):
@@ -183,9 +183,9 @@ async def test_an_agent_that_comes_back_before_dockerd_waits_for_it(own_dockerd,
         second.launcher.recover("A1", [saved_container("c1", 5)])
         second.launcher.launch(container_spec("echo new", container_id="c2"))
         own_dockerd.start("--live-restore")
-        assert (await second.heard.until("ended", "c2"))[2] == Exit(0)
+        assert (await second.listener.until("ended", "c2"))[2] == Exit(0)
         second.launcher.kill("c1", Signal.KILL)
-        assert (await second.heard.until("ended"))[2] == Exit(9)
+        assert (await second.listener.until("ended"))[2] == Exit(9)
     finally:
         await second.launcher.close()
 
@@ -197,9 +197,9 @@ async def test_what_is_gone_or_was_never_started_is_settled(first, dockerd, tmp_
     saved = [saved_container(*each) for each in (("ran", 5), ("asked", None), ("made", None))]
     async with rig(dockerd, tmp_path / "agent") as second:
         await second.launcher.recover("A1", saved)
-        assert await second.heard.until("ended", "ran") == ("ended", "ran", Exit(None, GONE))
-        assert (await second.heard.until("failed", "asked"))[2] == NOT_CREATED
-        assert (await second.heard.until("failed", "made"))[2] == NOT_CREATED
+        assert await second.listener.until("ended", "ran") == ("ended", "ran", Exit(None, GONE))
+        assert (await second.listener.until("failed", "asked"))[2] == NOT_CREATED
+        assert (await second.listener.until("failed", "made"))[2] == NOT_CREATED
         assert not dockerd.ids()
 
 
@@ -216,10 +216,10 @@ async def test_no_end_is_told_while_dockerd_stands_still(dockerd, tmp_path):
             here.launcher.kill("c1", Signal.KILL)
             await eventually(lambda: here.orphans == 1)
             await asyncio.sleep(1)
-            assert here.heard.of("ended") is None
+            assert here.listener.of("ended") is None
         finally:
             dockerd.resume()
-        assert (await here.heard.until("ended"))[2].signal in (9, 15)
+        assert (await here.listener.until("ended"))[2].signal in (9, 15)
         await eventually(lambda: here.orphans == 0)
         await eventually(lambda: not dockerd.ids())
 
@@ -253,7 +253,7 @@ async def test_a_launch_waits_for_a_dockerd_that_stands_still_and_runs_once(dock
             await asyncio.sleep(1.5)
         finally:
             dockerd.resume()
-        assert (await here.heard.until("ended"))[2] == Exit(0)
+        assert (await here.listener.until("ended"))[2] == Exit(0)
         assert here.output(name="runs") == "once\n"
         assert here.output() == "done\n"
         assert here.orphans == 0
@@ -266,12 +266,12 @@ async def test_tasks_that_dockerd_takes_with_it_are_told_when_it_is_back(own_doc
         await eventually(here.output)
         own_dockerd.kill()
         await asyncio.sleep(0.5)
-        assert here.heard.of("ended") is None
+        assert here.listener.of("ended") is None
         own_dockerd.start()
-        exit = (await here.heard.until("ended"))[2]
+        exit = (await here.listener.until("ended"))[2]
         assert exit.status is not None
         assert exit.status != 0
-        assert here.heard.of("limited") is None
+        assert here.listener.of("limited") is None
         assert counted_all(here.output())
 
 
@@ -287,6 +287,6 @@ async def test_tasks_that_outlive_dockerd_go_on_with_all_their_output(own_docker
         (here.work_dir / "agents/A1/runs/c1/go").touch()
         own_dockerd.start("--live-restore")
         stop(here, "c1")
-        assert (await here.heard.until("ended"))[2] == Exit(0)
+        assert (await here.listener.until("ended"))[2] == Exit(0)
         assert here.output().startswith("0\n1\n")
         assert counted_all(here.output())

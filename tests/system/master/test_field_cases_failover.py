@@ -46,7 +46,7 @@ def test_2000_short_tasks_with_lost_packets_and_two_cuts_are_all_known_to_have_e
         assert cluster.wires.dropped() > 0
         cluster.wires.remove(lossy(50))
         cluster.wait_for("done", limit_s=120)
-        cluster.prove()
+        cluster.verify()
         assert cluster.count("launch") >= 2000
 
 
@@ -71,7 +71,7 @@ def test_a_first_connect_into_the_void_and_a_link_that_dies_without_a_word(tmp_p
         healed = boottime_s()
         cluster.wires.remove(cut)
         cluster.wait_until(lambda: cluster.runs_since(healed))
-        cluster.prove()
+        cluster.verify()
 
 
 @pytest.mark.extended
@@ -91,24 +91,24 @@ def test_a_master_that_stood_still_for_30_s_removes_nobody(tmp_path):
         kept = {task: pid for task, pid in before.items() if task.startswith("long")}
         assert kept.items() <= pids(cluster).items()
         cluster.wait_until(lambda: agents_of(cluster) == ["connected"] * 2)
-        cluster.prove()
+        cluster.verify()
 
 
 @pytest.mark.extended
 def test_20_failovers_of_master_and_scheduler_leave_long_tasks_alone(tmp_path):
-    dice = random.Random(4)
+    rng = random.Random(4)
     with ChaosCluster(tmp_path, Plan("", "", short=100_000, long=4, seconds=0.5)) as cluster:
         cluster.wait_until(lambda: len([r for r in cluster.runs() if "long" in r.task_id]) == 4)
         before = {task: pid for task, pid in pids(cluster).items() if task.startswith("long")}
         for _ in range(20):
-            daemon = dice.choice([cluster.masters[0], cluster.scheduler])
+            daemon = rng.choice([cluster.masters[0], cluster.scheduler])
             seen = cluster.count("registered")
             cluster.take_down(daemon.name, "kill")
             cluster.bring_up(daemon.name)
             cluster.wait_for("registered", seen + 1)
-            cluster.sleep(dice.uniform(0, 1))
+            cluster.sleep(rng.uniform(0, 1))
         assert before.items() <= pids(cluster).items()
-        cluster.prove()
+        cluster.verify()
         assert [run.task_id for run in cluster.runs() if "long" in run.task_id] == [*before]
 
 
@@ -126,7 +126,7 @@ def test_what_ended_while_its_agent_was_dead_is_told_and_not_run_again(tmp_path)
         for task_id in running:
             if not task_id.startswith("long"):
                 cluster.wait_for("update", task=task_id, state="FINISHED")
-        cluster.prove()
+        cluster.verify()
 
 
 @pytest.mark.extended
@@ -140,4 +140,4 @@ def test_a_full_disk_of_an_agent_costs_no_task_its_end(tmp_path):
         disk.free()
         freed = boottime_s()
         cluster.wait_until(lambda: cluster.finished_on("agent0", freed))
-        cluster.prove()
+        cluster.verify()

@@ -81,7 +81,7 @@ def test_a_leader_that_loses_zookeeper_stops_before_another_one_can_lead(tmp_pat
         cluster.wait_until(lambda: old.log.count("entered the leader election") > stood)
         works_on(cluster, healed_s)
         assert untouched(cluster)
-        cluster.prove()
+        cluster.verify()
 
 
 @pytest.mark.extended
@@ -96,7 +96,7 @@ def test_a_leader_that_stood_still_and_goes_on_leads_no_more(tmp_path):
         old.resume()
         cluster.wait_until(lambda: gave_up(old) > given_up)
         assert untouched(cluster)
-        cluster.prove()
+        cluster.verify()
         assert cluster.count("update", state="UNREACHABLE") == 0
 
 
@@ -118,7 +118,7 @@ def test_the_same_process_leads_again_and_again_and_nothing_runs_twice(tmp_path)
             works_on(cluster, healed_s)
         assert master.process.pid == process
         assert untouched(cluster)
-        cluster.prove()
+        cluster.verify()
 
 
 @pytest.mark.extended
@@ -136,7 +136,7 @@ def test_a_new_leader_gives_up_nobody(tmp_path):
         cluster.sleep(10)
         assert untouched(cluster)
         assert cluster.count("update", state="UNREACHABLE") == 0
-        cluster.prove()
+        cluster.verify()
 
 
 @pytest.mark.extended
@@ -153,7 +153,7 @@ def test_zookeeper_may_be_gone_for_a_while_and_come_back(tmp_path):
         led_s = boottime_s()
         works_on(cluster, led_s)
         assert untouched(cluster)
-        cluster.prove()
+        cluster.verify()
 
 
 @pytest.mark.extended
@@ -166,4 +166,4 @@ def test_servers_of_zookeeper_are_restarted_one_after_the_other(tmp_path):
             cluster.wait_until(each.server.serves)
         assert untouched(cluster)
         assert cluster.count("update", state="UNREACHABLE") == 0
-        cluster.prove()
+        cluster.verify()

@@ -36,7 +36,7 @@ def test_it_finds_the_next_master_and_its_tasks_go_on(
     gate = tmp_path / "gate"
     with library(tmp_path / "p", masters.url) as scheduler:
         framework_id = scheduler.wait("registered")
-        returns = len(scheduler.said(library.returned))
+        returns = len(scheduler.printed(library.returned))
         scheduler.launch("long", "exec sleep 1000")
         # Ends when it is told, whether there is a master or not.
         scheduler.launch("gated", f"while [ ! -e {gate} ]; do sleep 0.05; done")
@@ -53,7 +53,7 @@ def test_it_finds_the_next_master_and_its_tasks_go_on(
         scheduler.wait("TASK_FINISHED", "short")
         scheduler.tell({"kill": "long"})
         scheduler.wait("TASK_KILLED", "long")
-        assert scheduler.said("TASK_LOST") == scheduler.said("error") == []
+        assert scheduler.printed("TASK_LOST") == scheduler.printed("error") == []
         [found] = masters.operator.frameworks().frameworks
         assert found.framework_info.id.value == framework_id
         scheduler.tell({"stop": None})

@@ -12,7 +12,7 @@ import pytest
 
 from tests.kit.local import LIMIT_S
 from tests.kit.mpi.hosts import EVERYWHERE, MpiHosts, mpi_hosts
-from tests.kit.mpi.jobs import DEADLY, Parts
+from tests.kit.mpi.jobs import KILLABLE_MPIS, RunningJob
 from tests.kit.mpi.programs import build
 from tests.kit.waiting import until
 
@@ -55,12 +55,14 @@ def _dotted(address: str) -> str:
     return str(ipaddress.IPv4Address(bytes.fromhex(address.partition(":")[0])[::-1]))
 
 
-@pytest.mark.parametrize("mpi", DEADLY, ids=lambda mpi: mpi.name)
+@pytest.mark.parametrize("mpi", KILLABLE_MPIS, ids=lambda mpi: mpi.name)
 def test_hosts_find_each_other_and_one_that_is_cut_off_ends_the_job(cluster, mpi, tmp_path):
     program = str(build(tmp_path, mpi.compiler))
     hosts = {name: host.address for name, host in cluster.network.hosts.items()}
     files = tmp_path / "ranks"
-    parts = cluster.head.inside(lambda: Parts(cluster, mpi, program, files, 3, options=BY_NETWORK))
+    parts = cluster.head.inside(
+        lambda: RunningJob(cluster, mpi, program, files, 3, options=BY_NETWORK)
+    )
     with closing(parts):
         own = {hosts[name] for name in "abc"}
         for rank, proxy in zip(parts.ranks, parts.proxies, strict=True):

@@ -27,7 +27,14 @@ from mesos_py.operator import OperatorClient
 from tests.kit.cluster import Cluster, Daemon
 from tests.kit.proxy import Proxy
 from tests.kit.sdk.candidate import Candidate, info_of
-from tests.kit.sdk.election import LIMIT_S, AnswerLost, candidates, contending, operator_of, until
+from tests.kit.sdk.election import (
+    LIMIT_S,
+    ResponseDroppingProxy,
+    candidates,
+    contending,
+    operator_of,
+    until,
+)
 from tests.kit.waiting import until as until_so
 from tests.kit.zookeeper import NEEDS, Ensemble
 
@@ -145,7 +152,7 @@ async def test_a_leader_that_is_cut_off_doubts_before_another_one_leads(zk, path
         assert first.certain_until_s < second.elected_s
         await first.wait_for(LOST)
         # In doubt, or (on a machine that stood still just then) lost at once.
-        assert first.moments[1] < second.elected_s
+        assert first.observed_s[1] < second.elected_s
         assert first.standings in ([LEADING, DOUBTFUL, LOST], [LEADING, LOST])
         assert first.contender.certain_until_s() == -math.inf
 
@@ -245,7 +252,7 @@ async def test_a_node_that_somebody_removes_is_leadership_lost(zk, path, admin) 
         (name,) = admin.get_children(path)
         admin.delete(f"{path}/{name}")
         await leader.wait_for(LOST)
-        assert leader.moments[-1] - leader.moments[0] < 30.0
+        assert leader.observed_s[-1] - leader.observed_s[0] < 30.0
 
 
 async def test_a_path_that_somebody_removes_is_made_anew_by_all(zk, path, admin) -> None:
@@ -273,7 +280,7 @@ async def test_a_node_of_the_same_name_of_somebody_else_is_not_ours(zk, path, ad
 
 
 async def test_an_answer_to_create_that_is_lost_leaves_one_node(zk, path, admin) -> None:
-    with AnswerLost(zk.hosts) as proxy:
+    with ResponseDroppingProxy(zk.hosts) as proxy:
         async with contending(f"zk://{proxy.address}{path}", 10.0) as leader:
             await leader.wait_for(LEADING)
             assert proxy.lost == 1

@@ -51,7 +51,7 @@ async def test_the_whole_ensemble_stands_still_and_goes_on(zk, path) -> None:
         # A session time-out after the last answer, by our own clock.
         assert first.standings[-2:] in ([DOUBTFUL, LOST], [LEADING, LOST])
         assert first.certain_until_s < paused_s + SESSION_S
-        assert first.certain_until_s <= first.moments[-1]
+        assert first.certain_until_s <= first.observed_s[-1]
         resigned_s = time.monotonic()
         await first.contender.resign()
         assert time.monotonic() - resigned_s < 60.0

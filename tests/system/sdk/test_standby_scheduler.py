@@ -82,8 +82,8 @@ def until_told(directory: Path, number: int) -> str:
 
 
 def active(instance: Instance) -> bool:
-    said = [line for line in instance.lines if "active:" in line or "standing by" in line]
-    return instance.alive and bool(said) and "active:" in said[-1]
+    output = [line for line in instance.lines if "active:" in line or "standing by" in line]
+    return instance.alive and bool(output) and "active:" in output[-1]
 
 
 def test_jobs_run_once_though_every_active_instance_is_killed(
@@ -115,15 +115,15 @@ def test_a_successor_asks_for_the_long_task_before_it_launches_anything(
             two.wait_for("active: 4 jobs")
             work.go_on(1)
             assert two.wait() == 0
-            said = [line.split(": ", 2)[2] for line in two.lines]
+            output = [line.split(": ", 2)[2] for line in two.lines]
     # It may have stood by, for as long as the master did not know of the end of the other one.
-    said = said[next(n for n, line in enumerate(said) if line.startswith("active: ")) :]
-    assert said[1].startswith("reconciling ")
-    assert "job-1-1" in said[1]
-    first_launch = next((n for n, line in enumerate(said) if ": launch as" in line), len(said))
-    heard = next(n for n, line in enumerate(said) if line.startswith("job 1: "))
-    assert heard < first_launch
-    assert not any("job-1-2" in line for line in said)
+    output = output[next(n for n, line in enumerate(output) if line.startswith("active: ")) :]
+    assert output[1].startswith("reconciling ")
+    assert "job-1-1" in output[1]
+    first_launch = next((n for n, line in enumerate(output) if ": launch as" in line), len(output))
+    received = next(n for n, line in enumerate(output) if line.startswith("job 1: "))
+    assert received < first_launch
+    assert not any("job-1-2" in line for line in output)
     work.assert_each_ran_once()
 
 

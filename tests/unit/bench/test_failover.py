@@ -101,9 +101,9 @@ def test_trailers_end_the_stream_once():
 
 
 async def test_offers_flow_when_one_comes_after_the_last_peer_is_back(tmp_path):
-    told = tmp_path / "leader"
-    told.write_text("127.0.0.1:1")
-    world = FailoverWorld(FileDetector(told), PeerGroup(2), PeerGroup(1))
+    marker = tmp_path / "leader"
+    marker.write_text("127.0.0.1:1")
+    world = FailoverWorld(FileDetector(marker), PeerGroup(2), PeerGroup(1))
     world.start_round()
     world.record_offer()
     assert offers(world) == (False, False)  # the old leader's
@@ -123,12 +123,12 @@ def offers(world: FailoverWorld) -> tuple[bool, bool]:
 
 
 async def test_a_told_detector_follows_its_file(tmp_path):
-    told = tmp_path / "leader"
-    told.write_text("127.0.0.1:1")
-    detector = FileDetector(told)
+    marker = tmp_path / "leader"
+    marker.write_text("127.0.0.1:1")
+    detector = FileDetector(marker)
     leaders = detector.watch()
     assert str(await anext(leaders)) == "127.0.0.1:1"
-    told.write_text("127.0.0.1:2")
+    marker.write_text("127.0.0.1:2")
     assert str(await anext(leaders)) == "127.0.0.1:2"
     assert str(await detector.leader()) == "127.0.0.1:2"
     await leaders.aclose()

@@ -128,16 +128,16 @@ def test_peers_see_the_same_in_all_forms(media, event):
         assert seen == full
         return
     assert seen == wanted
-    told = json.loads(jsonpb.dumps(event))
-    assert wanted["type"] == told["type"]
+    reported = json.loads(jsonpb.dumps(event))
+    assert wanted["type"] == reported["type"]
     if event.type == sched.Event.UPDATE:
-        status = told["update"]["status"]
+        status = reported["update"]["status"]
         assert wanted["update"]["status"] == {
             name: status[name] for name in wanted["update"]["status"]
         }
     else:
         assert [each["id"] for each in wanted["offers"]["offers"]] == [
-            each["id"] for each in told["offers"]["offers"]
+            each["id"] for each in reported["offers"]["offers"]
         ]
 
 

@@ -22,7 +22,7 @@ class Wire(asyncio.WriteTransport):
         self.written.append(data)
 
 
-def said(written):
+def sent_messages(written):
     """Sender, receiver, name and body of what the agents have written, all of it once."""
     found = []
     for data in written:
@@ -86,7 +86,7 @@ def cluster():
     world, telling, wire = World(), [True], Wire()
     agents = MesosAgents(world, 2, 4, Address("127.0.0.1", 5050), lambda: telling[0])
     agents.begin(wire, PORT)
-    first = said(wire.written)
+    first = sent_messages(wire.written)
     incoming = IncomingConnection(agents)
     for number in (1, 2):
         incoming.data_received(
@@ -111,7 +111,7 @@ def test_a_ping_is_answered_where_it_came_from(cluster):
     _, incoming, _, wire = cluster
     ping = message("slave(2)", "PingSlaveMessage", b"", sender="slave-observer(5)")
     incoming.data_received(ping)
-    (pong,) = said(wire.written)
+    (pong,) = sent_messages(wire.written)
     assert pong == (f"slave(2)@127.0.0.1:{PORT}", "slave-observer(5)", "PongSlaveMessage", b"")
 
 
@@ -126,7 +126,7 @@ def test_a_task_is_told_of_until_it_shall_end(cluster):
     incoming.data_received(acknowledged)
     # That of the end is the last.
     incoming.data_received(acknowledged)
-    updates = said(wire.written)
+    updates = sent_messages(wire.written)
     assert {(to, name) for _, to, name, _ in updates} == {("master", "StatusUpdateMessage")}
     statuses = []
     for sender, _, _, body in updates:

@@ -89,8 +89,8 @@ def test_each_key_of_pairs_comes_as_often():
     ],
 )
 def test_order_is_within_parts_and_between_them(parts, ordered):
-    told = [records.checksum((key, b"") for key in part) for part in parts]
-    assert records.summary(told)["ordered"] is ordered
+    reported = [records.checksum((key, b"") for key in part) for part in parts]
+    assert records.summary(reported)["ordered"] is ordered
 
 
 @pytest.mark.parametrize("weights", [[1.0, 2.0 + 2e-9], [float("nan"), 2.0]])

@@ -39,9 +39,9 @@ async def test_each_stream_gets_its_own_messages(connection):
     first, second = receivers
     assert [f[:2] for f in frames(connection)] == [(wire.HEADERS, 1), (wire.HEADERS, 3)]
     whole = message(b"two") + message(b"three")
-    said = frame(wire.DATA, 0, second, whole[:9]) + frame(wire.DATA, 0, first, message(b"one"))
-    said += frame(wire.DATA, 0, second, whole[9:])
-    for byte in said:
+    data = frame(wire.DATA, 0, second, whole[:9]) + frame(wire.DATA, 0, first, message(b"one"))
+    data += frame(wire.DATA, 0, second, whole[9:])
+    for byte in data:
         connection.data_received(bytes([byte]))
     assert receivers[first].messages == [b"one"]
     assert receivers[second].messages == [b"two", b"three"]

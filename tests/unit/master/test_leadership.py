@@ -225,10 +225,10 @@ async def test_a_leadership_that_another_has_superseded_ends_and_tells_nobody_th
 ):
     await scene.lead()
     await MemoryStorage(scene.shelf).claim()
-    term, told = scene.terms[0], []
-    term.shell.core.set_weights({"web": 3.0}, term.shell.now(), lambda: told.append(1))
+    term, reported = scene.terms[0], []
+    term.shell.core.set_weights({"web": 3.0}, term.shell.now(), lambda: reported.append(1))
     await until(term.lease.ended.is_set)
-    assert (told, scene.shelf.records) == ([], {})
+    assert (reported, scene.shelf.records) == ([], {})
 
 
 @pytest.mark.parametrize("error", [Unavailable("no answer"), Superseded(1, 2)])

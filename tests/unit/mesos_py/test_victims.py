@@ -18,8 +18,8 @@ class TestCost(VictimsContract):
     policy = staticmethod(cost)
 
 
-def victim(ran_s=10.0, over=0.0, said=None):
-    tenant = Tenant("f", "*", "t", Resources.of(cpus=1), 0.0, said)
+def victim(ran_s=10.0, over=0.0, declared=None):
+    tenant = Tenant("f", "*", "t", Resources.of(cpus=1), 0.0, declared)
     return Victim(tenant, ran_s, 0.1, over)
 
 
@@ -32,7 +32,7 @@ def test_most_over_prefers_whoever_is_furthest_above_its_guarantee():
 
 
 def test_cost_is_what_the_framework_says_or_else_the_time_it_ran():
-    assert cost(victim(100.0, said=0.0)) < cost(victim(2.0)) < cost(victim(1.0, said=3.0))
+    assert cost(victim(100.0, declared=0.0)) < cost(victim(2.0)) < cost(victim(1.0, declared=3.0))
 
 
 def test_the_built_in_ones_have_the_names_of_the_flag():

@@ -47,7 +47,7 @@ class Campaign:
             histories.play(seed, numbers, run)
         except Exception as error:
             fewer = histories.shortened(seed, numbers, tries=200, kind=self._kind)
-            story = histories.told(seed, fewer, self._kind)[-15_000:]
+            story = histories.describe_history(seed, fewer, self._kind)[-15_000:]
             again = f"{self._variable}={seed}:{steps} repeats it; in {len(fewer)} steps:"
             raise AssertionError(f"{error}\n{again}\n{story}") from error
         self.met.update(run.counters)

@@ -73,7 +73,7 @@ def shortened(seed: int, numbers: Sequence[int], tries: int, kind: type[Run] = R
     return steps
 
 
-def told(seed: int, numbers: Sequence[int], kind: type[Run] = Run) -> str:
+def describe_history(seed: int, numbers: Sequence[int], kind: type[Run] = Run) -> str:
     """The history in words, up to where it goes wrong."""
     run = kind(seed)
     run.trace = []

@@ -169,8 +169,8 @@ class OperatorRun(LeaderRun):
         framework, offer_id = rng.choice(frameworks), pb.OfferID(value=rng.choice(offers))
         filters, now = pb.Filters(refuse_seconds=rng.choice((0.0, 3.0))), self.world.clock.now()
         if rng.random() < 0.5:
-            said = sched.Call.AcceptInverseOffers(inverse_offer_ids=[offer_id], filters=filters)
-            inverse_offers.accept(self.cluster, framework, said, now)
+            message = sched.Call.AcceptInverseOffers(inverse_offer_ids=[offer_id], filters=filters)
+            inverse_offers.accept(self.cluster, framework, message, now)
         else:
             refused = sched.Call.DeclineInverseOffers(inverse_offer_ids=[offer_id], filters=filters)
             inverse_offers.decline(self.cluster, framework, refused, now)

@@ -64,7 +64,7 @@ class Scheduler(FakeFramework):
         self.statuses: dict[str, list[pb.OperationStatus]] = {}
         self.sent: list[str] = []
 
-    def hear(self, dice: random.Random) -> None:
+    def hear(self, rng: random.Random) -> None:
         for event in self.take():
             if event.type == sched.Event.OFFERS:
                 self.open.update((offer.id.value, offer) for offer in event.offers.offers)
@@ -73,25 +73,25 @@ class Scheduler(FakeFramework):
             elif event.type == sched.Event.RESCIND:
                 self.open.pop(event.rescind.offer_id.value, None)
             elif event.type == sched.Event.UPDATE:
-                self._acknowledge(event.update.status, dice)
+                self._acknowledge(event.update.status, rng)
             elif event.type == sched.Event.UPDATE_OPERATION_STATUS:
-                self._note(event.update_operation_status.status, dice)
+                self._note(event.update_operation_status.status, rng)
 
     def _require_mine(self, offer: pb.Offer) -> None:
         for key in Resources.from_proto("offer", offer.resources).names():
             assert reservation_keys.is_for(key, self.info.role), (key, self.info.role)
 
-    def _acknowledge(self, status: pb.TaskStatus, dice: random.Random) -> None:
-        if status.uuid and dice.random() < 0.8:
+    def _acknowledge(self, status: pb.TaskStatus, rng: random.Random) -> None:
+        if status.uuid and rng.random() < 0.8:
             acknowledge = sched.Call.Acknowledge(
                 agent_id=status.agent_id, task_id=status.task_id, uuid=status.uuid
             )
             self.call(type=sched.Call.ACKNOWLEDGE, acknowledge=acknowledge)
 
-    def _note(self, status: pb.OperationStatus, dice: random.Random) -> None:
+    def _note(self, status: pb.OperationStatus, rng: random.Random) -> None:
         known = self.statuses.setdefault(status.operation_id.value, [])
         known.append(status)
-        if status.HasField("uuid") and dice.random() < 0.7:
+        if status.HasField("uuid") and rng.random() < 0.7:
             self.acknowledge_operation(status)
 
     def acknowledge_operation(self, status: pb.OperationStatus) -> None:
@@ -104,8 +104,8 @@ class Scheduler(FakeFramework):
 class Model:
     """See the module's docstring."""
 
-    def __init__(self, dice: random.Random) -> None:
-        self.dice = dice
+    def __init__(self, random_source: random.Random) -> None:
+        self.rng = random_source
         self.world = World()
         self.parties = [Party(self.agent(), number) for number in range(2)]
         self.schedulers = [Scheduler(self.world, role) for role in ("ads", "ads/x", "web")]
@@ -130,8 +130,8 @@ class Model:
             + self.more_moves()
         )
         for _ in range(steps):
-            self.dice.choice(moves)()
-            if self.dice.random() < 0.01:
+            self.rng.choice(moves)()
+            if self.rng.random() < 0.01:
                 self.kill_master()
             self.check()
         self.heal()
@@ -143,7 +143,7 @@ class Model:
     def check(self) -> None:
         self.world.check()
         for scheduler in self.schedulers:
-            scheduler.hear(self.dice)
+            scheduler.hear(self.rng)
         for party in self.parties:
             state = party.agent.core.state
             configured = Resources.from_proto("it", state.info.resources)
@@ -165,12 +165,12 @@ class Model:
 
     def deliver(self) -> None:
         """One message, in one direction."""
-        party = self.dice.choice(self.parties)
+        party = self.rng.choice(self.parties)
         if party.link in self.world.outbox.closed:
             self.cut(party)
             return
         party.down.extend(self.world.outbox.take(party.link))
-        if party.up and (not party.down or self.dice.random() < 0.5):
+        if party.up and (not party.down or self.rng.random() < 0.5):
             call = party.up.pop(0)
             self.world.core.agent_call(party.link, call, self.world.clock.now())
             self.world.stored()
@@ -185,14 +185,14 @@ class Model:
 
     def cut(self, party: Party | None = None) -> None:
         """The stream ends; what is under way is lost.  The master hears it now or never."""
-        party = party or self.dice.choice(self.parties)
+        party = party or self.rng.choice(self.parties)
         self.seen["cut"] += 1
-        if self.dice.random() < 0.7:
+        if self.rng.random() < 0.7:
             self.world.core.agent_disconnected(party.link, self.world.clock.now())
         self.join(party)
 
     def kill_agent(self) -> None:
-        party = self.dice.choice(self.parties)
+        party = self.rng.choice(self.parties)
         party.agent.restart()
         party.settle_down()
         self.seen["agent killed"] += 1
@@ -217,19 +217,19 @@ class Model:
 
     def come_again(self) -> None:
         """A scheduler subscribes anew; what was sent to the old stream is lost."""
-        scheduler = self.dice.choice(self.schedulers)
+        scheduler = self.rng.choice(self.schedulers)
         scheduler.open.clear()
         scheduler.subscribe()
 
     def answer(self) -> None:
         """Some offer is used for something."""
-        scheduler = self.dice.choice(self.schedulers)
+        scheduler = self.rng.choice(self.schedulers)
         if not scheduler.open:
             return
         _, offer = scheduler.open.popitem()
         left = Resources.from_proto("offer", offer.resources)
         operations = []
-        for _ in range(self.dice.randint(0, 3)):
+        for _ in range(self.rng.randint(0, 3)):
             made, left = self.operation(scheduler, offer, left)
             operations.append(made)
         scheduler.accept([offer], operations, refuse_s=0.0)
@@ -239,12 +239,12 @@ class Model:
     ) -> tuple[pb.Offer.Operation, Resources]:
         """One that is possible, mostly, and what is left after it."""
         self._numbers += 1
-        operation_id = self.dice.choice(["", f"op{self._numbers}"])
-        role, kind = scheduler.info.role, self.dice.choice(["reserve", "unreserve", "launch"])
+        operation_id = self.rng.choice(["", f"op{self._numbers}"])
+        role, kind = scheduler.info.role, self.rng.choice(["reserve", "unreserve", "launch"])
         own = [key for key in left.scalars if key.endswith(")")]
-        bundle = amount(by(role, role), cpus=self.dice.choice([1, 1, 1, 2, 2, 9]))
+        bundle = amount(by(role, role), cpus=self.rng.choice([1, 1, 1, 2, 2, 9]))
         if kind == "launch":
-            key = self.dice.choice(sorted(left.scalars) or ["cpus"])
+            key = self.rng.choice(sorted(left.scalars) or ["cpus"])
             wanted = Resources({key: min(1000, left.scalars.get(key, 1000))})
             task = self.world.task(f"t{self._numbers}", offer.agent_id.value)
             task.ClearField("resources")
@@ -252,7 +252,7 @@ class Model:
             self.seen[kind] += left.contains(wanted)
             return launch(task), left - wanted if left.contains(wanted) else left
         if kind == "unreserve" and own:
-            key = self.dice.choice(sorted(own))
+            key = self.rng.choice(sorted(own))
             bundle = Resources({key: min(left.scalars[key], 1000)})
         made = (reserve if kind == "reserve" else unreserve)(bundle, operation_id)
         if operation_id:
@@ -266,11 +266,11 @@ class Model:
 
     def work(self) -> None:
         """A task begins, or ends."""
-        party = self.dice.choice(self.parties)
+        party = self.rng.choice(self.parties)
         state = party.agent.core.state
         running = sorted(key[1] for key in state.executors)
         if running:
-            task_id = self.dice.choice(running)
+            task_id = self.rng.choice(running)
             executor = next(each for key, each in state.executors.items() if key[1] == task_id)
             act = party.agent.started if executor.pid is None else party.agent.ended
             self.say(party, act(task_id))
@@ -309,7 +309,7 @@ class Model:
             asked.operations.add(operation_id=pb.OperationID(value=operation_id))
         if scheduler.sent:
             scheduler.call(type=sched.Call.RECONCILE_OPERATIONS, reconcile_operations=asked)
-        scheduler.hear(self.dice)
+        scheduler.hear(self.rng)
         there = self.world.cluster.frameworks[scheduler.id].operations
         known = {each.operation_id: each for each in there.values()}
         here = {party.agent.core.state.agent_id for party in self.parties}

@@ -48,7 +48,7 @@ class TakingBack(DrfAllocator):
         super().tell(event)
 
 
-def take_back(run: Run, rng: random.Random) -> None:
+def revoke(run: Run, rng: random.Random) -> None:
     """Some tasks of a framework on one agent; now and then of what is not there."""
     allocator = run.cluster.allocator
     if not isinstance(allocator, TakingBack) or not run.cluster.agents:

@@ -402,7 +402,7 @@ _TABLE: Final[Sequence[tuple[int, bool, Callable[[Run, random.Random], None]]]] 
     (3, True, Run._crash_scheduler),
     (1, True, Run._teardown),
     (2, False, Run._operate),
-    (6, False, revocations.take_back),
+    (6, False, revocations.revoke),
     (6, False, revocations.answer),
 )
 _ACTIONS: Final = [action for _, _, action in _TABLE]

@@ -50,9 +50,9 @@ class Contents:
 class VolumesModel(Model):
     """See the module's docstring."""
 
-    def __init__(self, dice: random.Random) -> None:
+    def __init__(self, rng: random.Random) -> None:
         self.contents: list[Contents] = []
-        super().__init__(dice)
+        super().__init__(rng)
 
     def agent(self) -> AgentWorld:
         self.contents.append(Contents())
@@ -76,12 +76,12 @@ class VolumesModel(Model):
     def operation(
         self, scheduler: Scheduler, offer: pb.Offer, left: Resources
     ) -> tuple[pb.Offer.Operation, Resources]:
-        if self.dice.random() < 0.3:
+        if self.rng.random() < 0.3:
             return super().operation(scheduler, offer, left)
         self._numbers += 1
-        if self.dice.random() < 0.4 and any(map(is_volume, left.scalars)):
+        if self.rng.random() < 0.4 and any(map(is_volume, left.scalars)):
             return self.use(offer, left)
-        operation_id = self.dice.choice(["", f"op{self._numbers}"])
+        operation_id = self.rng.choice(["", f"op{self._numbers}"])
         kind, made = self.change(left, scheduler.info.role, operation_id)
         if operation_id:
             scheduler.sent.append(operation_id)
@@ -101,17 +101,17 @@ class VolumesModel(Model):
             mine = DISK.renamed(lambda name: reservation_keys.key_of(name, by(role, role)))
             return "reserve", reserve(mine, operation_id)
         made = [key for key in disks if is_volume(key)]
-        key = self.dice.choice(made if made and self.dice.random() < 0.6 else disks)
+        key = self.rng.choice(made if made and self.rng.random() < 0.6 else disks)
         if not is_volume(key):
             owner = reservation_keys.role_of(key)
-            volume = Volume(f"v{self.dice.randint(1, 4)}", "data", role)
+            volume = Volume(f"v{self.rng.randint(1, 4)}", "data", role)
             name = reservation_keys.key_of("disk", by(owner, owner), volume)
             return "create", create(Resources({name: 10_000}), operation_id)
         named = Resources({key: there.scalars[key]}).renamed(self.elsewhere)
-        if self.dice.random() < 0.1:
+        if self.rng.random() < 0.1:
             named = Resources({next(iter(named.scalars)): 10_000})
-        more = Resources({reservation_keys.disk_of(key): self.dice.choice((5_000, 5_000, 500_000))})
-        kind = self.dice.choice(("destroy", "grow", "shrink"))
+        more = Resources({reservation_keys.disk_of(key): self.rng.choice((5_000, 5_000, 500_000))})
+        kind = self.rng.choice(("destroy", "grow", "shrink"))
         if kind == "destroy":
             return kind, destroy(named, operation_id)
         if kind == "grow":
@@ -122,13 +122,13 @@ class VolumesModel(Model):
         """The same volume, to be seen in some place."""
         volume = volume_of(key)
         assert volume is not None
-        path = self.dice.choice((volume.container_path, "elsewhere"))
+        path = self.rng.choice((volume.container_path, "elsewhere"))
         stack = reservation_keys.stack_of(key)
         return reservation_keys.key_of("disk", stack, volume._replace(container_path=path))
 
     def use(self, offer: pb.Offer, left: Resources) -> tuple[pb.Offer.Operation, Resources]:
         """A task on a volume."""
-        key = self.dice.choice(sorted(filter(is_volume, left.scalars)))
+        key = self.rng.choice(sorted(filter(is_volume, left.scalars)))
         whole = Resources({key: left.scalars[key]})
         task = self.world.task(f"t{self._numbers}", offer.agent_id.value)
         task.ClearField("resources")
@@ -140,12 +140,12 @@ class VolumesModel(Model):
 
     def operate(self) -> None:
         """An operator does something to a volume, or tries to."""
-        party: Party = self.dice.choice(self.parties)
+        party: Party = self.rng.choice(self.parties)
         agent_id = party.agent.core.state.agent_id
         there = self.world.cluster.ledger.total(agent_id)
         if there is EMPTY:
             return
-        _, operation = self.change(there, self.dice.choice(("ads", "web")))
+        _, operation = self.change(there, self.rng.choice(("ads", "web")))
         try:
             self.world.core.operate(agent_id, operation, self.world.clock.now())
             self.seen["operator"] += 1
@@ -168,9 +168,9 @@ class CalmModel(VolumesModel):
 class Unwilling(Contents):
     """Where often a directory cannot be had."""
 
-    def __init__(self, dice: random.Random) -> None:
+    def __init__(self, random_source: random.Random) -> None:
         super().__init__()
-        self.dice = dice
+        self.rng = random_source
 
     def create(self, volumes: Sequence[VolumeKey]) -> None:
         self.hinder()
@@ -181,7 +181,7 @@ class Unwilling(Contents):
         super().destroy(volumes, generation)
 
     def hinder(self) -> None:
-        if self.dice.random() < 0.4:
+        if self.rng.random() < 0.4:
             raise Conflict("it is busy")
 
 
@@ -189,25 +189,25 @@ class UnwillingModel(VolumesModel):
     """Agents cannot do what their master takes for done, and more orders rest on that."""
 
     def agent(self) -> AgentWorld:
-        self.contents.append(Unwilling(self.dice))
+        self.contents.append(Unwilling(self.rng))
         return AgentWorld(registered=False, directories=self.contents[-1])
 
     def cut(self, party: Party | None = None) -> None:
         """Rarely but for what was not done: else little of that would come about."""
-        if party is not None or self.dice.random() < 0.2:
+        if party is not None or self.rng.random() < 0.2:
             super().cut(party)
 
     def answer(self) -> None:
         """Often a volume is to be had anew, to be seen in another place, and used at once."""
-        scheduler = self.dice.choice(self.schedulers)
+        scheduler = self.rng.choice(self.schedulers)
         offer = next(iter(scheduler.open.values()), None)
         there = Resources.from_proto("offer", offer.resources) if offer is not None else EMPTY
         made = sorted(filter(is_volume, there.scalars))
-        if offer is None or not made or self.dice.random() < 0.4:
+        if offer is None or not made or self.rng.random() < 0.4:
             super().answer()
             return
         del scheduler.open[offer.id.value]
-        key = self.dice.choice(made)
+        key = self.rng.choice(made)
         new = Resources({key: there.scalars[key]}).renamed(self.elsewhere)
         task, _ = self.use(offer, new)
         operations = [destroy(Resources({key: there.scalars[key]})), create(new), task]
@@ -215,7 +215,7 @@ class UnwillingModel(VolumesModel):
         self.seen["anew"] += 1
 
     def kill_agent(self) -> None:
-        if self.dice.random() < 0.2:
+        if self.rng.random() < 0.2:
             super().kill_agent()
 
     def say(self, party: Party, effects: list[Effect]) -> None:

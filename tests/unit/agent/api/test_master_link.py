@@ -29,11 +29,11 @@ def test_operations_are_counted_as_large_as_they_are():
     someone: Any = None
     link = MasterLink(someone, someone, Backoff(1, 1, lambda: 0.5), "this run")
     link._conversation, link._registered = Talk(), True  # type: ignore[assignment]
-    told = Call(type=Call.UPDATE_OPERATION)
-    told.update_operation.operation.info.id.value = "x" * 100_000
-    count = 2 * MAX_MESSAGE_BYTES // told.ByteSize()
+    reported = Call(type=Call.UPDATE_OPERATION)
+    reported.update_operation.operation.info.id.value = "x" * 100_000
+    count = 2 * MAX_MESSAGE_BYTES // reported.ByteSize()
     for _ in range(count):
-        assert link.send(told)
+        assert link.send(reported)
     batches = []
     while (batch := link._next_batch()) is not None:
         batches.append(batch)

@@ -209,17 +209,17 @@ def test_a_checkpoint_of_each_format_is_readable(tmp_path, format, monkeypatch):
 
 @pytest.mark.parametrize("kind", [Kind.RESERVED, Kind.OPERATION, Kind.VOLUMES])
 def test_what_outlives_the_machine_is_on_the_platter_when_it_is_written(checkpoint, kind):
-    said: list[str] = []
-    checkpoint._db.set_trace_callback(said.append)
+    messages: list[str] = []
+    checkpoint._db.set_trace_callback(messages.append)
     checkpoint.write([Change(TASK, ("a",), b"1"), Change(kind, ("b",), b"2")])
-    assert [said[0], said[-2], said[-1]] == [
+    assert [messages[0], messages[-2], messages[-1]] == [
         "PRAGMA synchronous = FULL",
         "COMMIT",
         "PRAGMA synchronous = NORMAL",
     ]
-    said.clear()
+    messages.clear()
     checkpoint.write([Change(TASK, ("a",), b"2")])
-    assert not any("PRAGMA" in statement for statement in said)
+    assert not any("PRAGMA" in statement for statement in messages)
 
 
 def test_with_the_first_reservation_or_volume_older_versions_refuse_the_file(
@@ -250,10 +250,10 @@ def test_with_the_first_reservation_or_volume_older_versions_refuse_the_file(
 
 
 def test_that_an_operation_is_gone_does_not_wait_for_the_platter(checkpoint):
-    said: list[str] = []
-    checkpoint._db.set_trace_callback(said.append)
+    messages: list[str] = []
+    checkpoint._db.set_trace_callback(messages.append)
     checkpoint.write([Change(Kind.OPERATION, ("b",), None)])
-    assert not any("PRAGMA" in statement for statement in said)
+    assert not any("PRAGMA" in statement for statement in messages)
 
 
 def test_after_a_write_that_failed_others_do_not_wait_for_the_platter(checkpoint):

@@ -118,8 +118,8 @@ def test_what_was_to_follow_is_given_up_with_it():
     assert [message[0] for message in scene.sent] == ["probe", "signal"]
 
 
-@pytest.mark.parametrize(("stopped", "told"), [(False, [1]), (True, [])])
-def test_with_the_warden_its_probes_are_lost(stopped, told):
+@pytest.mark.parametrize(("stopped", "expected"), [(False, [1]), (True, [])])
+def test_with_the_warden_its_probes_are_lost(stopped, expected):
     scene = Scene()
     scene.probe(1)
     scene.probes.on_warden_message("probing", "c.health", 77)
@@ -128,7 +128,7 @@ def test_with_the_warden_its_probes_are_lost(stopped, told):
     taken: list[tuple[str, int]] = []
     scene.probes.on_warden_lost(lambda probe, pid: taken.append((probe, pid)))
     assert taken == [("c.health", 77)]
-    assert [number for number, outcome in scene.ended if outcome.good is None] == told
+    assert [number for number, outcome in scene.ended if outcome.good is None] == expected
     scene.probe(2)
     assert scene.sent[-1][0] == "probe"
 

@@ -22,7 +22,7 @@ class Scene:
         self.answers: list[asyncio.Future[ExecResult | None]] = []
         self.killed = 0
         self.ended: list[tuple[int, Outcome]] = []
-        self.told = asyncio.Event()
+        self.notified = asyncio.Event()
 
     async def run_in(
         self, container_id: str, argv: list[str], environment: Mapping[str, str]
@@ -40,7 +40,7 @@ class Scene:
         self.ended.append((number, outcome))
 
     def flush_container_events(self) -> None:
-        self.told.set()
+        self.notified.set()
 
     def probe(self, number: int = 1, **command: object) -> None:
         info = pb.CommandInfo(**(command or {"value": "look"}))  # type: ignore[arg-type]
@@ -65,7 +65,7 @@ async def test_what_came_of_it(ran, good, value, text):
     scene.probe()
     await scene.settle()
     scene.answers[0].set_result(ran)
-    await scene.told.wait()
+    await scene.notified.wait()
     assert scene.ended == [(1, Outcome(good, value, text))]
 
 
@@ -87,7 +87,7 @@ async def test_what_is_run(command, argv):
     await scene.settle()
     assert scene.begun == [(argv, {"A": "1"})]
     scene.answers[0].set_result(None)
-    await scene.told.wait()
+    await scene.notified.wait()
 
 
 async def test_what_is_stopped_is_killed_and_not_told_and_the_next_one_comes_after():
@@ -100,7 +100,7 @@ async def test_what_is_stopped_is_killed_and_not_told_and_the_next_one_comes_aft
     assert scene.killed == 1
     assert len(scene.begun) == 2
     scene.answers[1].set_result(ExecResult(0, ""))
-    await scene.told.wait()
+    await scene.notified.wait()
     assert [number for number, _ in scene.ended] == [2]
     scene.probes.stop_probe("c", "health")
 

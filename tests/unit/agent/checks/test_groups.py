@@ -79,7 +79,7 @@ class Scene:
         self.sent: list[list[Any]] = []
         self.flushed = asyncio.Event()
         self.ended: list[tuple[str, int, Outcome]] = []
-        self.told = asyncio.Event()
+        self.notified = asyncio.Event()
         self.probes = CommandProbes(self.sent.append, self._ended)
         self.groups = GroupProbes(self.world.core.state, self, self)
 
@@ -104,8 +104,8 @@ class Scene:
     async def answered(self) -> Outcome:
         """What the next probe comes to."""
         async with asyncio.timeout(WITHIN_S):
-            await self.told.wait()
-        self.told.clear()
+            await self.notified.wait()
+        self.notified.clear()
         return self.ended[-1][2]
 
     async def asked(self) -> list[Any]:
@@ -126,7 +126,7 @@ class Scene:
         self.ended.append((kind, number, outcome))
 
     def flush_container_events(self) -> None:
-        self.told.set()
+        self.notified.set()
 
 
 @pytest.fixture
@@ -177,7 +177,7 @@ async def test_one_that_cannot_be_started_says_nothing_of_the_task(scene):
     scene.users.refusal = Refused("user 'x' does not exist")
     scene.probe()
     async with asyncio.timeout(WITHIN_S):
-        await scene.told.wait()
+        await scene.notified.wait()
     assert scene.ended == [(scene.kind, 1, Outcome(None, None, "user 'x' does not exist"))]
     assert scene.sent == []
 
@@ -232,7 +232,7 @@ async def test_nothing_is_run_as_the_agents_user_for_want_of_another(scene):
         executor.framework = Framework(pb.FrameworkInfo(), owner_known=False)
     scene.probe()
     async with asyncio.timeout(WITHIN_S):
-        await scene.told.wait()
+        await scene.notified.wait()
     ((_, _, outcome),) = scene.ended
     assert (outcome.good, outcome.text) == (None, "its user is not known")
     assert scene.users.asked == []

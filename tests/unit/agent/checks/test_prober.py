@@ -36,7 +36,7 @@ class Scene:
     def __init__(self) -> None:
         self.containers = Containers()
         self.ended: list[tuple[str, str, int, Outcome]] = []
-        self.told = asyncio.Event()
+        self.notified = asyncio.Event()
         # The task's first process; one of ours has our network.
         self.pid = os.getpid()
         self.prober = Prober(lambda _: self.containers, lambda _: self.pid, self)
@@ -45,14 +45,14 @@ class Scene:
         self.ended.append((container_id, kind, number, outcome))
 
     def flush_container_events(self) -> None:
-        self.told.set()
+        self.notified.set()
 
     def start(self, probe: Probe) -> None:
         self.prober.start(StartProbe("c", "health", 5, probe, 20.0))
 
     async def outcome(self, probe: Probe) -> Outcome:
         self.start(probe)
-        await self.told.wait()
+        await self.notified.wait()
         ((container_id, kind, number, outcome),) = self.ended
         assert (container_id, kind, number) == ("c", "health", 5)
         return outcome
@@ -121,10 +121,10 @@ async def test_redirects_without_end_have_an_end(scene, listening):
     )
 
 
-@pytest.mark.parametrize("said", ["nonsense\r\n\r\n", "HTTP/1.1 200 X\r\nbad header\r\n\r\n", ""])
-async def test_what_is_no_http_is_not_good(scene, listening, said):
+@pytest.mark.parametrize("data", ["nonsense\r\n\r\n", "HTTP/1.1 200 X\r\nbad header\r\n\r\n", ""])
+async def test_what_is_no_http_is_not_good(scene, listening, data):
     # One that hangs up is asked once more.
-    serving = asyncio.create_task(answer(listening, said, said))
+    serving = asyncio.create_task(answer(listening, data, data))
     outcome = await scene.outcome(HttpProbe(port_of(listening)))
     serving.cancel()
     assert (outcome.good, outcome.value) == (False, None)

@@ -143,7 +143,7 @@ def test_said_again_the_grace_does_not_begin_anew(world):
 def test_an_executor_is_told_to_kill_its_tasks_within_the_drains_grace(world):
     on_executor(world, "t")
     drain(world, 20)
-    kill = world.told("ex")[-1]
+    kill = world.executor_events("ex")[-1]
     assert kill.type == executor_pb2.Event.KILL
     assert kill.kill.kill_policy.grace_period.nanoseconds == 20 * 10**9
 
@@ -151,7 +151,7 @@ def test_an_executor_is_told_to_kill_its_tasks_within_the_drains_grace(world):
 def test_without_a_grace_the_executor_has_its_own(world):
     on_executor(world, "t")
     drain(world)
-    assert not world.told("ex")[-1].kill.HasField("kill_policy")
+    assert not world.executor_events("ex")[-1].kill.HasField("kill_policy")
 
 
 def test_its_kills_say_why(world):
@@ -166,9 +166,9 @@ def test_an_executor_without_tasks_is_shut_down(world):
     on_executor(world, "a", "b")
     drain(world)
     killed(world, "a", b"1" * 16)
-    assert "SHUTDOWN" not in world.told_types("ex")
+    assert "SHUTDOWN" not in world.executor_event_types("ex")
     killed(world, "b", b"2" * 16)
-    assert world.told_types("ex")[-2:] == ["ACKNOWLEDGED", "SHUTDOWN"]
+    assert world.executor_event_types("ex")[-2:] == ["ACKNOWLEDGED", "SHUTDOWN"]
     world.advance(5)
     assert world.kills()[-1] == (world.container("ex"), "KILL")
 
@@ -176,9 +176,9 @@ def test_an_executor_without_tasks_is_shut_down(world):
 def test_an_idle_executor_is_shut_down_at_once_and_no_later_than_the_grace(world):
     on_executor(world, "t", shutdown_grace_period=pb.DurationInfo(nanoseconds=60 * 10**9))
     killed(world, "t")
-    assert "SHUTDOWN" not in world.told_types("ex")
+    assert "SHUTDOWN" not in world.executor_event_types("ex")
     drain(world, 2)
-    assert world.told_types("ex")[-1] == "SHUTDOWN"
+    assert world.executor_event_types("ex")[-1] == "SHUTDOWN"
     world.advance(2)
     assert world.kills()[-1] == (world.container("ex"), "KILL")
 
@@ -188,9 +188,9 @@ def test_an_executor_that_does_not_kill_its_task_is_shut_down_after_the_grace(wo
     drain(world, 10)
     world.advance(9)
     drain(world, 10)
-    assert world.told_types("ex")[-1] == "KILL"
+    assert world.executor_event_types("ex")[-1] == "KILL"
     world.advance(1)
-    assert world.told_types("ex")[-1] == "SHUTDOWN"
+    assert world.executor_event_types("ex")[-1] == "SHUTDOWN"
     world.advance(5)
     assert world.kills() == [(world.container("ex"), "KILL")]
 
@@ -199,7 +199,7 @@ def test_without_a_grace_nobody_hurries_an_executor(world):
     on_executor(world, "t")
     drain(world)
     world.advance(10_000)
-    assert "SHUTDOWN" not in world.told_types("ex")
+    assert "SHUTDOWN" not in world.executor_event_types("ex")
 
 
 def test_a_task_that_its_executor_was_never_sent_is_killed_here(world):
@@ -260,7 +260,7 @@ def test_when_it_is_over_nobody_hurries_an_executor(world):
     drain(world, 10)
     end_drain(world)
     world.advance(100)
-    assert "SHUTDOWN" not in world.told_types("ex")
+    assert "SHUTDOWN" not in world.executor_event_types("ex")
 
 
 # ---- Restarts --------------------------------------------------------------------------------
@@ -318,9 +318,9 @@ def test_an_executor_that_comes_back_is_told_again(world):
     world.restart()
     world.core.on_accepting_executors(world.clock.now())
     world.subscribe("ex", unacknowledged_tasks=[for_executor("t")])
-    assert world.told_types("ex")[-1] == "KILL"
+    assert world.executor_event_types("ex")[-1] == "KILL"
     world.report("ex", status("t", pb.TASK_KILLED, b"k" * 16))
-    assert "SHUTDOWN" in world.told_types("ex")
+    assert "SHUTDOWN" in world.executor_event_types("ex")
 
 
 def test_an_agent_that_was_taken_back_is_not_draining_after_a_restart(world):

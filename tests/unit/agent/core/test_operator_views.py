@@ -63,17 +63,17 @@ def test_executors_those_of_commands_made_up():
 def test_what_a_command_is_told_in_confidence_is_not_shown():
     world = AgentWorld()
     variable = pb.Environment.Variable(name="PASSWORD", value="secret")
-    told = pb.CommandInfo(
+    command_info = pb.CommandInfo(
         value="true",
         user="root",
         environment=pb.Environment(variables=[variable]),
         uris=[pb.CommandInfo.URI(value="http://me:secret@h/x")],
     )
-    world.run(command("t1", command=told))
+    world.run(command("t1", command=command_info))
     (shown,) = operator_views.executors(world.core.state).executors
     assert shown.executor_info.command == pb.CommandInfo(value="true", user="root")
     (task,) = world.core.state.tasks.values()
-    assert task.info.command == told
+    assert task.info.command == command_info
 
 
 def test_a_framework_is_completed_when_nothing_of_it_is_left():

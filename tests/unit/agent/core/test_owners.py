@@ -67,8 +67,8 @@ def test_a_later_framework_info_does_not_change_the_user(world, replace, restart
         world.restart()
     assert users_of(world, "t1") == users_of(world, "ex") == {"daemon"}
     world.subscribe("ex")
-    told = world.told("ex")[0].subscribed.framework_info
-    assert (told.user, told.principal) == ("daemon", "ann")
+    reported = world.executor_events("ex")[0].subscribed.framework_info
+    assert (reported.user, reported.principal) == ("daemon", "ann")
 
 
 def test_a_new_container_gets_the_user_of_its_own_launch(world):

@@ -212,7 +212,7 @@ class AgentRuns(RuleBasedStateMachine):
     @rule()
     def scheduler_subscribes_anew(self):
         if self.connected:
-            effects = self.world.scheduler_is_new()
+            effects = self.world.scheduler_resubscribed()
             sent = [
                 each.call.update.status.uuid for each in effects if isinstance(each, SendMaster)
             ]

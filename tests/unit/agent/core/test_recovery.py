@@ -283,7 +283,7 @@ def test_a_damaged_task_of_an_executor_is_killed_there(world):
     world.report("ex", status("a", pb.TASK_RUNNING))
     world.restart(damaged=keys(world, TASK))
     world.subscribe("ex")
-    assert world.told_types("ex") == ["SUBSCRIBED", "KILL"]
+    assert world.executor_event_types("ex") == ["SUBSCRIBED", "KILL"]
 
 
 def test_a_damaged_update_of_an_end_is_made_anew(world):

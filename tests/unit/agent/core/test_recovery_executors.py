@@ -38,7 +38,9 @@ def custom(world: AgentWorld) -> AgentWorld:
 def test_an_executor_that_comes_back_gets_what_it_does_not_have(custom):
     assert custom.subscribe("ex") is None
     launched = [
-        each.launch.task.task_id.value for each in custom.told("ex") if each.launch.task.name
+        each.launch.task.task_id.value
+        for each in custom.executor_events("ex")
+        if each.launch.task.name
     ]
     assert launched == ["b"]
     assert custom.limits() == [str(Resources.of(cpus=2.5))]
@@ -97,7 +99,7 @@ def test_a_kill_of_a_task_reaches_an_executor_that_comes_back(world):
     world.kill("a")
     world.restart()
     world.subscribe("ex")
-    assert world.told_types("ex") == ["SUBSCRIBED", "KILL"]
+    assert world.executor_event_types("ex") == ["SUBSCRIBED", "KILL"]
 
 
 def test_executors_are_told_for_how_long_to_wait():

@@ -47,23 +47,23 @@ def test_a_returning_agent_names_live_tasks_and_those_whose_end_is_unacknowledge
     world.ended("ended", 1 << 8)
     world.ended("forgotten", 0)
     world.acknowledge_all("forgotten")
-    told = {task.task_id.value: task for task in register(world).tasks}
-    assert set(told) == {"runs", "ended"}
-    assert told["runs"].state == pb.TASK_RUNNING
-    assert not told["runs"].HasField("status_update_uuid")
-    assert told["runs"].executor_id.value == ""
-    assert told["ended"].state == pb.TASK_FAILED
-    assert told["ended"].status_update_state == pb.TASK_FAILED
-    assert told["ended"].status_update_uuid == world.last("ended").uuid
+    reported = {task.task_id.value: task for task in register(world).tasks}
+    assert set(reported) == {"runs", "ended"}
+    assert reported["runs"].state == pb.TASK_RUNNING
+    assert not reported["runs"].HasField("status_update_uuid")
+    assert reported["runs"].executor_id.value == ""
+    assert reported["ended"].state == pb.TASK_FAILED
+    assert reported["ended"].status_update_state == pb.TASK_FAILED
+    assert reported["ended"].status_update_uuid == world.last("ended").uuid
     assert [info.id.value for info in register(world).frameworks] == ["F1"]
 
 
 def test_a_task_is_told_with_the_cost_of_its_end():
     world = AgentWorld()
     world.run(command("dear", revocation_cost=0.0), command("plain"))
-    told = {task.task_id.value: task for task in register(world).tasks}
-    assert told["dear"].HasField("revocation_cost")
-    assert not told["plain"].HasField("revocation_cost")
+    reported = {task.task_id.value: task for task in register(world).tasks}
+    assert reported["dear"].HasField("revocation_cost")
+    assert not reported["plain"].HasField("revocation_cost")
 
 
 def test_a_task_is_told_with_its_resources_role_labels_and_latest_status():
@@ -110,9 +110,9 @@ def test_what_an_executor_has_sent_with_a_status_is_not_sent_again_at_each_regis
     world.started("ex")
     world.subscribe("ex")
     world.report("ex", status("a", pb.TASK_RUNNING, data=b"x" * 1_000_000))
-    told = register(world)
-    assert told.tasks[0].statuses[-1].state == pb.TASK_RUNNING
-    assert told.ByteSize() < 10_000
+    reported = register(world)
+    assert reported.tasks[0].statuses[-1].state == pb.TASK_RUNNING
+    assert reported.ByteSize() < 10_000
     # The update itself has it still.
     world.core.on_disconnected()
     world.register()
@@ -191,11 +191,11 @@ def test_the_heads_of_a_framework_that_subscribed_anew_are_sent_again():
     world = AgentWorld()
     world.run(command("t"))
     before = len(world.updates("t"))
-    world.scheduler_is_new()
+    world.scheduler_resubscribed()
     assert len(world.updates("t")) == before + 1
     world.acknowledge_all("t")
     before = len(world.updates("t"))
-    world.scheduler_is_new()
+    world.scheduler_resubscribed()
     assert len(world.updates("t")) == before
 
 
@@ -213,7 +213,7 @@ def test_an_executors_update_after_the_link_is_back_goes_out_in_order():
     world.core.on_disconnected()
     world.report("ex", status("a", pb.TASK_RUNNING, b"1" * 16))
     world.report("ex", status("a", pb.TASK_FINISHED, b"2" * 16))
-    assert world.told_types("ex")[-2:] == ["ACKNOWLEDGED"] * 2
+    assert world.executor_event_types("ex")[-2:] == ["ACKNOWLEDGED"] * 2
     world.register()
     world.acknowledge_all("a")
     assert world.states("a") == ["RUNNING", "FINISHED"]

@@ -25,7 +25,7 @@ class Appointment:
 class FakeHost:
     """Starts nothing; `instead` says what becomes of the start of a task."""
 
-    told: list = field(default_factory=list)
+    reported: list = field(default_factory=list)
     signals: list = field(default_factory=list)
     appointments: list = field(default_factory=list)
     starts: list = field(default_factory=list)
@@ -44,7 +44,7 @@ class FakeHost:
         self.signals.append((task_id, signal.Signals(number).name))
 
     def report(self, task, state, message="", *, reason=None, exit=None):
-        self.told.append((task.task_id.value, short_name(state), message))
+        self.reported.append((task.task_id.value, short_name(state), message))
 
     def after(self, seconds, do):
         made = Appointment(seconds, do)
@@ -52,10 +52,10 @@ class FakeHost:
         return made
 
     def states(self, task_id):
-        return [state for name, state, _ in self.told if name == task_id]
+        return [state for name, state, _ in self.reported if name == task_id]
 
     def last(self, task_id):
-        return next(message for name, _, message in reversed(self.told) if name == task_id)
+        return next(message for name, _, message in reversed(self.reported) if name == task_id)
 
     def due(self):
         return [each.seconds for each in self.appointments if not each.called_off]

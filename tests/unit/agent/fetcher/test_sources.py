@@ -39,12 +39,12 @@ def test_what_is_no_file_is_said(tmp_path, what):
         os.mkfifo(path)
     with pytest.raises((OSError, SourceError)) as caught:
         open_uri(f"file://{path}")
-    said = {
+    expected = {
         "missing": "does not exist",
         "directory": "is a directory",
         "pipe": "is not a regular file",
     }
-    assert error_text(caught.value) == said[what]
+    assert error_text(caught.value) == expected[what]
 
 
 def test_a_store_of_fsspec():

@@ -13,10 +13,10 @@ class Place:
     container_id = "c1"
 
     def __init__(self) -> None:
-        self.said: list[str] = []
+        self.messages: list[str] = []
 
     def report(self, text: str) -> None:
-        self.said.append(text)
+        self.messages.append(text)
 
 
 class Room:
@@ -60,7 +60,7 @@ def test_what_was_fetched_is_told_with_amount_and_time():
     assert world.current == ["http://h/a"]
     world.on_message(3.5, what="got", bytes=3 << 20)
     world.on_message(4.0, what="unpacked", entries=7, bytes=10)
-    assert world.place.said == [
+    assert world.place.messages == [
         "fetched http://h/a (3.0 MB in 2.5 s)",
         "unpacked http://h/a (7 entries, 10 bytes)",
     ]
@@ -73,12 +73,12 @@ def test_what_takes_long_is_mentioned_now_and_then():
     world.on_message(0.0, what="start")
     for tenth in range(1, 251):
         world.on_message(tenth / 10, what="bytes", bytes=tenth << 10, total=1 << 20)
-    assert world.place.said == [
+    assert world.place.messages == [
         "fetching http://h/a: 100.0 KB of 1.0 MB",
         "fetching http://h/a: 200.0 KB of 1.0 MB",
     ]
     world.on_message(100.0, what="bytes", bytes=5)
-    assert world.place.said[-1] == "fetching http://h/a: 5 bytes"
+    assert world.place.messages[-1] == "fetching http://h/a: 5 bytes"
     assert REPORT_INTERVAL_S == 10
 
 

@@ -26,7 +26,7 @@ def container(work_dir: Path, resources: Resources, container_id: str = "c1") ->
     return Container(container_id, "F1", "t", str(sandbox), 0, 0, resources, None, {})
 
 
-class Heard:
+class LimitationRecorder:
     """What the isolator tells when a limit is exceeded."""
 
     def __init__(self):
@@ -65,20 +65,20 @@ def test_what_is_stored_is_reported_with_its_limit(tmp_path):
 
 
 def test_a_container_above_its_quota_is_told_of_once_with_numbers(tmp_path):
-    disk, heard = isolator(tmp_path, enforce_container_disk_quota=True), Heard()
+    disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()
     one = container(tmp_path, Resources.of(disk=1))
     disk.prepare(one)
     Path(one.sandbox, "data").write_bytes(b"x" * 2 * MB)
-    disk.watch("c1", heard)
-    assert heard.event.wait(LIMIT_S)
-    (limitation,) = heard.limitations
+    disk.watch("c1", recorder)
+    assert recorder.event.wait(LIMIT_S)
+    (limitation,) = recorder.limitations
     assert limitation.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_DISK
     assert limitation.message.startswith("Disk usage (2.")
     assert limitation.message.endswith(" MB) exceeds quota (1.0 MB)")
     assert limitation.resources == Resources.of(disk=1)
     disk.update("c1", Resources.of(disk=0.5))
     disk.cleanup("c1")
-    assert len(heard.limitations) == 1
+    assert len(recorder.limitations) == 1
 
 
 def test_a_quota_that_is_not_enforced_kills_nobody(tmp_path):
@@ -103,14 +103,14 @@ def test_without_disk_resources_there_is_no_quota(tmp_path):
 
 
 def test_a_quota_that_shrinks_below_what_is_stored_holds(tmp_path):
-    disk, heard = isolator(tmp_path, enforce_container_disk_quota=True), Heard()
+    disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()
     one = container(tmp_path, Resources.of(disk=10))
     disk.prepare(one)
     Path(one.sandbox, "data").write_bytes(b"x" * MB)
-    disk.watch("c1", heard)
+    disk.watch("c1", recorder)
     until(lambda: disk.usage("c1").get("disk_bytes", 0) >= MB)
     disk.update("c1", Resources.of(disk=0.5))
-    assert heard.event.wait(LIMIT_S)
+    assert recorder.event.wait(LIMIT_S)
     disk.cleanup("c1")
 
 
@@ -139,9 +139,9 @@ def test_cleanup_of_what_was_never_prepared_does_nothing(tmp_path):
 def test_a_container_that_outlived_its_agent_is_measured_and_held_to_its_quota(tmp_path):
     one = container(tmp_path, Resources.of(disk=1))
     Path(one.sandbox, "data").write_bytes(b"x" * 2 * MB)
-    disk, heard = isolator(tmp_path, enforce_container_disk_quota=True), Heard()
+    disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()
     disk.recover([Recovered("c1", "F1", "t", 1, one.resources, None)])
     assert disk.usage("c1") == {"disk_limit_bytes": MB}
-    disk.watch("c1", heard)
-    assert heard.event.wait(LIMIT_S)
+    disk.watch("c1", recorder)
+    assert recorder.event.wait(LIMIT_S)
     disk.cleanup("c1")

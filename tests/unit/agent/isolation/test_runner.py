@@ -75,10 +75,10 @@ async def test_what_a_further_process_needs_is_the_sum_of_all(closing):
 
 
 async def ended(isolating: IsolatorRunner) -> Limitation | None:
-    told: asyncio.Future[Limitation | None] = asyncio.get_running_loop().create_future()
-    isolating.end("c1", told.set_result, retry_s=0.001)
+    limitation: asyncio.Future[Limitation | None] = asyncio.get_running_loop().create_future()
+    isolating.end("c1", limitation.set_result, retry_s=0.001)
     async with asyncio.timeout(WITHIN_S):
-        return await told
+        return await limitation
 
 
 async def test_the_first_limitation_is_told_with_the_end(closing):

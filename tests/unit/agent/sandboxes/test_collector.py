@@ -245,17 +245,19 @@ def test_what_an_agent_that_ended_had_in_its_trash_goes_with_the_next_sweep(worl
 def test_who_asks_while_one_is_moved_away_is_told_that_it_was_removed(world, monkeypatch, fails):
     """The reader that found no sandbox, and no word of a removal either: between the two."""
     world.sandbox("old", 7 * DAY)
-    told = []
+    reported = []
 
     def take(trash: Trash, directory: int, name: str) -> None:
-        told.append((world.removals.of_container(name), world.removals.of_executor("F", "E-old")))
+        reported.append(
+            (world.removals.of_container(name), world.removals.of_executor("F", "E-old"))
+        )
         if fails:
             raise OSError(errno.EBUSY, "busy")
 
     monkeypatch.setattr(Trash, "take", take)
     world.sweep()
     removal = Removal("old", "F", "E-old", NOW)
-    assert told == [(removal, removal)]
+    assert reported == [(removal, removal)]
     afterwards = None if fails else removal
     assert world.removals.of_container("old") == afterwards
     assert world.removals.of_executor("F", "E-old") == afterwards

@@ -13,24 +13,32 @@ import pytest
 from agent.core.state.volume_mounts import VolumeKey
 from agent.volumes.store import VolumeStore
 from tests.kit.agent import core
-from tests.kit.agent.volumes import VolumeWorld, agent_with_disk, made
+from tests.kit.agent.volumes import VolumeWorld, ads_volume, agent_with_disk
 from tests.kit.master.reserving import create, destroy
 
 WRITES = ("mkdir", "rename", "rmdir", "fsync", "unlink")
-BOTH = made() + made("v2")
+BOTH = ads_volume() + ads_volume("v2")
 
 # What there is before, what is done in one step, and what there is after: by each volume
 # whether what was in it at first is in it still.
 CASES = {
     "create": ([], [create(BOTH)], {"v1": False, "v2": False}),
     "destroy": ([create(BOTH)], [destroy(BOTH)], {}),
-    "destroy one": ([create(BOTH)], [destroy(made())], {"v2": True}),
-    "anew": ([create(BOTH)], [destroy(made()), create(made())], {"v1": False, "v2": True}),
-    "anew and away": ([create(made())], [destroy(made()), create(made()), destroy(made())], {}),
-    "for nothing": ([], [create(made()), destroy(made())], {}),
+    "destroy one": ([create(BOTH)], [destroy(ads_volume())], {"v2": True}),
+    "anew": (
+        [create(BOTH)],
+        [destroy(ads_volume()), create(ads_volume())],
+        {"v1": False, "v2": True},
+    ),
+    "anew and away": (
+        [create(ads_volume())],
+        [destroy(ads_volume()), create(ads_volume()), destroy(ads_volume())],
+        {},
+    ),
+    "for nothing": ([], [create(ads_volume()), destroy(ads_volume())], {}),
     "anew twice": (
-        [create(made())],
-        [destroy(made()), create(made()), destroy(made()), create(made())],
+        [create(ads_volume())],
+        [destroy(ads_volume()), create(ads_volume()), destroy(ads_volume()), create(ads_volume())],
         {"v1": False},
     ),
 }
@@ -129,9 +137,9 @@ def settled(machine, after):
         assert not list(Path(machine.roles.parent, name).glob("*"))
     missing = {"v1", "v2"} - machine.found().keys()
     for volume_id in missing:
-        assert not machine.world.apply(create(made(volume_id)))
+        assert not machine.world.apply(create(ads_volume(volume_id)))
     for volume_id in ("v1", "v2"):
-        assert not machine.world.apply(destroy(made(volume_id)))
+        assert not machine.world.apply(destroy(ads_volume(volume_id)))
     assert machine.restart() == []
     assert machine.found() == {}
 
@@ -176,8 +184,8 @@ def test_the_agent_dies_at_any_write_of_the_start_after_that_too(fate, tmp_path,
 
 def test_a_volume_outlives_an_agent_that_could_not_write_that_it_is_destroyed(fate, tmp_path):
     """And what was made in its place, of which nothing is written either."""
-    machine = Machine(tmp_path / "x", [create(made())])
-    machine.world.order(destroy(made()), create(made()))
+    machine = Machine(tmp_path / "x", [create(ads_volume())])
+    machine.world.order(destroy(ads_volume()), create(ads_volume()))
     assert not (machine.roles / "ads/v1/kept").exists()
     assert machine.restart() == []
     assert (machine.roles / "ads/v1/kept").exists()

@@ -130,10 +130,10 @@ def test_at_most_so_many_of_an_agent():
 
 def test_what_no_empty_cluster_has_room_for_is_told_with_numbers():
     assert never_fits(ask(4), [room(2), room(2)]) == ""
-    told = never_fits(ask(5), [room(2), room(2)])
-    assert told == "needs 5 x (cpus:1;mem:100); 2 agents have room for 4 when empty"
-    told = never_fits(ask(3, per_agent=1), [room(9)])
-    assert told == (
+    reported = never_fits(ask(5), [room(2), room(2)])
+    assert reported == "needs 5 x (cpus:1;mem:100); 2 agents have room for 4 when empty"
+    reported = never_fits(ask(3, per_agent=1), [room(9)])
+    assert reported == (
         "needs 3 x (cpus:1;mem:100), at most 1 on an agent; 1 agent has room for 1 when empty"
     )
     assert "0 agents have room for 0" in never_fits(ask(1), [])

@@ -138,7 +138,7 @@ def test_keys_are_written_alike_whatever_the_hash_seed():
         "keys = ['a', b'a', None, 1, 1.0, True, ('x', b'y', (2.0, None)), 'é', 2.5]\n"
         "print([f.encoded_key(key) for key in keys])"
     )
-    said = {
+    expected = {
         subprocess.run(
             [sys.executable, "-c", program],
             env={**os.environ, "PYTHONHASHSEED": seed},
@@ -148,7 +148,7 @@ def test_keys_are_written_alike_whatever_the_hash_seed():
         ).stdout
         for seed in ("0", "1", "random")
     }
-    assert len(said) == 1
+    assert len(expected) == 1
 
 
 def test_a_function_of_the_main_program_goes_along_by_value():

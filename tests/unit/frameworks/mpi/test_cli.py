@@ -37,7 +37,7 @@ def test_files_are_named_as_they_are_called_not_as_what_they_lead_to(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("words", "told"),
+    ("words", "expected"),
     [
         (("./ring",), "PROGRAM: './ring': will not exist in the sandbox"),
         (("bin/ring",), "copy it with --file"),
@@ -52,10 +52,10 @@ def test_files_are_named_as_they_are_called_not_as_what_they_lead_to(tmp_path):
         (("--uri", "", "true"), "--uri"),
     ],
 )
-def test_what_cannot_be_is_told_with_its_option(words, told):
+def test_what_cannot_be_is_told_with_its_option(words, expected):
     with pytest.raises(InvalidValue) as raised:
         settings(*words)
-    assert told in str(raised.value)
+    assert expected in str(raised.value)
 
 
 def test_two_files_of_the_same_name_are_one_too_many(tmp_path):

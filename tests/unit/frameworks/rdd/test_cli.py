@@ -67,7 +67,7 @@ def test_options_go_before_properties_and_those_before_the_file(become, tmp_path
 
 
 @pytest.mark.parametrize(
-    ("words", "said"),
+    ("words", "expected"),
     [
         (("-c", "spark.executor.cores=none"), "spark.executor.cores"),
         (("-c", "nothing"), "--conf: 'nothing': must be NAME=VALUE"),
@@ -85,10 +85,10 @@ def test_options_go_before_properties_and_those_before_the_file(become, tmp_path
         (("-c", "spark.x=" + "x" * 125_000), "in total"),
     ],
 )
-def test_a_wrong_option_is_named_and_nothing_is_started(become, words, said):
+def test_a_wrong_option_is_named_and_nothing_is_started(become, words, expected):
     code, output = run("shell", *words)
     assert code != 0
-    assert said in output
+    assert expected in output
     assert become == []
 
 

@@ -77,7 +77,7 @@ def test_a_job_that_outlasts_a_node_gets_another_one_also_after_a_restart(tmp_pa
     scene.round()
     scene.offer(most_s=620)
     scene.round()
-    scene.batch.comes("a-n1")
+    scene.batch.bring_up("a-n1")
     scene.batch.ends("1", "a-n1")
     assert json.loads(scene.path.read_text())["format"] == 2
     scene.restart()

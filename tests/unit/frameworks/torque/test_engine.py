@@ -174,7 +174,7 @@ def test_the_least_number_of_nodes_is_there_without_jobs(tmp_path):
     scene.round()
     assert len(scene.cluster.launched) >= 1
     for task in scene.cluster.launched:
-        scene.batch.comes(task.task_id.value)
+        scene.batch.bring_up(task.task_id.value)
     for _ in range(3):
         scene.round(after_s=30.0)
     assert scene.cluster.killed == []
@@ -377,7 +377,7 @@ def test_a_task_that_is_no_node_is_killed(scene):
 
 def test_a_node_without_a_task_is_removed(scene):
     scene.batch.registered["old-n7"] = Size(1, 1)
-    scene.batch.comes("old-n7")
+    scene.batch.bring_up("old-n7")
     scene.round()
     assert scene.batch.lost == ["old-n7"]
 
@@ -427,7 +427,7 @@ def test_nodes_that_die_at_once_are_not_started_in_a_loop(scene, after_s, come_f
         scene.round(after_s)
         for task in scene.cluster.launched[before:]:
             if come_first:
-                scene.batch.comes(task.task_id.value)
+                scene.batch.bring_up(task.task_id.value)
                 scene.round(0.1)
             scene.status(task.task_id.value, TASK_FAILED)
     # At 0, 2, 6, 14, 30, 62, 126 s and then every 2 min.

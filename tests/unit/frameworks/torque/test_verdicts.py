@@ -33,9 +33,9 @@ def verdict(job, **bounds) -> str:
     ],
 )
 def test_what_can_never_run(job, bounds, why):
-    said = verdict(job, **bounds)
-    assert why in said
-    assert bool(said) == bool(why)
+    message = verdict(job, **bounds)
+    assert why in message
+    assert bool(message) == bool(why)
 
 
 def test_what_is_not_known_is_no_verdict():

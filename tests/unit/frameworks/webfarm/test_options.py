@@ -16,10 +16,10 @@ def flags(**given: object) -> FarmFlags:
 
 
 def test_the_example_is_a_farm():
-    told = config.load(FarmFlags, ENV_PREFIX, config_text=EXAMPLE.read_text())
-    limits, front = told.limits(), told.front()
+    configured = config.load(FarmFlags, ENV_PREFIX, config_text=EXAMPLE.read_text())
+    limits, front = configured.limits(), configured.front()
     assert (limits.minimum, limits.maximum, limits.target) == (1, 4, 50)
-    assert (limits.calm_s, limits.cool_down_s, told.period_s) == (10, 5, 1)
+    assert (limits.calm_s, limits.cool_down_s, configured.period_s) == (10, 5, 1)
     assert (front.bind, front.port) == ("127.0.0.1", 8080)
 
 
@@ -29,9 +29,9 @@ def test_there_are_slots_for_the_old_and_the_new():
 
 
 def test_what_haproxy_and_apache_ask_for_is_the_same():
-    told = flags(check_path="/ok", log_requests=True)
-    assert told.front().check_path == told.apache().check_path == "/ok"
-    assert told.front().log_requests
+    configured = flags(check_path="/ok", log_requests=True)
+    assert configured.front().check_path == configured.apache().check_path == "/ok"
+    assert configured.front().log_requests
 
 
 def test_more_servers_at_least_than_at_most_are_refused_by_name():

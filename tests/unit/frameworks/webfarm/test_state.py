@@ -46,11 +46,11 @@ def test_a_status_says_whether_who_wrote_it_still_runs(tmp_path):
         return (state.status() or {})["running"]
 
     assert running()
-    told = json.loads((tmp_path / "status.json").read_text())
-    (tmp_path / "status.json").write_text(json.dumps({**told, "at_s": told["at_s"] - 60}))
+    reported = json.loads((tmp_path / "status.json").read_text())
+    (tmp_path / "status.json").write_text(json.dumps({**reported, "at_s": reported["at_s"] - 60}))
     assert not running()
     # No process has this number.
-    (tmp_path / "status.json").write_text(json.dumps({**told, "pid": 2**22 + 1}))
+    (tmp_path / "status.json").write_text(json.dumps({**reported, "pid": 2**22 + 1}))
     assert not running()
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.kit.chaos.book import Book, works
+from tests.kit.chaos.book import WorkloadState, works
 from tests.kit.chaos.ledger import Entry, LedgerFile, read
 
 
@@ -15,7 +15,7 @@ def update(task_id: str, state: str, at: float = 2.0) -> Entry:
 
 
 def test_work_is_done_when_an_attempt_has_finished():
-    book = Book(works(1, 1))
+    book = WorkloadState(works(1, 1))
     assert book.next_work() == ("long0", "long0.1")
     book.enter([launch("long0"), launch("short0"), update("short0.1", "FINISHED")])
     assert (book.done, book.wants_offers, book.finished) == ({"short0"}, False, False)
@@ -24,7 +24,7 @@ def test_work_is_done_when_an_attempt_has_finished():
 
 
 def test_an_attempt_that_ended_otherwise_is_followed_by_another_one_with_an_id_of_its_own():
-    book = Book(works(1, 0))
+    book = WorkloadState(works(1, 0))
     book.enter([launch("short0"), update("short0.1", "LOST")])
     assert book.next_work() == ("short0", "short0.2")
     book.enter([launch("short0", 2)])
@@ -34,20 +34,20 @@ def test_an_attempt_that_ended_otherwise_is_followed_by_another_one_with_an_id_o
 
 
 def test_what_is_unreachable_is_waited_for():
-    book = Book(works(1, 0))
+    book = WorkloadState(works(1, 0))
     book.enter([launch("short0"), update("short0.1", "UNREACHABLE")])
     assert not book.wants_offers
     assert not book.finished
 
 
 def test_what_was_not_heard_of_is_known():
-    book = Book(works(2, 0))
+    book = WorkloadState(works(2, 0))
     book.enter([launch("short0"), launch("short1"), update("short1.1", "RUNNING", at=5.0)])
-    assert book.unheard(3.0) == [("short0.1", "A1")]
+    assert book.stale_attempts(3.0) == [("short0.1", "A1")]
 
 
 def test_enough_is_what_was_begun():
-    book = Book(works(3, 0))
+    book = WorkloadState(works(3, 0))
     book.enter([launch("short0"), launch("short1"), update("short1.1", "GONE")])
     book.enter([{"at": 3.0, "kind": "enough"}])
     assert book.next_work() == ("short1", "short1.2")

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.kit.chaos.checker import AgentView, View, findings, of_rest
+from tests.kit.chaos.checker import AgentView, View, findings, idle_findings
 from tests.kit.chaos.ledger import Entry
 from tests.kit.chaos.marks import Run, runs
 
@@ -17,7 +17,7 @@ def launched(task_id: str, at: float = 1.0) -> Entry:
     return {**launch, "agent": "A1", "host": "agent0"}
 
 
-def told(task_id: str, *states: str) -> list[Entry]:
+def update_entries(task_id: str, *states: str) -> list[Entry]:
     return [{"at": 2.0, "kind": "update", "task": task_id, "state": state} for state in states]
 
 
@@ -27,7 +27,7 @@ def run(task_id: str, begun: float = 1.0, ended: float | None = 2.0) -> Run:
 
 def one(*states: str, ran: list[Run], may_fail: Sequence[str] = ()) -> list[str]:
     """What is found of a single task; that its work was not done is left out."""
-    ledger = [launched("short0.1"), *told("short0.1", *states)]
+    ledger = [launched("short0.1"), *update_entries("short0.1", *states)]
     found = findings(1, 0, ledger, ran, may_fail=may_fail)
     return [each for each in found if not each.startswith("work that")]
 
@@ -101,7 +101,7 @@ def test_tasks_may_fail_where_that_is_what_was_done_to_them():
 
 
 def test_work_that_was_not_done_is_found():
-    ledger = [launched("short0.1"), *told("short0.1", "DROPPED")]
+    ledger = [launched("short0.1"), *update_entries("short0.1", "DROPPED")]
     assert findings(2, 0, ledger, []) == ["work that was never done: short0 short1"]
 
 
@@ -130,9 +130,9 @@ def agent(**changed: object) -> AgentView:
     ],
 )
 def test_a_cluster_that_is_not_at_rest_is_found(view, part):
-    [found] = of_rest(view, 1)
+    [found] = idle_findings(view, 1)
     assert part in found
 
 
 def test_a_cluster_at_rest_is_well():
-    assert of_rest(View((CALM,), ()), 1) == []
+    assert idle_findings(View((CALM,), ()), 1) == []

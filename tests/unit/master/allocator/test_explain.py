@@ -12,7 +12,7 @@ def harness(**options) -> AllocatorHarness:
     return AllocatorHarness(DrfAllocator(chosen), chosen)
 
 
-def told(h: AllocatorHarness, framework_id: str = "f") -> list[Skip]:
+def explained_skips(h: AllocatorHarness, framework_id: str = "f") -> list[Skip]:
     return h.allocator.explain(framework_id, h.cluster, h.now_s)
 
 
@@ -22,7 +22,7 @@ def test_a_decline_is_told_with_the_time_that_is_left():
     h.agent("a")
     h.decline(h.cycle()[0], seconds=5)
     h.advance(1.8)
-    assert told(h) == [
+    assert explained_skips(h) == [
         Skip(
             "filtered",
             "a: declined by the framework itself, offered again in 3.2 s or when more is free",
@@ -35,7 +35,7 @@ def test_a_constraint_is_told_with_its_text():
     h = harness()
     h.framework("f", constraints={"*": only_hosts("b", "c")})
     h.agent("a")
-    (skip,) = told(h)
+    (skip,) = explained_skips(h)
     assert skip.code == "constraint"
     assert "hostname equals b or hostname equals c" in skip.message
 
@@ -44,7 +44,7 @@ def test_too_small_is_told_with_what_is_free_and_what_is_wanted():
     h = harness(min_offer=(Resources.of(cpus=2), Resources.of(mem=64)))
     h.framework("f")
     h.agent("a", "cpus:1;mem:32")
-    (skip,) = told(h)
+    (skip,) = explained_skips(h)
     assert skip.message == "a: cpus:1;mem:32 is free; the minimum offer is cpus:2 or mem:64"
 
 
@@ -60,7 +60,7 @@ def test_nothing_free_is_told_with_who_holds_most():
     for name in ("b", "a"):
         if h.cluster.free(name):
             h.cycle()
-    skips = told(h)
+    skips = explained_skips(h)
     assert {skip.code for skip in skips} == {"nothing-free"}
     assert {skip.agent_id for skip in skips} == {"a", "b"}
     assert "the framework itself cpus:" in skips[0].message
@@ -74,10 +74,10 @@ def test_outranked_is_told_with_the_shares_of_frameworks():
     h.cycle()
     h.framework("g")
     h.agent("b", "cpus:8;mem:100")
-    (skip,) = [skip for skip in told(h) if skip.code == "outranked"]
+    (skip,) = [skip for skip in explained_skips(h) if skip.code == "outranked"]
     assert skip.message == "b: framework 'G' (g) comes first: share 0.000 against 0.500"
     assert skip.agent_id == "b"
-    assert told(h, "g") == []
+    assert explained_skips(h, "g") == []
 
 
 def test_outranked_is_told_with_the_shares_of_roles():
@@ -87,7 +87,7 @@ def test_outranked_is_told_with_the_shares_of_roles():
     h.cycle()
     h.framework("g", "s")
     h.agent("b")
-    (skip,) = [skip for skip in told(h) if skip.code == "outranked"]
+    (skip,) = [skip for skip in explained_skips(h) if skip.code == "outranked"]
     assert "framework 'G' (g) in role 's' comes first: share 0.000 against 0.250" in skip.message
 
 
@@ -96,7 +96,7 @@ def test_outranked_at_equal_shares_says_so():
     h.framework("f")
     h.framework("e")
     h.agent("a")
-    (skip,) = told(h)
+    (skip,) = explained_skips(h)
     assert "the same share, 0.000" in skip.message
 
 
@@ -105,7 +105,7 @@ def test_many_agents_with_one_reason_are_told_together():
     h.framework("f", constraints={"*": only_hosts("nowhere")})
     for number in range(50):
         h.agent(f"a{number}")
-    (skip,) = told(h)
+    (skip,) = explained_skips(h)
     assert skip.message.startswith("50 agents (a0, a1, a2, ...): excluded by")
     assert skip.agent_id == ""
 
@@ -115,7 +115,7 @@ def test_many_reasons_of_one_kind_are_counted():
     h.framework("f", min_free={"*": [Resources.of(cpus=1000)]})
     for number in range(50):
         h.agent(f"a{number}", f"cpus:{number + 1}")
-    skips = told(h)
+    skips = explained_skips(h)
     assert len(skips) == 21
     assert skips[-1] == Skip("too-small", "30 more agents for similar reasons")
 
@@ -127,7 +127,7 @@ def test_the_rest_is_counted_in_agents():
         h.agent(f"a{number}", f"cpus:{number + 1}")
     for number in range(10):
         h.agent(f"b{number}", "cpus:500")
-    assert told(h)[-1].message.startswith("15 more agents")
+    assert explained_skips(h)[-1].message.startswith("15 more agents")
 
 
 def test_roles_are_named_where_there_are_several():
@@ -135,7 +135,7 @@ def test_roles_are_named_where_there_are_several():
     h.framework("f", "r", "s", suppressed=frozenset({"s"}))
     h.agent("a")
     h.decline(h.cycle()[0], seconds=60)
-    first, second = told(h)
+    first, second = explained_skips(h)
     assert first.code == "suppressed"
     assert "'s'" in first.message
     assert second.code == "filtered"
@@ -146,14 +146,14 @@ def test_reasons_that_do_not_depend_on_the_role_are_told_once():
     h = harness()
     h.framework("f", "r", "s")
     h.agent("a", active=False)
-    assert [skip.code for skip in told(h)] == ["inactive"]
+    assert [skip.code for skip in explained_skips(h)] == ["inactive"]
 
 
 def test_gpus_are_told():
     h = harness()
     h.framework("f")
     h.agent("a", "cpus:1;gpus:2")
-    (skip,) = told(h)
+    (skip,) = explained_skips(h)
     assert skip.code == "gpu-only"
 
 
@@ -161,7 +161,7 @@ def test_a_broken_record_is_told():
     h = harness()
     h.framework("f", constraints={"*": RaisingConstraint(())})
     h.agent("a")
-    (skip,) = told(h)
+    (skip,) = explained_skips(h)
     assert skip.code == "error"
     assert "constraint failed" in skip.message
     assert h.allocator.failures() == {}
@@ -201,14 +201,14 @@ def test_one_that_would_get_something_elsewhere_waits_for_nothing():
     h.framework("f")
     h.agent("a")
     h.agent("b")
-    assert told(h) == []
+    assert explained_skips(h) == []
 
 
 def test_messages_hold_no_line_breaks_and_no_object_addresses():
     h = harness()
     h.framework("f", constraints={"*": only_hosts("b")})
     h.agent("a")
-    for skip in told(h):
+    for skip in explained_skips(h):
         assert not re.search(r"\n|0x[0-9a-f]{6}", skip.message)
 
 
@@ -219,15 +219,20 @@ def test_each_time_that_somebody_is_passed_over_is_counted_by_its_reason():
     h.suppress("picky", "s")
     h.agent("a")
     (grant,) = h.cycle()
-    (told,) = h.allocator.passed_over("picky")
-    assert (told.role, told.code, told.count, told.agent_id) == ("r", "constraint", 1, "a")
-    assert told.last_s == h.now_s
+    (reported,) = h.allocator.passed_over("picky")
+    assert (reported.role, reported.code, reported.count, reported.agent_id) == (
+        "r",
+        "constraint",
+        1,
+        "a",
+    )
+    assert reported.last_s == h.now_s
     h.advance(1.0)
     h.give_back(grant)
     h.agent("b")
     h.cycle()
-    (told,) = h.allocator.passed_over("picky")
-    assert (told.count, told.last_s) == (3, h.now_s)
+    (reported,) = h.allocator.passed_over("picky")
+    assert (reported.count, reported.last_s) == (3, h.now_s)
     assert list(h.allocator.passed_over("nobody")) == []
 
 

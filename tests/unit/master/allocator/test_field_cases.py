@@ -81,7 +81,7 @@ def test_idle_frameworks_absorb_cycles_a_newcomer_with_work_waits(seed, own_role
 @pytest.mark.long
 @pytest.mark.extended
 def test_idle_frameworks_absorb_cycles_one_that_worked_a_moment_ago_waits(seed, own_roles):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     h = harness(seed=seed)
     h.agent("a")
     for number in range(10):
@@ -94,7 +94,7 @@ def test_idle_frameworks_absorb_cycles_one_that_worked_a_moment_ago_waits(seed, 
         # others run out again and again and they are asked about the rest.
         assert cycles_until_offered(h) <= 2
         task = h.use(h.held[0], "cpus:1;mem:128")
-        for _ in range(dice.randint(0, 8)):
+        for _ in range(rng.randint(0, 8)):
             h.advance(WINDOW_S)
             for grant in h.cycle():
                 h.decline(grant)
@@ -125,7 +125,7 @@ def test_revive_racing_an_offer_in_flight():
 
 
 def race(seed: int) -> None:
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     h = harness(seed=seed)
     h.agent("a")
     for number in range(3):
@@ -135,13 +135,13 @@ def race(seed: int) -> None:
         answered(h)
     # Its decline and its revive are on the way, in this order; cycles fall in between.
     (in_flight,) = h.held
-    for _ in range(dice.randint(0, 3)):
+    for _ in range(rng.randint(0, 3)):
         answered(h)
     h.decline(in_flight)
-    for _ in range(dice.randint(0, 150)):
+    for _ in range(rng.randint(0, 150)):
         if answered(h) is not None:
             h.decline(h.held[0])
-    if dice.random() < 0.5:
+    if rng.random() < 0.5:
         h.suppress("busy")
         answered(h)
     h.revive("busy")

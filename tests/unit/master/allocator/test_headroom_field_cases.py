@@ -123,18 +123,18 @@ def test_a_wait_for_what_others_are_guaranteed_ends_when_that_is_less(h):
 
 @pytest.mark.long
 def test_random_waits_under_a_limit_never_outlast_what_they_wait_for(h):
-    dice = random.Random(5)
+    rng = random.Random(5)
     for number in range(5):
         h.agent(f"a{number}", "cpus:3;mem:300")
-        h.framework(f"f{number}", dice.choice(("tight", "tight/x", "mine", "others")))
+        h.framework(f"f{number}", rng.choice(("tight", "tight/x", "mine", "others")))
     for _ in range(300):
         h.cycles()
         assert h.left_out() == []
         if h.held:
-            grant = dice.choice(h.held)
-            if dice.random() < 0.5 and grant.resources.scalar("cpus") > 1:
+            grant = rng.choice(h.held)
+            if rng.random() < 0.5 and grant.resources.scalar("cpus") > 1:
                 h.use(grant, "cpus:1", seconds=5)
-            elif dice.random() < 0.7:
+            elif rng.random() < 0.7:
                 h.give_back(grant)
             else:
                 h.decline(grant)

@@ -12,7 +12,7 @@ def harness(**options) -> AllocatorHarness:
     return AllocatorHarness(DrfAllocator(chosen), chosen)
 
 
-def told(h: AllocatorHarness, framework_id: str = "f") -> list[tuple[str, str]]:
+def explained_reasons(h: AllocatorHarness, framework_id: str = "f") -> list[tuple[str, str]]:
     skips = h.allocator.explain(framework_id, h.cluster, h.now_s)
     return [(skip.code, skip.message) for skip in skips]
 
@@ -23,7 +23,7 @@ def test_a_limit_is_told_with_the_role_that_has_it_and_what_is_held():
     h.agent("a", "cpus:4;mem:100")
     h.cycle()
     h.agent("b", "cpus:4;mem:100")
-    assert told(h)[1] == ("limit", "b: role 'top' is limited to 4 cpus and holds 4")
+    assert explained_reasons(h)[1] == ("limit", "b: role 'top' is limited to 4 cpus and holds 4")
 
 
 def test_a_limit_that_leaves_room_for_guarantees_only_names_them():
@@ -35,7 +35,7 @@ def test_a_limit_that_leaves_room_for_guarantees_only_names_them():
     h = harness(policies=policies)
     h.framework("f", "top/x")
     h.agent("a", "cpus:9;mem:100")
-    assert told(h) == [
+    assert explained_reasons(h) == [
         (
             "limit",
             "a: role 'top' is limited to 4 cpus and holds 0, 4 are set aside for the guarantees of "
@@ -48,7 +48,7 @@ def test_a_guarantee_is_told_with_whom_it_is_kept_for():
     h = harness(policies={"r": RolePolicy(guarantee={"cpus": 8000})})
     h.framework("f", "other")
     h.agent("a", "cpus:4;mem:100")
-    assert told(h) == [
+    assert explained_reasons(h) == [
         (
             "quota",
             "a: 4 cpus are free in the cluster and 8 are promised by guarantees: "
@@ -62,7 +62,7 @@ def test_many_guarantees_are_counted():
     h = harness(policies=policies)
     h.framework("f", "other")
     h.agent("a", "cpus:4;mem:100")
-    ((_, text),) = told(h)
+    ((_, text),) = explained_reasons(h)
     assert "role 'r5' lacks 5 of 5, role 'r4' lacks 4 of 4, role 'r3'" in text
     assert text.endswith("2 more roles have unmet guarantees")
 
@@ -71,7 +71,7 @@ def test_a_reserved_agent_is_told_with_its_owners():
     h = harness(policies={"r": RolePolicy(agents=frozenset({"a"}))})
     h.framework("f", "other")
     h.agent("a")
-    assert told(h) == [("reserved", "a: reserved for role 'r' and its subroles")]
+    assert explained_reasons(h) == [("reserved", "a: reserved for role 'r' and its subroles")]
 
 
 def test_too_little_of_an_agent_is_told_with_the_share():
@@ -79,7 +79,7 @@ def test_too_little_of_an_agent_is_told_with_the_share():
     h.framework("f")
     h.agent("a", "cpus:4;mem:400")
     h.use(h.cycle()[0], "cpus:3;mem:100", seconds=0)
-    assert told(h) == [
+    assert explained_reasons(h) == [
         ("too-small", "a: cpus:1;mem:300 is free; the minimum offer is 50% of cpus:4;mem:400")
     ]
 
@@ -89,7 +89,7 @@ def test_what_is_reserved_is_in_neither_of_the_two():
     h.framework("f")
     h.agent("a", "cpus:4;mem:400;cpus(b):8;mem(b):100")
     h.use(h.cycle()[0], "cpus:3;mem:100", seconds=0)
-    assert told(h) == [
+    assert explained_reasons(h) == [
         ("too-small", "a: cpus:1;mem:300 is free; the minimum offer is 50% of cpus:4;mem:400")
     ]
 
@@ -102,7 +102,7 @@ def test_too_little_of_its_own_is_told_as_that():
     h.give_back(grant)
     used = Resources.parse_reserved("cpus:4;mem:100;cpus(b):1")
     h.cluster.hold(replace(grant, resources=used))
-    assert told(h) == [
+    assert explained_reasons(h) == [
         ("too-small", "a: at most cpus(b):1 can be offered at a time; the minimum offer is cpus:2")
     ]
 
@@ -111,7 +111,7 @@ def test_a_minimum_above_the_largest_part_is_told():
     h = harness(max_offer=Resources.of(cpus=2))
     h.framework("f", min_free={"*": [Resources.of(cpus=3)]})
     h.agent("a", "cpus:4;mem:400")
-    assert told(h) == [
+    assert explained_reasons(h) == [
         (
             "too-small",
             "a: at most cpus:2;mem:400 can be offered at a time; the minimum offer is cpus:3",
@@ -123,7 +123,7 @@ def test_room_for_short_tasks_is_told_where_it_is_what_is_missing():
     h = harness(short_share=0.5, short_max_s=30.0)
     h.framework("f", min_free={"*": [Resources.of(cpus=3)]})
     h.agent("a", "cpus:4;mem:400")
-    assert told(h) == [
+    assert explained_reasons(h) == [
         (
             "short-only",
             "a: cpus:4;mem:400 is free, part of it for tasks of at most 30 s only, "
@@ -137,7 +137,7 @@ def test_a_declined_part_is_told_with_its_time():
     h.framework("f", "r")
     h.agent("a", "cpus:4;mem:100")
     h.decline(h.cycle()[0], seconds=7)
-    ((code, text),) = told(h)
+    ((code, text),) = explained_reasons(h)
     assert code == "filtered"
     assert "offered again in 7.0 s" in text
 
@@ -148,7 +148,7 @@ def test_who_waits_because_others_take_all_that_may_be_given_away_is_told_so():
     h.framework("f", "r")
     h.agent("a", "cpus:1;mem:100")
     h.agent("b", "cpus:4;mem:100")
-    codes = {code for code, _ in told(h)}
+    codes = {code for code, _ in explained_reasons(h)}
     assert codes == {"outranked"}
 
 

@@ -211,10 +211,10 @@ def test_explain_tells_what_the_next_cycle_draws():
         for name in "fgh":
             h.framework(name, name)
         h.agent("a")
-        told = {name: h.allocator.explain(name, h.cluster, h.now_s) for name in "fgh"}
+        reported = {name: h.allocator.explain(name, h.cluster, h.now_s) for name in "fgh"}
         (grant,) = h.cycle()
-        assert [name for name, skips in told.items() if not skips] == [grant.framework_id]
-        (skip,) = next(skips for skips in told.values() if skips)
+        assert [name for name, skips in reported.items() if not skips] == [grant.framework_id]
+        (skip,) = next(skips for skips in reported.values() if skips)
         assert skip.code == "outranked"
         assert skip.message.endswith("comes first: it won the current lottery draw for this agent")
 

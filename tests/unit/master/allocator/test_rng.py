@@ -5,15 +5,15 @@ from master.allocator.rng import SplitMix64
 
 def test_the_numbers_are_those_of_splitmix64():
     # The first ones of the published generator from the state 0.
-    dice = SplitMix64()
-    throws = [dice.below(2**64) for _ in range(3)]
+    rng = SplitMix64()
+    throws = [rng.below(2**64) for _ in range(3)]
     assert throws == [0xE220A8397B1DCDAF, 0x6E789E6AA1B965F4, 0x06C45D188009454F]
 
 
 def test_the_same_seeds_give_the_same_numbers_and_others_do_not():
     def some(*seeds: int) -> list[int]:
-        dice = SplitMix64(*seeds)
-        return [dice.below(1000) for _ in range(8)]
+        rng = SplitMix64(*seeds)
+        return [rng.below(1000) for _ in range(8)]
 
     assert some(1, 2) == some(1, 2)
     different = [some(*seeds) for seeds in ((1, 2), (2, 1), (1, 2, 0), (1,), (0, 2), (-1, 2))]
@@ -21,16 +21,16 @@ def test_the_same_seeds_give_the_same_numbers_and_others_do_not():
 
 
 def test_all_numbers_below_the_end_are_as_likely():
-    dice = SplitMix64(7)
+    rng = SplitMix64(7)
     counts = [0] * 6
     for _ in range(60_000):
-        counts[dice.below(6)] += 1
+        counts[rng.below(6)] += 1
     assert sum((count - 10_000) ** 2 / 10_000 for count in counts) < 25  # chi-square, 5 degrees
 
 
 def test_fractions_fill_the_open_interval():
-    dice = SplitMix64(7)
-    found = [dice.fraction() for _ in range(10_000)]
+    rng = SplitMix64(7)
+    found = [rng.fraction() for _ in range(10_000)]
     assert 0 < min(found) < 0.001
     assert 0.999 < max(found) < 1
     assert abs(sum(found) / len(found) - 0.5) < 0.01

@@ -26,8 +26,8 @@ def test_all_roles_and_frameworks_are_told_of_the_tree_in_order(kind):
     h.framework("g", "a/b/c")
     h.framework("f", "a/b/c", "a", active=False)
     h.rule("z", weight=2.0)
-    told = [(each.role, each.framework_id) for each in h.allocator.standings(h.cluster)]
-    assert told == [
+    reported = [(each.role, each.framework_id) for each in h.allocator.standings(h.cluster)]
+    assert reported == [
         ("a", ""),
         ("a", "f"),
         ("a/b", ""),
@@ -143,8 +143,8 @@ def test_whoever_cannot_be_told_of_is_left_out_and_nobody_else(kind):
     h.framework("bad", "r")
     h.framework("good", "r")
     h.framework("g", "worse")
-    told = {(each.role, each.framework_id) for each in h.allocator.standings(Flaky(h.cluster))}
-    assert told == {("r", ""), ("r", "good"), ("worse", "g")}
+    reported = {(each.role, each.framework_id) for each in h.allocator.standings(Flaky(h.cluster))}
+    assert reported == {("r", ""), ("r", "good"), ("worse", "g")}
     assert h.allocator.failures() == {}
 
 

@@ -73,8 +73,12 @@ async def test_without_leading_it_says_what_is_about_itself(front, leading):
     assert (address.hostname, address.port) == ("10.0.0.1", 5050)
     leading.detected = MasterAddress("10.0.0.1", 5060)
     leading.detected.http = Address("one", 5050)
-    told = (await ask(front, Call.GET_MASTER)).get_master.master_info
-    assert (told.address.hostname, told.address.port, told.grpc_port) == ("one", 5050, 5060)
+    reported = (await ask(front, Call.GET_MASTER)).get_master.master_info
+    assert (reported.address.hostname, reported.address.port, reported.grpc_port) == (
+        "one",
+        5050,
+        5060,
+    )
 
 
 @pytest.mark.parametrize("known", [True, False])

@@ -8,14 +8,14 @@ from mesos_py.errors import NotFound
 from mesos_py.policy import RolePolicy
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import World
-from tests.kit.master.standings import ToldStandings
+from tests.kit.master.standings import FixedStandingsAllocator
 
 MULTI_ROLE = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
 
 
 @pytest.fixture
 def allocator():
-    return ToldStandings(AllocatorOptions())
+    return FixedStandingsAllocator(AllocatorOptions())
 
 
 @pytest.fixture
@@ -37,7 +37,7 @@ def role_findings(world, role):
 def test_a_framework_stands_below_its_role_and_the_roles_above_that(world, allocator):
     framework = world.framework("f", roles=["a/b"], capabilities=[MULTI_ROLE])
     own = standing("a/b", framework.id, 2, 3, lacking={"cpus": 1500})
-    allocator.told = (
+    allocator.fixed_standings = (
         own,
         standing("a/b", weight=2.0, weighted_share=0.125),
         standing("a", priority=7),
@@ -61,7 +61,7 @@ def test_a_framework_stands_below_its_role_and_the_roles_above_that(world, alloc
 
 def test_of_a_role_those_below_it_are_listed_in_their_order(world, allocator):
     world.framework("f", roles=["a/b"], capabilities=[MULTI_ROLE])
-    allocator.told = (
+    allocator.fixed_standings = (
         standing("a/c", position=0, contenders=1),
         standing("a/b", position=1),
         standing("a"),
@@ -81,7 +81,7 @@ def test_of_a_role_those_below_it_are_listed_in_their_order(world, allocator):
 
 def test_whoever_wants_nothing_is_not_in_the_order(world, allocator):
     world.framework("f", role="a")
-    allocator.told = (standing("a", position=0, contenders=2),)
+    allocator.fixed_standings = (standing("a", position=0, contenders=2),)
     assert role_findings(world, "a")[0] == (
         "role 'a' holds a share of 0.250, unranked because it accepts no offers"
     )

@@ -18,7 +18,7 @@ WHOLE = [0, 1, 2, 5, 80, 2**31 - 1]
 TEXTS = ["", "a", "*", ".", "a/b", "a\0b", "ü" * 200, "x" * 300, "\u202e", "cpus", "mem", "ports"]
 
 
-class Dice:
+class RandomInputs:
     """Fills messages with values that are ids in use, odd, or out of every bound."""
 
     def __init__(self, seed, ids):
@@ -58,23 +58,23 @@ class Dice:
         return self.random.choice(self.ids if self.random.random() < 0.6 else TEXTS)
 
     def _value(self, field):
-        dice = self.random
+        rng = self.random
         match field.type:
             case Field.TYPE_STRING:
                 return self._text()
             case Field.TYPE_BYTES:
-                return dice.choice([b"", b"x", b"u" * 16, b"u" * 17])
+                return rng.choice([b"", b"x", b"u" * 16, b"u" * 17])
             case Field.TYPE_DOUBLE:
-                return dice.choice(DOUBLES)
+                return rng.choice(DOUBLES)
             case Field.TYPE_BOOL:
-                return dice.random() < 0.5
+                return rng.random() < 0.5
             case Field.TYPE_ENUM:
                 known = [value.number for value in field.enum_type.values]
-                return dice.choice([*known, *known, 77, -1])
+                return rng.choice([*known, *known, 77, -1])
             case Field.TYPE_INT32 | Field.TYPE_INT64:
-                return dice.choice([*WHOLE, -1, -(2**31)])
+                return rng.choice([*WHOLE, -1, -(2**31)])
             case _:
-                return dice.choice(WHOLE)
+                return rng.choice(WHOLE)
 
     def mend(self, call, world):
         """Put enough of a scheduler's call in order for the rest of it to be looked at."""
@@ -134,14 +134,14 @@ def scene():
 @pytest.mark.parametrize("seed", range(6))
 def test_no_call_of_a_scheduler_raises_or_breaks_the_account(seed):
     world, _, framework, ids = scene()
-    dice = Dice(seed, ids)
+    rng = RandomInputs(seed, ids)
     kinds = [kind for kind in sched.Call.Type.values() if kind != sched.Call.TEARDOWN]
     for number in range(150):
         call = sched.Call()
-        dice.message(call)
-        call.type = dice.random.choice(kinds)
-        dice.mend(call, world)
-        if dice.random.random() < 0.8:
+        rng.message(call)
+        call.type = rng.random.choice(kinds)
+        rng.mend(call, world)
+        if rng.random.random() < 0.8:
             call.ClearField("framework_id")
         link = world.link() if call.type == sched.Call.SUBSCRIBE else framework.link
         world.core.framework_call(link, call, world.clock.now())
@@ -158,12 +158,12 @@ def test_no_call_of_a_scheduler_raises_or_breaks_the_account(seed):
 @pytest.mark.parametrize("seed", range(6))
 def test_no_call_of_an_agent_raises_or_breaks_the_account(seed):
     world, (agent, other), framework, ids = scene()
-    dice = Dice(seed, ids)
+    rng = RandomInputs(seed, ids)
     kinds = [kind for kind in agent_pb2.Call.Type.values() if kind != agent_pb2.Call.UNREGISTER]
     for number in range(150):
         call = agent_pb2.Call()
-        dice.message(call)
-        call.type = dice.random.choice(kinds)
+        rng.message(call)
+        call.type = rng.random.choice(kinds)
         if call.type == agent_pb2.Call.REGISTER:
             # As much of it in order as is needed for the rest to be looked at.
             info = call.register.agent_info
@@ -173,7 +173,7 @@ def test_no_call_of_an_agent_raises_or_breaks_the_account(seed):
             agent.register(frameworks=[framework.info])
         else:
             tasks = list(world.cluster.frameworks[framework.id].tasks)
-            dice.mend_update(call.update, framework, tasks)
+            rng.mend_update(call.update, framework, tasks)
             world.core.agent_call(agent.link, call, world.clock.now())
         if number % 10 == 0:
             world.advance(0.1)
@@ -185,9 +185,9 @@ def test_no_call_of_an_agent_raises_or_breaks_the_account(seed):
 
 def test_the_dice_reach_every_kind_of_field():
     """Else the tests above prove less than they seem to."""
-    dice = Dice(0, ["a"])
+    rng = RandomInputs(0, ["a"])
     seen: set[str] = set()
     for _ in range(200):
-        call = dice.message(sched.Call())
+        call = rng.message(sched.Call())
         seen.update(field.name for field, _ in call.ListFields())
     assert seen == {field.name for field in sched.Call.DESCRIPTOR.fields}

@@ -41,10 +41,10 @@ class Counting(Allocator):
         self.cycles = []
         self.error = None
         self.wake_s = None
-        self.heard = []
+        self.received = []
 
     def tell(self, event):
-        self.heard.append(event)
+        self.received.append(event)
 
     def allocate(self, view, now_s):
         self.cycles.append(now_s)
@@ -119,7 +119,7 @@ def test_a_weight_that_is_none_is_refused_and_changes_nothing(weight):
     with pytest.raises(InvalidValue, match=r"weights\[web\]"):
         world.core.set_weight("web", weight, world.clock.now())
     assert world.cluster.weights == {}
-    assert world.script.heard == []
+    assert world.script.received == []
 
 
 def test_a_weight_of_what_is_no_role_is_refused():
@@ -131,7 +131,7 @@ def test_a_weight_takes_effect_with_the_next_allocation():
     world = counting()
     world.core.set_weight("web", 2.5, world.clock.now())
     assert world.cluster.weights == {"web": 2.5}
-    assert world.script.heard == [PolicyChanged("web", RolePolicy(weight=2.5))]
+    assert world.script.received == [PolicyChanged("web", RolePolicy(weight=2.5))]
     world.settle()
     assert len(world.script.cycles) == 1
 
@@ -337,8 +337,8 @@ def test_a_record_that_the_allocator_could_not_use_is_said_once_for_each_time():
     for world.failed in (1, 1, 2):
         world.cluster.request_allocation(world.clock.now())
         world.settle()
-    said = ("allocator-record-failed", {"record": "m-0000", "why": "RuntimeError: odd"})
-    assert world.outbox.drops == [said, said]
+    expected = ("allocator-record-failed", {"record": "m-0000", "why": "RuntimeError: odd"})
+    assert world.outbox.drops == [expected, expected]
 
 
 def test_a_step_that_raises_leaves_the_others_due():

@@ -90,8 +90,8 @@ def test_an_end_that_was_told_when_the_agent_was_cut_off_is_not_taken_back_when_
     assert states(framework.updates()) == ["TASK_FAILED"]
     agent.report("t1", TASK_STARTING, framework, uuid=first, latest=TASK_FAILED)
     assert framework.updates() == []
-    (told,) = agent.take(agent_pb2.Event.ACKNOWLEDGE)
-    assert told.acknowledge.uuid == first
+    (reported,) = agent.take(agent_pb2.Event.ACKNOWLEDGE)
+    assert reported.acknowledge.uuid == first
     last = agent.report("t1", TASK_FAILED, framework)
     assert states(framework.updates()) == ["TASK_FAILED"]
     framework.acknowledge(agent, "t1", last)
@@ -134,8 +134,8 @@ def test_running_after_finished_is_acknowledged_and_not_shown(world):
     framework.take()
     late = agent.report("t1", TASK_RUNNING, framework)
     assert framework.updates() == []
-    (told,) = agent.take(agent_pb2.Event.ACKNOWLEDGE)
-    assert told.acknowledge.uuid == late
+    (reported,) = agent.take(agent_pb2.Event.ACKNOWLEDGE)
+    assert reported.acknowledge.uuid == late
 
 
 def test_a_task_of_a_forgotten_framework_that_is_back_ends_without_an_acknowledgement():

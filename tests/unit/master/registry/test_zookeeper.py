@@ -187,13 +187,13 @@ async def test_a_late_write_does_not_pass_a_newer_claim(world):
     first, second = OnFake(world), OnFake(world)
     await first.claim()
     first.fake.fault = script("commit", [Fault.LATE])
-    first.may_go_on.clear()
+    first.may_retry.clear()
     writing = asyncio.ensure_future(first.write([{"agent/1": b"late"}]))
     await world.something_late.wait()
     claimed = await second.claim()
     world.arrive()
     await second.write([{"agent/2": b"second"}])
-    first.may_go_on.set()
+    first.may_retry.set()
     with pytest.raises(Superseded):
         await writing
     assert claimed.records == {}

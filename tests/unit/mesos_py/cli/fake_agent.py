@@ -93,12 +93,12 @@ class FakeAgent:
         answer = web.StreamResponse()
         answer.enable_chunked_encoding()
         await answer.prepare(request)
-        while (said := await self.says.get()) is not None:
-            if said == b"":
+        while (message := await self.says.get()) is not None:
+            if message == b"":
                 assert request.transport is not None
                 request.transport.abort()
                 return answer
-            await answer.write(said)
+            await answer.write(message)
         self._over.set()
         return answer
 

@@ -36,11 +36,13 @@ class World:
     def __init__(self, *, prefix: bool = False) -> None:
         self.logs = Logs()
         self.written = b""
-        self.said: list[str] = []
+        self.messages: list[str] = []
         self.unread = 0
         self.broken = False
         sink = Sink(self._show)
-        self.copies = Copies(self.logs, sink, self.said.append, self._nobody_reads, prefix=prefix)
+        self.copies = Copies(
+            self.logs, sink, self.messages.append, self._nobody_reads, prefix=prefix
+        )
 
     def follow(self, task_id: str, instance: int = 0, title: str = "it", ran: bool = True) -> None:
         self.copies.follow("f", task_id, instance, title, ran=ran)
@@ -96,7 +98,7 @@ async def test_what_is_given_up_holds_nobody_back(world):
     world.copies.give_up("a", "it")
     await world.copies.finish()
     assert world.written == b"first\nsecond\n"
-    assert world.said == ["it: the rest of its output is lost"]
+    assert world.messages == ["it: the rest of its output is lost"]
 
 
 async def test_what_cannot_be_read_holds_nobody_back(world):
@@ -106,7 +108,7 @@ async def test_what_cannot_be_read_holds_nobody_back(world):
     world.logs.grow("b", b"second\n", END)
     await world.copies.finish()
     assert world.written == b"second\n"
-    assert world.said == ["it: the rest of its stdout cannot be read: agent is away"]
+    assert world.messages == ["it: the rest of its stdout cannot be read: agent is away"]
 
 
 async def test_giving_up_what_is_whole_says_nothing(world):
@@ -115,7 +117,7 @@ async def test_giving_up_what_is_whole_says_nothing(world):
     await world.copies.finish()
     world.copies.give_up("a", "it")
     world.copies.give_up("unknown", "it")
-    assert world.said == []
+    assert world.messages == []
 
 
 async def test_a_task_is_followed_once(world):
@@ -131,7 +133,7 @@ async def test_a_sandbox_that_never_was_is_missed_only_if_there_was_a_process(wo
     world.follow("a", ran=ran)
     world.logs.grow("a", NotFound("file", "stdout"))
     await world.copies.finish()
-    assert len(world.said) == ran
+    assert len(world.messages) == ran
 
 
 async def test_that_nobody_reads_is_told(world):
@@ -140,7 +142,7 @@ async def test_that_nobody_reads_is_told(world):
     world.logs.grow("a", b"x")
     await world.copies.finish()
     assert world.unread == 1
-    assert world.said == []
+    assert world.messages == []
 
 
 async def test_lines_bear_the_title_and_the_last_one_gets_its_end():

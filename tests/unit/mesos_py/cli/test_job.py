@@ -51,10 +51,10 @@ def status(task_id: str, state, **fields) -> TaskStatus:
     return made
 
 
-def hear(work: Job, news: TaskStatus) -> Heard:
-    heard = work.on_status(news)
-    assert heard is not None
-    return heard
+def deliver(work: Job, news: TaskStatus) -> Heard:
+    outcome = work.on_status(news)
+    assert outcome is not None
+    return outcome
 
 
 def gone(task_id: str, state=TASK_DROPPED) -> TaskStatus:
@@ -234,11 +234,11 @@ def test_a_preempted_task_is_launched_again_and_costs_no_retry():
     for _ in range(3):
         (task_id,) = launch(work)
         work.on_status(status(task_id, TASK_RUNNING))
-        heard = hear(work, status(task_id, TASK_KILLED, **preempted))
-        assert heard.again
-        assert heard.instance.attempt == 0
+        outcome = deliver(work, status(task_id, TASK_KILLED, **preempted))
+        assert outcome.again
+        assert outcome.instance.attempt == 0
     (task_id,) = launch(work)
-    assert not hear(work, status(task_id, TASK_KILLED)).again
+    assert not deliver(work, status(task_id, TASK_KILLED)).again
 
 
 def test_a_preempted_task_of_a_run_that_was_given_up_stays_ended():
@@ -246,7 +246,7 @@ def test_a_preempted_task_of_a_run_that_was_given_up_stays_ended():
     (task_id,) = launch(work)
     work.give_up(130)
     reason = TaskStatus.REASON_CONTAINER_PREEMPTED
-    assert not hear(work, status(task_id, TASK_KILLED, reason=reason)).again
+    assert not deliver(work, status(task_id, TASK_KILLED, reason=reason)).again
     assert work.done
 
 
@@ -255,7 +255,7 @@ def test_an_offer_that_was_gone_costs_no_retry(state):
     work = job()
     for _ in range(5):
         (task_id,) = launch(work)
-        assert hear(work, gone(task_id, state)).again
+        assert deliver(work, gone(task_id, state)).again
     assert work.instances[0].attempt == 0
     (task_id,) = launch(work)
     work.on_status(status(task_id, TASK_FINISHED))
@@ -276,7 +276,7 @@ def test_a_task_lost_after_it_ran_is_not_taken_for_one_that_never_started():
     work.on_status(status(task_id, TASK_RUNNING))
     lost = gone(task_id, TASK_LOST)
     lost.reason = TaskStatus.REASON_AGENT_REMOVED
-    assert not hear(work, lost).again
+    assert not deliver(work, lost).again
     assert work.exit_code == 4
 
 
@@ -293,7 +293,7 @@ def test_retries_are_counted_and_the_last_attempt_decides():
 def test_a_retry_that_succeeds_is_a_success():
     work = job(retries=1)
     (first,) = launch(work)
-    assert hear(work, status(first, TASK_FAILED)).again
+    assert deliver(work, status(first, TASK_FAILED)).again
     (second,) = launch(work)
     work.on_status(status(second, TASK_FINISHED))
     assert work.exit_code == 0
@@ -303,7 +303,7 @@ def test_a_retry_that_succeeds_is_a_success():
 def test_what_was_wanted_or_cannot_be_is_not_retried(state):
     work = job(retries=9)
     (task_id,) = launch(work)
-    assert not hear(work, status(task_id, state)).again
+    assert not deliver(work, status(task_id, state)).again
     assert work.done
 
 
@@ -338,14 +338,14 @@ def test_a_task_that_was_killed_for_its_health_is_tried_again():
     work = job(retries=1, health=HealthCheck(type=HealthCheck.TCP))
     (answer,) = work.on_offers([offer(0)])
     assert answer.tasks[0].health_check.type == HealthCheck.TCP
-    assert hear(work, status(work.instances[0].task_id, TASK_KILLED, healthy=False)).again
+    assert deliver(work, status(work.instances[0].task_id, TASK_KILLED, healthy=False)).again
 
 
 def test_given_up_means_no_more_retries():
     work = job(retries=5)
     (task_id,) = launch(work)
     work.give_up(124)
-    assert not hear(work, status(task_id, TASK_FAILED)).again
+    assert not deliver(work, status(task_id, TASK_FAILED)).again
     assert work.exit_code == 124
 
 
@@ -370,18 +370,18 @@ def test_retry_delays_double_up_to_a_minute_and_hold_the_instance_back():
     delays = []
     for _ in range(5):
         (task_id,) = launch(work)
-        heard = hear(work, status(task_id, TASK_FAILED))
-        delays.append(heard.delay_s)
+        outcome = deliver(work, status(task_id, TASK_FAILED))
+        delays.append(outcome.delay_s)
         assert (launch(work), work.needs()) == ([], [])
-        work.release(heard.instance)
+        work.release(outcome.instance)
     assert delays == [10, 20, 40, 60, 60]
 
 
 def test_a_backoff_that_ends_after_an_interrupt_launches_nothing():
     work = job(retries=1, retry_delay_s=1)
-    heard = hear(work, status(launch(work)[0], TASK_FAILED))
+    outcome = deliver(work, status(launch(work)[0], TASK_FAILED))
     work.give_up(130)
-    work.release(heard.instance)
+    work.release(outcome.instance)
     assert (launch(work), work.done) == ([], True)
 
 
@@ -389,7 +389,7 @@ def test_needs_count_live_and_waiting_instances():
     work = job(instances=6)
     first, *_ = launch(work, offer(0))
     assert work.needs() == [Need("work", work.spec.each, 6)]
-    hear(work, status(first, TASK_FINISHED))
+    deliver(work, status(first, TASK_FINISHED))
     assert work.needs() == [Need("work", work.spec.each, 5)]
 
 
@@ -397,10 +397,10 @@ def test_an_out_of_memory_kill_is_named_when_the_shell_survives_it():
     work = job()
     (task_id,) = launch(work)
     reason = TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
-    assert hear(work, status(task_id, TASK_RUNNING, reason=reason)).out_of_memory
-    heard = hear(work, status(task_id, TASK_FAILED, exit_status={"exit_code": 137}))
-    assert heard.out_of_memory
-    assert "out of memory" in heard.text
+    assert deliver(work, status(task_id, TASK_RUNNING, reason=reason)).out_of_memory
+    outcome = deliver(work, status(task_id, TASK_FAILED, exit_status={"exit_code": 137}))
+    assert outcome.out_of_memory
+    assert "out of memory" in outcome.text
 
 
 @pytest.mark.parametrize("ran", [False, True])
@@ -416,10 +416,10 @@ def test_only_a_launch_that_never_arrived_is_repeated_without_retry(source, mess
     work = job()
     (task_id,) = launch(work)
     if ran:
-        hear(work, status(task_id, TASK_RUNNING))
+        deliver(work, status(task_id, TASK_RUNNING))
     lost = status(task_id, TASK_LOST, reason=TaskStatus.REASON_RECONCILIATION, message=message)
     lost.source = source
-    assert hear(work, lost).again == (dropped and not ran)
+    assert deliver(work, lost).again == (dropped and not ran)
 
 
 def test_reserved_resources_and_ports_are_used_before_unreserved_ones():
@@ -463,8 +463,10 @@ def test_task_at_its_time_limit_is_reported_and_exits_with_124():
     assert work.needs()[0].max_task_s == 90
     (task_id,) = launch(work)
     reason = TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
-    heard = hear(work, status(task_id, TASK_FAILED, reason=reason, exit_status={"exit_code": 137}))
-    assert (heard.text, heard.own_code) == ("killed at its --time-limit of 90s", False)
+    outcome = deliver(
+        work, status(task_id, TASK_FAILED, reason=reason, exit_status={"exit_code": 137})
+    )
+    assert (outcome.text, outcome.own_code) == ("killed at its --time-limit of 90s", False)
     assert work.exit_code == 124
 
 

@@ -232,7 +232,7 @@ def test_backoff_refuses_bounds_that_make_no_sense(first: float, cap: float) -> 
 # --- rest -------------------------------------------------------------------
 
 
-class Told(Detector):
+class ManualDetector(Detector):
     """Has news when the test says so."""
 
     def __init__(self) -> None:
@@ -253,7 +253,7 @@ class Told(Detector):
 async def test_news_ends_a_pause_and_lets_the_attempts_begin_anew() -> None:
     backoff = Backoff(100, 1000, lambda: 0.0)
     backoff.next()
-    detector = Told()
+    detector = ManualDetector()
     resting = asyncio.create_task(rest(detector, A, 1000, backoff))
     await asyncio.sleep(0)
     assert not resting.done()
@@ -266,12 +266,12 @@ async def test_news_ends_a_pause_and_lets_the_attempts_begin_anew() -> None:
 
 async def test_a_pause_without_news_has_its_length_and_the_next_is_longer() -> None:
     backoff = Backoff(0.01, 1000, lambda: 0.0)
-    await rest(Told(), A, backoff.next(), backoff)
+    await rest(ManualDetector(), A, backoff.next(), backoff)
     assert backoff.next() == 0.01
 
 
 async def test_no_pause_is_none() -> None:
-    detector = Told()
+    detector = ManualDetector()
     await rest(detector, A, 0, Backoff(1000, 1000, lambda: 0.0))
     assert detector.left == []
 

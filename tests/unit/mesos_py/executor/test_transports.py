@@ -78,8 +78,8 @@ def agent(tmp_path: Path) -> Iterator[HttpFakeAgent]:
 @pytest.fixture
 def working(agent: HttpFakeAgent) -> Iterator[tuple[Working, ExecutorDriver]]:
     executor = Working()
-    told = dataclasses.replace(agent.environment, token="hunter2")
-    driver = ExecutorDriver(executor, told)
+    configured = dataclasses.replace(agent.environment, token="hunter2")
+    driver = ExecutorDriver(executor, configured)
     driver.start()
     assert executor.next() == "registered"
     yield executor, driver
@@ -135,8 +135,8 @@ def test_updates_arrive_one_after_the_other_in_their_order(agent, working):
         driver.send_status(task_status("t1", TASK_RUNNING, message=str(number)))
     driver.send_status(task_status("t1", TASK_FINISHED))
     agent.wait_for_status("t1", TASK_FINISHED)
-    said = [status.message for status in agent.statuses("t1")]
-    assert said == ["", *map(str, range(50)), ""]
+    reported = [status.message for status in agent.statuses("t1")]
+    assert reported == ["", *map(str, range(50)), ""]
 
 
 @pytest.mark.long

@@ -93,7 +93,7 @@ class Client:
     def __init__(self, address: Address, answer_s: float = 1000, **headers: str) -> None:
         self.line = HttpLine(address, headers)
         self.to_write: list[Any] = []
-        self.heard: list[pb.Event] = []
+        self.received: list[pb.Event] = []
         self.news = asyncio.Event()
         subscribe = Call(type=Call.SUBSCRIBE)
         subscribe.subscribe.framework_info.name = "f"
@@ -107,7 +107,7 @@ class Client:
         return pb.Calls(calls=[call]) if call is not None else None
 
     async def receive(self, batch: pb.Events) -> None:
-        self.heard += batch.events
+        self.received += batch.events
         self.news.set()
 
     async def hears(self) -> pb.Event:
@@ -115,7 +115,7 @@ class Client:
         async with asyncio.timeout(PATIENCE_S):
             await self.news.wait()
         self.news.clear()
-        return self.heard[-1]
+        return self.received[-1]
 
     def write(self, *calls: Any) -> None:
         self.to_write += calls
@@ -188,7 +188,7 @@ async def test_records_come_whole_however_they_are_cut(peer: Peer) -> None:
         peer.says.put_nowait(data[at : at + 1])
     peer.says.put_nowait(None)
     assert str(await running) == f"127.0.0.1:{peer.port} closed the connection"
-    assert client.heard == [event, event]
+    assert client.received == [event, event]
 
 
 async def test_what_cannot_be_read_is_a_lost_link(peer: Peer) -> None:
@@ -299,11 +299,11 @@ async def test_a_refused_call_is_told_and_the_next_one_goes_out(
     peer.answers = [web.Response(status=400, text="Not a valid UUID\n")]
     async with talking(peer) as (client, _):
         client.write(kill("one"), kill("two"))
-        told = await client.hears()
+        reported = await client.hears()
         assert await peer.kinds(3) == ["SUBSCRIBE", "KILL", "KILL"]
-    assert told.type == Event.REFUSED
-    assert told.refused.call == Call.KILL
-    assert told.refused.message.endswith("returned 400: Not a valid UUID")
+    assert reported.type == Event.REFUSED
+    assert reported.refused.call == Call.KILL
+    assert reported.refused.message.endswith("returned 400: Not a valid UUID")
 
 
 @pytest.mark.parametrize("status", [400, 403, 503])
@@ -318,7 +318,7 @@ async def test_a_call_that_fails_with_its_stream_is_nobodys_fault(
         await peer.kinds(2)
         peer.says.put_nowait(None)
         assert str(await running) == f"127.0.0.1:{peer.port} closed the connection"
-    assert client.heard == [HEARTBEAT]
+    assert client.received == [HEARTBEAT]
 
 
 @pytest.mark.parametrize(

@@ -34,48 +34,48 @@ INTEGERS = (0, 1, 2**31 - 1)
 FD = FieldDescriptor
 
 
-def single(field: Any, chance: random.Random) -> Any:
+def single(field: Any, rng: random.Random) -> Any:
     match field.type:
         case FD.TYPE_STRING:
-            return chance.choice(TEXTS)
+            return rng.choice(TEXTS)
         case FD.TYPE_BYTES:
-            return chance.randbytes(chance.choice((0, 1, 16)))
+            return rng.randbytes(rng.choice((0, 1, 16)))
         case FD.TYPE_DOUBLE | FD.TYPE_FLOAT:
-            return chance.choice(FLOATS)
+            return rng.choice(FLOATS)
         case FD.TYPE_BOOL:
-            return chance.random() < 0.5
+            return rng.random() < 0.5
         case FD.TYPE_ENUM:
             # One that has no name is from a peer that is newer.
-            return chance.choice([*(each.number for each in field.enum_type.values), 4711])
-    return chance.choice(INTEGERS)
+            return rng.choice([*(each.number for each in field.enum_type.values), 4711])
+    return rng.choice(INTEGERS)
 
 
-def fill(message: Any, chance: random.Random, depth: int) -> None:
+def fill(message: Any, rng: random.Random, depth: int) -> None:
     """Some of its fields, and of those within."""
     for field in message.DESCRIPTOR.fields:
-        if chance.random() < 0.5:
+        if rng.random() < 0.5:
             continue
         inner = field.message_type
         if inner is not None and inner.GetOptions().map_entry:
             of = inner.fields_by_name["value"]
-            for _ in range(chance.choice((1, 1, 2))):
-                key = single(inner.fields_by_name["key"], chance)
+            for _ in range(rng.choice((1, 1, 2))):
+                key = single(inner.fields_by_name["key"], rng)
                 if of.message_type is None:
-                    getattr(message, field.name)[key] = single(of, chance)
+                    getattr(message, field.name)[key] = single(of, rng)
                 else:
-                    fill(getattr(message, field.name)[key], chance, depth - 1)
+                    fill(getattr(message, field.name)[key], rng, depth - 1)
         elif inner is not None:
             if depth > 0 and is_repeated(field):
-                for _ in range(chance.choice((1, 2))):
-                    fill(getattr(message, field.name).add(), chance, depth - 1)
+                for _ in range(rng.choice((1, 2))):
+                    fill(getattr(message, field.name).add(), rng, depth - 1)
             elif depth > 0:
                 child = getattr(message, field.name)
                 child.SetInParent()
-                fill(child, chance, depth - 1)
+                fill(child, rng, depth - 1)
         elif is_repeated(field):
-            getattr(message, field.name).extend(single(field, chance) for _ in range(2))
+            getattr(message, field.name).extend(single(field, rng) for _ in range(2))
         else:
-            setattr(message, field.name, single(field, chance))
+            setattr(message, field.name, single(field, rng))
 
 
 def by_objects(message: Any, ours: bool) -> str:

@@ -15,7 +15,7 @@ from tests.kit.http.raw_http import connected
 TCP = socket.IPPROTO_TCP
 
 
-def told(made: Any) -> dict[str, int]:
+def socket_options(made: Any) -> dict[str, int]:
     return {
         "alive": made.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE),
         "idle": made.getsockopt(TCP, socket.TCP_KEEPIDLE),
@@ -32,7 +32,7 @@ def test_the_kernel_gives_up_after_as_long(silence_s, pause_s, silence_ms):
     with socket.socket() as made:
         keepalive.bound(made, silence_s)
         expected = {"alive": 1, "idle": pause_s, "again": pause_s, "silence": silence_ms}
-        assert told(made) == expected
+        assert socket_options(made) == expected
 
 
 @pytest.mark.parametrize("silence_s", [0.0, 300.0])
@@ -44,7 +44,7 @@ async def test_connections_to_the_server_are_bounded_if_that_is_wanted(silence_s
         assert server._runner.server is not None
         for each in server._runner.server.connections:
             assert each.transport is not None
-            found.append(told(each.transport.get_extra_info("socket"))["silence"])
+            found.append(socket_options(each.transport.get_extra_info("socket"))["silence"])
         return empty(202)
 
     routes = Routes()

@@ -12,7 +12,7 @@ from aiohttp import web
 from mesos_py.errors import InvalidValue, NotFound, PortInUse
 from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.http.server import HttpServer, Limits, Routes, empty, text
-from tests.kit.http.raw_http import PATIENCE_S, connected, request
+from tests.kit.http.raw_http import TIMEOUT_S, connected, request
 
 
 @contextlib.asynccontextmanager
@@ -175,7 +175,7 @@ async def test_what_cannot_be_read_does_not_fill_the_log(caplog: pytest.LogCaptu
             async with connected(server.port) as client:
                 await client.send(data)
                 assert (await client.head()).status == status
-                async with asyncio.timeout(PATIENCE_S):
+                async with asyncio.timeout(TIMEOUT_S):
                     await client.reader.read()
         assert server.unreadable >= 3
         assert server.failures == 0
@@ -210,7 +210,7 @@ async def test_when_all_are_busy_a_newcomer_is_told() -> None:
     begun = asyncio.Event()
     async with serving(Limits(connections=1), begun) as server, connected(server.port) as busy:
         await busy.send(b"POST /echo HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nab")
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             await begun.wait()
         async with connected(server.port) as late:
             head = await late.head()

@@ -104,10 +104,10 @@ def test_text_is_what_resources_texts_write():
 
 
 def test_all_functions_agree_with_sets_of_numbers():
-    dice = random.Random(7)
+    random_source = random.Random(7)
     for _ in range(500):
-        one = {dice.randrange(20) for _ in range(dice.randrange(12))}
-        other = {dice.randrange(20) for _ in range(dice.randrange(12))}
+        one = {random_source.randrange(20) for _ in range(random_source.randrange(12))}
+        other = {random_source.randrange(20) for _ in range(random_source.randrange(12))}
         left, right = of_set(one), of_set(other)
         assert as_set(left) == one
         assert as_set(rng.union(left, right)) == one | other

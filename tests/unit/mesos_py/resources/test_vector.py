@@ -144,19 +144,19 @@ def test_a_group_of_three_tenths_and_its_executor_ask_exactly_four_tenths():
 
 
 def test_amounts_are_exact_after_ten_thousand_random_fractional_tasks():
-    dice = random.Random(20)
+    rng = random.Random(20)
     whole = Resources.of(cpus=64, mem=4096)
     free, running = whole, []
     for _ in range(10_000):
         task = Resources.of(
-            cpus=dice.choice([0.1, 0.2, 0.66, dice.randrange(1, 4000) / 1000]),
-            mem=dice.choice([0.001, 32, 100.125]),
+            cpus=rng.choice([0.1, 0.2, 0.66, rng.randrange(1, 4000) / 1000]),
+            mem=rng.choice([0.001, 32, 100.125]),
         )
         if free.contains(task):
             free = free - task
             running.append(task)
         else:
-            free = free + running.pop(dice.randrange(len(running)))
+            free = free + running.pop(rng.randrange(len(running)))
         assert min(free.scalars.values(), default=0) >= 0
     assert free + total(running) == whole
     for task in running:

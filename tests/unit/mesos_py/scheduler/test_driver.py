@@ -144,27 +144,27 @@ def test_calls_of_all_kinds_reach_the_master(master, started):
     driver.update_framework(make_framework("renamed"))
     driver.stop()
     master.wait_for(Call.TEARDOWN)
-    said = {call.type: call for call in master.calls}
-    assert said[Call.KILL].kill.kill_policy.grace_period.nanoseconds == 1_500_000_000
-    assert said[Call.KILL].kill.agent_id.value == "a1"
-    assert [item.agent_id.value for item in said[Call.RECONCILE].reconcile.tasks] == [
+    messages = {call.type: call for call in master.calls}
+    assert messages[Call.KILL].kill.kill_policy.grace_period.nanoseconds == 1_500_000_000
+    assert messages[Call.KILL].kill.agent_id.value == "a1"
+    assert [item.agent_id.value for item in messages[Call.RECONCILE].reconcile.tasks] == [
         "a1",
         "",
         "agent-1",
     ]
-    assert [(r.count, r.waiting) for r in said[Call.REQUEST].request.requests] == [
+    assert [(r.count, r.waiting) for r in messages[Call.REQUEST].request.requests] == [
         (2, False),
         (3, True),
     ]
-    assert said[Call.MESSAGE].message.data == b"x"
-    assert said[Call.SHUTDOWN].shutdown.executor_id.value == "e1"
-    declined = said[Call.DECLINE_INVERSE_OFFERS].decline_inverse_offers
+    assert messages[Call.MESSAGE].message.data == b"x"
+    assert messages[Call.SHUTDOWN].shutdown.executor_id.value == "e1"
+    declined = messages[Call.DECLINE_INVERSE_OFFERS].decline_inverse_offers
     assert [each.value for each in declined.inverse_offer_ids] == ["i2", "i3"]
     assert declined.filters.refuse_seconds == 3
-    assert said[Call.UPDATE_FRAMEWORK].update_framework.framework_info.name == "renamed"
-    accepted = said[Call.ACCEPT_INVERSE_OFFERS].accept_inverse_offers
+    assert messages[Call.UPDATE_FRAMEWORK].update_framework.framework_info.name == "renamed"
+    accepted = messages[Call.ACCEPT_INVERSE_OFFERS].accept_inverse_offers
     assert [each.value for each in accepted.inverse_offer_ids] == ["i1"]
-    assert {Call.SUPPRESS, Call.REVIVE} <= set(said)
+    assert {Call.SUPPRESS, Call.REVIVE} <= set(messages)
 
 
 def test_launch_from_a_callback_and_from_another_thread(master, started):

@@ -14,7 +14,7 @@ from mesos_py.scheduler import SchedulerDriver
 from mesos_py.testing.builders import make_framework, make_offer, make_status
 from mesos_py.testing.fake_master import FakeMaster
 from mesos_py.v1.scheduler_pb2 import Call
-from tests.kit.sdk.scheduler_driver import PATIENCE_S, QUICK, Recorder, drivers_on
+from tests.kit.sdk.scheduler_driver import QUICK, TIMEOUT_S, Recorder, drivers_on
 
 pytestmark = pytest.mark.long
 
@@ -34,7 +34,7 @@ def started(master):
 def test_stop_tears_the_framework_down_before_the_stream_ends(master, started):
     driver = started(Recorder())
     driver.stop()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
     assert master.calls[-1].type == Call.TEARDOWN
 
 
@@ -42,7 +42,7 @@ def test_stop_in_a_callback_acknowledges_the_update_in_hand_first(master, starte
     scheduler = Recorder(status_update=lambda driver, status: driver.stop())
     driver = started(scheduler)
     master.update(make_status("t1"), make_status("t2"))
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
     scheduler.next("status_update")
     assert scheduler.notes.empty()
     last = master.calls[-2:]
@@ -54,14 +54,14 @@ def test_stop_for_failover_leaves_the_framework_alone_but_acknowledges(master, s
     scheduler = Recorder(status_update=lambda driver, status: driver.stop(failover=True))
     driver = started(scheduler)
     master.update(make_status("t1"))
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
     assert [call.type for call in master.calls] == [Call.SUBSCRIBE, Call.ACKNOWLEDGE]
 
 
 def test_abort_sends_nothing(master, started):
     driver = started(Recorder())
     driver.abort()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
     assert [call.type for call in master.calls] == [Call.SUBSCRIBE]
 
 
@@ -72,7 +72,7 @@ def test_teardown_finds_its_way_after_a_lost_link(master, started):
     scheduler.next("disconnected")
     driver.stop()
     master.start_server()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
     assert master.calls[-1].type == Call.TEARDOWN
 
 
@@ -82,7 +82,7 @@ def test_stop_gives_up_on_a_master_that_stays_away(master, started):
     master.stop_server()
     scheduler.next("disconnected")
     driver.stop()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 def test_stop_before_any_master_was_found_ends_at_once():
@@ -91,14 +91,14 @@ def test_stop_before_any_master_was_found_ends_at_once():
     )
     driver.start()
     driver.stop()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 def test_stop_before_the_start_makes_the_start_end(master):
     driver = SchedulerDriver(Recorder(), make_framework(), master.address, timeouts=QUICK)
     driver.stop()
     driver.start()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 def test_error_from_the_master_ends_run_with_it_and_is_not_retried(master, started):
@@ -106,7 +106,7 @@ def test_error_from_the_master_ends_run_with_it_and_is_not_retried(master, start
     driver = started(scheduler)
     master.error("Framework failed over")
     with pytest.raises(Refused, match="Framework failed over"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
     assert scheduler.next("error") == ("Framework failed over",)
     assert len(master.wait_for(Call.SUBSCRIBE)) == 1
     with pytest.raises(Unavailable, match="Framework failed over"):
@@ -119,7 +119,7 @@ def test_events_before_the_error_are_still_told(master, started):
     master.update(*[make_status(f"t{n}") for n in range(50)])
     master.error("enough")
     with pytest.raises(Refused):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
     for n in range(50):
         assert scheduler.next("status_update")[0].task_id.value == f"t{n}"
     scheduler.next("error")
@@ -145,7 +145,7 @@ def test_exception_in_a_callback_ends_the_driver_with_it_and_leaves_the_framewor
     driver = started(scheduler)
     master.offer(make_offer("o1"))
     with pytest.raises(ZeroDivisionError, match="my bug"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
     assert "a callback failed" in caplog.text
     assert "ZeroDivisionError" in caplog.text
     assert Call.TEARDOWN not in [call.type for call in master.calls]
@@ -161,7 +161,7 @@ def test_updates_before_a_failing_one_are_acknowledged(master, started):
     driver = started(Recorder(status_update=fail))
     master.update(make_status("t1"), make_status("t2"))
     with pytest.raises(ValueError, match="t2"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
 
 
 def test_exception_in_error_does_not_hide_why_the_driver_ended(master, started):
@@ -171,14 +171,14 @@ def test_exception_in_error_does_not_hide_why_the_driver_ended(master, started):
     driver = started(Recorder(error=fail))
     master.error("the real reason")
     with pytest.raises(Refused, match="the real reason"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
 
 
 def test_calls_after_stop_do_nothing(master, started):
     driver = started(Recorder())
     driver.stop()
     driver.kill_task("t1")
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
     driver.kill_task("t1")
     assert Call.KILL not in [call.type for call in master.calls]
 
@@ -200,7 +200,7 @@ def test_join_in_a_callback_and_join_before_start_are_mistakes(master, started):
     with pytest.raises(RuntimeError, match="once"):
         driver.start()
     driver.abort()
-    driver.join(PATIENCE_S)
+    driver.join(TIMEOUT_S)
     assert len(failed) == 1
 
 
@@ -227,7 +227,7 @@ def test_slow_callback_does_not_cost_the_link(master, started):
     may_go_on = threading.Event()
 
     def wait(driver, offers):
-        assert may_go_on.wait(PATIENCE_S)
+        assert may_go_on.wait(TIMEOUT_S)
 
     scheduler = Recorder(resource_offers=wait)
     driver = started(scheduler)
@@ -238,7 +238,7 @@ def test_slow_callback_does_not_cost_the_link(master, started):
     assert driver.connected
     may_go_on.set()
     driver.stop()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 @pytest.mark.parametrize("text", ["", "nowhere", "h:0", "zk://h", "h:1,h:1"])

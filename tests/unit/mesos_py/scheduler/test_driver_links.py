@@ -13,7 +13,7 @@ from mesos_py.testing.builders import make_framework, make_offer, make_status, m
 from mesos_py.testing.fake_master import FakeMaster
 from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.scheduler_pb2 import Call
-from tests.kit.sdk.scheduler_driver import PATIENCE_S, QUICK, Recorder, drivers_on
+from tests.kit.sdk.scheduler_driver import QUICK, TIMEOUT_S, Recorder, drivers_on
 
 pytestmark = pytest.mark.long
 
@@ -86,7 +86,7 @@ def test_all_masters_of_a_list_are_tried(master):
     driver.start()
     scheduler.next("registered")
     driver.stop()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 def test_master_that_does_not_lead_sends_on_to_the_one_that_does(master):
@@ -98,7 +98,7 @@ def test_master_that_does_not_lead_sends_on_to_the_one_that_does(master):
         scheduler.next("registered")
         master.wait_for_subscription()
         driver.stop()
-        assert driver.join(PATIENCE_S)
+        assert driver.join(TIMEOUT_S)
 
 
 def test_masters_that_name_each_other_are_not_asked_without_a_pause():
@@ -144,7 +144,7 @@ def test_launch_on_an_offer_from_before_the_loss_becomes_a_lost_task(master, sta
     driver.launch_tasks("o1", make_task("t1"))
     names = {}
     for _ in range(2):
-        name, args = scheduler.notes.get(timeout=PATIENCE_S)
+        name, args = scheduler.notes.get(timeout=TIMEOUT_S)
         names[name] = args
     assert names["status_update"][0].state == TASK_LOST
     assert "reregistered" in names
@@ -169,7 +169,7 @@ def test_link_is_held_back_while_the_callbacks_have_very_much_to_do(master, star
     monkeypatch.setattr("mesos_py.transport.driver_threads.MAX_WAITING", 5)
     monkeypatch.setattr("mesos_py.transport.inbox.MAX_WAITING", 5)
     may_go_on = threading.Event()
-    scheduler = Recorder(resource_offers=lambda *_: may_go_on.wait(PATIENCE_S))
+    scheduler = Recorder(resource_offers=lambda *_: may_go_on.wait(TIMEOUT_S))
     started(scheduler)
     master.offer(make_offer("o1"))
     for n in range(100):
@@ -183,11 +183,11 @@ def test_link_is_held_back_while_the_callbacks_have_very_much_to_do(master, star
 def test_abort_ends_a_link_that_is_held_back(master, started, monkeypatch):
     monkeypatch.setattr("mesos_py.transport.driver_threads.MAX_WAITING", 1)
     may_go_on = threading.Event()
-    scheduler = Recorder(resource_offers=lambda *_: may_go_on.wait(PATIENCE_S))
+    scheduler = Recorder(resource_offers=lambda *_: may_go_on.wait(TIMEOUT_S))
     driver = started(scheduler)
     master.offer(make_offer("o1"))
     scheduler.next("resource_offers")
     master.update(make_status("t1"), make_status("t2"))
     driver.abort()
     may_go_on.set()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)

@@ -18,7 +18,7 @@ from mesos_py.testing.fake_cluster import FakeCluster
 from mesos_py.testing.fake_master import FakeMaster
 from mesos_py.v1.scheduler_pb2 import Call, Event
 from tests.kit.master.raw_peers import RawScheduler
-from tests.kit.sdk.scheduler_driver import PATIENCE_S, QUICK, Recorder
+from tests.kit.sdk.scheduler_driver import QUICK, TIMEOUT_S, Recorder
 
 pytestmark = pytest.mark.long
 
@@ -48,7 +48,7 @@ def instance(master):
     for driver in drivers:
         driver.abort()
         with contextlib.suppress(Refused):
-            assert driver.join(PATIENCE_S)
+            assert driver.join(TIMEOUT_S)
 
 
 def types_of(master):
@@ -102,10 +102,10 @@ def test_a_standby_that_stops_leaves_alone(instance, master, failover):
     active = instance(one, "registered")
     standby = instance(two, "standby")
     standby.stop(failover=failover)
-    assert standby.join(PATIENCE_S)
+    assert standby.join(TIMEOUT_S)
     assert "TEARDOWN" not in types_of(master)
     active.stop()
-    assert active.join(PATIENCE_S)
+    assert active.join(TIMEOUT_S)
     assert types_of(master)[-1] == "TEARDOWN"
 
 
@@ -121,7 +121,7 @@ def test_one_that_is_promoted_while_it_stops_leaves_alone_too(instance, master):
 
     two.on["standby"] = stop_when_the_other_has_gone
     drivers.append(instance(two))
-    assert drivers[0].join(PATIENCE_S)
+    assert drivers[0].join(TIMEOUT_S)
     assert "TEARDOWN" not in types_of(master)
 
 
@@ -132,7 +132,7 @@ def test_a_teardown_that_finds_another_instance_active_ends_nobody(instance, mas
     instance(two, "standby")
     master.cut()
     two.next("registered")
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
     assert "TEARDOWN" not in types_of(master)
 
 

@@ -37,7 +37,7 @@ def status(state=OPERATION_FINISHED, uuid=b"u" * 16):
     )
 
 
-def told(made):
+def status_event(made):
     return Event(
         type=Event.UPDATE_OPERATION_STATUS,
         update_operation_status=Event.UpdateOperationStatus(status=made),
@@ -160,7 +160,7 @@ def started(master):
 def test_an_outcome_is_acknowledged_when_the_scheduler_has_dealt_with_it(master, started):
     scheduler = Recorder()
     started(scheduler)
-    master.send(told(status()))
+    master.send(status_event(status()))
     assert scheduler.next("operation_update") == (status(),)
     (call,) = master.wait_for(Call.ACKNOWLEDGE_OPERATION_STATUS)
     done = call.acknowledge_operation_status
@@ -171,7 +171,7 @@ def test_a_scheduler_may_acknowledge_by_itself(master, started):
     scheduler = Recorder()
     driver = started(scheduler, implicit_acknowledgements=False)
     error = OperationStatus(operation_id=OperationID(value="no"), state=OPERATION_ERROR)
-    master.send(told(error), told(status()))
+    master.send(status_event(error), status_event(status()))
     scheduler.next("operation_update")
     scheduler.next("operation_update")
     assert not [c for c in master.calls if c.type == Call.ACKNOWLEDGE_OPERATION_STATUS]

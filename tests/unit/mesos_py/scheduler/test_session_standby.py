@@ -100,7 +100,7 @@ def test_the_loss_of_a_place_is_told_like_that_of_a_subscription():
 
 
 @pytest.mark.parametrize(
-    ("call", "told"),
+    ("call", "expected"),
     [
         (lambda s: kill(s, "t1"), ("KILL", "task_id", "t1")),
         (lambda s: s.reconcile(["t1", "t2"]), ("RECONCILE", "tasks", "t1")),
@@ -114,11 +114,11 @@ def test_the_loss_of_a_place_is_told_like_that_of_a_subscription():
         (lambda s: s.message(Call.Message()), ("MESSAGE", "agent_id", "")),
     ],
 )
-def test_a_call_made_while_standing_by_is_answered_and_not_kept(call, told):
+def test_a_call_made_while_standing_by_is_answered_and_not_kept(call, expected):
     sess = standby_session()
     stand_by(sess)
     call(sess)
-    assert refusals(sess) == [told]
+    assert refusals(sess) == [expected]
     promote(sess)
     assert taken(sess) == []
 

@@ -245,8 +245,8 @@ def test_a_link_that_is_lost_under_more_calls_than_are_kept_loses_none_of_them(m
         kill(sess, f"t{n}")
     sess.say(Call.SHUTDOWN, shutdown=Call.Shutdown(executor_id=ExecutorID(value="e")))
     sess.lost("cut")
-    [told] = sess.take_items()
-    assert told.reason == "cut"
+    [reported] = sess.take_items()
+    assert reported.reason == "cut"
     subscribe(sess)
     calls = taken(sess)
     assert {f"t{n}" for n in range(5)} == {
@@ -355,9 +355,9 @@ def test_filters_go_out_at_once_and_with_each_subscription():
     [call] = taken(sess)
     sess.lost("cut")
     [opening] = sess.opening().calls
-    for said in (call.update_framework, opening.subscribe):
-        assert len(said.offer_constraints.role_constraints["*"].groups) == 2
-        minimum = said.framework_info.offer_filters["*"].min_allocatable_resources
+    for messages in (call.update_framework, opening.subscribe):
+        assert len(messages.offer_constraints.role_constraints["*"].groups) == 2
+        minimum = messages.framework_info.offer_filters["*"].min_allocatable_resources
         assert minimum.quantities[0].quantities["cpus"].value == 2
     assert call.update_framework.framework_info.id.value == "f1"
 

@@ -144,8 +144,8 @@ async def test_there_is_one_reader_at_a_time() -> None:
 
 def test_who_does_not_wait_is_told_of_each_item_and_of_the_end() -> None:
     outbox: Outbox[int] = Outbox(max_items=3)
-    told: list[int] = []
-    outbox.on_some = lambda: told.append(len(outbox))
+    reported: list[int] = []
+    outbox.on_some = lambda: reported.append(len(outbox))
     assert outbox.put(1)
     assert outbox.put(2)
     assert outbox.take() == [1, 2]
@@ -153,16 +153,16 @@ def test_who_does_not_wait_is_told_of_each_item_and_of_the_end() -> None:
     outbox.put(3)
     assert outbox.take(max_items=1) == [3]
     outbox.close("end")
-    assert told == [1, 2, 1, 0]
+    assert reported == [1, 2, 1, 0]
     assert not outbox.put(4)
 
 
 def test_who_does_not_wait_is_told_of_an_overflow() -> None:
     outbox: Outbox[int] = Outbox(max_items=1)
-    told: list[str | None] = []
-    outbox.on_some = lambda: told.append(outbox.overflow)
+    reported: list[str | None] = []
+    outbox.on_some = lambda: reported.append(outbox.overflow)
     outbox.put(1)
     assert not outbox.put(2)
-    assert told[0] is None
-    assert told[-1] is not None
+    assert reported[0] is None
+    assert reported[-1] is not None
     assert outbox.take() == []

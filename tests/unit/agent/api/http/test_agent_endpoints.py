@@ -33,21 +33,21 @@ class Executors:
     """What an agent hears of its executors: there is one."""
 
     def __init__(self) -> None:
-        self.heard: list[bytes] = []
+        self.received: list[bytes] = []
 
     def executor_status(self, key: ExecutorKey) -> SubscriptionStatus:
         return SubscriptionStatus.SUBSCRIBED if key == EXECUTOR else SubscriptionStatus.UNKNOWN
 
     def executor_subscribed(self, key: ExecutorKey, call: ExecutorCall.Subscribe) -> str | None:
-        self.heard.append(call.SerializeToString())
+        self.received.append(call.SerializeToString())
         return None
 
     def executor_update(self, key: ExecutorKey, status: pb.TaskStatus) -> str | None:
-        self.heard.append(status.SerializeToString())
+        self.received.append(status.SerializeToString())
         return None
 
     def executor_message(self, key: ExecutorKey, data: bytes) -> None:
-        self.heard.append(data)
+        self.received.append(data)
 
     def executor_disconnected(self, key: ExecutorKey) -> None: ...
 
@@ -99,19 +99,19 @@ def executor_calls() -> list[ExecutorCall]:
     ]
 
 
-def endpoints(dice: random.Random) -> dict[str, Endpoint]:
+def endpoints(rng: random.Random) -> dict[str, Endpoint]:
     """For each path of an agent what comes near to what it takes."""
-    fuzz = Fuzz(dice, [*EXECUTOR, "t1", "c1", SANDBOX])
+    fuzz = Fuzz(rng, [*EXECUTOR, "t1", "c1", SANDBOX])
     to_agent, to_executors = operator_calls(), executor_calls()
 
-    def call(dice: random.Random) -> bytes:
-        return Media.JSON.dumps(fuzz.altered(dice.choice(to_agent), dice.choice((0, 1, 3))))
+    def call(rng: random.Random) -> bytes:
+        return Media.JSON.dumps(fuzz.mutate(rng.choice(to_agent), rng.choice((0, 1, 3))))
 
-    def executor_call(dice: random.Random) -> bytes:
-        return Media.JSON.dumps(fuzz.altered(dice.choice(to_executors), dice.choice((0, 1, 3))))
+    def executor_call(rng: random.Random) -> bytes:
+        return Media.JSON.dumps(fuzz.mutate(rng.choice(to_executors), rng.choice((0, 1, 3))))
 
-    def binary_call(dice: random.Random) -> bytes:
-        return Media.PROTOBUF.dumps(fuzz.altered(dice.choice(to_agent), dice.choice((0, 1, 3))))
+    def binary_call(rng: random.Random) -> bytes:
+        return Media.PROTOBUF.dumps(fuzz.mutate(rng.choice(to_agent), rng.choice((0, 1, 3))))
 
     places = (SANDBOX, f"{SANDBOX}/stdout", f"{SANDBOX}/link", f"{SANDBOX}/../x", "/slave/log")
     files = Endpoint(values=places)
@@ -143,15 +143,15 @@ async def standing(agent: ServedAgent, executors: Executors) -> object:
     answers = [await agent.operator.answer(Call(type=kind)) for kind in SHOWN]
     shown = [answer.SerializeToString(deterministic=True) for answer in answers]
     kept = sorted(str(path) for path in agent.sandbox.parent.rglob("*"))
-    return shown, kept, len(agent.host.sent), len(executors.heard)
+    return shown, kept, len(agent.host.sent), len(executors.received)
 
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
 @pytest.mark.extended_except("1")
 async def test_requests_of_every_kind(agent: ServedAgent, seed: int) -> None:
-    dice = random.Random(seed)
-    known = endpoints(dice)
+    rng = random.Random(seed)
+    known = endpoints(rng)
     executors = Executors()
     agent.http.executors.open(ExecutorStreams(executors))
     server = agent.http._server
@@ -160,7 +160,7 @@ async def test_requests_of_every_kind(agent: ServedAgent, seed: int) -> None:
     async with Client(agent.http.port) as client:
         for path, endpoint in known.items():
             before = await standing(agent, executors)
-            for asked in requests(dice, path, endpoint, ROUNDS, list(known.values())):
+            for asked in requests(rng, path, endpoint, ROUNDS, list(known.values())):
                 head, body = await client.ask(asked)
                 check(asked, head, body)
                 seen.add(head.status)

@@ -59,13 +59,11 @@ def calls():
     return found
 
 
-def altered(dice, text):
+def altered(rng, text):
     letters = list(text)
-    for _ in range(dice.randint(0, 2)):
+    for _ in range(rng.randint(0, 2)):
         if letters:
-            letters[dice.randrange(len(letters))] = chr(
-                dice.choice([0, 10, 37, 46, 47, 255, 0xFFFD])
-            )
+            letters[rng.randrange(len(letters))] = chr(rng.choice([0, 10, 37, 46, 47, 255, 0xFFFD]))
     return "".join(letters)
 
 
@@ -73,16 +71,16 @@ def altered(dice, text):
 @pytest.mark.long
 @pytest.mark.extended_except("1")
 async def test_calls(agent, seed):
-    dice = random.Random(seed)
-    fuzz = Fuzz(dice, ids=["F1", "t1", "c1", SANDBOX])
+    rng = random.Random(seed)
+    fuzz = Fuzz(rng, ids=["F1", "t1", "c1", SANDBOX])
     seen = set()
     for _ in range(ROUNDS):
         for call in calls():
-            media = dice.choice(list(Media))
-            body = bytearray(media.dumps(fuzz.altered(call)))
-            for _ in range(dice.randint(0, 2)):
+            media = rng.choice(list(Media))
+            body = bytearray(media.dumps(fuzz.mutate(call)))
+            for _ in range(rng.randint(0, 2)):
                 if body:
-                    body[dice.randrange(len(body))] = dice.randrange(256)
+                    body[rng.randrange(len(body))] = rng.randrange(256)
             status, reason = await agent.ask(bytes(body), {"Content-Type": media.value})
             seen.add(status)
             assert status in (200, 400, 404, 413, 501), (media, body, reason)
@@ -95,15 +93,14 @@ async def test_calls(agent, seed):
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
 async def test_queries(agent, seed):
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     seen = set()
     for _ in range(ROUNDS * 10):
-        names = dice.sample(QUERIES, dice.randint(0, 4))
+        names = rng.sample(QUERIES, rng.randint(0, 4))
         asked = "&".join(
-            f"{name}={quote(altered(dice, dice.choice(VALUES)), errors='replace')}"
-            for name in names
+            f"{name}={quote(altered(rng, rng.choice(VALUES)), errors='replace')}" for name in names
         )
-        path = f"{dice.choice(ENDPOINTS)}?{asked}"
+        path = f"{rng.choice(ENDPOINTS)}?{asked}"
         status, reason = await agent.get(path)
         seen.add(status)
         allowed = (200, 400, 403, 404, 405)

@@ -89,9 +89,9 @@ def test_a_call_that_mesos_would_refuse_is_refused_by_field(wrong, field):
 def test_an_executor_reads_of_one_port_and_of_nothing_that_mesos_does_not_have():
     info = pb.AgentInfo(hostname="h", ip="10.0.0.1", port=5061, http_port=5051)
     event = Event(type=Event.SUBSCRIBED, subscribed=Event.Subscribed(agent_info=info))
-    told = as_mesos(event)
-    assert told.subscribed.agent_info.port == 5051
+    converted = as_mesos(event)
+    assert converted.subscribed.agent_info.port == 5051
     assert event.subscribed.agent_info.port == 5061  # not ours to change
-    assert b'"agent_info":{"hostname":"h","port":5051}' in Media.JSON.dumps(told)
+    assert b'"agent_info":{"hostname":"h","port":5051}' in Media.JSON.dumps(converted)
     launch = Event(type=Event.LAUNCH)
     assert as_mesos(launch) is launch

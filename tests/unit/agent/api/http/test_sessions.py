@@ -100,7 +100,7 @@ async def other(scene: Scene) -> AsyncIterator[Connection]:
         yield made
 
 
-def said(kind: str, text: bytes) -> dict[str, Any]:
+def output_record(kind: str, text: bytes) -> dict[str, Any]:
     data = {"type": kind, "data": base64.b64encode(text).decode()}
     return {"type": "DATA", "data": data}
 
@@ -116,12 +116,12 @@ async def test_what_a_session_writes_is_its_answer(scene, client):
     assert (head.status, head.headers["content-type"]) == (200, "application/json")
     _, out, err = scene.process()
     out.write(b"one")
-    assert await record(client) == said("STDOUT", b"one")
+    assert await record(client) == output_record("STDOUT", b"one")
     err.write(b"two\xff")
-    assert await record(client) == said("STDERR", b"two\xff")
+    assert await record(client) == output_record("STDERR", b"two\xff")
     out.write(b"last")
     scene.over(3 << 8)
-    assert await record(client) == said("STDOUT", b"last")
+    assert await record(client) == output_record("STDOUT", b"last")
     assert await client.chunk() == b""
     assert scene.host.signals() == []
     _, answer = await scene.agent.ask(body("WAIT_CONTAINER", NAMES))
@@ -213,7 +213,7 @@ async def test_nothing_goes_out_behind_the_end_for_which_no_other_waits(scene, c
     session = scene.session()
     # When that has come, heartbeats have begun.
     scene.process()[1].write(b"x")
-    assert await record(client) == said("STDOUT", b"x")
+    assert await record(client) == output_record("STDOUT", b"x")
     scene.over()
     async with asyncio.timeout(WITHIN_S):
         assert await client.chunk() == b""
@@ -226,7 +226,7 @@ async def test_others_look_on_until_the_end(scene, client, other):
     head, _ = await scene.open(other, "ATTACH_CONTAINER_OUTPUT")
     assert (head.status, head.headers["content-type"]) == (200, "application/json")
     scene.process()[1].write(b"x")
-    assert await record(other) == await record(client) == said("STDOUT", b"x")
+    assert await record(other) == await record(client) == output_record("STDOUT", b"x")
     scene.over()
     assert await other.chunk() == await client.chunk() == b""
 
@@ -237,7 +237,7 @@ async def test_one_who_looks_on_and_falls_behind_is_cut_off(scene, client, other
     await scene.open(other, "ATTACH_CONTAINER_OUTPUT")
     scene.process()[1].write(b"x" * 1000)
     assert await other.ended()
-    assert await record(client) == said("STDOUT", b"x" * 1000)
+    assert await record(client) == output_record("STDOUT", b"x" * 1000)
 
 
 @pytest.mark.parametrize("kind", [LAUNCH, "ATTACH_CONTAINER_OUTPUT"])
@@ -293,7 +293,7 @@ class Sending:
         await self.record(process_io=io)
 
     async def data(self, text: bytes) -> None:
-        await self.io(**said("STDIN", text))
+        await self.io(**output_record("STDIN", text))
 
     async def end(self) -> None:
         await self._connection.send(b"0\r\n\r\n")
@@ -460,7 +460,7 @@ async def test_only_the_first_record_names_the_container(scene, client, other):
     stream = await sending(other)
     await stream.record("CONTAINER_ID", container_id={"value": "c1"})
     assert (await other.head()).status == 400
-    io = body("ATTACH_CONTAINER_INPUT", type="PROCESS_IO", process_io=said("STDIN", b"x"))
+    io = body("ATTACH_CONTAINER_INPUT", type="PROCESS_IO", process_io=output_record("STDIN", b"x"))
     for content, headers, status in (
         (framed(json.dumps(io).encode()), RECORDS, 400),
         (json.dumps(io).encode(), JSON, 415),

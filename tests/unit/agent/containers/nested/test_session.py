@@ -41,11 +41,11 @@ class Scene:
 
 class Listener:
     def __init__(self) -> None:
-        self.told: list[tuple[Kind, bytes]] = []
+        self.reported: list[tuple[Kind, bytes]] = []
         self.over = False
 
     def on_output(self, kind: Kind, data: bytes) -> None:
-        self.told.append((kind, data))
+        self.reported.append((kind, data))
 
     def ended(self) -> None:
         self.over = True
@@ -143,8 +143,8 @@ async def test_others_are_told_and_hear_of_the_end(scene):
             with scene.session.subscribe(second):
                 scene.err.write(b"b")
                 assert await anext(pieces) == (Kind.STDERR, b"b")
-        assert first.told == [(Kind.STDOUT, b"a"), (Kind.STDERR, b"b")]
-        assert second.told == first.told[1:]
+        assert first.reported == [(Kind.STDOUT, b"a"), (Kind.STDERR, b"b")]
+        assert second.reported == first.reported[1:]
         scene.session.close()
         assert (first.over, second.over) == (True, False)
     with scene.session.subscribe(late := Listener()):

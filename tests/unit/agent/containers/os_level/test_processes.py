@@ -73,14 +73,14 @@ def ended(process: subprocess.Popen[bytes]) -> int:
 
 def told_by(mine: processes.Processes) -> list[processes.Exited]:
     """The next that are told to be gone."""
-    told: list[processes.Exited] = []
+    reported: list[processes.Exited] = []
 
     def look() -> bool:
-        told.extend(mine.reap())
-        return bool(told)
+        reported.extend(mine.reap())
+        return bool(reported)
 
     until(look)
-    return told
+    return reported
 
 
 def test_a_process_is_known_by_the_container_in_its_environment(start):
@@ -159,8 +159,8 @@ def test_in_our_session_a_container_is_known_by_its_group_without_environment(st
     mine.add("c-2", second.pid)
     first.kill()
     ended(first)
-    told = told_by(mine)
-    assert [each.container_id for each in told] == ["c-1"]
+    reported = told_by(mine)
+    assert [each.container_id for each in reported] == ["c-1"]
     assert left.pid not in processes.children()
     assert mine.running() == [("c-2", second.pid)]
     for process in (first, left):
@@ -192,8 +192,8 @@ def test_what_a_running_container_has_left_behind_is_reaped_and_nobody_elses(sta
     assert mine.reap() == []
     assert ours & set(processes.children()) == {first.pid}
     mine.add("c-2", failed.pid)
-    told = told_by(mine)
-    assert [(each.container_id, each.status) for each in told] == [("c-2", 256)]
+    reported = told_by(mine)
+    assert [(each.container_id, each.status) for each in reported] == [("c-2", 256)]
     assert mine.running() == [("c-1", first.pid)]
     assert somebodys.wait() == 0
     for process in (failed, *orphans):

@@ -12,8 +12,8 @@ from agent.containers.warden.client import Attached
 
 @pytest.mark.parametrize(("version", "can"), [(1, False), (protocol.VERSION, True)])
 def test_whether_it_has_containers_within_others_is_told_by_the_version_it_says(version, can):
-    said = [["have", "c1", 7], ["ended", "c2", 0], ["ready", version], ["started", "c3", 8]]
+    messages = [["have", "c1", 7], ["ended", "c2", 0], ["ready", version], ["started", "c3", 8]]
     with socket.socket(socket.AF_UNIX) as link:
-        found = Attached(link, 1, said, protocol.Unpacker()).version
+        found = Attached(link, 1, messages, protocol.Unpacker()).version
     assert found == version
     assert (found >= protocol.NESTED_SINCE) is can

@@ -39,10 +39,10 @@ def apply(world, info, number=1, framework=FRAMEWORK):
     if info.HasField("id"):
         order.framework_info.CopyFrom(framework_info())
     effects = world.master(Event(type=Event.APPLY_OPERATION, apply_operation=order))
-    return told(effects)
+    return reported_operations(effects)
 
 
-def told(effects):
+def reported_operations(effects):
     calls = [effect.call for effect in effects if isinstance(effect, SendMaster)]
     return [c.update_operation.operation for c in calls if c.type == Call.UPDATE_OPERATION]
 
@@ -67,10 +67,10 @@ def has(world):
 def test_one_without_an_id_is_done_in_silence(world):
     assert not apply(world, reserve(TWO))
     assert has(world) == TWO + amount(cpus=6, mem=1024)
-    said = registered(world)
-    assert Resources.from_proto("it", said.reserved) == TWO
-    assert not said.operations
-    assert Resources.from_proto("it", said.agent_info.resources) == TOTAL
+    reported = registered(world)
+    assert Resources.from_proto("it", reported.reserved) == TWO
+    assert not reported.operations
+    assert Resources.from_proto("it", reported.agent_info.resources) == TOTAL
 
 
 def test_what_is_unreserved_is_as_the_operator_said(world):
@@ -94,10 +94,10 @@ def test_an_agent_that_was_stopped_is_a_new_one_with_the_same_reservations(world
     apply(world, reserve(TWO, "op"))
     world.records = {(Kind.RESERVED, RESERVED_KEY): world.records[Kind.RESERVED, RESERVED_KEY]}
     assert world.restart().info is None
-    said = registered(world)
-    assert not said.agent_info.HasField("id")
-    assert Resources.from_proto("it", said.reserved) == TWO
-    assert not said.operations
+    reported = registered(world)
+    assert not reported.agent_info.HasField("id")
+    assert Resources.from_proto("it", reported.reserved) == TWO
+    assert not reported.operations
 
 
 def test_the_outcome_is_told_until_it_is_acknowledged(world):
@@ -105,12 +105,12 @@ def test_the_outcome_is_told_until_it_is_acknowledged(world):
     assert first.latest_status.state == pb.OPERATION_FINISHED
     assert first.latest_status.operation_id.value == "op"
     assert first.latest_status.uuid.value == first.uuid.value == uuid(1)
-    assert told(world.advance(9)) == []
-    assert told(world.advance(1)) == [first]
-    assert told(world.advance(19)) == []
-    assert told(world.advance(1)) == [first]
+    assert reported_operations(world.advance(9)) == []
+    assert reported_operations(world.advance(1)) == [first]
+    assert reported_operations(world.advance(19)) == []
+    assert reported_operations(world.advance(1)) == [first]
     acknowledge(world)
-    assert told(world.advance(HOUR_S)) == []
+    assert reported_operations(world.advance(HOUR_S)) == []
     assert not registered(world).operations
     assert not [kind for kind, _ in world.records if kind is Kind.OPERATION]
     assert has(world).contains(TWO)
@@ -119,21 +119,21 @@ def test_the_outcome_is_told_until_it_is_acknowledged(world):
 def test_an_outcome_outlives_the_agent_with_the_framework_that_waits_for_it(world):
     (first,) = apply(world, reserve(TWO, "op"))
     world.restart()
-    said = registered(world)
-    assert list(said.operations) == [first]
-    assert [each.id.value for each in said.frameworks] == [FRAMEWORK]
+    reported = registered(world)
+    assert list(reported.operations) == [first]
+    assert [each.id.value for each in reported.frameworks] == [FRAMEWORK]
     world.register()
-    assert told(world.effects) == [first]
+    assert reported_operations(world.effects) == [first]
 
 
 def test_a_new_link_or_a_new_scheduler_hears_it_at_once(world):
     (first,) = apply(world, reserve(TWO, "op"))
     world.core.on_disconnected()
-    assert told(world.advance(HOUR_S)) == []
+    assert reported_operations(world.advance(HOUR_S)) == []
     world.effects.clear()
     world.register()
-    assert told(world.effects) == [first]
-    assert told(world.scheduler_is_new()) == [first]
+    assert reported_operations(world.effects) == [first]
+    assert reported_operations(world.scheduler_resubscribed()) == [first]
 
 
 def test_what_a_framework_has_reserved_stays_when_it_is_gone(world):
@@ -141,7 +141,7 @@ def test_what_a_framework_has_reserved_stays_when_it_is_gone(world):
     world.shut_down_framework()
     assert not registered(world).operations
     assert not registered(world).frameworks
-    assert told(world.advance(HOUR_S)) == []
+    assert reported_operations(world.advance(HOUR_S)) == []
     assert has(world).contains(TWO)
 
 
@@ -189,11 +189,11 @@ def test_only_the_last_ones_are_remembered(world):
     ],
 )
 def test_what_cannot_be_done_is_said_once_and_changes_nothing(world, operation, why):
-    (said,) = apply(world, operation)
-    assert said.latest_status.state == pb.OPERATION_DROPPED
-    assert why in said.latest_status.message
+    (reported,) = apply(world, operation)
+    assert reported.latest_status.state == pb.OPERATION_DROPPED
+    assert why in reported.latest_status.message
     assert has(world) == TOTAL
-    assert told(world.advance(HOUR_S)) == []
+    assert reported_operations(world.advance(HOUR_S)) == []
     assert not registered(world).operations
 
 
@@ -204,9 +204,9 @@ def test_there_is_an_end_to_what_is_reserved_whatever_the_master_says(world, mon
     for number in range(2):
         assert not apply(world, reserve(amount(by("ads", f"p{number}"), mem=1)), number)
     before = has(world)
-    (said,) = apply(world, reserve(amount(by("ads", "p2"), mem=1)), 2)
-    assert said.latest_status.state == pb.OPERATION_DROPPED
-    assert "this agent's reservations would be" in said.latest_status.message
+    (reported,) = apply(world, reserve(amount(by("ads", "p2"), mem=1)), 2)
+    assert reported.latest_status.state == pb.OPERATION_DROPPED
+    assert "this agent's reservations would be" in reported.latest_status.message
     assert has(world) == before
     assert not apply(world, unreserve(amount(by("ads", "p1"), mem=1)), 3)
     assert not apply(world, reserve(amount(by("ads", "p2"), mem=1)), 4)
@@ -219,9 +219,9 @@ def test_there_is_an_end_to_operations_that_nobody_acknowledges(world, monkeypat
     world.restart()
     world.register()
     world.effects.clear()
-    (said,) = apply(world, reserve(amount(ADS, mem=1), "op3"), 3)
-    assert said.latest_status.state == pb.OPERATION_DROPPED
-    assert "2 operations on this agent were not acknowledged" in said.latest_status.message
+    (reported,) = apply(world, reserve(amount(ADS, mem=1), "op3"), 3)
+    assert reported.latest_status.state == pb.OPERATION_DROPPED
+    assert "2 operations on this agent were not acknowledged" in reported.latest_status.message
     assert not apply(world, reserve(amount(ADS, mem=1)), 4)
     acknowledge(world, 1)
     (done,) = apply(world, reserve(amount(ADS, mem=1), "op5"), 5)
@@ -292,6 +292,8 @@ def test_operations_that_come_together_name_their_framework_once(world):
     operation = pb.Operation(info=second, uuid=pb.UUID(value=uuid(2)))
     operation.framework_id.value = FRAMEWORK
     order = Event.ApplyOperation(operation=operation)
-    (outcome,) = told(world.master(Event(type=Event.APPLY_OPERATION, apply_operation=order)))
+    (outcome,) = reported_operations(
+        world.master(Event(type=Event.APPLY_OPERATION, apply_operation=order))
+    )
     assert outcome.latest_status.state == pb.OPERATION_FINISHED
     assert [each.id.value for each in registered(world).frameworks] == [FRAMEWORK]

@@ -78,23 +78,23 @@ def test_what_waits_for_its_acknowledgement_is_known_after_a_restart():
 
 
 def test_a_story_repeats_nothing_and_has_an_end():
-    told = task(executor())
-    record_status(told, status(pb.TASK_RUNNING, message="first"))
-    record_status(told, status(pb.TASK_RUNNING, message="second"))
-    assert [each.message for each in told.statuses] == ["second"]
+    task_info = task(executor())
+    record_status(task_info, status(pb.TASK_RUNNING, message="first"))
+    record_status(task_info, status(pb.TASK_RUNNING, message="second"))
+    assert [each.message for each in task_info.statuses] == ["second"]
     for _ in range(MAX_STATUSES):
-        record_status(told, status(pb.TASK_KILLING))
-        record_status(told, status(pb.TASK_RUNNING))
-    assert len(told.statuses) == MAX_STATUSES
+        record_status(task_info, status(pb.TASK_KILLING))
+        record_status(task_info, status(pb.TASK_RUNNING))
+    assert len(task_info.statuses) == MAX_STATUSES
 
 
 def test_data_is_not_kept_but_stays_with_the_update():
     its = executor()
-    told = task(its, data=b"x" * 1000, executor=pb.ExecutorInfo(data=b"y"))
-    given, info = status(pb.TASK_FINISHED, data=b"z"), told.info
-    record_status(told, given)
-    record_completion(told)
-    assert not told.statuses[0].data
+    task_info = task(its, data=b"x" * 1000, executor=pb.ExecutorInfo(data=b"y"))
+    given, info = status(pb.TASK_FINISHED, data=b"z"), task_info.info
+    record_status(task_info, given)
+    record_completion(task_info)
+    assert not task_info.statuses[0].data
     assert given.data == b"z"
     (kept,) = its.completed
     assert (kept.info.data, kept.info.executor.data) == (b"", b"")
@@ -103,11 +103,11 @@ def test_data_is_not_kept_but_stays_with_the_update():
 
 
 def test_an_info_without_data_is_not_copied():
-    told = task(executor())
-    info = told.info
-    record_completion(told)
-    assert told.info is info
-    assert not told.info.HasField("executor")
+    task_info = task(executor())
+    info = task_info.info
+    record_completion(task_info)
+    assert task_info.info is info
+    assert not task_info.info.HasField("executor")
 
 
 def test_an_executor_remembers_its_newest_tasks():

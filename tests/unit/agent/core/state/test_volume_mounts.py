@@ -9,7 +9,14 @@ from mesos_py.v1.agent_pb2 import Event
 from tests.kit.agent import core
 from tests.kit.agent.core import command, executor_info, for_executor
 from tests.kit.agent.core import status as status_of
-from tests.kit.agent.volumes import ADS, Listed, VolumeWorld, agent_with_disk, made, using
+from tests.kit.agent.volumes import (
+    ADS,
+    RecordingStorage,
+    VolumeWorld,
+    ads_volume,
+    agent_with_disk,
+    using,
+)
 from tests.kit.master.reserving import create, destroy, volume
 
 KEY = VolumeKey("ads", "v1")
@@ -18,7 +25,7 @@ KEY = VolumeKey("ads", "v1")
 @pytest.fixture
 def world(monkeypatch):
     monkeypatch.setattr(core, "agent_info", agent_with_disk)
-    return VolumeWorld(Listed())
+    return VolumeWorld(RecordingStorage())
 
 
 def seen(path, **more):
@@ -33,21 +40,21 @@ def docker(info):
 
 @pytest.fixture
 def with_docker(world):
-    world.apply(create(made()))
+    world.apply(create(ads_volume()))
     world.restart(provided=frozenset({"docker"}))
     world.register()
     return world
 
 
 def test_a_command_sees_its_volume_where_it_says(world):
-    world.apply(create(made()))
+    world.apply(create(ads_volume()))
     world.run(using(command("t1"), volume(ADS, 10, path="mine")))
     assert world.specs()[0].volumes == [seen("mine")]
 
 
 def test_an_executor_has_its_own_from_the_start_and_its_tasks_theirs_with_them(world):
-    world.apply(create(made() + made("v2")))
-    executor = using(executor_info(), made())
+    world.apply(create(ads_volume() + ads_volume("v2")))
+    executor = using(executor_info(), ads_volume())
     world.run(using(for_executor("t1", executor), volume(ADS, 10, "v2", "other")))
     assert world.specs()[0].volumes == [seen("data")]
     world.started("ex")
@@ -55,15 +62,15 @@ def test_an_executor_has_its_own_from_the_start_and_its_tasks_theirs_with_them(w
     (linked,) = world.of(LinkVolumes)
     assert linked.volumes == [VolumeMount(VolumeKey("ads", "v2"), "other")]
     assert linked.event.launch.task.task_id.value == "t1"
-    assert world.told_types("ex") == ["SUBSCRIBED"]
+    assert world.executor_event_types("ex") == ["SUBSCRIBED"]
     world.report("ex", status_of("t1", pb.TASK_FINISHED))
     (unlinked,) = world.of(UnlinkVolumes)
     assert (unlinked.sandbox, unlinked.volumes) == (linked.sandbox, linked.volumes)
 
 
 def test_a_launch_that_came_too_early_is_repeated_with_its_volumes(world):
-    world.apply(create(made()))
-    world.run(using(for_executor("t1"), made()))
+    world.apply(create(ads_volume()))
+    world.run(using(for_executor("t1"), ads_volume()))
     world.started("ex")
     world.subscribe("ex")
     world.restart()
@@ -72,26 +79,26 @@ def test_a_launch_that_came_too_early_is_repeated_with_its_volumes(world):
 
 
 def test_a_task_whose_volume_cannot_be_shown_fails_and_its_executor_goes_on(world):
-    world.apply(create(made()))
-    world.run(using(for_executor("t1"), made()))
+    world.apply(create(ads_volume()))
+    world.run(using(for_executor("t1"), ads_volume()))
     world.started("ex")
     world.subscribe("ex")
     (linked,) = world.of(LinkVolumes)
     world.core.on_volumes_not_linked(linked, "something else is there", world.clock.now())
     world.collect()
-    said = world.last("t1")
-    assert (said.state, said.message) == (pb.TASK_FAILED, "something else is there")
-    assert said.reason == pb.TaskStatus.REASON_CONTAINER_UPDATE_FAILED
+    reported = world.last("t1")
+    assert (reported.state, reported.message) == (pb.TASK_FAILED, "something else is there")
+    assert reported.reason == pb.TaskStatus.REASON_CONTAINER_UPDATE_FAILED
     assert world.kills() == []
     assert world.limits()[-1] == "cpus:0.5"
     # What comes of it once more is nothing.
     world.core.on_volumes_not_linked(linked, "again", world.clock.now())
-    assert not world.apply(destroy(made()))
+    assert not world.apply(destroy(ads_volume()))
 
 
 def test_a_group_of_a_custom_executor_is_handed_over_with_all_its_volumes_or_fails(world):
-    world.apply(create(made() + made("v2")))
-    first = using(for_executor("t1"), made())
+    world.apply(create(ads_volume() + ads_volume("v2")))
+    first = using(for_executor("t1"), ads_volume())
     world.run_group(first, using(for_executor("t2"), volume(ADS, 10, "v2", "other")))
     world.started("ex")
     world.subscribe("ex")
@@ -103,17 +110,17 @@ def test_a_group_of_a_custom_executor_is_handed_over_with_all_its_volumes_or_fai
 
 
 def test_our_own_executor_makes_the_links_of_its_tasks_itself(world):
-    world.apply(create(made()))
+    world.apply(create(ads_volume()))
     world.restart(default_executor=("python",))
     world.register()
     executor = pb.ExecutorInfo(type=pb.ExecutorInfo.DEFAULT, executor_id=pb.ExecutorID(value="ex"))
-    task = using(for_executor("t1", executor), made())
+    task = using(for_executor("t1", executor), ads_volume())
     task.command.value = "true"
     world.run_group(task)
     assert world.specs()[0].volumes == []
     world.started("ex")
     world.subscribe("ex")
-    assert world.told_types("ex") == ["SUBSCRIBED", "LAUNCH_GROUP"]
+    assert world.executor_event_types("ex") == ["SUBSCRIBED", "LAUNCH_GROUP"]
     assert world.of(LinkVolumes) == []
     world.report("ex", status_of("t1", pb.TASK_FINISHED))
     assert world.of(UnlinkVolumes) == []
@@ -129,7 +136,7 @@ def test_our_own_executor_makes_the_links_of_its_tasks_itself(world):
 )
 @pytest.mark.parametrize("whose", ["command", "task", "executor"])
 def test_what_no_link_can_be_is_refused_in_words(world, whose, use, why):
-    world.apply(create(made()))
+    world.apply(create(ads_volume()))
     own = volume(ADS, 10, **use)
     if whose == "command":
         world.run(using(command("t1"), own))
@@ -149,18 +156,18 @@ def test_in_a_docker_container_a_volume_can_be_anywhere_and_be_read_only(with_do
 
 
 def test_a_docker_container_that_runs_gets_no_further_volumes(with_docker):
-    with_docker.run(using(for_executor("t1", docker(executor_info())), made()))
+    with_docker.run(using(for_executor("t1", docker(executor_info())), ads_volume()))
     assert with_docker.specs() == []
     assert "attach it to the executor" in with_docker.last("t1").message
 
 
 def test_a_drain_ends_an_executor_whose_last_task_could_not_see_its_volume(world):
-    world.apply(create(made()))
+    world.apply(create(ads_volume()))
     world.run(for_executor("t0"))
     world.started("ex")
     world.subscribe("ex")
     world.report("ex", status_of("t0", pb.TASK_FINISHED))
-    world.run(using(for_executor("t1"), made()))
+    world.run(using(for_executor("t1"), ads_volume()))
     (linked,) = world.of(LinkVolumes)
     order = Event.Drain(config=pb.DrainConfig())
     world.master(Event(type=Event.DRAIN, drain=order))
@@ -170,8 +177,8 @@ def test_a_drain_ends_an_executor_whose_last_task_could_not_see_its_volume(world
 
 
 def test_a_link_goes_though_the_agent_died_between_the_end_and_that(world):
-    world.apply(create(made()))
-    world.run(using(for_executor("t1"), made()), for_executor("t2"))
+    world.apply(create(ads_volume()))
+    world.run(using(for_executor("t1"), ads_volume()), for_executor("t2"))
     world.started("ex")
     world.subscribe("ex")
     world.report("ex", status_of("t1", pb.TASK_FINISHED))
@@ -182,13 +189,13 @@ def test_a_link_goes_though_the_agent_died_between_the_end_and_that(world):
 
 
 def test_a_link_stays_that_the_next_task_has_at_the_same_place(world):
-    world.apply(create(made()))
-    world.run(using(for_executor("t1"), made()))
+    world.apply(create(ads_volume()))
+    world.run(using(for_executor("t1"), ads_volume()))
     world.started("ex")
     world.subscribe("ex")
     world.report("ex", status_of("t1", pb.TASK_FINISHED))
     assert len(world.of(UnlinkVolumes)) == 1
-    world.run(using(for_executor("t2"), made()))
+    world.run(using(for_executor("t2"), ads_volume()))
     world.restart()
     # The end of t1 is not acknowledged yet, and t2 is there.
     assert world.of(UnlinkVolumes) == []

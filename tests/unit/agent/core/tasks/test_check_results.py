@@ -39,8 +39,8 @@ def tcp_check(**times) -> CheckInfo:
 
 def healths(world: AgentWorld, task_id: str = "t") -> list[bool]:
     """What was told of its health, each update once."""
-    told = {update.status.uuid: update.status for update in world.updates(task_id)}
-    return [status.healthy for status in told.values() if status.HasField("healthy")]
+    reported = {update.status.uuid: update.status for update in world.updates(task_id)}
+    return [status.healthy for status in reported.values() if status.HasField("healthy")]
 
 
 def fail(world: AgentWorld, times: int = 1) -> None:
@@ -263,10 +263,10 @@ def test_a_probe_that_was_lost_says_nothing_and_is_done_again():
 
 
 def results(world: AgentWorld) -> list[bool | None]:
-    told = {update.status.uuid: update.status for update in world.updates("t")}
+    reported = {update.status.uuid: update.status for update in world.updates("t")}
     return [
         status.check_status.tcp.succeeded if status.check_status.tcp.HasField("succeeded") else None
-        for status in told.values()
+        for status in reported.values()
     ]
 
 
@@ -297,7 +297,7 @@ def test_a_check_without_an_answer_has_an_empty_result():
 
 
 @pytest.mark.parametrize(
-    ("check", "value", "told"),
+    ("check", "value", "reported"),
     [
         (
             CheckInfo(
@@ -315,7 +315,7 @@ def test_a_check_without_an_answer_has_an_empty_result():
         (CheckInfo(type=CheckInfo.TCP, tcp=CheckInfo.Tcp(port=80)), 0, "tcp { succeeded: false }"),
     ],
 )
-def test_every_status_of_a_task_with_a_check_has_its_result(check, value, told):
+def test_every_status_of_a_task_with_a_check_has_its_result(check, value, reported):
     world = AgentWorld()
     checked(world, check=check)
     world.advance(15)
@@ -324,7 +324,7 @@ def test_every_status_of_a_task_with_a_check_has_its_result(check, value, told):
     world.acknowledge_all("t")
     statuses = [update.status.check_status for update in world.updates("t")]
     assert {each.type for each in statuses} == {check.type}
-    assert [told in " ".join(str(each).split()) for each in statuses] == [
+    assert [reported in " ".join(str(each).split()) for each in statuses] == [
         False,
         False,
         True,

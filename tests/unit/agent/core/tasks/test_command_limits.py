@@ -242,10 +242,10 @@ def test_a_task_that_lost_a_part_of_itself_is_told_and_goes_on():
     running(world)
     hurt(world)
     world.acknowledge_all("t")
-    told = world.last("t")
-    assert (told.state, told.message) == (pb.TASK_RUNNING, "a child was killed")
-    assert told.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
-    assert told.source == pb.TaskStatus.SOURCE_AGENT
+    reported = world.last("t")
+    assert (reported.state, reported.message) == (pb.TASK_RUNNING, "a child was killed")
+    assert reported.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
+    assert reported.source == pb.TaskStatus.SOURCE_AGENT
     assert world.kills() == []
     world.ended("t", 0)
     assert world.states("t")[-1] == "FINISHED"

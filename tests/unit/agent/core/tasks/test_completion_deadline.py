@@ -20,7 +20,7 @@ def told_kills(world: AgentWorld) -> list[tuple[str, float]]:
     """Tasks that the executor was told to kill, and within which grace."""
     return [
         (event.kill.task_id.value, event.kill.kill_policy.grace_period.nanoseconds / 1e9)
-        for event in world.told("ex")
+        for event in world.executor_events("ex")
         if event.type == executor_pb2.Event.KILL
     ]
 
@@ -31,7 +31,7 @@ def running_for(world: AgentWorld, *tasks: pb.TaskInfo) -> AgentWorld:
     world.subscribe("ex")
     for number, task in enumerate(tasks, 1):
         world.report("ex", status(task.task_id.value, pb.TASK_RUNNING, uuid(number)))
-    world.told("ex")
+    world.executor_events("ex")
     return world
 
 

@@ -33,7 +33,7 @@ def running(world, *task_ids):
 
 
 def shut_down(world):
-    return world.told_types("ex").count("SHUTDOWN")
+    return world.executor_event_types("ex").count("SHUTDOWN")
 
 
 def test_it_is_started_as_the_agent_with_a_sandbox_for_the_frameworks_user(world):
@@ -58,7 +58,7 @@ def test_it_ends_with_its_last_task_and_takes_no_group_any_more(world):
     assert shut_down(world) == 0
     world.report("ex", status("b", pb.TASK_FINISHED))
     # What it has said is acknowledged before.
-    assert world.told_types("ex")[-2:] == ["ACKNOWLEDGED", "SHUTDOWN"]
+    assert world.executor_event_types("ex")[-2:] == ["ACKNOWLEDGED", "SHUTDOWN"]
     world.run_group(*group("c"), new=())
     assert world.last("c").reason == pb.TaskStatus.REASON_EXECUTOR_TERMINATED
     world.ended("ex")
@@ -81,7 +81,7 @@ def test_one_that_comes_back_without_tasks_is_told_to_end(world):
     world.restart()
     last = executor_pb2.Call.Update(status=status("a", pb.TASK_FINISHED))
     world.subscribe("ex", unacknowledged_updates=[last])
-    assert world.told_types("ex") == ["SUBSCRIBED", "ACKNOWLEDGED", "SHUTDOWN"]
+    assert world.executor_event_types("ex") == ["SUBSCRIBED", "ACKNOWLEDGED", "SHUTDOWN"]
 
 
 def test_each_task_has_a_directory_in_its_sandbox(world):
@@ -161,7 +161,7 @@ def test_so_may_further_ones_after_a_restart_of_the_agent(world):
     world.register()
     world.subscribe("ex")
     world.run_group(*with_directory("b"), new=())
-    assert world.told_types("ex")[-1] == "LAUNCH_GROUP"
+    assert world.executor_event_types("ex")[-1] == "LAUNCH_GROUP"
 
 
 def test_an_executor_that_an_older_agent_has_started_is_given_nobody_with_volumes(world):
@@ -184,7 +184,7 @@ def test_an_executor_that_an_older_agent_has_started_is_given_nobody_with_volume
             " (requested by task 'c'): use a new executor"
         )
     world.run_group(*group("d"), new=())
-    assert world.told_types("ex")[-1] == "LAUNCH_GROUP"
+    assert world.executor_event_types("ex")[-1] == "LAUNCH_GROUP"
 
 
 def test_the_logs_of_its_tasks_are_looked_after_as_its_own_are(world):

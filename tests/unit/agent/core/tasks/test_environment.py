@@ -52,16 +52,16 @@ def test_a_task_is_told_its_ports_in_rising_order():
 
 
 def test_thousand_ports_are_listed_one_by_one_but_not_each_has_a_variable():
-    told = port_variables(ports((31000, 31999)))
-    assert len(told["MESOS_PORTS"].split(",")) == 1000
-    assert f"PORT{NUMBERED_PORTS - 1}" in told
-    assert f"PORT{NUMBERED_PORTS}" not in told
+    reported = port_variables(ports((31000, 31999)))
+    assert len(reported["MESOS_PORTS"].split(",")) == 1000
+    assert f"PORT{NUMBERED_PORTS - 1}" in reported
+    assert f"PORT{NUMBERED_PORTS}" not in reported
 
 
 def test_more_ports_than_fit_a_variable_are_told_as_ranges():
-    told = port_variables(ports((1, 1), (3, 65535)))
-    assert told["MESOS_PORTS"] == "1,3-65535"
-    assert (told["PORT0"], told["PORT1"]) == ("1", "3")
+    reported = port_variables(ports((1, 1), (3, 65535)))
+    assert reported["MESOS_PORTS"] == "1,3-65535"
+    assert (reported["PORT0"], reported["PORT1"]) == ("1", "3")
 
 
 def test_a_command_finds_its_ports_in_its_environment_and_may_set_others():

@@ -31,7 +31,7 @@ def subscribed(*tasks: str) -> AgentWorld:
 def launches(world: AgentWorld) -> list[str]:
     return [
         event.launch.task.task_id.value
-        for event in world.told("ex")
+        for event in world.executor_events("ex")
         if event.type == executor_pb2.Event.LAUNCH
     ]
 
@@ -45,18 +45,18 @@ def test_an_executor_is_started_once_and_gets_its_tasks_in_order_when_it_is_ther
     world.run(for_executor("a"), for_executor("b"))
     world.run(for_executor("c"))
     assert [spec.executor_id for spec in world.specs()] == ["ex"]
-    assert world.told("ex") == []
+    assert world.executor_events("ex") == []
     world.started("ex")
     world.subscribe("ex")
     world.run(for_executor("d"))
-    assert world.told_types("ex") == ["SUBSCRIBED", *["LAUNCH"] * 4]
+    assert world.executor_event_types("ex") == ["SUBSCRIBED", *["LAUNCH"] * 4]
     assert launches(world) == ["a", "b", "c", "d"]
     assert world.updates("a") == []  # its own business
 
 
 def test_subscribed_names_executor_framework_agent_and_container():
     world = subscribed("a")
-    event = world.told("ex")[0].subscribed
+    event = world.executor_events("ex")[0].subscribed
     assert event.executor_info.executor_id.value == "ex"
     assert event.executor_info.framework_id.value == "F1"
     assert event.framework_info.id.value == "F1"
@@ -77,9 +77,9 @@ def test_its_container_grows_before_tasks_are_delivered_and_shrinks_when_they_en
 
 def test_a_task_names_the_framework_of_its_executor_as_the_executor_does():
     world = subscribed("a")
-    launch = world.told("ex")[1].launch
+    launch = world.executor_events("ex")[1].launch
     assert launch.task.executor.framework_id.value == "F1"
-    assert launch.task.executor == world.told("ex")[0].subscribed.executor_info
+    assert launch.task.executor == world.executor_events("ex")[0].subscribed.executor_info
 
 
 def test_a_stranger_is_refused():
@@ -92,7 +92,7 @@ def test_a_stranger_is_refused():
 def test_an_update_is_completed_acknowledged_and_forwarded():
     world = subscribed("a")
     assert world.report("ex", status("a", pb.TASK_RUNNING, data=b"d", message="m")) is None
-    acknowledged = world.told("ex")[-1].acknowledged
+    acknowledged = world.executor_events("ex")[-1].acknowledged
     assert (acknowledged.task_id.value, acknowledged.uuid) == ("a", b"u" * 16)
     sent = world.last("a")
     assert (sent.agent_id.value, sent.executor_id.value) == ("A1", "ex")
@@ -107,7 +107,7 @@ def test_the_same_update_twice_is_acknowledged_twice_and_counted_once():
     world.report("ex", status("a", pb.TASK_RUNNING))
     world.acknowledge("a")
     world.report("ex", status("a", pb.TASK_RUNNING))
-    assert world.told_types("ex")[-2:] == ["ACKNOWLEDGED", "ACKNOWLEDGED"]
+    assert world.executor_event_types("ex")[-2:] == ["ACKNOWLEDGED", "ACKNOWLEDGED"]
     assert len(world.updates("a")) == 1
     assert world.drops() == ["update came twice"]
 
@@ -119,7 +119,7 @@ def test_updates_after_the_end_are_acknowledged_and_dropped():
     world.acknowledge_all("a")
     world.report("ex", status("a", pb.TASK_FAILED, uuid(3)))
     assert world.states("a") == ["FINISHED"]
-    assert world.told_types("ex").count("ACKNOWLEDGED") == 3
+    assert world.executor_event_types("ex").count("ACKNOWLEDGED") == 3
     assert world.drops() == ["update after the end", "update of an unknown task"]
 
 
@@ -177,12 +177,12 @@ def test_an_executor_may_connect_before_it_is_heard_that_it_has_started():
 def test_kills_are_passed_on_with_their_grace():
     world = subscribed("a")
     world.kill("a", grace_s=9)
-    event = world.told("ex")[-1]
+    event = world.executor_events("ex")[-1]
     assert event.type == executor_pb2.Event.KILL
     assert event.kill.task_id.value == "a"
     assert event.kill.kill_policy.grace_period.nanoseconds == 9 * 10**9
     world.kill("a")
-    assert not world.told("ex")[-1].kill.HasField("kill_policy")
+    assert not world.executor_events("ex")[-1].kill.HasField("kill_policy")
     assert not world.kills()
 
 
@@ -284,7 +284,7 @@ def test_shutdown_tells_the_executor_and_kills_it_at_the_end_of_the_grace():
     world = subscribed("a")
     world.shut_down_executor("ex")
     world.shut_down_executor("ex")
-    assert world.told_types("ex").count("SHUTDOWN") == 1
+    assert world.executor_event_types("ex").count("SHUTDOWN") == 1
     assert not world.kills()
     world.advance(5)
     assert [name for _, name in world.kills()] == ["KILL"]
@@ -314,7 +314,7 @@ def test_an_executor_that_connects_while_it_is_to_end_is_told_so_and_gets_no_tas
     world.shut_down_executor("ex")
     assert [name for _, name in world.kills()] == ["TERM"]
     world.subscribe("ex")
-    assert world.told_types("ex") == ["SUBSCRIBED", "SHUTDOWN"]
+    assert world.executor_event_types("ex") == ["SUBSCRIBED", "SHUTDOWN"]
 
 
 def test_a_task_for_an_executor_that_is_ending_is_dropped():
@@ -355,7 +355,7 @@ def test_messages_go_both_ways_and_are_dropped_where_nobody_is():
         ),
     )
     world.master(event)
-    assert world.told("ex")[-1].message.data == b"down"
+    assert world.executor_events("ex")[-1].message.data == b"down"
     world.core.on_executor_disconnected(("F1", "ex"), world.clock.now())
     world.master(event)
     world.core.on_disconnected()
@@ -412,7 +412,7 @@ def test_updates_that_were_not_acknowledged_are_taken_when_it_comes_back():
     world.subscribe("ex", unacknowledged_updates=repeated)
     world.acknowledge_all("a")
     assert world.states("a") == ["RUNNING", "FINISHED"]
-    assert world.told_types("ex").count("ACKNOWLEDGED") == 3
+    assert world.executor_event_types("ex").count("ACKNOWLEDGED") == 3
 
 
 def test_a_kill_that_came_meanwhile_is_told_when_it_comes_back():
@@ -422,7 +422,7 @@ def test_a_kill_that_came_meanwhile_is_told_when_it_comes_back():
     world.kill("a", grace_s=2)
     world.effects.clear()
     world.subscribe("ex")
-    assert world.told_types("ex") == ["SUBSCRIBED", "KILL"]
+    assert world.executor_event_types("ex") == ["SUBSCRIBED", "KILL"]
 
 
 def test_an_executor_that_stays_away_is_killed_and_its_tasks_are_gone():
@@ -446,14 +446,14 @@ def test_updates_for_a_removed_framework_are_acknowledged_and_go_no_further():
     world = subscribed("a")
     world.shut_down_framework()
     world.report("ex", status("a", pb.TASK_RUNNING))
-    assert world.told_types("ex")[-1] == "ACKNOWLEDGED"
+    assert world.executor_event_types("ex")[-1] == "ACKNOWLEDGED"
     assert not world.updates("a")
 
 
 def test_a_removed_frameworks_executor_ends_and_the_master_hears_of_each_task():
     world = subscribed("a", "b")
     world.shut_down_framework()
-    assert world.told_types("ex")[-1] == "SHUTDOWN"
+    assert world.executor_event_types("ex")[-1] == "SHUTDOWN"
     world.ended("ex", 0)
     for task in ("a", "b"):
         (settled,) = world.updates(task)
@@ -467,7 +467,7 @@ def test_an_update_for_a_removed_framework_is_acknowledged_by_the_uuid_that_it_c
     world = subscribed("a")
     world.shut_down_framework()
     world.report("ex", status("a", pb.TASK_KILLED, uuid(7)))
-    assert world.told("ex")[-1].acknowledged.uuid == uuid(7)
+    assert world.executor_events("ex")[-1].acknowledged.uuid == uuid(7)
 
 
 def test_it_is_known_who_speaks_as_an_executor():

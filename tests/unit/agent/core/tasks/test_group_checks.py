@@ -72,7 +72,7 @@ def probed(world, task_id: str, good: bool, value: int | None = None, kind: str 
 
 
 def killed(world) -> list[str]:
-    events = [each for each in world.told("ex") if each.type == executor_pb2.Event.KILL]
+    events = [each for each in world.executor_events("ex") if each.type == executor_pb2.Event.KILL]
     return [each.kill.task_id.value for each in events]
 
 
@@ -96,15 +96,19 @@ def test_what_is_found_is_told_of_that_task_alone(world):
     running(world, of_group("a", health_check=tcp(), check=tcp_check()), of_group("b"))
     world.advance(2)
     probed(world, "a", True)
-    told = world.last("a")
-    assert (told.state, told.reason, told.healthy) == (pb.TASK_RUNNING, HEALTH_REASON, True)
-    assert told.source == pb.TaskStatus.SOURCE_EXECUTOR
-    assert told.executor_id.value == "ex"
+    reported = world.last("a")
+    assert (reported.state, reported.reason, reported.healthy) == (
+        pb.TASK_RUNNING,
+        HEALTH_REASON,
+        True,
+    )
+    assert reported.source == pb.TaskStatus.SOURCE_EXECUTOR
+    assert reported.executor_id.value == "ex"
     world.acknowledge_all("a")
     probed(world, "a", False, 0, kind="check")
-    told = world.last("a")
-    assert (told.reason, told.healthy) == (CHECK_REASON, True)
-    assert told.check_status.tcp.succeeded is False
+    reported = world.last("a")
+    assert (reported.reason, reported.healthy) == (CHECK_REASON, True)
+    assert reported.check_status.tcp.succeeded is False
     assert world.last("b").state == pb.TASK_RUNNING
     assert not world.last("b").HasField("healthy")
 

@@ -36,7 +36,7 @@ def groups(world: AgentWorld) -> list[list[str]]:
     """The tasks of each LAUNCH_GROUP."""
     return [
         [task.task_id.value for task in event.launch_group.task_group.tasks]
-        for event in world.told("ex")
+        for event in world.executor_events("ex")
         if event.type == Event.LAUNCH_GROUP
     ]
 
@@ -60,7 +60,12 @@ def test_a_group_starts_its_executor_once_with_room_for_all_and_comes_in_one_eve
     world.subscribe("ex")
     world.run_group(*group("c"), new=())
     world.run(for_executor("d"))
-    assert world.told_types("ex") == ["SUBSCRIBED", "LAUNCH_GROUP", "LAUNCH_GROUP", "LAUNCH"]
+    assert world.executor_event_types("ex") == [
+        "SUBSCRIBED",
+        "LAUNCH_GROUP",
+        "LAUNCH_GROUP",
+        "LAUNCH",
+    ]
     assert groups(world) == [["a", "b"], ["c"]]
     assert world.limits() == ["cpus:2.5", "cpus:3.5", "cpus:4.5"]
 
@@ -97,7 +102,7 @@ def test_a_kill_before_delivery_leaves_other_groups_of_the_executor_alone():
 def test_a_kill_after_delivery_is_the_executors_business():
     world = subscribed("a", "b")
     world.kill("a", grace_s=2)
-    assert [event.kill.task_id.value for event in world.told("ex")[2:]] == ["a"]
+    assert [event.kill.task_id.value for event in world.executor_events("ex")[2:]] == ["a"]
     assert world.states("b") == []
 
 

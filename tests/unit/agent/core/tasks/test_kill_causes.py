@@ -122,7 +122,7 @@ def test_a_custom_executor_that_is_back_after_a_restart_is_told_and_it_is_known(
     custom.restart()
     custom.register()
     custom.subscribe("ex")
-    assert any(each.HasField("kill") for each in custom.told("ex"))
+    assert any(each.HasField("kill") for each in custom.executor_events("ex"))
     custom.report("ex", status("t", pb.TASK_KILLED, b"2" * 16))
     assert custom.last("t").reason == PREEMPTED
     assert custom.last("t").message == "Preempted: for B"

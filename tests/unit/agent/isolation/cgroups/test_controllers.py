@@ -294,9 +294,13 @@ def test_kills_are_told_with_limit_and_peak(tree, version):
     if version == 1:
         put(memory, "c1", "memory.failcnt", "31\n")
     assert memory.kills("c1") == 2
-    told = memory.limitation("c1", 2, fatal=True)
+    limitation = memory.limitation("c1", 2, fatal=True)
     wanted = "Memory limit exceeded: limit 64 MB, peak 64 MB; the kernel killed 2 processes"
-    assert (told.message, told.resources, told.fatal) == (wanted, Resources.of(mem=64), True)
+    assert (limitation.message, limitation.resources, limitation.fatal) == (
+        wanted,
+        Resources.of(mem=64),
+        True,
+    )
 
 
 @pytest.mark.parametrize("version", [1, 2])
@@ -304,9 +308,11 @@ def test_a_victim_that_was_within_its_limit_is_told_so(tree, version):
     memory = made(tree, Memory, version)
     memory.prepare(container())
     put(memory, "c1", "memory.events", "low 0\nhigh 0\nmax 137\noom 0\noom_kill 1\n")
-    told = memory.limitation("c1", 1, fatal=False)
-    assert told.message.startswith("Out of memory on the agent: the kernel killed 1 process (")
-    assert told.message.endswith("of the task, which is still running")
+    limitation = memory.limitation("c1", 1, fatal=False)
+    assert limitation.message.startswith(
+        "Out of memory on the agent: the kernel killed 1 process ("
+    )
+    assert limitation.message.endswith("of the task, which is still running")
 
 
 def test_v1_counts_what_happened_in_groups_of_the_tasks_own(tree):

@@ -168,9 +168,9 @@ def test_why_a_container_ended_while_no_agent_ran_is_still_told(tree, version):
     kernel_kills(tree, version, 1)
     second = isolator(tree, version)
     second.recover([])
-    told = second.end("c1")
-    assert told is not None
-    assert told.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
+    limitation = second.end("c1")
+    assert limitation is not None
+    assert limitation.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
     second.cleanup("c1")
     assert second.end("c1") is None
 
@@ -182,25 +182,25 @@ def test_a_kill_at_the_end_is_told_with_the_end(tree, version):
     made = isolator(tree, version)
     made.prepare(container())
     kernel_kills(tree, version, 1)
-    told = made.end("c1")
-    assert told is not None
-    assert told.fatal
-    assert told.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
-    assert "limit 64 MB" in told.message
+    limitation = made.end("c1")
+    assert limitation is not None
+    assert limitation.fatal
+    assert limitation.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
+    assert "limit 64 MB" in limitation.message
 
 
 def test_a_killed_child_is_told_once_while_its_parent_lives(tree, version):
-    told: list = []
+    limitation: list = []
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)
-    made._states["c1"].exceeded = told.append
+    made._states["c1"].exceeded = limitation.append
     assert made._check_oom("c1", True) == 0.005  # v1 tells before it kills
     kernel_kills(tree, version, 1)
     assert made._check_oom("c1", False) == 0.5  # the container may be about to end
-    assert not told
+    assert not limitation
     assert made._check_oom("c1", False) is None
-    assert [(each.fatal, "which is still running" in each.message) for each in told] == [
+    assert [(each.fatal, "which is still running" in each.message) for each in limitation] == [
         (False, True)
     ]
     assert made.end("c1") is None  # no news
@@ -211,31 +211,31 @@ def test_a_killed_child_is_told_once_while_its_parent_lives(tree, version):
 
 
 def test_a_victim_that_takes_its_time_to_die_is_waited_for(tree, version):
-    told: list = []
+    limitation: list = []
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)
-    made._states["c1"].exceeded = told.append
+    made._states["c1"].exceeded = limitation.append
     kernel_kills(tree, version, 1)
     tree.dying.add(7)
     assert [made._check_oom("c1", number == 0) for number in range(4)] == [0.5] * 4
     tree.dying.clear()
     assert made._check_oom("c1", False) == 0.5  # and then for what follows from it
-    assert not told
+    assert not limitation
     assert made._check_oom("c1", False) is None
-    assert len(told) == 1
+    assert len(limitation) == 1
 
 
 def test_a_killed_first_process_is_left_to_the_end(tree, version):
-    told: list = []
+    limitation: list = []
     made = isolator(tree, version)
     tree.enter(8, *made.prepare(container()).enter)
     made.isolate("c1", 7)
-    made._states["c1"].exceeded = told.append
+    made._states["c1"].exceeded = limitation.append
     kernel_kills(tree, version, 1)
     assert made._check_oom("c1", True) == 0.5
     assert made._check_oom("c1", False) == 0.5
-    assert not told
+    assert not limitation
     assert made.end("c1") is not None
 
 

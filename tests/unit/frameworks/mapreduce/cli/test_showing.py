@@ -77,10 +77,10 @@ def test_lines_come_when_something_has_changed_but_not_all_the_time(capsys):
     for at, done in ((10.0, 12), (11.0, 13), (16.0, 13), (30.0, 13)):
         now[0] = at
         shown.update(view(maps=PhaseView(total=40, running=4, done=done, progress=0.3)), ())
-    said = lines_of(capsys)
-    assert len(said) == 2
-    assert said[0].startswith("mapreduce: map 30% (12 of 40 done, 4 running); reduce 0%")
-    assert "13 of 40" in said[1]
+    output = lines_of(capsys)
+    assert len(output) == 2
+    assert output[0].startswith("mapreduce: map 30% (12 of 40 done, 4 running); reduce 0%")
+    assert "13 of 40" in output[1]
 
 
 def test_a_failed_attempt_is_said_once_with_its_host(capsys):
@@ -88,8 +88,8 @@ def test_a_failed_attempt_is_said_once_with_its_host(capsys):
     failed = [task("running", attempt(state="failed", failure=FAILURE), attempt(1))]
     shown.update(view(), failed)
     shown.update(view(), failed)
-    said = [line for line in lines_of(capsys) if " failed: " in line]
-    assert said == [
+    output = [line for line in lines_of(capsys) if " failed: " in line]
+    assert output == [
         "mapreduce: attempt_20261128141500_0001_m_000000_0 on node-1 failed: exit code 1"
     ]
 
@@ -108,9 +108,9 @@ def test_the_end_of_a_failed_job_begins_with_what_the_program_said(capsys):
         view("failed", failure=FAILURE, failed_attempt=cause.attempt, failed_host="node-1"),
         [task("failed", cause), task("waiting", sibling, number=1)],
     )
-    said = lines_of(capsys)
-    assert said[:2] == ["Traceback (most recent call last):", "ValueError: no"]
-    assert said[3:] == [
+    output = lines_of(capsys)
+    assert output[:2] == ["Traceback (most recent call last):", "ValueError: no"]
+    assert output[3:] == [
         f"{JOB} failed: exit code 1",
         "  input:   file:///in bytes 0 to 9",
         f"  attempt: {cause.attempt}",
@@ -125,16 +125,29 @@ def test_the_end_of_a_good_job_has_the_output_and_counters():
         "org.apache.hadoop.mapreduce.TaskCounter": {"MAP_INPUT_RECORDS": 5000},
         "mine": {"b": 2, "a": 1},
     }
-    said = display.end_lines(view("succeeded", ended_s=102.0, counters=counters))
-    assert said[0] == f"mapreduce: {JOB} succeeded after 2.0 s (2,500 records/s): file:///out"
-    assert said[1:5] == ["Counters:", "  mine", "    a=1", "    b=2"]
+    output = display.end_lines(view("succeeded", ended_s=102.0, counters=counters))
+    assert output[0] == f"mapreduce: {JOB} succeeded after 2.0 s (2,500 records/s): file:///out"
+    assert output[1:5] == ["Counters:", "  mine", "    a=1", "    b=2"]
 
 
-def test_a_terminal_gets_bars_that_go_away():
+def test_a_terminal_gets_bars_that_go_away(capsys, monkeypatch):
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setenv("COLUMNS", "120")
+    for name in ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE"):
+        monkeypatch.setenv(name, "1")
     bars = display.BarDisplay(lambda: 0.0)
     bars.begin(JOB)
     bars.update(view(), ())
-    bars.end(view("succeeded", ended_s=102.0), ())
+    finished = view("succeeded", ended_s=102.0)
+    bars.end(finished, ())
+
+    # Rich shows the cursor again after its last frame, and then erases one line per bar.
+    drawn, _, rest = capsys.readouterr().err.rpartition("\x1b[?25h")
+    assert "12 of 40 done" in drawn
+    assert "0 of 2 done" in drawn
+    *erased, summary = rest.split("\x1b[1A\x1b[2K")
+    assert len(erased) == 2
+    assert display.end_lines(finished)[0] in summary
 
 
 @pytest.mark.parametrize(
@@ -223,6 +236,6 @@ def test_an_output_that_cannot_be_written_is_no_secret(capsys):
     for later_s in (0.0, 1.0, 60.0):
         now_s[0] += later_s
         shown.update(found, ())
-    said = [line for line in capsys.readouterr().err.splitlines() if "committing the job" in line]
-    assert said[0] == f"mapreduce: output file:///out: {words}"
-    assert len(said) == 2
+    output = [line for line in capsys.readouterr().err.splitlines() if "committing the job" in line]
+    assert output[0] == f"mapreduce: output file:///out: {words}"
+    assert len(output) == 2

@@ -53,7 +53,7 @@ class Job:
         self.killed.append(why)
 
 
-class Told(Display):
+class RecordingDisplay(Display):
     def __init__(self):
         self.calls = []
 
@@ -74,7 +74,7 @@ class Told(Display):
 
 
 def test_it_ends_with_the_job():
-    display = Told()
+    display = RecordingDisplay()
     found = watch(Job(view("running"), view("succeeded")), display, Interrupts())
     assert found is not None
     assert found.state == "succeeded"
@@ -84,7 +84,7 @@ def test_it_ends_with_the_job():
 
 def test_tasks_are_asked_for_only_when_more_attempts_have_failed():
     job = Job(view("running"), view("running", 1), view("running", 1), view("succeeded", 1))
-    display = Told()
+    display = RecordingDisplay()
     watch(job, display, Interrupts())
     assert [call[2] for call in display.calls if call[0] == "update"] == [(), ("tasks",), (), ()]
     assert job.tasks_asked == 2
@@ -92,7 +92,7 @@ def test_tasks_are_asked_for_only_when_more_attempts_have_failed():
 
 def test_a_tracker_that_is_away_is_asked_until_it_answers():
     away = Unavailable("no answer")
-    display = Told()
+    display = RecordingDisplay()
     found = watch(Job(away, away, view("succeeded")), display, Interrupts())
     assert found is not None
     assert found.state == "succeeded"
@@ -103,7 +103,7 @@ def test_a_tracker_that_is_away_is_asked_until_it_answers():
 
 
 def test_a_signal_kills_the_job_once_and_says_so():
-    asked, display = Interrupts(), Told()
+    asked, display = Interrupts(), RecordingDisplay()
     asked.handle(signal.SIGINT, None)
     job = Job(view("running"), until_killed=True)
     found = watch(job, display, asked)
@@ -114,7 +114,7 @@ def test_a_signal_kills_the_job_once_and_says_so():
 
 
 def test_a_second_signal_does_not_wait():
-    asked, display = Interrupts(), Told()
+    asked, display = Interrupts(), RecordingDisplay()
     asked.handle(signal.SIGINT, None)
     asked.handle(signal.SIGINT, None)
     job = Job(view("stopping"))
@@ -122,7 +122,7 @@ def test_a_second_signal_does_not_wait():
     assert job.killed
 
 
-class Closed(Told):
+class Closed(RecordingDisplay):
     """A terminal that was closed."""
 
     def note(self, *what):

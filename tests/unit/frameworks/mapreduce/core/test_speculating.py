@@ -21,12 +21,12 @@ def straggling(maps: int = 4, reduces: int = 1, **conf: str) -> Shell:
     shell.sleep(10)
     shell.finish(*[attempt("m", n) for n in range(1, maps)])
     shell.sleep(2)
-    said(shell, attempt("m", 0), 0.1)
+    report_progress(shell, attempt("m", 0), 0.1)
     shell.tick()
     return shell
 
 
-def said(shell: Shell, name: str, progress: float, counted: int = 1) -> None:
+def report_progress(shell: Shell, name: str, progress: float, counted: int = 1) -> None:
     counters = {"g": {"maps": counted}}
     message = Progress(attempts={name: AttemptReport(progress, "map", "line 7", counters)})
     shell.core.on_message(shell.agent_of[name], message, shell.now_s)
@@ -68,7 +68,7 @@ def all_read(counted: int = 1, **conf: Any) -> tuple[Shell, str]:
     shell.offer()
     shell.started(*shell.running())
     shell.sleep(1)
-    said(shell, attempt("m", 0), 0.9)
+    report_progress(shell, attempt("m", 0), 0.9)
     shell.sleep(9)
     shell.finish(*[attempt("m", n) for n in range(1, 4)])
     return shell, attempt("m", 0)
@@ -79,7 +79,7 @@ def twin_after_s(shell: Shell, name: str, counts: bool = False) -> int | None:
     Every second the first says again what it has said, or (counts) that it has done more."""
     for second in range(11, 70):
         shell.sleep(1)
-        said(shell, name, 0.9, second if counts else 1)
+        report_progress(shell, name, 0.9, second if counts else 1)
         shell.tick()
         shell.offer_all()
         if name.removesuffix("0") + "1" in shell.launched:

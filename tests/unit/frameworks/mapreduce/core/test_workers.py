@@ -89,8 +89,8 @@ def test_no_more_agents_are_used_than_is_allowed():
     shell.submit(spec(reduces=0), splits(4))
     shell.offer()
     assert len({shell.agent_of[name] for name in shell.running()}) == 2
-    said = shell.core.view(job_id()).waiting_for
-    assert said == "resources on the 2 agents allowed by --max-workers"
+    message = shell.core.view(job_id()).waiting_for
+    assert message == "resources on the 2 agents allowed by --max-workers"
     shell.run()
     assert len(set(shell.agent_of.values())) == 2
 
@@ -102,8 +102,8 @@ def test_workers_are_told_to_forget_a_job_until_they_answer():
     shell.run()
     for _ in range(6):
         shell.tick(1)
-    told = [message for message in shell.messages() if message == PurgeJob(job_id())]
-    assert len(told) == 4
+    reported = [message for message in shell.messages() if message == PurgeJob(job_id())]
+    assert len(reported) == 4
     # Until then it is not released.
     assert shell.released == []
     shell.core.on_message("a0", JobPurged(job_id()), shell.now_s)

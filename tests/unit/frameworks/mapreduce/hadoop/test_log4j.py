@@ -63,7 +63,7 @@ def failed_task(details=TRACEBACK, message="python3 m.py ended with exit code 1"
     )
 
 
-def told(*steps, logs=None):
+def logged(*steps, logs=None):
     """The lines, and what mrjob makes of them."""
     lines: list[str] = []
     log = Log(lines.append, "hdfs:///user/u/out", logs)
@@ -74,7 +74,7 @@ def told(*steps, logs=None):
 
 
 def test_ids_progress_and_the_output_directory_are_found():
-    text, found = told(
+    text, found = logged(
         lambda log: log.begin(JOB),
         lambda log: log.update(view(), ()),
         lambda log: log.end(view("succeeded"), ()),
@@ -89,7 +89,7 @@ def test_ids_progress_and_the_output_directory_are_found():
 
 
 def test_the_same_progress_is_said_once():
-    text, _ = told(*[lambda log: log.update(view(), ())] * 3)
+    text, _ = logged(*[lambda log: log.update(view(), ())] * 3)
     assert text.count("map 50%") == 1
     assert text.count("number of splits:4") == 1
 
@@ -99,7 +99,7 @@ def test_counters_are_found_by_the_names_that_hadoop_shows():
         "org.apache.hadoop.mapreduce.TaskCounter": {"MAP_INPUT_RECORDS": 12},
         "my group": {"odd=name": 3, "two\nlines": 4},
     }
-    _, found = told(lambda log: log.end(view("succeeded", counters=counters), ()))
+    _, found = logged(lambda log: log.end(view("succeeded", counters=counters), ()))
     assert found["counters"] == {
         "Map-Reduce Framework": {"Map input records": 12},
         "my group": {"odd=name": 3, "two lines": 4},
@@ -111,7 +111,7 @@ def test_only_our_own_counters_are_reworded():
 
 
 def test_a_failure_is_found_with_the_traceback():
-    text, found = told(lambda log: log.end(view("failed", why="x"), [failed_task()]))
+    text, found = logged(lambda log: log.end(view("failed", why="x"), [failed_task()]))
     (error,) = found["errors"]
     assert error["attempt_id"] == ATTEMPT
     assert TRACEBACK in error["hadoop_error"]["message"]
@@ -120,7 +120,7 @@ def test_a_failure_is_found_with_the_traceback():
 
 
 def test_a_failure_is_told_once():
-    text, _ = told(
+    text, _ = logged(
         lambda log: log.update(view(), [failed_task()]),
         lambda log: log.update(view(), [failed_task()]),
         lambda log: log.end(view("succeeded"), [failed_task()]),
@@ -133,14 +133,14 @@ def test_a_failure_is_told_once():
     ["oops INFO a.b: c", "12 WARN x - y", "at WARN [main] x.y: z", "a ERROR x (y) - z"],
 )
 def test_a_line_of_the_users_that_looks_like_a_record_stays_in_its_own(line):
-    _, found = told(lambda log: log.end(view("failed"), [failed_task(f"{line}\nlast")]))
+    _, found = logged(lambda log: log.end(view("failed"), [failed_task(f"{line}\nlast")]))
     (error,) = found["errors"]
     message = error["hadoop_error"]["message"].replace("\u200b", "")
     assert f"{line}\nlast" in message
 
 
 def test_a_killed_job_has_failed_for_hadoop():
-    text, _ = told(lambda log: log.end(view("killed", why="by hand"), ()))
+    text, _ = logged(lambda log: log.end(view("killed", why="by hand"), ()))
     assert "failed with state KILLED due to: by hand" in text
     assert text.endswith("Streaming Command Failed!\n")
 
@@ -149,7 +149,7 @@ def test_a_killed_job_has_failed_for_hadoop():
 
 
 def test_the_log_of_a_failed_attempt_is_where_mrjob_looks_for_it(tmp_path):
-    told(lambda log: log.end(view("failed"), [failed_task()]), logs=TaskLogs(tmp_path))
+    logged(lambda log: log.end(view("failed"), [failed_task()]), logs=TaskLogs(tmp_path))
     where = tmp_path / "userlogs" / "application_20261128141500_0001" / ATTEMPT
     error = read_task_stderr((where / "stderr").read_text().splitlines(keepends=True))
     assert error["message"] == TRACEBACK
@@ -160,14 +160,14 @@ def test_the_log_of_a_failed_attempt_is_where_mrjob_looks_for_it(tmp_path):
 
 def test_the_traceback_is_kept_from_the_commands_that_sh_prints(tmp_path):
     details = f"{TRACEBACK}\n\n+ cd /x\n+ python3 m.py --mapper"
-    told(lambda log: log.end(view("failed"), [failed_task(details)]), logs=TaskLogs(tmp_path))
+    logged(lambda log: log.end(view("failed"), [failed_task(details)]), logs=TaskLogs(tmp_path))
     (stderr,) = tmp_path.rglob("stderr")
     error = read_task_stderr(stderr.read_text().splitlines(keepends=True))
     assert error["message"].rstrip() == f"+ python3 m.py --mapper\n{TRACEBACK}"
 
 
 def test_what_the_user_is_shown_at_last(tmp_path):
-    _, found = told(lambda log: log.end(view("failed"), [failed_task()]))
+    _, found = logged(lambda log: log.end(view("failed"), [failed_task()]))
     picked = pick_error({"step": found})
     assert "ValueError: no" in picked["hadoop_error"]["message"]
 
@@ -175,12 +175,12 @@ def test_what_the_user_is_shown_at_last(tmp_path):
 def test_logs_that_cannot_be_written_are_no_fault_of_the_job(tmp_path):
     blocked = tmp_path / "file"
     blocked.write_text("in the way")
-    text, _ = told(lambda log: log.end(view("failed"), [failed_task()]), logs=TaskLogs(blocked))
+    text, _ = logged(lambda log: log.end(view("failed"), [failed_task()]), logs=TaskLogs(blocked))
     assert "Status : FAILED" in text
 
 
 def test_the_form_of_a_line():
-    text, _ = told(lambda log: log.begin(JOB))
+    text, _ = logged(lambda log: log.begin(JOB))
     assert re.fullmatch(
         r"\d\d/\d\d/\d\d \d\d:\d\d:\d\d INFO mapreduce\.Job: Running job: job_\d+_0001",
         text.splitlines()[-1],

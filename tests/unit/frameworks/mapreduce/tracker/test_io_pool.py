@@ -28,7 +28,7 @@ class Work:
         self.left = failures
         self.tries = 0
         self.error = error or OSError(28, "No space left on device")
-        self.told = threading.Event()
+        self.notified = threading.Event()
         self.failed = ""
         self.given_up: Trouble | None = None
 
@@ -41,21 +41,21 @@ class Work:
     def fail(self, why: str, given_up: Trouble | None) -> None:
         self.failed = why
         self.given_up = given_up
-        self.told.set()
+        self.notified.set()
 
 
 def test_what_must_be_done_is_tried_until_it_is(labour):
     work = Work(5)
-    labour.begin("x", work, work.told.set)
-    assert work.told.wait(30)
+    labour.begin("x", work, work.notified.set)
+    assert work.notified.wait(30)
     assert work.tries == 6
 
 
 def test_what_may_fail_is_tried_as_long_as_there_is_patience(labour):
     work = Work(5)
     troubles: list[Trouble] = []
-    labour.attempt("x", work, work.told.set, work.fail, timeout_s=3600, trouble=troubles.append)
-    assert work.told.wait(30)
+    labour.attempt("x", work, work.notified.set, work.fail, timeout_s=3600, trouble=troubles.append)
+    assert work.notified.wait(30)
     assert (work.tries, work.failed) == (6, "")
     assert [each.tries for each in troubles] == [1, 2, 3, 4, 5]
     first, last = troubles[0], troubles[-1]
@@ -66,8 +66,8 @@ def test_what_may_fail_is_tried_as_long_as_there_is_patience(labour):
 
 def test_what_fails_when_patience_has_ended_is_given_up(labour):
     work = Work(5)
-    labour.attempt("x", work, work.told.set, work.fail, timeout_s=0)
-    assert work.told.wait(30)
+    labour.attempt("x", work, work.notified.set, work.fail, timeout_s=0)
+    assert work.notified.wait(30)
     assert (work.tries, work.failed) == (1, "OSError: [Errno 28] No space left on device")
     assert work.given_up is not None
     assert (work.given_up.what, work.given_up.tries) == ("x", 1)
@@ -75,8 +75,8 @@ def test_what_fails_when_patience_has_ended_is_given_up(labour):
 
 def test_what_cannot_be_is_not_tried_again(labour):
     work = Work(5, NotFound("file", "/x", "does not exist"))
-    labour.attempt("x", work, work.told.set, work.fail, timeout_s=3600)
-    assert work.told.wait(30)
+    labour.attempt("x", work, work.notified.set, work.fail, timeout_s=3600)
+    assert work.notified.wait(30)
     assert (work.tries, work.failed) == (1, "file '/x': does not exist")
     assert work.given_up is None
 
@@ -93,7 +93,7 @@ def test_one_that_goes_on_failing_does_not_keep_the_end_waiting():
     assert begun.wait(30)
     labour.close()
     late = Work(0)
-    labour.begin("x", late, late.told.set)
+    labour.begin("x", late, late.notified.set)
     assert late.tries == 0
 
 

@@ -254,7 +254,7 @@ def test_a_revocation_is_accepted_and_leaves_the_attempts_time_to_finish(tmp_pat
     with FakeWorkers(AGENTS, lambda work: None) as cluster, running(cluster, tmp_path) as tracker:
         tracker.submit(job(tmp_path, maps=3))
         until(lambda: len(cluster.works) == 3)
-        cluster.ask_back("a1", Resources.of(cpus=1.5))
+        cluster.request_revocation("a1", Resources.of(cpus=1.5))
         until(lambda: any(call.type == Call.ACCEPT_INVERSE_OFFERS for call in cluster.calls))
         assert Call.KILL not in [call.type for call in cluster.calls]
         tracker.kill(JOB, "seen enough")

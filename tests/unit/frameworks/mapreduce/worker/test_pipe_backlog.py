@@ -26,17 +26,17 @@ def program(ends) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def test_what_was_written_and_not_read_yet_is_counted_and_reading_is_told(ends, program):
-    told: list[int] = []
-    unread = PipeBacklog(ends[1], lambda: told.append(1))
+    reported: list[int] = []
+    unread = PipeBacklog(ends[1], lambda: reported.append(1))
     assert unread.bytes_at(program.pid) == 0
     os.write(ends[1], b"x" * 250)
     assert unread.bytes_at(program.pid) == 250
-    assert not told
+    assert not reported
     os.read(ends[0], 100)
     assert unread.bytes_at(program.pid) == 150
-    assert len(told) == 1
+    assert len(reported) == 1
     assert unread.bytes_at(program.pid) == 150
-    assert len(told) == 1
+    assert len(reported) == 1
 
 
 def test_of_another_pipe_or_a_process_that_has_ended_nothing_is_said(ends, program):

@@ -17,13 +17,13 @@ def log():
 
 
 @pytest.fixture
-def heard(tally, log):
+def received(tally, log):
     return Reports(tally, log.append)
 
 
 @pytest.fixture
-def taken(heard):
-    return heard.program()
+def taken(received):
+    return received.program()
 
 
 def test_counters_add_up(taken, tally, log):
@@ -37,13 +37,13 @@ def test_a_counter_s_name_may_have_commas_and_spaces(taken, tally):
     assert tally.all() == {"my group": {"words, of é": 7}}
 
 
-def test_lines_may_come_in_any_pieces(taken, tally, log, heard):
+def test_lines_may_come_in_any_pieces(taken, tally, log, received):
     text = b"one\nreporter:counter:g,n,2\ntwo\nreporter:status:so far\nthree"
     for byte in text:
         taken.feed(bytes([byte]))
     taken.end()
     assert tally.all() == {"g": {"n": 2}}
-    assert heard.status == "so far"
+    assert received.status == "so far"
     assert b"".join(log) == b"one\ntwo\nthree\n"
 
 
@@ -64,32 +64,34 @@ def test_what_is_no_report_is_for_the_log(taken, tally, log, line):
     assert tally.all() == {}
 
 
-def test_a_long_status_is_cut(taken, heard):
+def test_a_long_status_is_cut(taken, received):
     taken.feed(b"reporter:status:" + b"x" * 10_000 + b"\n")
-    assert heard.status == "x" * reports.MAX_STATUS
+    assert received.status == "x" * reports.MAX_STATUS
 
 
-def test_the_tail_is_whole_lines_of_the_end(taken, heard):
+def test_the_tail_is_whole_lines_of_the_end(taken, received):
     for number in range(10_000):
         taken.feed(b"line %d\n" % number)
-    assert heard.tail.startswith("line ")
-    assert heard.tail.endswith("line 9999\n")
-    assert reports.TAIL - 20 < len(heard.tail) <= reports.TAIL
+    assert received.tail.startswith("line ")
+    assert received.tail.endswith("line 9999\n")
+    assert reports.TAIL - 20 < len(received.tail) <= reports.TAIL
 
 
-def test_the_tail_of_one_endless_line_is_its_end(taken, heard):
+def test_the_tail_of_one_endless_line_is_its_end(taken, received):
     for _ in range(100):
         taken.feed(b"y" * 10_000)
     taken.end()
-    assert heard.tail == "y" * (reports.TAIL - 1) + "\n"
+    assert received.tail == "y" * (reports.TAIL - 1) + "\n"
 
 
-def test_a_log_has_a_limit_which_is_said_once_and_the_tail_goes_on(taken, log, monkeypatch, heard):
+def test_a_log_has_a_limit_which_is_said_once_and_the_tail_goes_on(
+    taken, log, monkeypatch, received
+):
     monkeypatch.setattr(reports, "MAX_LOG", 25)
     for number in range(10):
         taken.feed(b"line %d\n" % number)
     assert b"".join(log) == (b"line 0\nline 1\nline 2\n[mapreduce] log truncated after 25 bytes\n")
-    assert heard.tail.endswith("line 9\n")
+    assert received.tail.endswith("line 9\n")
 
 
 def test_there_is_no_end_of_counters_for_a_program_that_makes_up_names(taken, tally, log):
@@ -112,8 +114,8 @@ def test_a_counter_can_be_put(tally):
     assert tally.all() == {reports.TASKS: {"MAP_INPUT_RECORDS": 3}}
 
 
-def test_programs_may_be_heard_in_turn_in_the_middle_of_lines(heard, tally, log):
-    mapper, combiner = heard.program(), heard.program()
+def test_programs_may_be_heard_in_turn_in_the_middle_of_lines(received, tally, log):
+    mapper, combiner = received.program(), received.program()
     mapper.feed(b"reporter:counter:g,")
     combiner.feed(b"said\nreporter:counter:g,m,1")
     mapper.feed(b"n,5\n")

@@ -131,8 +131,8 @@ def test_stat_counters_of_arrays():
 
 @pytest.mark.parametrize("mean", [0.0, 0.3, 4.0, 250.0])
 def test_poisson(mean):
-    chance = random.Random(3)
-    drawn = [poisson(chance, mean) for _ in range(2000)]
+    rng = random.Random(3)
+    drawn = [poisson(rng, mean) for _ in range(2000)]
     tolerance = 5 * math.sqrt(mean / 2000) + 1e-9
     assert statistics.fmean(drawn) == pytest.approx(mean, abs=tolerance)
     assert statistics.pvariance(drawn) == pytest.approx(mean, rel=0.2, abs=1e-9)

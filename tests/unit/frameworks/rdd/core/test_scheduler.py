@@ -117,10 +117,10 @@ def test_a_task_is_tried_four_times_elsewhere_first_and_the_first_cause_is_told(
         where.append(name)
         world.finish(name, task, raised("ValueError" if number == 0 else "KeyError"))
     assert where[0] != where[1]
-    said = text(world, job)
-    assert said.startswith("Traceback of ValueError: bad\n")
-    assert "failed 4 times" in said
-    assert said.count("KeyError: bad") == 3
+    message = text(world, job)
+    assert message.startswith("Traceback of ValueError: bad\n")
+    assert "failed 4 times" in message
+    assert message.count("KeyError: bad") == 3
     assert world.ended[job].exception
     world.check_nothing_left()
 

@@ -172,9 +172,9 @@ def test_a_broadcast_is_a_file_to_be_mapped():
 def test_pythons_of_another_minor_version_do_not_fit():
     ours = sys.version_info
     assert closures.python_mismatch((ours[0], ours[1], 99)) == ""
-    said = closures.python_mismatch((3, 1, 0))
-    assert "the executor 3.1.0" in said
-    assert f"Python {ours[0]}.{ours[1]}" in said
+    message = closures.python_mismatch((3, 1, 0))
+    assert "the executor 3.1.0" in message
+    assert f"Python {ours[0]}.{ours[1]}" in message
 
 
 def test_an_exception_that_cannot_be_brought_here_is_none():

@@ -13,7 +13,7 @@ import pytest
 from frameworks.rdd.compute.lineage import Aggregator, Ordering
 from frameworks.rdd.errors import FetchFailed, Unstable
 from tests.kit.rdd.drivers import dependency, slices
-from tests.kit.rdd.tasks import Place
+from tests.kit.rdd.tasks import ExecutorDirectory
 
 pytestmark = pytest.mark.long
 
@@ -22,7 +22,7 @@ GROUPS = Aggregator(lambda x: [x], lambda xs, x: [*xs, x], lambda xs, ys: xs + y
 
 @pytest.fixture
 def place(tmp_path):
-    return Place(tmp_path)
+    return ExecutorDirectory(tmp_path)
 
 
 @pytest.fixture

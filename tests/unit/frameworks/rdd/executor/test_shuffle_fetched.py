@@ -11,13 +11,13 @@ from frameworks.rdd.errors import FetchFailed
 from frameworks.rdd.executor.shuffle import reader
 from tests.kit.mapreduce.map_server import MapServer
 from tests.kit.rdd.drivers import dependency, slices
-from tests.kit.rdd.tasks import Place
+from tests.kit.rdd.tasks import ExecutorDirectory
 
 PARTS = [[(number, f"{part} {number}") for number in range(500)] for part in range(2)]
 
 
 class Remote:
-    def __init__(self, place: Place, server: MapServer) -> None:
+    def __init__(self, place: ExecutorDirectory, server: MapServer) -> None:
         self.place = place
         self.server = server
         self.needs = dependency(slices(PARTS))
@@ -41,7 +41,7 @@ class Remote:
 def remote(tmp_path, monkeypatch):
     monkeypatch.setattr(reader, "_RETRY_DELAYS_S", (0.0, 0.0))
     with MapServer() as server:
-        yield Remote(Place(tmp_path), server)
+        yield Remote(ExecutorDirectory(tmp_path), server)
 
 
 EXPECTED = [pair for part in PARTS for pair in part if pair[0] % 3 == 0]

@@ -51,12 +51,12 @@ def test_there_are_as_many_as_the_target_asks_for():
 def test_a_load_that_swings_by_a_tenth_for_an_hour_changes_little(servers, wave, threshold):
     farm = Simulated(servers=servers)
     at = servers * 100.0 * (1 if threshold == "up" else LIMITS.margin)
-    dice = random.Random(7)
+    rng = random.Random(7)
     swing = {
         "alternating": lambda i: 1 if i % 2 else -1,
         "slow": lambda i: math.sin(i / 40),
         "sawtooth": lambda i: (i % 24) / 12 - 1,
-        "random": lambda i: dice.uniform(-1, 1),
+        "random": lambda i: rng.uniform(-1, 1),
     }[wave]
     farm.feed(*[at * (1 + 0.1 * swing(i)) for i in range(int(3600 / SAMPLE_S))])
     assert farm.changes <= 4

@@ -120,9 +120,9 @@ def run(tmp_path, start):
 
 
 def test_a_port_that_is_in_use_has_a_code_of_its_own(tmp_path):
-    said = "sh -c 'echo bind: Address already in use >&2; exit {}'"
-    assert run(tmp_path, said.format(1)) == PORT_IN_USE
-    assert run(tmp_path, said.format(0)) == 0
+    script = "sh -c 'echo bind: Address already in use >&2; exit {}'"
+    assert run(tmp_path, script.format(1)) == PORT_IN_USE
+    assert run(tmp_path, script.format(0)) == 0
     assert run(tmp_path, "sh -c 'exit 7'") == 7
 
 

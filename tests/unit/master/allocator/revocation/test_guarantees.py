@@ -130,12 +130,12 @@ def test_a_framework_whose_holdings_cannot_be_told_spoils_nothing():
     h = cluster()
     h.framework("f", "a")
     h.framework("bad", "b", suppressed=frozenset({"b"}))
-    told = h.cluster.held
+    original = h.cluster.held
 
     def held(framework_id, role):
         if framework_id == "bad":
             raise RuntimeError("it burst")
-        return told(framework_id, role)
+        return original(framework_id, role)
 
     h.cluster.held = held
     assert cpus(h) == {"f": 8}

@@ -399,12 +399,12 @@ def test_tasks_under_a_role_that_their_framework_has_left_can_be_taken_back():
 
 def test_a_ledger_that_cannot_tell_of_one_agent_spoils_only_that_one():
     h = full(agents=2)
-    told = h.cluster.tenants
+    original = h.cluster.tenants
 
     def tenants(agent_id):
         if agent_id == "a0":
             raise RuntimeError("it burst")
-        return told(agent_id)
+        return original(agent_id)
 
     h.cluster.tenants = tenants
     h.change_framework("f", needs=(need("cpus:1"),))
@@ -415,12 +415,12 @@ def test_a_ledger_that_cannot_tell_of_one_agent_spoils_only_that_one():
 def test_one_whose_record_raises_does_not_stop_the_others():
     h = full()
     h.framework("bad", "b", needs=(need("cpus:1", role="b"),))
-    told = h.cluster.held
+    original = h.cluster.held
 
     def held(framework_id, role):
         if framework_id == "bad":
             raise RuntimeError("it burst")
-        return told(framework_id, role)
+        return original(framework_id, role)
 
     h.cluster.held = held
     h.change_framework("f", needs=(need("cpus:1"),))

@@ -30,9 +30,9 @@ def dress(
 
 def test_an_offer_says_where_the_agents_http_is() -> None:
     event = offers()
-    told = dress(event)
-    assert told is not None
-    assert told.offers.offers[0].url == pb.URL(
+    converted = dress(event)
+    assert converted is not None
+    assert converted.offers.offers[0].url == pb.URL(
         scheme="http",
         address=pb.Address(hostname="h", ip="10.0.0.1", port=5051),
         path="/slave(1)",
@@ -43,21 +43,21 @@ def test_an_offer_says_where_the_agents_http_is() -> None:
 
 def test_of_an_agent_without_http_it_says_nothing() -> None:
     for agent in (None, pb.AgentInfo(hostname="h")):
-        told = dress(offers(), agent)
-        assert told is not None
-        assert not told.offers.offers[0].HasField("url")
+        converted = dress(offers(), agent)
+        assert converted is not None
+        assert not converted.offers.offers[0].HasField("url")
 
 
 def test_resources_that_are_not_reserved_have_the_role_star() -> None:
-    told = dress(offers())
-    assert told is not None
-    assert [r.role for r in told.offers.offers[0].resources] == ["*", ""]
+    converted = dress(offers())
+    assert converted is not None
+    assert [r.role for r in converted.offers.offers[0].resources] == ["*", ""]
 
 
 def test_for_who_knows_refined_reservations_they_have_none() -> None:
-    told = dress(offers(), refined_resources=True)
-    assert told is not None
-    assert not any(r.HasField("role") for r in told.offers.offers[0].resources)
+    converted = dress(offers(), refined_resources=True)
+    assert converted is not None
+    assert not any(r.HasField("role") for r in converted.offers.offers[0].resources)
 
 
 def test_who_knows_refined_reservations() -> None:
@@ -78,9 +78,9 @@ def inverse(*, leaves: bool) -> sched.Event:
 
 
 def test_a_request_to_leave_an_agent_is_told_to_all() -> None:
-    told = dress(inverse(leaves=True))
-    assert told is not None
-    (offer,) = told.inverse_offers.inverse_offers
+    converted = dress(inverse(leaves=True))
+    assert converted is not None
+    (offer,) = converted.inverse_offers.inverse_offers
     assert (offer.url.address.port, offer.resources[0].role) == (5051, "*")
 
 

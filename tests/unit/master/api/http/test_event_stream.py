@@ -9,7 +9,7 @@ from master.api.http.responses import event_as_mesos
 from master.core.state.cluster import Options
 from mesos_py.http import recordio
 from mesos_py.v1 import operator_pb2 as op
-from tests.kit.http.raw_http import PATIENCE_S, connected, request
+from tests.kit.http.raw_http import TIMEOUT_S, connected, request
 from tests.kit.master.http_app import JSON, http_master
 
 PROTOBUF = "application/x-protobuf"
@@ -74,16 +74,16 @@ async def test_the_state_comes_first_and_then_what_happens(master):
 def test_an_event_says_all_moments_of_a_framework_and_nothing_that_it_has():
     """As Mesos: lists are the other way round."""
     event = op.Event(type=op.Event.FRAMEWORK_UPDATED)
-    told = event.framework_updated.framework
-    told.registered_time.nanoseconds = 5
-    told.offers.add()
-    told.inverse_offers.add()
-    told.allocated_resources.add(name="cpus")
-    told.offered_resources.add(name="cpus")
+    reported = event.framework_updated.framework
+    reported.registered_time.nanoseconds = 5
+    reported.offers.add()
+    reported.inverse_offers.add()
+    reported.allocated_resources.add(name="cpus")
+    reported.offered_resources.add(name="cpus")
     event_as_mesos(event)
     event_as_mesos(event)
     moments = {"registered_time", "reregistered_time", "unregistered_time"}
-    assert {field.name for field, _ in told.ListFields()} == moments
+    assert {field.name for field, _ in reported.ListFields()} == moments
 
 
 async def test_the_same_in_protobuf(master):
@@ -107,7 +107,7 @@ async def test_the_core_tells_nothing_any_more_when_the_last_one_has_gone(master
         await watcher.subscribe()
         await watcher.event()
         assert len(master.operator.events) == 1
-    async with asyncio.timeout(PATIENCE_S):
+    async with asyncio.timeout(TIMEOUT_S):
         while len(master.operator.events):
             # Each request gives the server a chance to see who has gone.
             await master.call("GET_HEALTH")

@@ -112,32 +112,32 @@ def valid(ids: list[str]) -> list[op.Call]:
     return calls
 
 
-def endpoints(master: HttpMaster, dice: random.Random) -> dict[str, Endpoint]:
+def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
     """For each path of a master what comes near to what it takes."""
     cluster = master.world.cluster
     ids = [*cluster.frameworks, *cluster.agents]
-    fuzz, calls = Fuzz(dice, [*ids, "web", "t1", "host"]), valid(ids)
+    fuzz, calls = Fuzz(rng, [*ids, "web", "t1", "host"]), valid(ids)
 
     def listed(items: Any) -> Bodies:
-        return lambda _: json.dumps([as_object(fuzz.altered(each)) for each in items]).encode()
+        return lambda _: json.dumps([as_object(fuzz.mutate(each)) for each in items]).encode()
 
     def alone(message: Any) -> Bodies:
-        return lambda _: Media.JSON.dumps(fuzz.altered(message))
+        return lambda _: Media.JSON.dumps(fuzz.mutate(message))
 
     def form(**values: Callable[[], str]) -> Bodies:
         return lambda _: urlencode({name: value() for name, value in values.items()}).encode()
 
-    def call(dice: random.Random) -> bytes:
-        return Media.JSON.dumps(fuzz.altered(dice.choice(calls), dice.choice((0, 1, 3))))
+    def call(rng: random.Random) -> bytes:
+        return Media.JSON.dumps(fuzz.mutate(rng.choice(calls), rng.choice((0, 1, 3))))
 
-    def binary_call(dice: random.Random) -> bytes:
-        return Media.PROTOBUF.dumps(fuzz.altered(dice.choice(calls), dice.choice((0, 1, 3))))
+    def binary_call(rng: random.Random) -> bytes:
+        return Media.PROTOBUF.dumps(fuzz.mutate(rng.choice(calls), rng.choice((0, 1, 3))))
 
     def about(resource: pb.Resource, field: str) -> Endpoint:
         def text() -> str:
-            return json.dumps([as_object(fuzz.altered(resource, dice.choice((0, 1, 3))))])
+            return json.dumps([as_object(fuzz.mutate(resource, rng.choice((0, 1, 3))))])
 
-        return Endpoint(("POST",), form(slaveId=lambda: dice.choice(ids), **{field: text}), FORM)
+        return Endpoint(("POST",), form(slaveId=lambda: rng.choice(ids), **{field: text}), FORM)
 
     posted = ("POST",)
     return {
@@ -155,7 +155,7 @@ def endpoints(master: HttpMaster, dice: random.Random) -> dict[str, Endpoint]:
         "/quota": Endpoint(("GET", "POST", "DELETE"), alone(ASKED_QUOTA)),
         "/redirect": Endpoint(("GET",), binary_call, Media.PROTOBUF.value),
         "/reserve": about(RESERVED, "resources"),
-        "/teardown": Endpoint(posted, form(frameworkId=lambda: dice.choice(ids)), FORM),
+        "/teardown": Endpoint(posted, form(frameworkId=lambda: rng.choice(ids)), FORM),
         "/ui": Endpoint(),
         "/ui/api": Endpoint(("GET", "POST"), call),
         "/unreserve": about(RESERVED, "resources"),
@@ -173,14 +173,14 @@ async def standing(master: HttpMaster) -> list[bytes]:
 @pytest.mark.long
 @pytest.mark.extended_except("1")
 async def test_requests_of_every_kind(master: HttpMaster, seed: int) -> None:
-    dice = random.Random(seed)
-    known = endpoints(master, dice)
+    rng = random.Random(seed)
+    known = endpoints(master, rng)
     assert sorted([*known, SCHEDULER]) == master.routes.paths()
     seen = set()
     async with Client(master.server.port) as client:
         for path, endpoint in known.items():
             before = await standing(master)
-            for asked in requests(dice, path, endpoint, ROUNDS, list(known.values())):
+            for asked in requests(rng, path, endpoint, ROUNDS, list(known.values())):
                 head, body = await client.ask(asked)
                 check(asked, head, body)
                 seen.add(head.status)

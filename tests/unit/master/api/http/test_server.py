@@ -86,10 +86,10 @@ async def test_health_and_version_are_its_own() -> None:
         assert (head.status, body) == (200, b"")
         head, body = await client.ask("GET", "/version")
     assert head.headers["content-type"] == "application/json"
-    told = json.loads(body)
-    assert [int(part) for part in told["version"].split(".")] >= [1, 0, 0]
-    assert told["mesos_py_version"] == VERSION
-    assert {"build_date", "build_time", "build_user"} <= set(told)
+    reported = json.loads(body)
+    assert [int(part) for part in reported["version"].split(".")] >= [1, 0, 0]
+    assert reported["mesos_py_version"] == VERSION
+    assert {"build_date", "build_time", "build_user"} <= set(reported)
 
 
 async def test_authentication_comes_first_of_all() -> None:

@@ -143,8 +143,8 @@ async def test_reservations_come_and_go_by_forms(master):
 )
 async def test_a_form_that_says_something_else_is_a_bad_request(master, path, form, why):
     agent = master.world.agent(resources="cpus:4;mem:4096")
-    told = {name: value.replace("{agent}", agent.id) for name, value in form.items()}
-    status, answer = await change(master, path, **told)
+    fields = {name: value.replace("{agent}", agent.id) for name, value in form.items()}
+    status, answer = await change(master, path, **fields)
     assert status == 400
     assert re.search(why, answer), answer
 
@@ -188,8 +188,8 @@ async def test_volumes_come_and_go_by_forms(master):
 )
 async def test_a_form_without_volumes_is_a_bad_request(master, path, form, why):
     agent = master.world.agent(resources="cpus:4;mem:4096;disk:100")
-    told = {name: value.replace("{agent}", agent.id) for name, value in form.items()}
-    status, answer = await change(master, path, **told)
+    fields = {name: value.replace("{agent}", agent.id) for name, value in form.items()}
+    status, answer = await change(master, path, **fields)
     assert (status, bool(re.search(why, answer))) == (400, True), answer
 
 

@@ -31,28 +31,28 @@ from tests.kit.master.http2 import (
 @pytest.fixture
 async def peer():
     found = Peer()
-    found.say(beginning())
-    found.heard()
+    found.send_bytes(beginning())
+    found.take_frames()
     return found
 
 
 async def test_frames_may_be_cut_anywhere():
     peer = Peer()
-    said = beginning() + headers(1) + data(1, message(b"one") + message(b"")[:3])
-    said += data(1, message(b"")[3:] + message(b"three"), frames.END_STREAM)
-    for byte in said:
-        peer.say(bytes([byte]))
+    payload = beginning() + headers(1) + data(1, message(b"one") + message(b"")[:3])
+    payload += data(1, message(b"")[3:] + message(b"three"), frames.END_STREAM)
+    for byte in payload:
+        peer.send_bytes(bytes([byte]))
     assert peer.paths == [METHOD]
     assert peer.receivers[1].messages == [b"one", b"", b"three"]
-    assert peer.receivers[1].told == ["half closed"]
+    assert peer.receivers[1].callbacks == ["half closed"]
 
 
 async def test_padding_priorities_and_continuations_are_understood(peer):
     block = request_headers("host:1", METHOD)
     first = bytes([2]) + bytes(5) + block[:4] + bytes(2)
     flags = frames.PADDED | frames.PRIORITIZED
-    peer.say(headers(1, flags, first), frame(frames.CONTINUATION, 4, 1, block[4:]))
-    peer.say(data(1, bytes([3]) + message(b"x") + bytes(3), frames.PADDED))
+    peer.send_bytes(headers(1, flags, first), frame(frames.CONTINUATION, 4, 1, block[4:]))
+    peer.send_bytes(data(1, bytes([3]) + message(b"x") + bytes(3), frames.PADDED))
     assert peer.paths == [METHOD]
     assert peer.receivers[1].messages == [b"x"]
 
@@ -61,7 +61,7 @@ async def test_an_answer_begins_with_headers_and_ends_with_a_status(peer):
     stream = peer.open().stream
     stream.send(b"answer")
     stream.finish(frames.trailer(5, "not 100 %"))
-    first, body, last, stop = peer.heard()
+    first, body, last, stop = peer.take_frames()
     assert first == (frames.HEADERS, frames.END_HEADERS, 1, frames.RESPONSE_HEADERS)
     assert body == (frames.DATA, 0, 1, message(b"answer"))
     assert last[:3] == (frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, 1)
@@ -77,14 +77,14 @@ async def test_nothing_is_sent_beyond_the_windows(peer):
     body = bytes(100_000)
     stream.send(body)
     stream.finish(frames.trailer(0))
-    sent = [f for f in peer.heard() if f[0] == frames.DATA]
+    sent = [f for f in peer.take_frames() if f[0] == frames.DATA]
     assert sum(len(f[3]) for f in sent) == frames.DEFAULT_WINDOW
     assert max(len(f[3]) for f in sent) <= frames.FRAME_BYTES
     assert not stream.ready
-    peer.say(frame(frames.WINDOW_UPDATE, 0, 1, struct.pack(">I", 1_000_000)))
-    assert peer.heard() == []  # the connection's is still closed
-    peer.say(frame(frames.WINDOW_UPDATE, 0, 0, struct.pack(">I", 1_000_000)))
-    rest = peer.heard()
+    peer.send_bytes(frame(frames.WINDOW_UPDATE, 0, 1, struct.pack(">I", 1_000_000)))
+    assert peer.take_frames() == []  # the connection's is still closed
+    peer.send_bytes(frame(frames.WINDOW_UPDATE, 0, 0, struct.pack(">I", 1_000_000)))
+    rest = peer.take_frames()
     whole = b"".join(f[3] for f in [*sent, *rest] if f[0] == frames.DATA)
     assert whole == message(body)
     assert [f[0] for f in rest[-2:]] == [frames.HEADERS, frames.RST_STREAM]
@@ -92,18 +92,18 @@ async def test_nothing_is_sent_beyond_the_windows(peer):
 
 async def test_who_waits_for_a_window_is_told(peer):
     receiver = peer.open()
-    peer.say(
+    peer.send_bytes(
         frame(frames.SETTINGS, 0, 0, struct.pack(">HI", frames.INITIAL_WINDOW, 0)),
     )
     assert not receiver.stream.ready
     peer.connection.wait(receiver.stream)
-    peer.say(frame(frames.WINDOW_UPDATE, 0, 1, struct.pack(">I", 10)))
-    assert receiver.told == ["writable"]
+    peer.send_bytes(frame(frames.WINDOW_UPDATE, 0, 1, struct.pack(">I", 10)))
+    assert receiver.callbacks == ["writable"]
     peer.connection.pause_writing()
     assert not receiver.stream.ready
     peer.connection.wait(receiver.stream)
     peer.connection.resume_writing()
-    assert receiver.told == ["writable", "writable"]
+    assert receiver.callbacks == ["writable", "writable"]
 
 
 async def test_the_peer_may_send_as_much_again_as_was_taken(peer):
@@ -111,11 +111,11 @@ async def test_the_peer_may_send_as_much_again_as_was_taken(peer):
     receiver.takes = False
     size = STREAM_WINDOW // 2
     parts = [message(bytes(size))[at : at + 10_000] for at in range(0, size + 5, 10_000)]
-    peer.say(*(data(1, part) for part in parts))
-    opened = [f for f in peer.heard() if f[0] == frames.WINDOW_UPDATE]
+    peer.send_bytes(*(data(1, part) for part in parts))
+    opened = [f for f in peer.take_frames() if f[0] == frames.WINDOW_UPDATE]
     assert opened == []
     receiver.stream.grant(size + 5)
-    (window,) = peer.heard()
+    (window,) = peer.take_frames()
     assert window[:3] == (frames.WINDOW_UPDATE, 0, 1)
     assert int.from_bytes(window[3], "big") >= size
 
@@ -125,9 +125,9 @@ async def test_the_connections_window_is_opened_for_what_was_read(peer):
     part = data(1, message(bytes(16_000)))
     count = CONNECTION_WINDOW // 2 // 16_005 + 1
     for _ in range(count):
-        peer.say(part)
+        peer.send_bytes(part)
     assert len(receiver.messages) == count
-    opened = [f for f in peer.heard() if f[0] == frames.WINDOW_UPDATE and f[2] == 0]
+    opened = [f for f in peer.take_frames() if f[0] == frames.WINDOW_UPDATE and f[2] == 0]
     assert len(opened) == 1
 
 
@@ -139,9 +139,9 @@ async def test_a_message_larger_than_the_window_comes_whole(peer):
     while sent < len(whole):
         part = whole[sent : min(sent + 16_000, allowed)]
         assert part, "the window was not opened again"
-        peer.say(data(1, part))
+        peer.send_bytes(data(1, part))
         sent += len(part)
-        for kind, _, number, payload in peer.heard():
+        for kind, _, number, payload in peer.take_frames():
             if kind == frames.WINDOW_UPDATE and number == 1:
                 allowed += int.from_bytes(payload, "big")
     assert receiver.messages == [whole[5:]]
@@ -155,11 +155,11 @@ async def test_a_message_in_many_frames_opens_the_window_no_more_than_it_has_tak
     for _ in range(4):
         for at in range(0, len(whole), 16_000):
             part = whole[at : at + 16_000]
-            peer.say(data(1, part))
+            peer.send_bytes(data(1, part))
             sent += len(part)
             opened += sum(
                 int.from_bytes(payload, "big")
-                for kind, _, number, payload in peer.heard()
+                for kind, _, number, payload in peer.take_frames()
                 if kind == frames.WINDOW_UPDATE and number == 1
             )
             assert opened <= sent
@@ -179,9 +179,9 @@ async def test_messages_that_are_not_taken_yet_hold_the_peer_back_whatever_their
             receiver.stream.grant(len(receiver.messages[taken]) + 5)
             taken += 1
         else:
-            peer.say(data(1, part))
+            peer.send_bytes(data(1, part))
             sent += len(part)
-        for kind, _, number, payload in peer.heard():
+        for kind, _, number, payload in peer.take_frames():
             if kind == frames.WINDOW_UPDATE and number == 1:
                 allowed += int.from_bytes(payload, "big")
         # No more than one beyond those that were taken is ever asked for in full.
@@ -191,12 +191,12 @@ async def test_messages_that_are_not_taken_yet_hold_the_peer_back_whatever_their
 async def test_what_comes_while_the_end_waits_for_the_window_is_dropped(peer):
     receiver = peer.open()
     receiver.stream.send(bytes(100_000))
-    peer.say(data(1, struct.pack(">BI", 0, rpc.MAX_MESSAGE_BYTES + 1)))
-    assert receiver.told == ["gone"]
-    peer.heard()
+    peer.send_bytes(data(1, struct.pack(">BI", 0, rpc.MAX_MESSAGE_BYTES + 1)))
+    assert receiver.callbacks == ["gone"]
+    peer.take_frames()
     for _ in range(20):
-        peer.say(data(1, bytes([1]) * 16_000))
-    opened = [f for f in peer.heard() if f[0] == frames.WINDOW_UPDATE and f[2] == 1]
+        peer.send_bytes(data(1, bytes([1]) * 16_000))
+    opened = [f for f in peer.take_frames() if f[0] == frames.WINDOW_UPDATE and f[2] == 1]
     assert sum(int.from_bytes(f[3], "big") for f in opened) >= STREAM_WINDOW // 2
     assert receiver.messages == []
 
@@ -204,15 +204,15 @@ async def test_what_comes_while_the_end_waits_for_the_window_is_dropped(peer):
 async def test_who_asks_on_and_reads_no_answer_is_cut_off(peer, monkeypatch):
     monkeypatch.setattr("master.api.http2.limits.MAX_UNREAD", 10)
     ping = frame(frames.PING, 0, 0, bytes(8))
-    peer.say(ping * 20)
+    peer.send_bytes(ping * 20)
     peer.connection.pause_writing()
-    peer.say(ping * 10)
+    peer.send_bytes(ping * 10)
     peer.connection.resume_writing()
     peer.connection.pause_writing()
-    peer.say(ping * 10)
+    peer.send_bytes(ping * 10)
     assert not peer.transport.closed
-    peer.say(ping)
-    kind, _, _, payload = peer.heard()[-1]
+    peer.send_bytes(ping)
+    kind, _, _, payload = peer.take_frames()[-1]
     assert (kind, payload[7]) == (frames.GOAWAY, Code.ENHANCE_YOUR_CALM)
     assert peer.transport.closed
 
@@ -220,31 +220,31 @@ async def test_who_asks_on_and_reads_no_answer_is_cut_off(peer, monkeypatch):
 async def test_who_opens_a_stream_after_our_farewell_may_ask_another(peer):
     first = peer.open(1)
     peer.connection.go_away()
-    peer.say(headers(3), data(1, message(b"x")))
+    peer.send_bytes(headers(3), data(1, message(b"x")))
     assert list(peer.receivers) == [1]
     assert first.messages == [b"x"]
     refused = (frames.RST_STREAM, 0, 3, bytes([0, 0, 0, Code.REFUSED_STREAM]))
-    assert peer.heard()[-1] == refused
+    assert peer.take_frames()[-1] == refused
 
 
 @pytest.mark.parametrize(
-    ("said", "code"),
+    ("payload", "code"),
     [
         (struct.pack(">BI", 1, 3) + b"abc", 13),
         (struct.pack(">BI", 0, rpc.MAX_MESSAGE_BYTES + 1), 8),
     ],
     ids=["compressed without an encoding", "too large"],
 )
-async def test_a_message_that_is_not_taken_ends_its_call(peer, said, code):
+async def test_a_message_that_is_not_taken_ends_its_call(peer, payload, code):
     receiver = peer.open()
-    peer.say(data(1, said))
-    assert receiver.told == ["gone"]
-    assert b"grpc-status" + bytes([len(str(code))]) + str(code).encode() in peer.heard()[0][3]
+    peer.send_bytes(data(1, payload))
+    assert receiver.callbacks == ["gone"]
+    assert b"grpc-status" + bytes([len(str(code))]) + str(code).encode() in peer.take_frames()[0][3]
 
 
 def open_compressed(peer, encoding):
     block = request_headers("host:1", METHOD) + frames.header(b"grpc-encoding", encoding.encode())
-    peer.say(headers(1, block=block))
+    peer.send_bytes(headers(1, block=block))
     return peer.receivers[1]
 
 
@@ -252,12 +252,12 @@ def say_compressed(peer, body, flag=1):
     """Send a message in as many frames as it needs, and return its size on the wire."""
     whole = struct.pack(">BI", flag, len(body)) + body
     for at in range(0, len(whole), frames.FRAME_BYTES):
-        peer.say(data(1, whole[at : at + frames.FRAME_BYTES]))
+        peer.send_bytes(data(1, whole[at : at + frames.FRAME_BYTES]))
     return len(whole)
 
 
 def response_headers(peer):
-    blocks = [payload for kind, _, _, payload in peer.heard() if kind == frames.HEADERS]
+    blocks = [payload for kind, _, _, payload in peer.take_frames() if kind == frames.HEADERS]
     return dict(hpack.Decoder().decode(blocks[-1]))
 
 
@@ -267,7 +267,7 @@ def response_headers(peer):
 async def test_compressed_and_plain_messages_can_be_mixed(peer, encoding, compress):
     receiver = open_compressed(peer, encoding)
     say_compressed(peer, compress(b"one"))
-    peer.say(data(1, message(b"two")))
+    peer.send_bytes(data(1, message(b"two")))
     say_compressed(peer, compress(b""))
     assert receiver.messages == [b"one", b"two", b""]
 
@@ -290,7 +290,7 @@ async def test_an_undecodable_message_ends_its_call_and_lists_the_encodings(
     monkeypatch.setattr(rpc, "MAX_MESSAGE_BYTES", 1000)
     receiver = open_compressed(peer, encoding)
     say_compressed(peer, body, flag)
-    assert (receiver.messages, receiver.told) == ([], ["gone"])
+    assert (receiver.messages, receiver.callbacks) == ([], ["gone"])
     found = response_headers(peer)
     assert (found["grpc-status"], found["grpc-accept-encoding"]) == (code, "identity,deflate,gzip")
     assert text in found["grpc-message"]
@@ -305,7 +305,9 @@ async def test_window_credit_counts_compressed_bytes(peer, held):
     sent = say_compressed(peer, gzip.compress(plain))
     if held:
         receiver.stream.grant(len(plain) + frames.PREFIX_BYTES)
-    updates = [each for each in peer.heard() if each[0] == frames.WINDOW_UPDATE and each[2] == 1]
+    updates = [
+        each for each in peer.take_frames() if each[0] == frames.WINDOW_UPDATE and each[2] == 1
+    ]
     granted = sum(int.from_bytes(each[3], "big") for each in updates)
     assert granted + receiver.stream._credit == sent
 
@@ -316,40 +318,42 @@ async def test_decompressed_data_that_is_held_back_is_bounded(peer, monkeypatch)
     receiver.takes = False
     for _ in range(5):
         say_compressed(peer, gzip.compress(bytes(1000)))
-    assert (len(receiver.messages), receiver.told) == (2, ["gone"])
+    assert (len(receiver.messages), receiver.callbacks) == (2, ["gone"])
     assert response_headers(peer)["grpc-status"] == "8"
 
 
 @pytest.mark.parametrize(("size", "update"), [(0, b"\x20"), (100, b"\x20"), (4096, b"")])
 async def test_a_smaller_header_table_is_acknowledged_in_the_next_block_only(peer, size, update):
     first, second = peer.open(1), peer.open(3)
-    peer.say(frame(frames.SETTINGS, 0, 0, struct.pack(">HI", frames.HEADER_TABLE_SIZE, size)))
+    peer.send_bytes(
+        frame(frames.SETTINGS, 0, 0, struct.pack(">HI", frames.HEADER_TABLE_SIZE, size))
+    )
     first.stream.send(b"x")
     second.stream.send(b"x")
-    blocks = [payload for kind, _, _, payload in peer.heard() if kind == frames.HEADERS]
+    blocks = [payload for kind, _, _, payload in peer.take_frames() if kind == frames.HEADERS]
     assert blocks == [update + frames.RESPONSE_HEADERS, frames.RESPONSE_HEADERS]
 
 
 async def test_a_reset_ends_one_stream_and_no_other(peer):
     first, second = peer.open(1), peer.open(3)
-    peer.say(frame(frames.RST_STREAM, 0, 1, bytes(4)), data(1, message(b"late")))
-    peer.say(data(3, message(b"x")))
-    assert first.told == ["gone"]
+    peer.send_bytes(frame(frames.RST_STREAM, 0, 1, bytes(4)), data(1, message(b"late")))
+    peer.send_bytes(data(3, message(b"x")))
+    assert first.callbacks == ["gone"]
     assert second.messages == [b"x"]
     first.stream.finish(frames.trailer(0))
-    assert peer.heard() == []
+    assert peer.take_frames() == []
 
 
 async def test_all_streams_are_told_of_the_connections_end(peer):
     receivers = [peer.open(1), peer.open(3)]
     peer.connection.connection_lost(None)
-    assert [r.told for r in receivers] == [["gone"], ["gone"]]
-    assert peer.lost_ones == [peer.connection]
+    assert [r.callbacks for r in receivers] == [["gone"], ["gone"]]
+    assert peer.lost_connections == [peer.connection]
 
 
 async def test_pings_and_settings_are_answered(peer):
-    peer.say(frame(frames.PING, 0, 0, b"12345678"), frame(frames.SETTINGS, 0, 0, b""))
-    assert peer.heard() == [
+    peer.send_bytes(frame(frames.PING, 0, 0, b"12345678"), frame(frames.SETTINGS, 0, 0, b""))
+    assert peer.take_frames() == [
         (frames.PING, frames.ACK, 0, b"12345678"),
         (frames.SETTINGS, frames.ACK, 0, b""),
     ]
@@ -361,7 +365,7 @@ async def test_pings_and_settings_are_answered(peer):
     ids=["no content type", "GET"],
 )
 async def test_a_request_that_is_not_grpc_gets_an_http_error(peer, block, status):
-    peer.say(headers(1, frames.END_HEADERS | frames.END_STREAM, block))
+    peer.send_bytes(headers(1, frames.END_HEADERS | frames.END_STREAM, block))
     assert response_headers(peer)[":status"] == status
     assert (peer.paths, peer.connection.streams) == ([], {})
 
@@ -380,7 +384,7 @@ async def test_only_grpc_with_protobuf_is_accepted(peer, content_type, accepted)
     block = hpack.Encoder().encode(
         {":method": "POST", ":path": METHOD, "content-type": content_type}
     )
-    peer.say(headers(1, frames.END_HEADERS | frames.END_STREAM, block))
+    peer.send_bytes(headers(1, frames.END_HEADERS | frames.END_STREAM, block))
     assert peer.paths == [METHOD] * accepted
     assert accepted or response_headers(peer)[":status"] == "415"
 
@@ -388,14 +392,14 @@ async def test_only_grpc_with_protobuf_is_accepted(peer, content_type, accepted)
 async def test_trailers_for_a_closed_stream_are_ignored(peer):
     trailers = headers(1, frames.END_HEADERS | frames.END_STREAM, frames.header(b"a", b"b"))
     peer.open().stream.reset()
-    peer.say(trailers)
+    peer.send_bytes(trailers)
     assert not peer.transport.closed
 
 
 async def test_a_stream_that_ends_within_a_message_fails(peer):
     receiver = peer.open()
-    peer.say(data(1, message(b"abc")[:-1], frames.END_STREAM))
-    assert receiver.told == ["gone"]
+    peer.send_bytes(data(1, message(b"abc")[:-1], frames.END_STREAM))
+    assert receiver.callbacks == ["gone"]
     assert response_headers(peer)["grpc-status"] == "13"
 
 
@@ -404,11 +408,11 @@ async def test_a_peer_that_ignores_flow_control_cannot_fill_the_backlog(peer, mo
     receiver = peer.open()
     receiver.takes = False
     for _ in range(100):
-        peer.say(data(1, message(bytes(16_000))))
+        peer.send_bytes(data(1, message(bytes(16_000))))
         receiver.stream.release(receiver.messages.pop())
-    assert receiver.told == []
-    peer.say(data(1, message(bytes(16_000))) * 100)
-    assert (len(receiver.messages), receiver.told) == (35, ["gone"])
+    assert receiver.callbacks == []
+    peer.send_bytes(data(1, message(bytes(16_000))) * 100)
+    assert (len(receiver.messages), receiver.callbacks) == (35, ["gone"])
     assert response_headers(peer)["grpc-status"] == "8"
 
 
@@ -416,21 +420,21 @@ async def test_a_stream_that_ends_while_being_woken_is_not_retained(peer):
     stream = peer.open().stream
     stream.send(bytes(100_000))
     stream.finish(frames.OK)
-    peer.say(window_update(1, 100_000), window_update(0, 100_000))
+    peer.send_bytes(window_update(1, 100_000), window_update(0, 100_000))
     assert (peer.connection.streams, peer.connection._waiting) == ({}, {})
 
 
 async def test_a_later_goaway_does_not_raise_the_last_stream_id(peer):
     peer.open(1)
     peer.connection.go_away()
-    peer.say(headers(3), headers(4))
-    assert [f[3][:4] for f in peer.heard() if f[0] == frames.GOAWAY] == [b"\0\0\0\1"] * 2
+    peer.send_bytes(headers(3), headers(4))
+    assert [f[3][:4] for f in peer.take_frames() if f[0] == frames.GOAWAY] == [b"\0\0\0\1"] * 2
 
 
 async def test_the_first_frame_must_be_settings():
     peer = Peer()
-    peer.say(frames.PREFACE, headers(1))
-    assert peer.heard()[-1][3].endswith(b"expected a SETTINGS frame")
+    peer.send_bytes(frames.PREFACE, headers(1))
+    assert peer.take_frames()[-1][3].endswith(b"expected a SETTINGS frame")
 
 
 BROKEN = {
@@ -474,10 +478,10 @@ BROKEN = {
 
 @pytest.mark.parametrize("name", list(BROKEN))
 async def test_what_is_no_http2_ends_the_connection_and_nothing_else(name):
-    said, code = BROKEN[name]
+    data, code = BROKEN[name]
     peer = Peer()
-    peer.say((beginning() if code is not None else b"") + said)
-    kind, _, _, payload = peer.heard()[-1]
+    peer.send_bytes((beginning() if code is not None else b"") + data)
+    kind, _, _, payload = peer.take_frames()[-1]
     assert kind == frames.GOAWAY
     assert int.from_bytes(payload[4:8], "big") == (code or Code.PROTOCOL_ERROR)
     assert peer.transport.closed
@@ -487,7 +491,7 @@ async def test_what_is_too_much_for_one_round_waits_unread(monkeypatch):
     loop, now = asyncio.get_running_loop(), [100.0]
     monkeypatch.setattr(loop, "time", lambda: now[0])
     peer = Peer(budget_s=0.02)
-    peer.say(beginning())
+    peer.send_bytes(beginning())
     receiver = peer.open()
 
     def received(message):
@@ -496,12 +500,12 @@ async def test_what_is_too_much_for_one_round_waits_unread(monkeypatch):
         return True
 
     receiver.received = received
-    peer.say(*(data(1, message(bytes([n]))) for n in range(6)))
+    peer.send_bytes(*(data(1, message(bytes([n]))) for n in range(6)))
     assert len(receiver.messages) == 2
     assert peer.fair_queue.has_backlog
-    peer.say(data(1, message(b"more")))
+    peer.send_bytes(data(1, message(b"more")))
     assert peer.transport.reading
-    peer.say(data(1, message(bytes(5000))))
+    peer.send_bytes(data(1, message(bytes(5000))))
     assert not peer.transport.reading
     for _ in range(10):
         await asyncio.sleep(0)
@@ -513,11 +517,11 @@ async def test_an_idle_peer_is_pinged_and_a_dead_one_is_disconnected(peer):
     def check(times):
         for _ in range(times):
             peer.connection.check_keepalive()
-        return [f[0] for f in peer.heard()]
+        return [f[0] for f in peer.take_frames()]
 
     assert check(TIMEOUT_CHECKS) == []
     assert check(TIMEOUT_CHECKS) == [frames.PING]
-    peer.say(frame(frames.PING, frames.ACK, 0, bytes(8)))
+    peer.send_bytes(frame(frames.PING, frames.ACK, 0, bytes(8)))
     assert check(2 * TIMEOUT_CHECKS) == [frames.PING]
     assert not peer.transport.aborted
     check(1)

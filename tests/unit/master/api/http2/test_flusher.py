@@ -12,7 +12,7 @@ class Part:
 
     def __init__(self, *bad):
         self.bad = bad
-        self.told = []
+        self.callbacks = []
 
     def flush(self):
         self._do("flush")
@@ -23,7 +23,7 @@ class Part:
     abort = cut
 
     def _do(self, what):
-        self.told.append(what)
+        self.callbacks.append(what)
         if what in self.bad:
             raise RuntimeError(what)
 
@@ -38,5 +38,5 @@ async def test_one_that_fails_is_ended_and_the_others_are_written_to_now_and_lat
     await asyncio.sleep(0)
     flusher.add_connection(good)
     await asyncio.sleep(0)
-    assert failing.told == ["flush", "end"]
-    assert good.told == ["flush", "flush"]
+    assert failing.callbacks == ["flush", "end"]
+    assert good.callbacks == ["flush", "flush"]

@@ -28,7 +28,7 @@ PING = frame(frames.PING, 0, 0, bytes(8))
 
 def connect():
     peer = Peer()
-    peer.say(beginning())
+    peer.send_bytes(beginning())
     peer.numbers = itertools.count(1, 2)
     return peer
 
@@ -44,7 +44,7 @@ def complaint(peer):
     """Return the reason for ENHANCE_YOUR_CALM, or None if the connection is open."""
     if not peer.transport.closed:
         return None
-    kind, _, _, payload = peer.heard()[-1]
+    kind, _, _, payload = peer.take_frames()[-1]
     assert (kind, payload[7]) == (frames.GOAWAY, Code.ENHANCE_YOUR_CALM)
     return payload[8:].decode()
 
@@ -69,14 +69,14 @@ CONTROL = {
 
 @pytest.mark.parametrize("name", CONTROL)
 async def test_control_frames_are_limited_to_a_burst_and_a_rate(peer, name):
-    peer.say(headers(1), headers(3), reset(3))
+    peer.send_bytes(headers(1), headers(3), reset(3))
     # The first SETTINGS and the reset have used two.
-    peer.say(CONTROL[name] * (BURST + 2 * limits.CONTROL_PER_MESSAGE - 2))
+    peer.send_bytes(CONTROL[name] * (BURST + 2 * limits.CONTROL_PER_MESSAGE - 2))
     for _ in range(3):
         peer.now_s += 1
-        peer.say(CONTROL[name] * limits.CONTROL_PER_S)
+        peer.send_bytes(CONTROL[name] * limits.CONTROL_PER_S)
     assert complaint(peer) is None
-    peer.say(CONTROL[name])
+    peer.send_bytes(CONTROL[name])
     assert complaint(peer) == "too many control frames"
 
 
@@ -94,7 +94,7 @@ RESETS = {
 @pytest.mark.parametrize("name", RESETS)
 async def test_resets_are_limited_to_a_burst_and_a_rate(peer, name):
     def provoke(count):
-        peer.say(*(RESETS[name](next(peer.numbers)) for _ in range(count)))
+        peer.send_bytes(*(RESETS[name](next(peer.numbers)) for _ in range(count)))
 
     provoke(BURST)
     peer.now_s += 0.125
@@ -106,10 +106,10 @@ async def test_resets_are_limited_to_a_burst_and_a_rate(peer, name):
 
 async def test_streams_beyond_the_maximum_are_refused_and_count_as_resets(peer, monkeypatch):
     monkeypatch.setattr(limits, "MAX_STREAMS", 2)
-    peer.say(headers(1), headers(3), headers(5))
+    peer.send_bytes(headers(1), headers(3), headers(5))
     assert list(peer.connection.streams) == [1, 3]
-    assert peer.heard()[-1] == (frames.RST_STREAM, 0, 5, Code.REFUSED_STREAM.to_bytes(4))
-    peer.say(*(headers(7 + 2 * n) for n in range(BURST + 1)))
+    assert peer.take_frames()[-1] == (frames.RST_STREAM, 0, 5, Code.REFUSED_STREAM.to_bytes(4))
+    peer.send_bytes(*(headers(7 + 2 * n) for n in range(BURST + 1)))
     assert complaint(peer) == "too many reset or rejected streams"
 
 
@@ -117,11 +117,11 @@ async def test_streams_beyond_the_maximum_are_refused_and_count_as_resets(peer, 
 async def test_the_documented_bursts_apply_even_after_a_long_idle_time():
     pinging, resetting = connect(), connect()
     pinging.now_s = resetting.now_s = 3600
-    pinging.say(PING * 10_000)
-    resetting.say(*(headers(n) + reset(n) for n in range(1, 20_000, 2)))
+    pinging.send_bytes(PING * 10_000)
+    resetting.send_bytes(*(headers(n) + reset(n) for n in range(1, 20_000, 2)))
     assert (complaint(pinging), complaint(resetting)) == (None, None)
-    pinging.say(PING)
-    resetting.say(headers(20_001), reset(20_001), headers(20_003))
+    pinging.send_bytes(PING)
+    resetting.send_bytes(headers(20_001), reset(20_001), headers(20_003))
     assert complaint(pinging) == "too many control frames"
     assert complaint(resetting) == "too many reset or rejected streams"
 
@@ -130,13 +130,13 @@ async def test_a_busy_client_may_cancel_half_of_its_calls_before_the_response(pe
     for _ in range(3 * BURST):
         answered, cancelled = next(peer.numbers), next(peer.numbers)
         peer.open(answered).stream.send(b"response")
-        peer.say(reset(answered), PING, headers(cancelled), reset(cancelled), PING)
+        peer.send_bytes(reset(answered), PING, headers(cancelled), reset(cancelled), PING)
     assert complaint(peer) is None
 
 
 async def test_a_client_may_cancel_all_of_its_streams_at_once(peer):
     numbers = list(itertools.islice(peer.numbers, 3 * BURST))
-    peer.say(*map(headers, numbers), *map(reset, numbers))
+    peer.send_bytes(*map(headers, numbers), *map(reset, numbers))
     assert (complaint(peer), peer.connection.streams) == (None, {})
 
 
@@ -144,37 +144,41 @@ async def test_each_message_may_be_answered_with_pings_settings_and_window_updat
     streams = [peer.open(next(peer.numbers)).stream for _ in range(250)]
     for stream in streams * 4:
         stream.send(b"event")
-        peer.say(window_update(0, 10), window_update(stream.number, 10), PING)
-        peer.say(setting(frames.INITIAL_WINDOW, 70_000), data(stream.number, message(b"call")))
+        peer.send_bytes(window_update(0, 10), window_update(stream.number, 10), PING)
+        peer.send_bytes(
+            setting(frames.INITIAL_WINDOW, 70_000), data(stream.number, message(b"call"))
+        )
     assert complaint(peer) is None
 
 
 @pytest.mark.parametrize(("step", "reason"), [(512, None), (1, "too many control frames")])
 async def test_a_large_message_may_be_read_in_small_steps_but_not_bytewise(peer, step, reason):
-    peer.say(setting(frames.INITIAL_WINDOW, 0))
+    peer.send_bytes(setting(frames.INITIAL_WINDOW, 0))
     peer.open().stream.send(bytes(1_000_000))
-    peer.say((window_update(1, step) + window_update(0, step)) * (2 * BURST))
+    peer.send_bytes((window_update(1, step) + window_update(0, step)) * (2 * BURST))
     assert complaint(peer) == reason
 
 
 async def test_frames_that_affect_many_streams_cost_more(peer):
-    peer.say(*(headers(next(peer.numbers)) for _ in range(1000)))
+    peer.send_bytes(*(headers(next(peer.numbers)) for _ in range(1000)))
     peer.connection.control_budget.tokens = 110
-    peer.say(*(setting(frames.INITIAL_WINDOW, n) for n in range(10)))
+    peer.send_bytes(*(setting(frames.INITIAL_WINDOW, n) for n in range(10)))
     assert complaint(peer) is None
-    peer.say(PING)
+    peer.send_bytes(PING)
     assert complaint(peer) == "too many control frames"
 
 
 async def test_large_header_blocks_that_open_no_stream_cost_more(peer):
-    peer.say(headers(1), reset(1), headers(1, block=frames.header(b"a", bytes(16 * 2 * BURST))))
+    peer.send_bytes(
+        headers(1), reset(1), headers(1, block=frames.header(b"a", bytes(16 * 2 * BURST)))
+    )
     assert complaint(peer) == "too many control frames"
 
 
 @pytest.mark.parametrize(("count", "reason"), [(16, None), (17, "too many CONTINUATION frames")])
 async def test_empty_continuations_are_limited(peer, count, reason):
-    peer.say(headers(1, 0), frame(frames.CONTINUATION, 0, 1, b"") * (count - 1))
-    peer.say(frame(frames.CONTINUATION, frames.END_HEADERS, 1, b""))
+    peer.send_bytes(headers(1, 0), frame(frames.CONTINUATION, 0, 1, b"") * (count - 1))
+    peer.send_bytes(frame(frames.CONTINUATION, frames.END_HEADERS, 1, b""))
     assert (complaint(peer), peer.paths) == (reason, [] if reason else [METHOD])
 
 
@@ -186,23 +190,23 @@ def repeated_header(count):
 
 async def test_oversized_headers_fail_only_their_call_and_still_update_the_table(peer):
     bystander = peer.open(1)
-    peer.heard()
-    peer.say(headers(3, block=repeated_header(5)), data(3, message(b"late")))
-    response = dict(hpack.Decoder().decode(peer.heard()[0][3]))
+    peer.take_frames()
+    peer.send_bytes(headers(3, block=repeated_header(5)), data(3, message(b"late")))
+    response = dict(hpack.Decoder().decode(peer.take_frames()[0][3]))
     assert response["grpc-status"] == "8"
     assert response["grpc-message"] == "metadata exceeds the limit of 16384 bytes"
-    peer.say(headers(5, block=request_headers("host:1", METHOD) + b"\xbe"))
-    assert (complaint(peer), bystander.told, list(peer.receivers)) == (None, [], [1, 5])
+    peer.send_bytes(headers(5, block=request_headers("host:1", METHOD) + b"\xbe"))
+    assert (complaint(peer), bystander.callbacks, list(peer.receivers)) == (None, [], [1, 5])
 
 
 async def test_headers_beyond_the_hard_limit_after_decoding_end_the_connection(peer):
-    peer.say(headers(1, block=repeated_header(17)))
+    peer.send_bytes(headers(1, block=repeated_header(17)))
     assert complaint(peer) == "headers exceed the limit of 65536 bytes"
 
 
 @pytest.mark.parametrize(("count", "reason"), [(32, None), (33, "too many SETTINGS entries")])
 async def test_settings_entries_are_limited(peer, count, reason):
-    peer.say(frame(frames.SETTINGS, 0, 0, bytes(6) * count))
+    peer.send_bytes(frame(frames.SETTINGS, 0, 0, bytes(6) * count))
     assert complaint(peer) == reason
 
 
@@ -212,14 +216,14 @@ async def test_a_client_that_does_not_finish_the_preface_is_disconnected(step):
     for check in range(TIMEOUT_CHECKS + 1):
         assert complaint(peer) is None
         if step:
-            peer.say(beginning()[check * step : (check + 1) * step])
+            peer.send_bytes(beginning()[check * step : (check + 1) * step])
         peer.connection.check_keepalive()
     assert complaint(peer) == "HTTP/2 preface timed out"
 
 
 async def test_a_client_that_does_not_read_the_goaway_is_aborted(peer):
-    peer.say(PING * (BURST + 1))
+    peer.send_bytes(PING * (BURST + 1))
     for _ in range(2 * TIMEOUT_CHECKS + 1):
-        peer.say(PING)
+        peer.send_bytes(PING)
         peer.connection.check_keepalive()
     assert peer.transport.aborted

@@ -106,16 +106,16 @@ def test_events_that_the_driver_does_not_use_are_dropped():
     assert translate(refused).error.message == "why"
 
 
-def populate(message, their_type: str, dice: random.Random, depth: int = 0) -> None:
+def populate(message, their_type: str, rng: random.Random, depth: int = 0) -> None:
     """Create the required submessages and some others, and leave every scalar at zero."""
     row = schema()[their_type]
     for number, inner in row["messages"].items():
         field = message.DESCRIPTOR.fields_by_number.get(int(number))
-        if field and (field.number in row["required"] or (depth < 6 and dice.random() < 0.8)):
+        if field and (field.number in row["required"] or (depth < 6 and rng.random() < 0.8)):
             child = getattr(message, field.name)
             child = child.add() if hasattr(child, "add") else child
             child.SetInParent()
-            populate(child, inner, dice, depth + 1)
+            populate(child, inner, rng, depth + 1)
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -23,8 +23,8 @@ def test_a_master_that_does_not_lead_tells_of_itself():
         "mesos_py_master_elections_total": 2,
         "mesos_py_master_doubts_total": 3,
     }
-    told = {metric.name: metric.value for metric in MasterMetrics(led).local()}
-    assert told["master/elections"] == 2
+    reported = {metric.name: metric.value for metric in MasterMetrics(led).local()}
+    assert reported["master/elections"] == 2
 
 
 def test_a_leader_tells_of_its_leadership_and_of_the_registry_as_well():

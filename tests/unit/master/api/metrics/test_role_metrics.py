@@ -7,12 +7,12 @@ from master.api.metrics import role_metrics
 from mesos_py.allocation import AllocatorOptions, Standing
 from mesos_py.telemetry.metrics import rendered
 from tests.kit.master.core import World
-from tests.kit.master.standings import ToldStandings
+from tests.kit.master.standings import FixedStandingsAllocator
 
 
 @pytest.fixture
 def allocator():
-    return ToldStandings(AllocatorOptions())
+    return FixedStandingsAllocator(AllocatorOptions())
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def test_of_a_role_and_of_a_framework_shares_and_offers_are_told(world, allocato
     world.advance(0.5)
     framework.decline(offer)
     held, lacking = {"cpus": 1500}, {"mem": 2_000}
-    allocator.told = (
+    allocator.fixed_standings = (
         Standing("web", "", 0.5, 0.25, 2.0, 1, 1, held=held, guarantee={"cpus": 3000}),
         Standing("web", framework.id, 0.5, 0.5, 1.0, 1, 1, held=held, lacking=lacking),
     )
@@ -55,6 +55,8 @@ def test_of_a_role_and_of_a_framework_shares_and_offers_are_told(world, allocato
 def test_only_so_many_frameworks_are_told_one_by_one(world, allocator, monkeypatch):
     monkeypatch.setattr(role_metrics, "MAX_FRAMEWORKS", 1)
     first, second = world.framework("f"), world.framework("g")
-    allocator.told = tuple(Standing("*", each.id, 0.5, 0.5, 1.0, 1, 2) for each in (first, second))
+    allocator.fixed_standings = tuple(
+        Standing("*", each.id, 0.5, 0.5, 1.0, 1, 2) for each in (first, second)
+    )
     shown = {key[1] for key in numbers(world) if key[0] == "m_framework_share"}
     assert shown == {first.id}

@@ -14,7 +14,7 @@ def world():
     return World()
 
 
-def told(framework) -> op.Response.Explain.Framework:
+def explanation_of(framework) -> op.Response.Explain.Framework:
     world = framework.world
     record = world.cluster.frameworks[framework.id]
     return explain.explain_framework(world.cluster, record, world.clock.now())
@@ -24,7 +24,7 @@ def test_where_a_framework_stands_is_told_with_its_role_before_it(world):
     world.agent(resources="cpus:4;mem:100")
     framework = world.framework("f", role="web")
     framework.start("t", text="cpus:1;mem:10")
-    role, own = told(framework).standings
+    role, own = explanation_of(framework).standings
     assert (role.role, role.HasField("framework_id")) == ("web", False)
     assert own.framework_id.value == framework.id
     assert (own.position, own.contenders, own.share) == (1, 1, 0.25)
@@ -39,7 +39,7 @@ def test_how_often_and_when_it_was_passed_over_is_told_by_reason(world):
     world.settle()
     at = world.clock.now().wall_s
     world.advance(5.0)
-    (refusal,) = told(framework).refusals
+    (refusal,) = explanation_of(framework).refusals
     assert (refusal.code, refusal.count, refusal.agent_id) == ("constraint", 1, agent.id)
     assert refusal.last_time == pytest.approx(at, abs=0.1)
 

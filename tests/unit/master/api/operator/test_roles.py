@@ -57,16 +57,16 @@ async def test_what_is_said_of_roles_is_shown_with_what_they_hold(scene):
     scene.world.agent()
     framework = scene.world.framework(roles=["eng/web"], capabilities=ANY_ROLE)
     framework.start("t1")
-    said = policy(guarantee=1.5, limit=3, weight=2.0, priority=-1, agents=["h2", "h1"])
+    role_policy = policy(guarantee=1.5, limit=3, weight=2.0, priority=-1, agents=["h2", "h1"])
     answer = await scene.ask(
-        Call.UPDATE_ROLES, **changes(("eng", [], said), ("ops", [], policy(limit=0)))
+        Call.UPDATE_ROLES, **changes(("eng", [], role_policy), ("ops", [], policy(limit=0)))
     )
     assert answer.type == op.Response.DONE
     roles = await shown(scene)
     assert list(roles) == ["eng", "eng/web", "ops"]
     eng, web, ops = roles.values()
-    said.agents[:] = ["h1", "h2"]
-    assert eng.policy == said
+    role_policy.agents[:] = ["h1", "h2"]
+    assert eng.policy == role_policy
     assert (eng.weight, list(eng.frameworks)) == (2.0, [])
     assert ops.policy.limits["cpus"].value == 0
     assert not web.HasField("policy")

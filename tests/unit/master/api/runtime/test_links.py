@@ -96,11 +96,11 @@ async def test_who_waits_for_the_last_link_is_told_when_it_is_gone(links):
 
 
 async def test_writes_to_the_registry_wait_in_order_and_somebody_is_told(links):
-    told = []
-    links.on_store = lambda: told.append(len(links.writes))
+    reported = []
+    links.on_store = lambda: reported.append(len(links.writes))
     links.store(1, {"a": b"1"})
     links.store(2, {})
-    assert (told, list(links.writes)) == ([1, 2], [(1, {"a": b"1"}), (2, {})])
+    assert (reported, list(links.writes)) == ([1, 2], [(1, {"a": b"1"}), (2, {})])
 
 
 async def test_a_peer_that_reads_too_slowly_is_cut_off_once_and_not_in_the_middle_of_a_step():

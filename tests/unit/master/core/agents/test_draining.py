@@ -72,7 +72,7 @@ def test_an_agent_that_is_unreachable_can_be_deactivated(scene):
     scene.cut_off()
     scene.operator.deactivate(scene.agent)
     scene.world.stored()
-    scene.back()
+    scene.reregister()
     scene.framework.take()
     assert scene.framework.offers() == []
 
@@ -268,7 +268,7 @@ def test_an_executor_of_a_framework_that_is_gone_keeps_it_from_being_drained(
     if comes_back:
         scene.agent.disconnect()
         task.executor.framework_id.value = scene.framework.id
-        scene.back(executors=[task.executor])
+        scene.reregister(executors=[task.executor])
     else:
         for task_id in ("t1", "t2"):
             scene.agent.report(task_id, pb.TASK_KILLED, scene.framework, uuid=b"")
@@ -298,7 +298,7 @@ def test_an_agent_that_is_away_is_drained_when_it_is_back(scene):
     scene.world.advance(1)
     scene.world.stored()
     assert not scene.drained()
-    assert [each.type for each in scene.back()][:2] == [Event.REGISTERED, Event.DRAIN]
+    assert [each.type for each in scene.reregister()][:2] == [Event.REGISTERED, Event.DRAIN]
     scene.world.advance(0)
     scene.world.stored()
     assert scene.drained()

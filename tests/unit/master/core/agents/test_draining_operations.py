@@ -22,7 +22,7 @@ def reserved(scene):
     (order,) = ordered(scene.agent)
     scene.drain()
     done = finished(scene.agent, order)
-    scene.look()
+    scene.run_timers()
     assert not scene.drained()
     return ads, done
 
@@ -31,19 +31,19 @@ def test_it_is_drained_when_the_last_outcome_of_an_operation_is_acknowledged(sce
     ads, done = reserved
     acknowledge(ads, scene.agent, done)
     assert not scene.drained()
-    scene.look()
+    scene.run_timers()
     assert scene.drained()
 
 
 def test_whose_operation_it_was_is_gone_and_the_agent_drained(scene, reserved):
     scene.world.core.teardown(reserved[0].id, scene.world.clock.now())
-    scene.look()
+    scene.run_timers()
     assert scene.drained()
 
 
 def test_an_agent_may_be_given_up_while_nobody_acknowledges(scene, reserved):
     scene.operator.mark_gone(scene.agent)
-    scene.look()
+    scene.run_timers()
     assert scene.agent.id not in scene.world.cluster.agents
     assert scene.record().HasField("gone_time")
 
@@ -52,9 +52,9 @@ def test_an_agent_that_has_an_outcome_to_tell_is_not_drained_when_it_is_back(sce
     ads, done = reserved
     scene.agent.disconnect()
     there = amount(by("ads", "alice"), cpus=1).to_proto()
-    scene.back(frameworks=[ads.info], operations=[done], reserved=there)
-    scene.look()
+    scene.reregister(frameworks=[ads.info], operations=[done], reserved=there)
+    scene.run_timers()
     assert not scene.drained()
     acknowledge(ads, scene.agent, done)
-    scene.look()
+    scene.run_timers()
     assert scene.drained()

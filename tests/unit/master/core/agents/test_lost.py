@@ -50,7 +50,7 @@ def test_an_agent_that_leaves_while_it_waits_to_be_lost_just_leaves():
     # One of them is lost, the other one waits; it is silent, not away.
     assert list(world.cluster.unreachable) == [first.id]
     second.register()
-    second.greeted()
+    second.take_registration()
     world.advance(15 * 6)
     assert second.id in world.cluster.removals
     second.call(type=Call.UNREGISTER)

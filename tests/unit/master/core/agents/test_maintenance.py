@@ -57,7 +57,7 @@ class Scene:
     def register(self, **what):
         events = self.agent.register(**what)
         self.world.stored()
-        return events + self.agent.greeted()
+        return events + self.agent.take_registration()
 
     def running(self):
         task = self.agent.task("t1", self.framework, pb.TASK_RUNNING)
@@ -288,7 +288,7 @@ def test_agents_register_again_once_it_is_stored_that_the_machine_is_back(scene)
     scene.world.stored()
     assert len(done) == 1
     assert scene.record() is None
-    assert scene.agent.greeted()[0].type == Event.REGISTERED
+    assert scene.agent.take_registration()[0].type == Event.REGISTERED
     scene.framework.take()
     assert not scene.offers()["web1"].HasField("unavailability")
 

@@ -78,7 +78,7 @@ def test_an_agent_whose_record_was_damaged_is_admitted_anew():
     agent.info.id.value = "a1"
     agent.register()
     world.stored()
-    assert agent.greeted()[0].type == Event.REGISTERED
+    assert agent.take_registration()[0].type == Event.REGISTERED
     assert reg.Agent.FromString(world.records["agent/a1"]).info == agent.info
 
 
@@ -99,7 +99,7 @@ def test_weights_and_records_of_other_kinds_are_taken_over():
 def test_an_expected_agent_that_comes_back_is_as_it_was_and_nobody_hears_of_it():
     scene = LeaderScene(1)
     framework = scene.world.framework()
-    scene.back(0)
+    scene.reregister(0)
     assert scene.agents[0].take() == []
     assert scene.cluster.expected == {}
     assert scene.cluster.counters["agents_reregistered"] == 1
@@ -113,14 +113,14 @@ def test_tasks_of_an_expected_agent_are_not_announced_since_nobody_took_them_for
     scene = LeaderScene(1)
     framework = scene.world.framework(id=pb.FrameworkID(value="f1"), failover_timeout=1e6)
     task = scene.agents[0].task("t1", "f1", pb.TASK_RUNNING)
-    scene.back(0, tasks=[task], frameworks=[framework.info])
+    scene.reregister(0, tasks=[task], frameworks=[framework.info])
     assert framework.updates() == []
     assert framework.reconcile(("t1", ""))[0].state == pb.TASK_RUNNING
 
 
 def test_nobody_is_lost_before_the_whole_time_has_passed_since_this_master_listens():
     scene = LeaderScene(3)
-    scene.back(0)
+    scene.reregister(0)
     scene.answering([0], 60)
     scene.world.advance(14.9)
     assert (scene.lost(), len(scene.cluster.expected)) == (0, 2)
@@ -144,7 +144,7 @@ def test_an_expected_agent_that_was_lost_may_still_come_back():
     task = scene.agents[0].task("t1", "f1", pb.TASK_RUNNING)
     scene.agents[0].register(tasks=[task], frameworks=[framework.info])
     scene.world.stored()
-    assert scene.agents[0].greeted()[0].type == Event.REGISTERED
+    assert scene.agents[0].take_registration()[0].type == Event.REGISTERED
     (status,) = framework.updates()
     assert status.reason == pb.TaskStatus.REASON_AGENT_REREGISTERED
     scene.world.check()
@@ -156,7 +156,7 @@ def test_an_expected_agent_that_comes_back_while_it_is_marked_is_not_lost():
     framework = scene.world.framework()
     assert scene.agents[0].register() == []
     scene.world.stored()
-    assert scene.agents[0].greeted()[0].type == Event.REGISTERED
+    assert scene.agents[0].take_registration()[0].type == Event.REGISTERED
     assert framework.kinds() == []
     assert (scene.lost(), scene.cluster.expected) == (0, {})
     scene.world.check()
@@ -185,7 +185,7 @@ def test_a_new_agent_at_the_address_of_an_expected_one_replaces_it():
     new.register()
     assert len(scene.cluster.expected) == 2
     scene.world.stored()
-    new.greeted()
+    new.take_registration()
     assert list(scene.cluster.expected) == [scene.agents[1].id]
     assert f"agent/{scene.agents[0].id}" not in scene.world.records
     assert scene.cluster.recovery.missing == {scene.agents[1].id}
@@ -200,7 +200,7 @@ def test_a_step_of_the_wall_clock_loses_nobody(step_s):
     scene.world.clock.wall_s += step_s
     scene.world.advance(74)
     assert scene.cluster.counters["agents_unreachable"] == 0
-    scene.back(0, 1, 2)
+    scene.reregister(0, 1, 2)
     scene.world.clock.wall_s -= 2 * step_s
     scene.answering([0, 1, 2], 300)
     scene.world.stored()
@@ -216,7 +216,7 @@ def test_a_master_that_was_stopped_gives_expected_agents_their_time_anew(stall_s
     scene.world.advance(74)
     scene.world.stored()
     assert scene.lost() == 0
-    scene.back(0, 1, 2)
+    scene.reregister(0, 1, 2)
     scene.answering([0, 1, 2], 300)
     assert scene.lost() == 0
 
@@ -224,7 +224,7 @@ def test_a_master_that_was_stopped_gives_expected_agents_their_time_anew(stall_s
 def test_two_hundred_expected_agents_all_come_back_late_and_none_is_lost():
     scene = LeaderScene(200)
     scene.world.advance(74.9)
-    scene.back(*range(200))
+    scene.reregister(*range(200))
     scene.answering(range(200), 300)
     assert (scene.lost(), len(scene.cluster.agents)) == (0, 200)
     assert scene.world.outbox.writes == []
@@ -236,7 +236,7 @@ def test_two_hundred_expected_agents_that_do_not_come_are_lost_at_the_limited_ra
     scene.world.stored()
     assert scene.lost() == 60
     late = next(n for n in range(200) if scene.agents[n].id in scene.cluster.removals)
-    scene.back(late)
+    scene.reregister(late)
     scene.answering([late], 300 * 30)
     scene.world.stored()
     assert scene.lost() == 199
@@ -248,7 +248,7 @@ def test_two_hundred_expected_agents_that_do_not_come_are_lost_at_the_limited_ra
 
 def test_if_too_many_are_missing_nobody_is_lost_and_it_is_said():
     scene = LeaderScene(10, recovery_removal_percent=30.0)
-    scene.back(*range(6))
+    scene.reregister(*range(6))
     framework = scene.world.framework()
     scene.answering(range(6), 75)
     scene.world.stored()
@@ -261,7 +261,7 @@ def test_if_too_many_are_missing_nobody_is_lost_and_it_is_said():
         "removal limit, so none is marked unreachable"
     )
     # One more comes: now the others may be lost, with the next look.
-    scene.back(6)
+    scene.reregister(6)
     scene.answering(range(7), 75)
     scene.world.stored()
     assert scene.lost() == 3
@@ -270,7 +270,7 @@ def test_if_too_many_are_missing_nobody_is_lost_and_it_is_said():
 
 def test_as_many_as_allowed_are_lost():
     scene = LeaderScene(100, recovery_removal_percent=29.0)
-    scene.back(*range(71))
+    scene.reregister(*range(71))
     scene.answering(range(71), 75)
     scene.world.stored()
     assert scene.lost() == 29
@@ -278,7 +278,7 @@ def test_as_many_as_allowed_are_lost():
 
 def test_the_limit_is_about_a_change_of_leader_only():
     scene = LeaderScene(2, recovery_removal_percent=0.0)
-    scene.back(0, 1)
+    scene.reregister(0, 1)
     for agent in scene.agents:
         agent.disconnect()
     scene.world.advance(75)
@@ -292,12 +292,12 @@ def test_the_limit_is_about_a_change_of_leader_only():
 def test_nothing_is_offered_before_most_agents_are_back():
     scene = LeaderScene(10)
     framework = scene.world.framework()
-    scene.back(*range(7))
+    scene.reregister(*range(7))
     assert framework.offers() == []
     assert scene.world.core.next_deadline_s() is not None
-    scene.back(7)
+    scene.reregister(7)
     assert len(framework.offers()) == 8
-    scene.back(8)
+    scene.reregister(8)
     assert len(framework.offers()) == 1
 
 
@@ -305,9 +305,9 @@ def test_offers_wait_for_late_agents_while_a_role_has_a_limit():
     scene = LeaderScene(10)
     scene.cluster.policies["batch"] = RolePolicy(limit={"cpus": 1000})
     framework = scene.world.framework()
-    scene.back(*range(8))
+    scene.reregister(*range(8))
     scene.world.advance(0.9)
-    scene.back(8)
+    scene.reregister(8)
     scene.world.advance(0.9)
     assert framework.offers() == []
     scene.world.advance(0.2)
@@ -317,7 +317,7 @@ def test_offers_wait_for_late_agents_while_a_role_has_a_limit():
 def test_after_a_while_what_is_there_is_offered():
     scene = LeaderScene(10)
     framework = scene.world.framework()
-    scene.back(0)
+    scene.reregister(0)
     scene.world.advance(9.9)
     assert framework.offers() == []
     scene.world.advance(0.1)
@@ -336,7 +336,7 @@ def test_with_nobody_expected_offers_flow_at_once():
 )
 def test_the_hold_off_may_be_turned_off(options):
     scene = LeaderScene(10, **options)
-    scene.back(0)
+    scene.reregister(0)
     framework = scene.world.framework()
     assert len(framework.offers()) == 1
 
@@ -345,7 +345,7 @@ def test_the_same_agent_again_and_again_counts_once():
     scene = LeaderScene(10)
     framework = scene.world.framework()
     for _ in range(20):
-        scene.back(0)
+        scene.reregister(0)
     assert framework.offers() == []
 
 
@@ -360,7 +360,7 @@ def test_new_agents_do_not_count_as_back():
 def test_that_offers_are_held_back_is_explained():
     scene = LeaderScene(10)
     framework = scene.world.framework()
-    scene.back(0, 1, 2)
+    scene.reregister(0, 1, 2)
     record = scene.cluster.frameworks[framework.id]
     found = findings(scene.cluster, record, scene.world.clock.now())
     assert found[0] == "offers are paused until agents re-register: 3 of 10"

@@ -52,7 +52,7 @@ def test_a_new_agent_is_stored_before_it_is_told(world):
     assert agent.register() == []
     assert world.cluster.agents == {}
     world.stored()
-    assert kinds(agent.greeted()) == ["REGISTERED"]
+    assert kinds(agent.take_registration()) == ["REGISTERED"]
     assert record(world, agent.id).info == agent.info
     assert world.cluster.counters["agents_registered"] == 1
     assert world.cluster.admissions == world.cluster.admission_of_link == {}
@@ -104,7 +104,7 @@ def test_four_thousand_known_agents_come_back_without_a_write():
         agent.register()
     world.stored()
     for agent in known:
-        agent.greeted()
+        agent.take_registration()
     heir = world.successor()
     for agent in known:
         agent.world = heir
@@ -117,7 +117,7 @@ def test_a_stranger_with_an_id_is_admitted_as_one_without(world):
     agent = fresh(world, agent_id="old-S1")
     assert agent.register() == []
     world.stored()
-    assert kinds(agent.greeted()) == ["REGISTERED"]
+    assert kinds(agent.take_registration()) == ["REGISTERED"]
     assert record(world, "old-S1").info == agent.info
 
 
@@ -137,7 +137,7 @@ def test_a_new_id_is_none_that_is_on_its_way_or_in_the_registry(world):
     second.register()
     world.stored()
     for agent in (first, second):
-        agent.greeted()
+        agent.take_registration()
     assert (first.id, second.id) == ("m1-S1", "m1-S2")
 
 
@@ -183,7 +183,7 @@ def test_register_twice_on_a_stream_that_waits_changes_nothing(world):
     agent.register()
     agent.call(type=Call.REGISTER, register=Call.Register(agent_info=agent.info))
     world.stored()
-    assert kinds(agent.greeted()) == ["REGISTERED"]
+    assert kinds(agent.take_registration()) == ["REGISTERED"]
     assert len(world.cluster.agents) == 1
     assert reasons(world) == ["agent-registered-twice"]
 
@@ -206,7 +206,7 @@ def test_a_later_stream_of_the_agent_takes_the_place_of_one_that_waits(world):
     agent.register(instance="i", attempt=2)
     assert world.outbox.closed == {first: "the agent registered again"}
     world.stored()
-    assert kinds(agent.greeted()) == ["REGISTERED"]
+    assert kinds(agent.take_registration()) == ["REGISTERED"]
     assert world.outbox.take(first) == []
     assert world.cluster.agent_of_link == {agent.link: "old-S1"}
     # The end of the older link comes at last.
@@ -231,7 +231,7 @@ def test_a_record_that_is_not_stored_yet_is_waited_for_by_later_streams_too(worl
     agent.disconnect()
     assert agent.register() == []
     world.stored()
-    assert kinds(agent.greeted()) == ["REGISTERED"]
+    assert kinds(agent.take_registration()) == ["REGISTERED"]
 
 
 def test_several_wait_and_each_is_told_in_turn(world):
@@ -240,7 +240,7 @@ def test_several_wait_and_each_is_told_in_turn(world):
         agent.register()
     number, _ = world.outbox.writes[1]
     world.core.stored(number, world.clock.now())
-    assert [len(agent.greeted()) for agent in waiting] == [1, 1, 0]
+    assert [len(agent.take_registration()) for agent in waiting] == [1, 1, 0]
 
 
 def test_two_with_one_id_the_last_one_wins_and_its_host_name_counts(world):
@@ -248,7 +248,7 @@ def test_two_with_one_id_the_last_one_wins_and_its_host_name_counts(world):
     one.register()
     other.register()
     world.stored()
-    assert kinds(other.greeted()) == ["REGISTERED"]
+    assert kinds(other.take_registration()) == ["REGISTERED"]
     assert world.cluster.agents["x"].info.hostname == "web2"
     (event,) = one.register()
     assert "differs from the registered hostname web2" in event.refused.message
@@ -261,7 +261,7 @@ def test_an_agent_that_was_marked_gone_while_it_waited_is_refused_once_that_is_s
     agent.disconnect()
     assert agent.register() == []
     world.stored()
-    (event,) = agent.greeted()
+    (event,) = agent.take_registration()
     assert event.refused.final
     assert (world.cluster.agents, world.cluster.expected) == ({}, {})
     assert record(world, "old-S1").HasField("gone_time")
@@ -307,7 +307,7 @@ def test_an_agent_that_unregisters_and_comes_back_before_it_is_removed_is_kept(w
     agent.disconnect()
     assert agent.register() == []
     world.stored()
-    assert kinds(agent.greeted()) == ["REGISTERED"]
+    assert kinds(agent.take_registration()) == ["REGISTERED"]
     assert world.cluster.counters["agents_removed"] == 0
     assert list(world.records) == [f"agent/{agent.id}"]
 
@@ -326,7 +326,7 @@ def test_a_new_agent_replaces_the_old_one_at_its_address_in_one_write(world):
     assert len(changes) == 2
     assert framework.take() == []
     world.stored()
-    new.greeted()
+    new.take_registration()
     assert list(world.records) == [f"agent/{new.id}"]
     assert [s.state for s in framework.updates()] == [pb.TASK_LOST]
 
@@ -350,8 +350,8 @@ def test_an_old_one_that_comes_back_while_it_is_replaced_is_kept(world):
     new.register()
     assert old.register() == []
     world.stored()
-    old.greeted()
-    assert sorted(world.cluster.agents) == sorted([old.id, new.greeted() and new.id])
+    old.take_registration()
+    assert sorted(world.cluster.agents) == sorted([old.id, new.take_registration() and new.id])
     assert world.cluster.counters["agents_removed"] == 0
 
 
@@ -389,7 +389,7 @@ def test_that_an_agent_is_gone_outlives_its_end_and_its_replacement(world):
     new.info.port = other.info.port
     new.register()
     world.stored()
-    new.greeted()
+    new.take_registration()
     assert sorted(world.records) == sorted(f"agent/{each.id}" for each in (one, other, new))
     for agent in (one, other):
         assert record(world, agent.id).HasField("gone_time")
@@ -448,7 +448,7 @@ def test_an_agent_with_orders_of_this_or_an_older_leadership_is_admitted(world, 
     agent = fresh(world)
     agent.register(epoch=epoch)
     world.stored()
-    assert kinds(agent.greeted()) == ["REGISTERED"]
+    assert kinds(agent.take_registration()) == ["REGISTERED"]
 
 
 def test_a_leadership_whose_number_was_raised_admits_the_agent(world):
@@ -457,7 +457,7 @@ def test_a_leadership_whose_number_was_raised_admits_the_agent(world):
     world.core.raise_epoch(8)
     agent.register(epoch=7)
     world.stored()
-    assert kinds(agent.greeted()) == ["REGISTERED"]
+    assert kinds(agent.take_registration()) == ["REGISTERED"]
 
 
 def test_an_agent_that_says_more_of_itself_than_can_be_kept_is_refused(world):

@@ -192,7 +192,7 @@ def test_what_a_recovered_framework_is_like_is_not_told_to_other_agents():
 def test_what_belongs_to_an_ended_framework_is_shut_down_once_for_all(scene):
     scene.agent.disconnect()
     scene.framework.call(type=sched.Call.TEARDOWN)
-    events = scene.back(
+    events = scene.reregister(
         scene.task(pb.TASK_RUNNING),
         scene.task(pb.TASK_RUNNING, "t2"),
         executors=[executor(scene.framework)],
@@ -209,7 +209,7 @@ def test_what_belongs_to_an_ended_framework_is_shut_down_once_for_all(scene):
 def test_a_framework_that_the_agent_does_not_name_has_ended_there(scene):
     """It names all but those that it was told to shut down."""
     stray = scene.agent.task("x1", "somebody", pb.TASK_RUNNING)
-    events = scene.back(scene.task(pb.TASK_RUNNING), stray)
+    events = scene.reregister(scene.task(pb.TASK_RUNNING), stray)
     assert kinds(events) == ["SHUTDOWN_FRAMEWORK"]
     assert events[0].shutdown_framework.framework_id.value == "somebody"
     assert "somebody" not in scene.world.cluster.frameworks
@@ -220,7 +220,7 @@ def test_a_framework_that_the_agent_does_not_name_has_ended_there(scene):
 def test_what_lingered_and_is_not_named_any_more_is_free(scene):
     scene.framework.call(type=sched.Call.TEARDOWN)
     assert scene.used == ONE
-    assert scene.back(frameworks=[]) == []
+    assert scene.reregister(frameworks=[]) == []
     assert scene.used == EMPTY
     assert scene.world.cluster.lingering == {}
 
@@ -228,7 +228,7 @@ def test_what_lingered_and_is_not_named_any_more_is_free(scene):
 def test_what_lingers_and_is_named_keeps_its_role(scene):
     scene.framework.call(type=sched.Call.TEARDOWN)
     named = scene.task(pb.TASK_RUNNING, allocation_role="web")
-    scene.back(named, frameworks=[])
+    scene.reregister(named, frameworks=[])
     assert scene.world.cluster.ledger.held(scene.framework.id, "*") == {
         "cpus": 1000,
         "mem": 32_000,
@@ -252,14 +252,14 @@ def with_executor(scene, own="cpus:0.5"):
 def test_an_executor_that_runs_on_keeps_its_share_and_role(scene):
     info = with_executor(scene)
     named = scene.task(pb.TASK_RUNNING, "t2", executor_id=info.executor_id)
-    scene.back(scene.task(pb.TASK_RUNNING), named, executors=[info])
+    scene.reregister(scene.task(pb.TASK_RUNNING), named, executors=[info])
     assert scene.used == Resources.parse("cpus:2.5;mem:64")
     assert list(scene.record.executors) == [(scene.agent.id, "e1")]
 
 
 def test_an_executor_that_is_not_named_is_gone_and_the_framework_is_told(scene):
     with_executor(scene)
-    scene.back(scene.task(pb.TASK_RUNNING))
+    scene.reregister(scene.task(pb.TASK_RUNNING))
     (event,) = scene.framework.take()
     assert event.failure.executor_id.value == "e1"
     assert event.failure.status == -1
@@ -269,30 +269,30 @@ def test_an_executor_that_is_not_named_is_gone_and_the_framework_is_told(scene):
 
 def test_an_executor_without_a_share_of_its_own_comes_back(scene):
     info = with_executor(scene, own="")
-    scene.back(scene.task(pb.TASK_RUNNING), executors=[info])
+    scene.reregister(scene.task(pb.TASK_RUNNING), executors=[info])
     assert list(scene.record.executors) == [(scene.agent.id, "e1")]
 
 
 def test_an_executor_that_the_master_did_not_know_is_taken_over(scene):
-    scene.back(scene.task(pb.TASK_RUNNING), executors=[executor(scene.framework, "e9")])
+    scene.reregister(scene.task(pb.TASK_RUNNING), executors=[executor(scene.framework, "e9")])
     assert list(scene.record.executors) == [(scene.agent.id, "e9")]
     assert scene.used == Resources.parse("cpus:1.5;mem:32")
     free = executor(scene.framework, "e9", own="")
-    scene.back(scene.task(pb.TASK_RUNNING), executors=[free])
+    scene.reregister(scene.task(pb.TASK_RUNNING), executors=[free])
     assert scene.used == Resources.parse("cpus:1.5;mem:32")
 
 
 def test_an_executor_of_an_ended_framework_keeps_its_role_while_it_lingers(scene):
     info = with_executor(scene)
     scene.framework.call(type=sched.Call.TEARDOWN)
-    scene.back(executors=[info], frameworks=[])
+    scene.reregister(executors=[info], frameworks=[])
     held = scene.world.cluster.ledger.held(scene.framework.id, "*")
     assert held == {"cpus": 500}
 
 
 def test_an_unknown_executor_without_a_share_is_charged_nothing(scene):
     stray = executor(scene.framework, "e9", own="")
-    scene.back(scene.task(pb.TASK_RUNNING), executors=[stray])
+    scene.reregister(scene.task(pb.TASK_RUNNING), executors=[stray])
     assert scene.used == ONE
     assert list(scene.record.executors) == [(scene.agent.id, "e9")]
 
@@ -304,7 +304,7 @@ def test_of_records_with_one_id_the_first_counts(scene):
     twice = [scene.task(pb.TASK_RUNNING), scene.task(pb.TASK_FINISHED, allocation_role="web")]
     new = [scene.task(pb.TASK_RUNNING, "t9"), scene.task(pb.TASK_RUNNING, "t9")]
     ones = [executor(scene.framework, "e9"), executor(scene.framework, "e9", own="cpus:2")]
-    scene.back(*twice, *new, executors=ones, frameworks=[scene.framework.info] * 2)
+    scene.reregister(*twice, *new, executors=ones, frameworks=[scene.framework.info] * 2)
     assert scene.record.tasks["t1"].state == pb.TASK_RUNNING
     assert scene.used == Resources.parse("cpus:2.5;mem:64")
 

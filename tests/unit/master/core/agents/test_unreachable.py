@@ -36,13 +36,13 @@ class Scene:
     def row(self):
         return self.world.cluster.agents[self.agent.id]
 
-    def back(self):
+    def reregister(self):
         """The agent registers with its task; what it is told at once."""
         task = self.agent.task("t1", self.framework, pb.TASK_RUNNING)
         events = self.agent.register(tasks=[task], frameworks=[self.framework.info])
         return [Event.Type.Name(event.type) for event in events]
 
-    def told(self):
+    def reported(self):
         """The states that the framework has heard of since the last time."""
         return [pb.TaskState.Name(status.state) for status in self.framework.updates()]
 
@@ -63,7 +63,7 @@ def test_nobody_is_told_before_the_mark_is_stored():
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
-    assert scene.told() == []
+    assert scene.reported() == []
     assert scene.state() == "TASK_RUNNING"
     since = scene.world.clock.wall_s
     scene.world.advance(5)
@@ -82,13 +82,13 @@ def test_the_mark_is_removed_before_the_agent_is_told_that_it_is_back():
     scene.world.advance(75)
     scene.world.stored()
     scene.framework.take()
-    assert scene.back() == []
+    assert scene.reregister() == []
     # It is not back for anybody yet.
     assert scene.state() == "TASK_UNREACHABLE"
     scene.world.stored()
-    assert [Event.Type.Name(e.type) for e in scene.agent.greeted()] == ["REGISTERED"]
+    assert [Event.Type.Name(e.type) for e in scene.agent.take_registration()] == ["REGISTERED"]
     assert not scene.record.HasField("unreachable_time")
-    assert scene.told() == ["TASK_RUNNING"]
+    assert scene.reported() == ["TASK_RUNNING"]
     scene.world.check()
 
 
@@ -99,11 +99,11 @@ def test_an_agent_that_comes_back_and_vanishes_before_it_is_told_stays_unreachab
     scene.world.stored()
     marked = scene.record
     scene.framework.take()
-    scene.back()
+    scene.reregister()
     scene.agent.disconnect()
     scene.world.stored()
     assert scene.record == marked
-    assert scene.told() == []
+    assert scene.reported() == []
     assert scene.state() == "TASK_UNREACHABLE"
     assert list(scene.world.cluster.unreachable) == [scene.agent.id]
     scene.world.check()
@@ -113,11 +113,11 @@ def test_an_agent_that_comes_back_while_it_is_marked_was_never_away_for_framewor
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
-    assert scene.back() == []
+    assert scene.reregister() == []
     scene.world.stored()
-    assert [Event.Type.Name(e.type) for e in scene.agent.greeted()] == ["REGISTERED"]
+    assert [Event.Type.Name(e.type) for e in scene.agent.take_registration()] == ["REGISTERED"]
     assert not scene.record.HasField("unreachable_time")
-    assert scene.told() == []
+    assert scene.reported() == []
     assert scene.state() == "TASK_RUNNING"
     assert scene.world.cluster.counters["agents_unreachable"] == 0
     scene.world.check()
@@ -127,15 +127,15 @@ def test_an_agent_that_came_back_while_it_was_marked_and_vanishes_has_its_time_a
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
-    scene.back()
+    scene.reregister()
     scene.agent.disconnect()
     scene.world.stored()
     scene.world.advance(74)
     scene.world.stored()
-    assert scene.told() == []
+    assert scene.reported() == []
     scene.world.advance(1)
     scene.world.stored()
-    assert scene.told() == ["TASK_UNREACHABLE"]
+    assert scene.reported() == ["TASK_UNREACHABLE"]
     scene.world.check()
 
 
@@ -147,7 +147,7 @@ def test_a_silent_agent_that_answers_while_it_is_marked_is_kept():
     scene.world.stored()
     assert scene.row.connected
     assert not scene.record.HasField("unreachable_time")
-    assert scene.told() == []
+    assert scene.reported() == []
     scene.framework.call(type=sched.Call.REVIVE)
     offers = scene.framework.offers()
     assert [offer.agent_id.value for offer in offers] == [scene.agent.id]
@@ -165,7 +165,7 @@ def test_a_silent_agent_is_offered_no_more_and_cut_off_once_that_is_stored():
     assert scene.framework.offers() == []
     scene.world.stored()
     assert "pings went unanswered" in scene.world.outbox.closed[scene.agent.link]
-    assert scene.told() == ["TASK_UNREACHABLE"]
+    assert scene.reported() == ["TASK_UNREACHABLE"]
 
 
 # The agent's part in any order against the storage's: whatever happens, in the end the
@@ -189,7 +189,7 @@ def _play(steps):
     for step in steps:
         match step:
             case "back":
-                scene.back()
+                scene.reregister()
             case "vanish":
                 scene.agent.disconnect()
             case "stored":
@@ -199,13 +199,13 @@ def _play(steps):
             case "pong" if scene.row.link == scene.agent.link:
                 scene.agent.pong()
         scene.world.check()
-        last = (scene.told() or [last])[-1]
+        last = (scene.reported() or [last])[-1]
     scene.world.stored()
-    last = (scene.told() or [last])[-1]
+    last = (scene.reported() or [last])[-1]
     away = scene.row.unreachable is not None
     assert scene.record.HasField("unreachable_time") == away, steps
     assert (last == "TASK_UNREACHABLE") == away, steps
-    scene.back()
+    scene.reregister()
     scene.world.stored()
     assert scene.state() == "TASK_RUNNING", steps
     assert not scene.record.HasField("unreachable_time"), steps

@@ -33,17 +33,17 @@ class Instance(FakeFramework):
         self.attempt += 1
         fields.setdefault("instance", self.name)
         fields.setdefault("attempt", self.attempt)
-        return told(self.subscribe(standby=standby, **fields))
+        return event_names(self.subscribe(standby=standby, **fields))
 
-    def heard(self) -> list[str]:
-        return told(self.take())
+    def received(self) -> list[str]:
+        return event_names(self.take())
 
     @property
     def closed(self) -> str | None:
         return self.world.outbox.closed.get(self.link)
 
 
-def told(events: list[Any]) -> list[str]:
+def event_names(events: list[Any]) -> list[str]:
     """Events as words: STANDBY with the place, ERROR with its text."""
     words = []
     for event in events:
@@ -80,9 +80,9 @@ def test_the_first_instance_of_an_id_that_is_new_to_the_master_waits_a_moment(wo
     assert one.come() == ["STANDBY 0"]
     world.check()
     world.advance(HOLD_S - 0.1)
-    assert one.heard() == []
+    assert one.received() == []
     world.advance(0.1)
-    assert one.heard() == ["SUBSCRIBED"]
+    assert one.received() == ["SUBSCRIBED"]
 
 
 def test_with_no_hold_it_is_active_at_once():
@@ -97,9 +97,9 @@ def test_an_instance_that_was_active_does_not_wait_for_others(world: World):
     assert one.come() == ["STANDBY 0"]
     assert two.come(was_active=True) == ["SUBSCRIBED"]
     world.advance(10 * HOLD_S)
-    assert one.heard() == []
+    assert one.received() == []
     two.disconnect()
-    assert one.heard() == ["SUBSCRIBED"]
+    assert one.received() == ["SUBSCRIBED"]
 
 
 def test_an_instance_that_was_active_waits_when_another_is_active_now(world: World):
@@ -112,7 +112,7 @@ def test_one_that_does_not_stand_by_ends_the_hold(world: World):
     assert one.come() == ["STANDBY 0"]
     assert plain.come(standby=False) == ["SUBSCRIBED"]
     world.advance(10 * HOLD_S)
-    assert one.heard() == []
+    assert one.received() == []
 
 
 def test_a_framework_known_from_its_agents_alone_is_held_for_its_active_instance(world: World):
@@ -128,7 +128,7 @@ def test_a_framework_known_from_its_agents_alone_is_held_for_its_active_instance
         world.cluster, framework, world.clock.now()
     )
     world.advance(HOLD_S)
-    assert one.heard() == ["SUBSCRIBED"]
+    assert one.received() == ["SUBSCRIBED"]
     assert "t" in framework.tasks
 
 
@@ -145,15 +145,15 @@ def test_a_long_stop_of_the_master_does_not_end_the_hold(world: World):
     one.come()
     world.clock.advance(60)
     world.core.tick(world.clock.now())
-    assert one.heard() == []
+    assert one.received() == []
     world.advance(61)
-    assert one.heard() == ["SUBSCRIBED"]
+    assert one.received() == ["SUBSCRIBED"]
 
 
 def test_a_standby_needs_the_id_of_a_framework(world: World):
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="nobody"))
     events = framework.subscribe(standby=True)
-    assert told(events) == ["ERROR framework_info.id: '': is required for a standby"]
+    assert event_names(events) == ["ERROR framework_info.id: '': is required for a standby"]
 
 
 @pytest.mark.parametrize(
@@ -201,8 +201,8 @@ def test_the_next_is_promoted_in_the_step_in_which_the_active_one_goes(world: Wo
     offer = one.start("t")
     agent.report("t", TASK_RUNNING, one)
     one.disconnect()
-    assert two.heard() == ["SUBSCRIBED"]
-    assert three.heard() == ["STANDBY 0"]
+    assert two.received() == ["SUBSCRIBED"]
+    assert three.received() == ["STANDBY 0"]
     assert "t" in world.cluster.frameworks["fw"].tasks
     assert offer.id.value not in world.cluster.offers
     world.advance(3600)
@@ -215,7 +215,7 @@ def test_offers_of_the_old_instance_are_void_and_what_it_refused_binds_nobody(wo
     (first,) = one.offers()
     one.decline(first, refuse_s=3600)
     one.disconnect()
-    two.heard()
+    two.received()
     (second,) = two.offers()
     two.launch(first, world.task("t"))
     [status] = two.updates()
@@ -228,7 +228,7 @@ def test_updates_go_to_the_instance_that_was_promoted(world: World):
     agent = world.agent()
     one.start("t")
     one.disconnect()
-    two.heard()
+    two.received()
     agent.report("t", TASK_RUNNING, two)
     assert [status.task_id.value for status in two.updates()] == ["t"]
 
@@ -237,12 +237,12 @@ def test_a_subscriber_that_does_not_stand_by_displaces_the_active_one_only(world
     one, two = instances(world, "one", "two")
     plain = Instance(world, "plain")
     assert plain.come(standby=False) == ["SUBSCRIBED"]
-    assert one.heard() == ["ERROR Framework failed over"]
-    assert two.heard() == []
+    assert one.received() == ["ERROR Framework failed over"]
+    assert two.received() == []
     one.disconnect()
-    assert two.heard() == []
+    assert two.received() == []
     plain.disconnect()
-    assert two.heard() == ["SUBSCRIBED"]
+    assert two.received() == ["SUBSCRIBED"]
 
 
 def test_its_own_framework_info_is_applied_when_it_is_promoted(world: World):
@@ -263,13 +263,13 @@ def test_one_that_is_refused_when_its_turn_comes_is_passed_over(world: World):
     for each in (one, two, three):
         each.come()  # nobody knows yet whose framework it is
     world.advance(HOLD_S)
-    assert one.heard() == ["STANDBY 0", "SUBSCRIBED"][1:]
-    two.heard(), three.heard()
+    assert one.received() == ["STANDBY 0", "SUBSCRIBED"][1:]
+    two.received(), three.received()
     one.disconnect()
-    [error] = two.heard()
+    [error] = two.received()
     assert "cannot change from 'a'" in error
     assert two.closed is not None
-    assert three.heard() == ["SUBSCRIBED"]
+    assert three.received() == ["SUBSCRIBED"]
 
 
 def test_when_all_are_refused_the_failover_timeout_runs(world: World):
@@ -292,7 +292,7 @@ def test_a_master_that_is_told_late_of_an_expired_failover_promotes_who_holds(wo
     assert two.come() == ["STANDBY 0"]
     world.cluster.timers.set(("failover", "fw"), world.clock.now().monotonic_s)
     world.core.tick(world.clock.now())
-    assert two.heard() == ["SUBSCRIBED"]
+    assert two.received() == ["SUBSCRIBED"]
 
 
 def test_it_wanders_through_all_instances(world: World):
@@ -300,8 +300,8 @@ def test_it_wanders_through_all_instances(world: World):
     for _ in range(9):
         active = waiting.pop(0)
         active.disconnect()
-        assert waiting[0].heard() == ["SUBSCRIBED"]
-        assert waiting[1].heard() == ["STANDBY 0"]
+        assert waiting[0].received() == ["SUBSCRIBED"]
+        assert waiting[1].received() == ["STANDBY 0"]
         assert active.come(was_active=True) == ["STANDBY 1"]
         waiting.append(active)
         world.check()
@@ -315,8 +315,8 @@ def test_it_wanders_through_all_instances(world: World):
 def test_those_behind_one_that_leaves_are_told_that_they_move_up(world: World):
     one, two, three, four = instances(world, "one", "two", "three", "four")
     three.disconnect()
-    assert two.heard() == []
-    assert four.heard() == ["STANDBY 1"]
+    assert two.received() == []
+    assert four.received() == ["STANDBY 1"]
     world.check()
     two.disconnect()
     four.disconnect()
@@ -359,7 +359,7 @@ def test_whatever_a_standby_calls_for_is_refused(world: World, kind: int):
     assert (refusal.call, refusal.code) == (kind, "refused")
     assert "is a standby" in refusal.message
     assert "fw" in world.cluster.frameworks
-    assert one.heard() == []
+    assert one.received() == []
     assert two.closed is None
 
 
@@ -380,7 +380,7 @@ def test_a_process_that_comes_again_keeps_its_place(world: World):
     assert two.come() == ["STANDBY 0"]
     assert old in world.outbox.closed
     world.core.framework_disconnected(old, world.clock.now())
-    assert three.heard() == []
+    assert three.received() == []
     assert len(world.cluster.standbys["fw"]) == 2
 
 
@@ -395,22 +395,22 @@ def test_the_active_process_does_not_wait_behind_its_own_dead_stream(world: Worl
     one, two = instances(world, "one", "two")
     old = one.link
     assert one.come(was_active=True) == ["SUBSCRIBED"]
-    assert two.heard() == []
+    assert two.received() == []
     world.core.framework_disconnected(old, world.clock.now())
-    assert two.heard() == []
+    assert two.received() == []
 
 
 def test_a_process_that_no_longer_stands_by_leaves_its_place(world: World):
     _, two, three = instances(world, "one", "two", "three")
     assert two.come(standby=False) == ["SUBSCRIBED"]
-    assert three.heard() == ["STANDBY 0"]
+    assert three.received() == ["STANDBY 0"]
 
 
 def test_a_process_whose_new_stream_is_refused_has_left_its_place(world: World):
     _, two, three = instances(world, "one", "two", "three")
     [error] = two.come(suppressed_roles=["none"])
     assert error.startswith("ERROR")
-    assert three.heard() == ["STANDBY 0"]
+    assert three.received() == ["STANDBY 0"]
 
 
 def test_a_stream_that_was_overtaken_by_a_later_one_is_dropped(world: World):
@@ -439,7 +439,7 @@ def test_teardown_ends_those_who_wait_as_well(world: World, by_operator: bool):
     else:
         one.call(type=FCall.TEARDOWN)
     for each in (two, three):
-        assert each.heard() == ["ERROR Framework has been removed"]
+        assert each.received() == ["ERROR Framework has been removed"]
         assert each.closed is not None
         each.disconnect()
     assert not world.cluster.standbys

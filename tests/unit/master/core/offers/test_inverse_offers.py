@@ -47,8 +47,8 @@ class Scene:
         filters = None if refuse_s is None else pb.Filters(refuse_seconds=refuse_s)
         framework = framework or self.framework
         if accept:
-            said = Call.AcceptInverseOffers(inverse_offer_ids=ids, filters=filters)
-            framework.call(type=Call.ACCEPT_INVERSE_OFFERS, accept_inverse_offers=said)
+            reported = Call.AcceptInverseOffers(inverse_offer_ids=ids, filters=filters)
+            framework.call(type=Call.ACCEPT_INVERSE_OFFERS, accept_inverse_offers=reported)
         else:
             refused = Call.DeclineInverseOffers(inverse_offer_ids=ids, filters=filters)
             framework.call(type=Call.DECLINE_INVERSE_OFFERS, decline_inverse_offers=refused)
@@ -162,14 +162,14 @@ def test_an_answer_is_kept_and_shown(scene, accept, name):
 def test_it_is_asked_again_when_the_filter_is_over_and_the_answer_stays(scene, accept):
     scene.schedule("web1")
     scene.answer(*scene.asked(), accept=accept, refuse_s=8)
-    said = scene.statuses()
+    reported = scene.statuses()
     scene.wait(7)
     assert scene.asked() == []
     scene.wait(1)
     [again] = scene.asked()
-    assert scene.statuses() == said
+    assert scene.statuses() == reported
     scene.answer(again, accept=not accept)
-    assert scene.statuses() != said
+    assert scene.statuses() != reported
 
 
 def test_without_filters_it_is_asked_again_after_five_seconds(scene):

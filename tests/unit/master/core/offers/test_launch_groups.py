@@ -66,10 +66,10 @@ def scene():
 
 def of_all(failed):
     """The one message that all tasks of the group were told."""
-    assert {told[:2] for told in failed.values()} == {
+    assert {reported[:2] for reported in failed.values()} == {
         (pb.TASK_ERROR, Reason.REASON_TASK_GROUP_INVALID)
     }
-    (message,) = {told[2] for told in failed.values()}
+    (message,) = {reported[2] for reported in failed.values()}
     return message
 
 

@@ -238,14 +238,14 @@ def test_a_declined_offer_is_refused_for(scripted, given, effective):
     assert scripted.cluster.ended_offers[offer.id.value] == "declined by the framework"
 
 
-@pytest.mark.parametrize(("given", "told"), [(-1.0, 1), (math.nan, 1), (0.0, 0), (1e300, 0)])
-def test_a_filter_that_is_no_time_is_said_to_be_none(world, given, told):
+@pytest.mark.parametrize(("given", "expected"), [(-1.0, 1), (math.nan, 1), (0.0, 0), (1e300, 0)])
+def test_a_filter_that_is_no_time_is_said_to_be_none(world, given, expected):
     world.agent()
     framework = world.framework()
     framework.decline(*framework.offers(), refuse_s=given)
     refusals = framework.refusals()
-    assert len(refusals) == told
-    if told:
+    assert len(refusals) == expected
+    if expected:
         assert refusals[0].field == "filters.refuse_seconds"
         assert "using 5" in refusals[0].message
 

@@ -24,7 +24,7 @@ def at_once():
 
 
 def test_the_framework_is_told_what_until_when_which_and_why(scene):
-    scene.take_back()
+    scene.revoke()
     (offer,) = scene.asked()
     assert not offer.HasField("unavailability")
     assert offer.agent_id.value == scene.agent.id
@@ -46,7 +46,7 @@ def test_a_framework_of_several_roles_hears_in_which_one_it_is_asked():
     offer = world.grant(framework, agent)
     role = offer.allocation_info.role
     framework.launch(offer, world.task("t1"))
-    world.take_back(framework, agent, "cpus:1", "t1")
+    world.revoke(framework, agent, "cpus:1", "t1")
     (asked,) = [
         each
         for event in framework.take()
@@ -58,7 +58,7 @@ def test_a_framework_of_several_roles_hears_in_which_one_it_is_asked():
 
 
 def test_what_it_gives_up_by_itself_ends_it_whichever_tasks_those_are(scene):
-    scene.take_back()
+    scene.revoke()
     (offer,) = scene.asked()
     scene.end("t3", TASK_FINISHED)
     assert scene.ends() == []
@@ -74,7 +74,7 @@ def test_what_it_gives_up_by_itself_ends_it_whichever_tasks_those_are(scene):
 def test_offers_that_it_hands_back_there_count(scene):
     scene.end("t4")
     offer = scene.world.grant(scene.framework, scene.agent, "cpus:1;mem:100")
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.framework.decline(offer)
     scene.world.settle()
     assert scene.ends() == [(("t1",), True)]
@@ -82,7 +82,7 @@ def test_offers_that_it_hands_back_there_count(scene):
 
 def test_what_it_is_offered_there_meanwhile_does_not_hide_what_it_gives_up(scene):
     scene.end("t4")
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.world.grant(scene.framework, scene.agent, "cpus:1;mem:100")
     scene.end("t2")
     assert scene.ends() == [(("t1",), True)]
@@ -91,7 +91,7 @@ def test_what_it_is_offered_there_meanwhile_does_not_hide_what_it_gives_up(scene
 def test_what_ends_elsewhere_does_not_count(scene):
     elsewhere = scene.world.agent("elsewhere")
     offer = scene.world.grant(scene.framework, elsewhere)
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.framework.decline(offer)
     scene.world.settle()
     assert scene.ends() == []
@@ -100,7 +100,7 @@ def test_what_ends_elsewhere_does_not_count(scene):
 def test_declining_saves_nothing_and_accepting_no_more(scene):
     for say in (scene.decline, scene.accept):
         task = {scene.decline: "t1", scene.accept: "t2"}[say]
-        scene.take_back("cpus:1", task)
+        scene.revoke("cpus:1", task)
         (offer,) = scene.asked()
         say(offer)
         assert ("accepted" if say == scene.accept else "declined") in scene.explained()
@@ -112,7 +112,7 @@ def test_declining_saves_nothing_and_accepting_no_more(scene):
 
 
 def test_an_answer_that_comes_twice_or_late_or_from_another_is_dropped(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     (offer,) = scene.asked()
     call = Call.AcceptInverseOffers(inverse_offer_ids=[offer.id])
     scene.other.call(type=Call.ACCEPT_INVERSE_OFFERS, accept_inverse_offers=call)
@@ -129,7 +129,7 @@ def test_maintenance_and_revocation_are_answered_apart(scene):
     record = cluster.agents[scene.agent.id]
     record.unavailability = pb.Unavailability(start=pb.TimeInfo(nanoseconds=10**18))
     cluster.publish_agent(record, scene.world.clock.now())
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     offers = scene.asked()
     (leave,) = [offer for offer in offers if offer.HasField("unavailability")]
     (give,) = [offer for offer in offers if offer.HasField("revocation")]
@@ -144,7 +144,7 @@ def test_maintenance_and_revocation_are_answered_apart(scene):
 
 
 def test_at_the_deadline_chosen_tasks_are_killed_with_the_reason(scene):
-    scene.take_back()
+    scene.revoke()
     (offer,) = scene.asked()
     scene.world.advance(4.9)
     assert scene.kills() == []
@@ -165,14 +165,14 @@ def test_at_the_deadline_chosen_tasks_are_killed_with_the_reason(scene):
 
 
 def test_no_more_are_killed_than_it_takes(scene):
-    scene.take_back()
+    scene.revoke()
     scene.end("t4")
     scene.world.advance(5)
     assert scene.killed() == ["t1"]
 
 
 def test_what_is_ending_already_is_waited_for_in_place_of_another_kill(scene):
-    scene.take_back()
+    scene.revoke()
     scene.framework.kill("t3")
     scene.framework.kill("t1")
     assert scene.killed() == ["t3", "t1"]
@@ -184,7 +184,7 @@ def test_what_is_ending_already_is_waited_for_in_place_of_another_kill(scene):
 
 
 def test_a_kill_with_a_grace_of_an_hour_is_no_way_to_keep_it(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.framework.kill("t1", grace_s=3600)
     scene.agent.take()
     scene.world.advance(5)
@@ -200,7 +200,7 @@ def test_a_task_with_a_grace_of_an_hour_of_its_own_gets_less():
     task.kill_policy.grace_period.nanoseconds = 3600 * 10**9
     scene.framework.launch(offer, task)
     scene.agent.take()
-    scene.take_back("cpus:1", "long")
+    scene.revoke("cpus:1", "long")
     scene.world.advance(5)
     (order,) = scene.kills()
     assert order.kill_policy.grace_period.nanoseconds == 30 * 10**9
@@ -210,7 +210,7 @@ def test_a_task_with_a_grace_of_an_hour_of_its_own_gets_less():
 
 def test_without_grace_it_is_killed_at_once_and_nobody_is_asked():
     scene = at_once()
-    scene.take_back("cpus:1", "t2")
+    scene.revoke("cpus:1", "t2")
     assert scene.asked() == []
     assert scene.killed() == ["t2"]
     scene.end("t2")
@@ -220,7 +220,7 @@ def test_without_grace_it_is_killed_at_once_and_nobody_is_asked():
 def test_what_has_no_tasks_is_taken_out_of_its_offers_at_once(scene):
     scene.end("t4")
     offer = scene.world.grant(scene.framework, scene.agent, "cpus:1;mem:100")
-    scene.world.take_back(scene.framework, scene.agent, "cpus:1")
+    scene.world.revoke(scene.framework, scene.agent, "cpus:1")
     rescinded = [e.rescind.offer_id for e in scene.framework.take() if e.type == Event.RESCIND]
     assert rescinded == [offer.id]
     assert scene.ends() == [((), True)]
@@ -229,19 +229,19 @@ def test_what_has_no_tasks_is_taken_out_of_its_offers_at_once(scene):
 
 
 def test_no_offers_and_no_tasks_frees_nothing(scene):
-    scene.world.take_back(scene.framework, scene.agent, "cpus:1")
+    scene.world.revoke(scene.framework, scene.agent, "cpus:1")
     assert scene.ends() == [((), False)]
 
 
 def test_a_framework_that_is_away_has_the_same_deadline(scene):
     scene.framework.disconnect()
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.world.advance(5)
     assert scene.killed() == ["t1"]
 
 
 def test_a_new_stream_is_asked_again_and_the_deadline_stays(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     (first,) = scene.asked()
     scene.world.advance(3)
     scene.framework.disconnect()
@@ -261,7 +261,7 @@ def test_a_new_stream_is_asked_again_and_the_deadline_stays(scene):
 
 
 def test_one_that_has_answered_is_not_asked_again(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.accept(scene.asked()[0])
     scene.framework.disconnect()
     assert Event.INVERSE_OFFERS not in [e.type for e in scene.framework.subscribe()]
@@ -269,7 +269,7 @@ def test_one_that_has_answered_is_not_asked_again(scene):
 
 def test_another_instance_is_asked_what_the_last_one_has_promised(scene):
     scene.framework.subscribe(instance="one", attempt=1)
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.accept(scene.asked()[0])
     scene.framework.disconnect()
     events = scene.framework.subscribe(instance="two", attempt=1)
@@ -283,8 +283,8 @@ def test_another_instance_is_asked_what_the_last_one_has_promised(scene):
 
 
 def test_what_becomes_free_counts_once_for_two_that_are_in_progress(scene):
-    scene.take_back("cpus:1", "t1")
-    scene.take_back("cpus:1", "t2")
+    scene.revoke("cpus:1", "t1")
+    scene.revoke("cpus:1", "t2")
     scene.end("t4")
     assert scene.ends() == [(("t1",), True)]
     scene.world.advance(5)
@@ -294,9 +294,9 @@ def test_what_becomes_free_counts_once_for_two_that_are_in_progress(scene):
 
 
 def test_two_plans_are_both_made_good_at_their_deadlines(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.world.advance(2)
-    scene.take_back("cpus:2", "t2", "t3")
+    scene.revoke("cpus:2", "t2", "t3")
     scene.world.advance(3.5)
     assert scene.killed() == ["t1"]
     scene.world.advance(2)

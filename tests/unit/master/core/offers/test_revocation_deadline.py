@@ -27,17 +27,17 @@ def at_once():
 
 def test_it_is_called_off_for_what_is_not_there(scene):
     gone = scene.world.framework("gone")
-    scene.world.take_back(gone, scene.agent, "cpus:1", "x")
+    scene.world.revoke(gone, scene.agent, "cpus:1", "x")
     scene.world.advance(5)
     assert scene.ends() == [(("x",), False)]
-    role = scene.world.take_back(scene.framework, scene.agent, "cpus:1", "nobody's")
+    role = scene.world.revoke(scene.framework, scene.agent, "cpus:1", "nobody's")
     scene.world.advance(5)
     assert scene.ends() == [(role.task_ids, False)]
     assert scene.kills() == []
 
 
 def test_it_is_void_at_once_for_a_framework_that_has_ended(scene):
-    plan = scene.take_back("cpus:1", "t1")
+    plan = scene.revoke("cpus:1", "t1")
     scene.world.advance(5)
     scene.end("t1")
     scene.ends()
@@ -51,7 +51,7 @@ def test_it_is_void_at_once_for_a_framework_that_has_ended(scene):
 
 @pytest.mark.parametrize("when", ["asked", "killed"])
 def test_an_agent_that_is_lost_gives_nothing_back(scene, when):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     if when == "killed":
         scene.world.advance(5)
     scene.agent.disconnect()
@@ -62,7 +62,7 @@ def test_an_agent_that_is_lost_gives_nothing_back(scene, when):
 
 
 def test_a_framework_that_ends_gives_it_back_when_its_tasks_are_gone(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.framework.call(type=Call.TEARDOWN)
     scene.world.advance(6)
     assert scene.ends() == []
@@ -71,7 +71,7 @@ def test_a_framework_that_ends_gives_it_back_when_its_tasks_are_gone(scene):
 
 
 def test_part_of_it_counts_as_freed_if_no_more_can_come(scene):
-    scene.take_back("cpus:2", "t1", "unknown")
+    scene.revoke("cpus:2", "t1", "unknown")
     scene.world.advance(5)
     assert scene.killed() == ["t1"]
     scene.end("t1")
@@ -82,7 +82,7 @@ def test_part_of_it_counts_as_freed_if_no_more_can_come(scene):
 
 
 def test_the_order_is_repeated_with_its_reason_to_an_agent_that_was_away(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.agent.disconnect()
     scene.world.advance(6)
     tasks = [
@@ -97,7 +97,7 @@ def test_the_order_is_repeated_with_its_reason_to_an_agent_that_was_away(scene):
 
 
 def test_an_agent_that_comes_back_without_its_tasks_has_given_them_up(scene):
-    scene.take_back()
+    scene.revoke()
     scene.agent.disconnect()
     scene.agent.register(frameworks=[scene.framework.info])
     for n in range(1, 5):
@@ -107,7 +107,7 @@ def test_an_agent_that_comes_back_without_its_tasks_has_given_them_up(scene):
 
 
 def test_after_a_pause_of_the_master_frameworks_get_their_time_back(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.world.clock.advance(100)
     scene.world.core.tick(scene.world.clock.now())
     assert scene.kills() == []
@@ -116,7 +116,7 @@ def test_after_a_pause_of_the_master_frameworks_get_their_time_back(scene):
 
 
 def test_an_order_of_the_framework_itself_keeps_the_reason_of_ours(scene):
-    scene.take_back("cpus:1", "t1")
+    scene.revoke("cpus:1", "t1")
     scene.world.advance(5)
     scene.agent.take()
     scene.framework.kill("t1")
@@ -125,7 +125,7 @@ def test_an_order_of_the_framework_itself_keeps_the_reason_of_ours(scene):
 
 
 def test_stages_are_counted(scene):
-    scene.take_back()
+    scene.revoke()
     scene.accept(scene.asked()[0])
     scene.world.advance(5)
     scene.end("t1")
@@ -140,9 +140,9 @@ def test_stages_are_counted(scene):
 
 
 def test_what_is_called_off_is_asked_for_no_more_and_nothing_is_killed(scene):
-    plan = scene.take_back()
+    plan = scene.revoke()
     (offer,) = scene.asked()
-    scene.world.call_off(plan)
+    scene.world.cancel_revocation(plan)
     (event,) = scene.framework.take()
     assert event.type == Event.RESCIND_INVERSE_OFFER
     assert event.rescind_inverse_offer.inverse_offer_id == offer.id
@@ -152,10 +152,10 @@ def test_what_is_called_off_is_asked_for_no_more_and_nothing_is_killed(scene):
 
 
 def test_what_is_being_killed_already_is_called_off_too_late(scene):
-    plan = scene.take_back()
+    plan = scene.revoke()
     scene.world.advance(6.0)
     assert scene.killed() == ["t1", "t2"]
-    scene.world.call_off(plan)
+    scene.world.cancel_revocation(plan)
     assert scene.ends() == []
     scene.end("t1")
     scene.end("t2")
@@ -163,17 +163,17 @@ def test_what_is_being_killed_already_is_called_off_too_late(scene):
 
 
 def test_calling_off_what_is_over_or_unknown_is_harmless(scene):
-    plan = scene.take_back()
+    plan = scene.revoke()
     for name in ("t1", "t2"):
         scene.end(name)
     assert len(scene.ends()) == 1
-    scene.world.call_off(plan)
-    scene.world.call_off(plan)
+    scene.world.cancel_revocation(plan)
+    scene.world.cancel_revocation(plan)
     assert scene.ends() == []
 
 
 def test_reduced_revocation_keeps_its_deadline_and_kills_fewer_tasks(scene):
-    plan = scene.take_back()
+    plan = scene.revoke()
     (first,) = scene.asked()
     scene.world.advance(3)
     smaller = replace(plan, resources=Resources.parse("cpus:1"), task_ids=("t2",))
@@ -191,7 +191,7 @@ def test_reduced_revocation_keeps_its_deadline_and_kills_fewer_tasks(scene):
 
 
 def test_kill_for_a_later_revocation_does_not_satisfy_an_earlier_one(scene):
-    slow = scene.take_back("cpus:1", "t1")
+    slow = scene.revoke("cpus:1", "t1")
     scene.world.script.plans.append(replace(slow, task_ids=("t2",), grace_s=1.0))
     scene.world.cluster.request_allocation(scene.world.clock.now())
     scene.world.settle()

@@ -324,8 +324,8 @@ def stored(world, agent, framework):
 def test_a_task_says_itself_where_it_sees_a_volume(world, agent, framework, stored):
     framework.accept([stored], [launch(using(world, agent, mine(path="here")))])
     assert world.cluster.ledger.allocated(agent.id) == mine() + amount(mem=32)
-    ((told,),) = [event.run_tasks.tasks for event in agent.take()]
-    (shown,) = [each for each in told.resources if each.HasField("disk")]
+    ((reported,),) = [event.run_tasks.tasks for event in agent.take()]
+    (shown,) = [each for each in reported.resources if each.HasField("disk")]
     assert shown.disk.volume.container_path == "here"
 
 
@@ -480,9 +480,9 @@ def test_of_each_operation_that_was_not_done_its_own_reason_is_told(
     there = mine() + amount(ADS, disk=60)
     framework.take()
     agent.register(not_done=[first, second], reserved=there.to_proto())
-    (told,) = statuses(framework)
-    assert (told.operation_id.value, told.state) == ("c1", pb.OPERATION_DROPPED)
-    assert told.message == "there is one"
+    (reported,) = statuses(framework)
+    assert (reported.operation_id.value, reported.state) == ("c1", pb.OPERATION_DROPPED)
+    assert reported.message == "there is one"
 
 
 def test_tasks_on_a_volume_that_never_arrived_are_dropped(world, agent):

@@ -15,7 +15,7 @@ def world():
     made.check()
 
 
-def told(framework):
+def reported_guarantees(framework):
     return [
         str(Resources.from_proto("guarantee", event.guarantee.resources))
         for event in framework.take()
@@ -40,7 +40,7 @@ def test_it_is_said_at_the_subscription_and_is_no_news_then(world):
     assert said_at_subscription(framework) == "cpus:2.5"
     change(world)
     world.advance(5)
-    assert told(framework) == []
+    assert reported_guarantees(framework) == []
 
 
 def test_a_change_is_told_once(world):
@@ -50,11 +50,11 @@ def test_a_change_is_told_once(world):
     change(world)
     change(world)
     world.advance(5)
-    assert told(framework) == ["cpus:1"]
+    assert reported_guarantees(framework) == ["cpus:1"]
     world.script.guaranteed = {}
     change(world)
     world.advance(2)
-    assert told(framework) == [""]
+    assert reported_guarantees(framework) == [""]
 
 
 def test_many_changes_in_a_second_are_told_together(world):
@@ -67,7 +67,7 @@ def test_many_changes_in_a_second_are_told_together(world):
         change(world)
     world.advance(2)
     assert world.script.asked_guarantees - asked <= 3
-    assert told(framework)[-1] == "cpus:89"
+    assert reported_guarantees(framework)[-1] == "cpus:89"
 
 
 def test_nobody_is_asked_while_nothing_happens(world):
@@ -96,8 +96,8 @@ def test_of_many_that_subscribe_at_once_the_later_ones_are_told_a_moment_after(w
     frameworks = [world.framework(str(n)) for n in range(guarantees.MAX_LOOKUPS + 5)]
     assert world.script.asked_guarantees == guarantees.MAX_LOOKUPS
     world.advance(3)
-    heard = [told(framework) for framework in frameworks]
-    assert heard == [[]] * guarantees.MAX_LOOKUPS + [["cpus:1"]] * 5
+    received = [reported_guarantees(framework) for framework in frameworks]
+    assert received == [[]] * guarantees.MAX_LOOKUPS + [["cpus:1"]] * 5
 
 
 def test_an_allocator_that_fails_to_say_costs_nobody_his_subscription(world):

@@ -42,9 +42,9 @@ def answers(framework):
 
 def rows(world):
     """The needs of each row that the allocator was told since the last time."""
-    told = [e.framework.needs for e in world.script.heard if isinstance(e, FrameworkChanged)]
-    world.script.heard.clear()
-    return told
+    reported = [e.framework.needs for e in world.script.received if isinstance(e, FrameworkChanged)]
+    world.script.received.clear()
+    return reported
 
 
 # ---- What is stated -------------------------------------------------------------------
@@ -212,7 +212,7 @@ def test_a_changed_limit_is_told_to_those_whom_it_concerns(world):
         answers(each)
     rows(world)
     limit(world, "a", cpus=2)
-    assert [[row.count for row in told] for told in rows(world)] == [[2]]
+    assert [[row.count for row in reported] for reported in rows(world)] == [[2]]
     assert answers(framework)[0].accepted[0].count == 2
     limit(world, "a", cpus=9)
     assert answers(framework)[0].accepted[0].count == 4
@@ -252,13 +252,13 @@ def test_needs_of_a_role_that_the_framework_joins_again_count_again(world):
 
 def test_a_framework_hears_when_it_is_admitted_and_when_it_is_not(world):
     agent, framework = world.agent(), world.framework()
-    world.script.turned_away = {framework.id: "4 cpus are not to be had"}
+    world.script.waiting_reasons = {framework.id: "4 cpus are not to be had"}
     state(framework, need("cpus:4", mandatory=True))
     (answer,) = answers(framework)
     assert (answer.admitted, answer.message) == (False, "not admitted: 4 cpus are not to be had")
     world.cluster.freed(agent.id, world.clock.now())
     assert answers(framework) == []
-    world.script.turned_away = {}
+    world.script.waiting_reasons = {}
     world.cluster.freed(agent.id, world.clock.now())
     (answer,) = answers(framework)
     assert answer.admitted
@@ -276,8 +276,8 @@ def test_a_framework_that_is_away_keeps_its_needs_and_its_own_next_stream_has_th
     instance(framework, "one", 1)
     state(framework, need())
     framework.disconnect()
-    told = [e.framework for e in world.script.heard if isinstance(e, FrameworkChanged)][-1]
-    assert (told.active, len(told.needs)) == (False, 1)
+    reported = [e.framework for e in world.script.received if isinstance(e, FrameworkChanged)][-1]
+    assert (reported.active, len(reported.needs)) == (False, 1)
     instance(framework, "one", 2)
     assert len(record(framework).needs.rows) == 1
 
@@ -292,8 +292,8 @@ def test_another_instance_begins_without_needs(world, away):
     instance(framework, "two", 1)
     assert record(framework).needs.rows == ()
     assert record(framework).requests == []
-    told = [e.framework for e in world.script.heard if isinstance(e, FrameworkChanged)][-1]
-    assert (told.active, told.needs) == (True, ())
+    reported = [e.framework for e in world.script.received if isinstance(e, FrameworkChanged)][-1]
+    assert (reported.active, reported.needs) == (True, ())
 
 
 @pytest.mark.parametrize("end", ["disconnect", "subscribe"])

@@ -37,14 +37,14 @@ class Scene:
     def __init__(self, agents=1):
         self.world = World(Options(durable=True))
         self.agents = [self.world.agent(f"h{number}") for number in range(agents)]
-        self.said, self.done = 0, []
+        self.request_count, self.done = 0, []
 
     @property
     def c(self):
         return self.world.cluster
 
     def say(self, *changes, force=False, stored=True):
-        number, self.said = self.said, self.said + 1
+        number, self.request_count = self.request_count, self.request_count + 1
 
         def done():
             self.done.append(number)

@@ -60,11 +60,11 @@ def returned(world, **fields):
 
 
 @pytest.mark.parametrize(
-    ("said", "cost"),
+    ("reported", "cost"),
     [({"revocation_cost": 7.0}, 7.0), ({}, None), ({"revocation_cost": -1.0}, None)],
 )
-def test_a_new_master_hears_the_cost_from_the_agent(world, said, cost):
-    assert returned(world, **said).cost == cost
+def test_a_new_master_hears_the_cost_from_the_agent(world, reported, cost):
+    assert returned(world, **reported).cost == cost
 
 
 @pytest.mark.parametrize(
@@ -82,6 +82,6 @@ def test_a_new_master_hears_the_cost_from_the_agent(world, said, cost):
 def test_a_new_master_knows_how_long_a_task_has_run(world, launched, ran_s):
     """Of two that ran before it led, too, the youngest goes first."""
     now = world.clock.now()
-    said = {name: now.wall_s + by_s for name, by_s in launched.items()}
-    since_s = returned(world, **said).since_s
+    reported = {name: now.wall_s + by_s for name, by_s in launched.items()}
+    since_s = returned(world, **reported).since_s
     assert world.clock.now().monotonic_s - since_s == pytest.approx(ran_s)

@@ -276,30 +276,30 @@ def test_check_finds_what_does_not_add_up(damage):
 
 
 def test_random_steps_keep_the_account_exact():
-    dice = random.Random(5)
+    rng = random.Random(5)
     ledger = Ledger()
     offers, holders = [], []
     for number in range(3000):
-        agent = dice.choice("abc")
-        amount = Resources.of(cpus=dice.choice([0.1, 0.2, 0.66, 1.5]), mem=dice.randrange(1, 300))
+        agent = rng.choice("abc")
+        amount = Resources.of(cpus=rng.choice([0.1, 0.2, 0.66, 1.5]), mem=rng.randrange(1, 300))
         try:
-            match dice.randrange(7):
+            match rng.randrange(7):
                 case 0:
                     ledger.put_agent(agent, WHOLE, {})
                 case 1:
-                    ledger.offer(agent, f"o{number}", dice.choice("fg"), "*", amount)
+                    ledger.offer(agent, f"o{number}", rng.choice("fg"), "*", amount)
                     offers.append((agent, f"o{number}"))
                 case 2 if offers:
-                    ledger.withdraw(*offers.pop(dice.randrange(len(offers))))
+                    ledger.withdraw(*offers.pop(rng.randrange(len(offers))))
                 case 3 | 4:
                     mine = [name for name in offers if name[0] == agent][:2]
-                    holder = task(str(number), dice.choice("fg"))
+                    holder = task(str(number), rng.choice("fg"))
                     ledger.claim(agent, [(holder, amount)], [name for _, name in mine])
                     offers = [name for name in offers if name not in mine]
                     holders.append((agent, holder))
                 case 5 if holders:
-                    ledger.release(*holders.pop(dice.randrange(len(holders))))
-                case 6 if dice.random() < 0.05:
+                    ledger.release(*holders.pop(rng.randrange(len(holders))))
+                case 6 if rng.random() < 0.05:
                     ledger.remove_agent(agent)
         except MesosPyError:
             pass
@@ -313,16 +313,16 @@ def test_random_steps_keep_the_account_exact():
 
 
 def test_amounts_are_exact_after_ten_thousand_random_fractional_tasks():
-    dice = random.Random(11)
+    rng = random.Random(11)
     ledger = Ledger()
     whole = Resources.parse("cpus:16;mem:8192")
     ledger.put_agent("a", whole, {})
     running: list[Holder] = []
     sizes = [Resources.of(cpus=c, mem=m) for c in (0.1, 0.2, 0.66) for m in (0.001, 33.333)]
     for number in range(10_000):
-        amount = dice.choice(sizes)
+        amount = rng.choice(sizes)
         while not ledger.free("a").contains(amount):
-            ledger.release("a", running.pop(dice.randrange(len(running))))
+            ledger.release("a", running.pop(rng.randrange(len(running))))
         running.append(task(str(number)))
         ledger.claim("a", [(running[-1], amount)])
     ledger.check()

@@ -279,9 +279,9 @@ def test_the_allocator_is_told_once_that_a_framework_is_silent():
     framework = world.framework()
     for name in ("a", "b", "c"):
         world.grant(framework, world.agent(name))
-    world.script.heard.clear()
+    world.script.received.clear()
     world.advance(3)
-    rows = [each.framework for each in world.script.heard if isinstance(each, FrameworkChanged)]
+    rows = [each.framework for each in world.script.received if isinstance(each, FrameworkChanged)]
     assert [(row.active, row.silent) for row in rows] == [(False, True)]
 
 

@@ -38,7 +38,7 @@ def aware(request):
     return request.param
 
 
-def told(state, aware):
+def reported_state(state, aware):
     return state if aware else pb.TASK_LOST
 
 
@@ -108,13 +108,13 @@ def test_a_task_without_such_details_is_answered_without():
 
 def test_unknown_on_an_agent_that_is_registered_is_gone(aware):
     scene = Scene(aware)
-    assert scene.states(("x", scene.agent.id)) == [("x", told(pb.TASK_GONE, aware))]
+    assert scene.states(("x", scene.agent.id)) == [("x", reported_state(pb.TASK_GONE, aware))]
 
 
 def test_unknown_on_an_agent_that_is_away_for_a_moment_is_gone_too(aware):
     scene = Scene(aware)
     scene.agent.disconnect()
-    assert scene.states(("x", scene.agent.id)) == [("x", told(pb.TASK_GONE, aware))]
+    assert scene.states(("x", scene.agent.id)) == [("x", reported_state(pb.TASK_GONE, aware))]
 
 
 def test_unknown_on_an_unreachable_agent_is_unreachable_and_since_when(aware):
@@ -124,13 +124,13 @@ def test_unknown_on_an_unreachable_agent_is_unreachable_and_since_when(aware):
     since = scene.world.clock.wall_s
     scene.world.advance(5)
     (status,) = scene.ask(("x", scene.agent.id))
-    assert status.state == told(pb.TASK_UNREACHABLE, aware)
+    assert status.state == reported_state(pb.TASK_UNREACHABLE, aware)
     assert status.unreachable_time.nanoseconds == pytest.approx(since * 1e9, abs=1e6)
 
 
 def test_unknown_on_an_agent_that_nobody_knows_is_unknown(aware):
     scene = Scene(aware)
-    assert scene.states(("x", "nowhere")) == [("x", told(pb.TASK_UNKNOWN, aware))]
+    assert scene.states(("x", "nowhere")) == [("x", reported_state(pb.TASK_UNKNOWN, aware))]
 
 
 def test_a_task_on_an_unreachable_agent_that_is_asked_for_without_the_agent_is_unknown(aware):
@@ -138,8 +138,10 @@ def test_a_task_on_an_unreachable_agent_that_is_asked_for_without_the_agent_is_u
     scene.framework.start("t1")
     scene.agent.disconnect()
     scene.world.advance(75)
-    assert scene.states(("t1", "")) == [("t1", told(pb.TASK_UNKNOWN, aware))]
-    assert scene.states(("t1", scene.agent.id)) == [("t1", told(pb.TASK_UNREACHABLE, aware))]
+    assert scene.states(("t1", "")) == [("t1", reported_state(pb.TASK_UNKNOWN, aware))]
+    assert scene.states(("t1", scene.agent.id)) == [
+        ("t1", reported_state(pb.TASK_UNREACHABLE, aware))
+    ]
 
 
 def test_anothers_task_is_unknown(aware):

@@ -24,10 +24,10 @@ class Keeping(DrfAllocator):
     def __init__(self, **seconds):
         super().__init__(AllocatorOptions())
         self.seconds = seconds
-        self.heard: list[Event] = []
+        self.received: list[Event] = []
 
     def tell(self, event):
-        self.heard.append(event)
+        self.received.append(event)
         super().tell(event)
 
     def allocate(self, view, now_s):
@@ -266,9 +266,9 @@ def test_a_task_that_was_unreachable_comes_back_short(scene):
 
 
 def test_what_is_declined_is_declined_for_short_tasks_only(scene):
-    told: list[Event] = []
-    scene.allocator.heard = told
+    reported: list[Event] = []
+    scene.allocator.received = reported
     (offer,) = two_offers(scene, 60.0)
     scene.framework.decline(offer, refuse_s=5.0)
-    (refusal,) = [event for event in told if isinstance(event, Refusal)]
+    (refusal,) = [event for event in reported if isinstance(event, Refusal)]
     assert refusal.max_task_s == 60.0

@@ -82,13 +82,13 @@ async def test_many_logs_share_a_few_calls(world):
 @pytest.mark.long
 async def test_lost_responses_neither_drop_nor_repeat_bytes(world, monkeypatch, seed):
     monkeypatch.setattr(output, "MAX_RESPONSE_BYTES", 100)
-    dice = random.Random(seed)
-    world.errors = iter(dice.choices([None, Unavailable("restart"), NotLeader(None)], k=100))
+    rng = random.Random(seed)
+    world.errors = iter(rng.choices([None, Unavailable("restart"), NotLeader(None)], k=100))
 
     async def task(name):
         world.live.add(name)
         reading = asyncio.create_task(world.parts(name))
-        pieces = [dice.randbytes(dice.randrange(150)) for _ in range(8)]
+        pieces = [rng.randbytes(rng.randrange(150)) for _ in range(8)]
         for piece in pieces:
             await asyncio.to_thread(world.write, name, piece)
         world.live.remove(name)

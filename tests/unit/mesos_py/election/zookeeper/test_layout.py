@@ -77,13 +77,13 @@ def test_content_is_read_back() -> None:
 
 
 def test_clients_of_http_and_our_own_peers_find_different_ports() -> None:
-    told = info()
-    told.grpc_port = 5060
-    content = json.loads(encode(told))
+    info_message = info()
+    info_message.grpc_port = 5060
+    content = json.loads(encode(info_message))
     # What clients of Mesos read.
     assert (content["address"]["port"], content["port"]) == (5050, 5050)
     assert content["pid"] == "master@10.0.0.1:5050"
-    found = decode(encode(told))
+    found = decode(encode(info_message))
     assert found == Address("10.0.0.1", 5060)
     assert found.http == Address("one", 5050)
 

@@ -70,13 +70,13 @@ class Ensemble:
     """
 
     half_tick_s: float
-    heard: list[float] = field(default_factory=list)
+    received: list[float] = field(default_factory=list)
     # When the leading server last took the session for prolonged.
     prolonged_s: float = 0.0
 
     def pings_until(self, now_s: float) -> None:
-        passed_on = [s for s in self.heard if s <= now_s - self.half_tick_s]
-        self.heard = [s for s in self.heard if s > now_s - self.half_tick_s]
+        passed_on = [s for s in self.received if s <= now_s - self.half_tick_s]
+        self.received = [s for s in self.received if s > now_s - self.half_tick_s]
         # No later than it was heard: that is all that may be counted on.
         self.prolonged_s = max([self.prolonged_s, *passed_on])
 
@@ -96,7 +96,7 @@ def test_no_certainty_outlasts_the_session(
     now_s = 0.0
     for gap, answered in probes:
         now_s += gap * timeout_s
-        ensemble.heard.append(now_s)
+        ensemble.received.append(now_s)
         if answered:
             ensemble.pings_until(now_s)
             lease.answered(now_s)

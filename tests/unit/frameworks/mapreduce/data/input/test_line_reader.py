@@ -38,7 +38,7 @@ def lines(*pieces, **options):
 def through(reader, make=os.pipe):
     """What `copy_to` writes into a pipe, and what it says."""
     incoming, outgoing = make()
-    told: list[int] = []
+    reported: list[int] = []
     data = []
 
     def read():
@@ -48,11 +48,11 @@ def through(reader, make=os.pipe):
     thread = threading.Thread(target=read)
     thread.start()
     try:
-        reader.copy_to(outgoing, told.append)
+        reader.copy_to(outgoing, reported.append)
     finally:
         os.close(outgoing)
         thread.join()
-    return data[0], told
+    return data[0], reported
 
 
 @pytest.mark.parametrize(
@@ -105,9 +105,9 @@ def test_packed_files(tmp_path, codec):
     reader = LineReader([piece(path, 0, -1)], {})
     assert b"".join(reader.blocks()) == text + b" of all\n"
     assert (reader.records, reader.position) == (100_001, path.stat().st_size)
-    data, told = through(LineReader([piece(path, 0, -1)], {}))
+    data, reported = through(LineReader([piece(path, 0, -1)], {}))
     assert data == text + b" of all\n"
-    assert sum(told) == len(data)
+    assert sum(reported) == len(data)
 
 
 def test_a_packed_file_that_is_cut_off(tmp_path):
@@ -129,9 +129,9 @@ def test_a_large_file_goes_to_a_pipe(tmp_path, count):
     path = written(tmp_path, text)
     cut = text.index(b"\r\nline 7\r") + 3
     reader = LineReader([piece(path, cut)], {}, count=count)
-    data, told = through(reader)
+    data, reported = through(reader)
     assert data == text[text.index(b"line 8\r") :] + b"\n"
-    assert sum(told) == len(data)
+    assert sum(reported) == len(data)
     assert reader.records == (199_993 if count else 0)
     assert not reader.stopped
 

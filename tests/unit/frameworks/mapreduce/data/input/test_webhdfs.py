@@ -42,8 +42,8 @@ class NameNode:
 
     @staticmethod
     def error(status, name, message):
-        told = {"exception": name, "javaClassName": f"java.io.{name}", "message": message}
-        return web.json_response({"RemoteException": told}, status=status)
+        reported = {"exception": name, "javaClassName": f"java.io.{name}", "message": message}
+        return web.json_response({"RemoteException": reported}, status=status)
 
     @staticmethod
     def newer(blocks):

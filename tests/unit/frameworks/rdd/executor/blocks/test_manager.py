@@ -26,10 +26,10 @@ class Driver:
     """As an Uplink: knows two executors that have everything."""
 
     def __init__(self) -> None:
-        self.said: list = []
+        self.messages: list = []
 
     def send(self, message) -> None:
-        self.said.append(message)
+        self.messages.append(message)
 
     async def locate(self, wanted, has=()) -> dict:
         return dict.fromkeys(wanted, ("one", "two"))

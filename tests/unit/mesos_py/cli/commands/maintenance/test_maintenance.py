@@ -132,10 +132,10 @@ def test_cancel_takes_a_machine_out(planned, cli):
     assert entries(planned.schedule) == [["db1,10.0.0.1"]]
 
 
-@pytest.mark.parametrize(("word", "said"), [("start", "down"), ("stop", "up")])
-def test_the_machine_is_named_as_it_is_in_the_schedule(planned, cli, word, said):
+@pytest.mark.parametrize(("word", "expected"), [("start", "down"), ("stop", "up")])
+def test_the_machine_is_named_as_it_is_in_the_schedule(planned, cli, word, expected):
     ended = cli("maintenance", word, "WEB1", "10.0.0.1")
-    assert (ended.code, ended.out) == (0, f"{said}: WEB1, 10.0.0.1\n")
+    assert (ended.code, ended.out) == (0, f"{expected}: WEB1, 10.0.0.1\n")
     order = planned.calls[-1]
     assert pb.Call.Type.Name(order.type) == f"{word.upper()}_MAINTENANCE"
     named = getattr(order, f"{word}_maintenance").machines

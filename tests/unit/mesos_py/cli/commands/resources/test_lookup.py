@@ -67,8 +67,8 @@ def ordered(what: str) -> str:
 
 def test_reserve_says_what_of_which_agent_for_whom(master, has, cli):
     ended = cli("reserve", "host0", "cpus:2;ports:[1000-1001]", "--role", "ads")
-    said = ordered(f"reserve cpus:2;ports:[1000-1001] on {NODE} for ads")
-    assert (ended.code, ended.out, ended.err) == (0, said, "")
+    expected = ordered(f"reserve cpus:2;ports:[1000-1001] on {NODE} for ads")
+    assert (ended.code, ended.out, ended.err) == (0, expected, "")
     kind, fields = asked(master)
     assert kind == "RESERVE_RESOURCES"
     assert resources(fields.resources) == amount(by("ads"), cpus=2, ports=(1000, 1001))

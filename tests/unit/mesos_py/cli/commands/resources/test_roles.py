@@ -35,7 +35,7 @@ def dev() -> types_pb2.Role:
     )
 
 
-def said(master):
+def sent_update(master):
     """The only change that was asked for."""
     (call,) = [each for each in master.calls if each.type == pb.Call.UPDATE_ROLES]
     return call.update_roles
@@ -134,10 +134,10 @@ def test_only_what_is_named_is_said(master, cli):
     ended = cli("roles", "set", "web", "--weight", "2", "--limit", "cpus:0;mem:2048")
     assert (ended.code, ended.err) == (0, "")
     assert ended.out == "web: weight 2, limit cpus:0;mem:2048\n"
-    (change,) = said(master).changes
+    (change,) = sent_update(master).changes
     assert list(change.fields) == ["weight", "limits"]
     assert change.policy == types_pb2.RolePolicy(weight=2, limits=amounts(cpus=0, mem=2048))
-    assert not said(master).force
+    assert not sent_update(master).force
 
 
 def test_everything_can_be_said_at_once(master, cli):
@@ -157,7 +157,7 @@ def test_everything_can_be_said_at_once(master, cli):
         "need limit cpus:1;mem:0.5, agents host0,host1\n"
     )
     assert ended.err == ""
-    (change,) = said(master).changes
+    (change,) = sent_update(master).changes
     assert change.role == "a/b"
     assert change.policy == types_pb2.RolePolicy(
         weight=0.5,
@@ -167,7 +167,7 @@ def test_everything_can_be_said_at_once(master, cli):
         need_limits=amounts(cpus=1, mem=0.5),
         agents=["host0", "host1"],
     )
-    assert said(master).force
+    assert sent_update(master).force
 
 
 @pytest.mark.parametrize(
@@ -183,7 +183,7 @@ def test_everything_can_be_said_at_once(master, cli):
 )
 def test_each_can_be_taken_back(master, cli, option, field):
     assert cli("roles", "set", "web", option).code == 0
-    (change,) = said(master).changes
+    (change,) = sent_update(master).changes
     assert (list(change.fields), change.policy) == ([field], types_pb2.RolePolicy())
 
 
@@ -237,7 +237,7 @@ def test_all_of_it_is_taken_back(master, cli):
     master.roles.append(dev())
     ended = cli("roles", "unset", "dev")
     assert (ended.code, ended.out) == (0, "dev: no policy\n")
-    (change,) = said(master).changes
+    (change,) = sent_update(master).changes
     assert (list(change.fields), change.policy) == ([], types_pb2.RolePolicy())
 
 

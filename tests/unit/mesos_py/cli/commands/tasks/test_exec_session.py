@@ -34,7 +34,7 @@ def pipe() -> Iterator[tuple[io.FileIO, io.FileIO]]:
         yield one, other
 
 
-class Heard:
+class RecordingOutput:
     def __init__(self) -> None:
         self.pieces: list[tuple[bool, bytes]] = []
 
@@ -44,10 +44,10 @@ class Heard:
 
 async def run(agent: FakeAgent, given: Input | None = None, asked: Asked = ASKED):
     """How it ended, and what was heard."""
-    heard = Heard()
+    recorder = RecordingOutput()
     async with talking(agent.address, LIMIT_S) as at:
-        status = await at.run(asked, given or Input(None), heard.write)
-    return status, heard.pieces
+        status = await at.run(asked, given or Input(None), recorder.write)
+    return status, recorder.pieces
 
 
 def size(rows: int, columns: int) -> TTYInfo:
@@ -175,7 +175,7 @@ async def test_an_agent_that_is_not_there_is_away():
         address = Address("127.0.0.1", bound.getsockname()[1])
         async with talking(address, LIMIT_S) as at:
             with pytest.raises(Unavailable, match=f"agent {address} cannot be reached"):
-                await at.run(ASKED, Input(None), Heard().write)
+                await at.run(ASKED, Input(None), RecordingOutput().write)
 
 
 async def test_an_agent_that_breaks_off_is_away(agent):
@@ -189,7 +189,7 @@ async def test_an_agent_that_does_not_answer_is_away(agent):
     agent.silent.add(LAUNCH)
     async with talking(agent.address, 0.01) as at:
         with pytest.raises(Unavailable, match=r"within 0\.01 s"):
-            await at.run(ASKED, Input(None), Heard().write)
+            await at.run(ASKED, Input(None), RecordingOutput().write)
 
 
 async def test_what_is_no_record_is_told(agent):
