@@ -1,4 +1,4 @@
-"""A framework in the test's hands: the SDK's driver, and waiting for what it is told."""
+"""A test framework that wraps the SDK driver and waits for its callbacks."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ from mesos_py.v1.types_pb2 import (
     TaskInfo,
     TaskStatus,
 )
-from tests.kit.recorder import PATIENCE_S, Recorder
+from tests.kit.recorder import TIMEOUT_S, Recorder
 from tests.kit.transports import seen_by_frameworks
 
 State: TypeAlias = TaskState.ValueType
 
-# A master that comes back is found soon.
+# A short backoff, to find a restarted master quickly.
 TIMEOUTS: Final = LinkTimeouts(connect_s=5.0, backoff_first_s=0.05, backoff_cap_s=0.3)
 Capability: Final = FrameworkInfo.Capability
 
 
 @dataclass(frozen=True)
-class Seen:
-    """One callback: its name and what it was given."""
+class Callback:
+    """The name and argument of one callback."""
 
     kind: str
     what: Any
 
 
 class Framework(Scheduler):
-    """Notes each callback, does nothing by itself; use it in a `with` block.
+    """A passive scheduler that records each callback. Use it in a `with` block.
 
-    Offers are held until the test uses them.  The end of the block tears the framework
-    down, unless the test has ended it.
+    It holds offers until the test uses them. Leaving the block tears the framework down, unless the
+    test has already stopped it.
     """
 
     def __init__(
@@ -73,11 +73,11 @@ class Framework(Scheduler):
             self.info.capabilities.add(type=Capability.TASK_KILLING_STATE)
         options = {"timeouts": TIMEOUTS, **(driver or {})}
         self.driver = SchedulerDriver(self, self.info, seen_by_frameworks(master), **options)
-        self.seen: Recorder[Seen] = Recorder()
+        self.seen: Recorder[Callback] = Recorder()
         self._used: set[str] = set()
         self._numbers = itertools.count(1)
 
-    # ---- Life ------------------------------------------------------------
+    # ---- Lifecycle -------------------------------------------------------
 
     def __enter__(self) -> Self:
         self.driver.start()
@@ -88,20 +88,22 @@ class Framework(Scheduler):
         self.end()
 
     def end(self, failover: bool = False) -> None:
-        """Stop and wait; what the driver failed with is not raised here."""
+        """Stop the driver and wait for it, ignoring any error that it failed with."""
         self.driver.stop(failover)
         try:
-            assert self.driver.join(PATIENCE_S), "the driver does not end"
+            assert self.driver.join(TIMEOUT_S), "the driver did not stop"
         except MesosPyError:
             pass
 
     def failure(self) -> MesosPyError:
-        """What the driver ends with."""
+        """Wait for the driver to fail and return its error."""
         try:
-            ended = self.driver.join(PATIENCE_S)
+            ended = self.driver.join(TIMEOUT_S)
         except MesosPyError as error:
             return error
-        raise AssertionError("the driver ended in peace" if ended else "the driver goes on")
+        raise AssertionError(
+            "the driver stopped without an error" if ended else "the driver is still running"
+        )
 
     @property
     def id(self) -> str:
@@ -115,22 +117,22 @@ class Framework(Scheduler):
         where: Callable[[Any], object] = lambda _: True,
         count: int = 1,
     ) -> Any:
-        """What the `count`-th callback of this kind was given, of those that `where` wants."""
+        """Wait for the `count`-th callback of this kind that matches, and return its argument."""
 
-        def look(seen: list[Seen]) -> list[Any] | None:
+        def check(seen: list[Callback]) -> list[Any] | None:
             found = [each.what for each in seen if each.kind == kind and where(each.what)]
             return found if len(found) >= count else None
 
-        return self.seen.wait(look, f"{count} x {kind}")[count - 1]
+        return self.seen.wait(check, f"{count} x {kind}")[count - 1]
 
     def all(self, kind: str) -> list[Any]:
         return [each.what for each in self.seen.all() if each.kind == kind]
 
     def live_offers(self) -> list[Offer]:
-        """The offers that can be used now."""
+        """Return the offers that are still usable."""
         return self._live(self.seen.all())
 
-    def _live(self, seen: list[Seen]) -> list[Offer]:
+    def _live(self, seen: list[Callback]) -> list[Offer]:
         live: dict[str, Offer] = {}
         for each in seen:
             if each.kind == "offers":
@@ -142,33 +144,33 @@ class Framework(Scheduler):
         return [offer for offer_id, offer in live.items() if offer_id not in self._used]
 
     def offer(self, host: str = "", *, has: str | Resources = "") -> Offer:
-        """A live offer of this host with at least these resources; nobody gets it twice."""
+        """Wait for an offer from `host` with at least these resources, and mark it as used."""
         wanted = _wanted(has)
 
-        def look(seen: list[Seen]) -> Offer | None:
+        def check(seen: list[Callback]) -> Offer | None:
             for offer in self._live(seen):
-                if host in ("", offer.hostname) and what(offer).contains(wanted):
+                if host in ("", offer.hostname) and offer_resources(offer).contains(wanted):
                     return offer
             return None
 
-        found = self.seen.wait(look, f"an offer of {host or 'any host'} with {has!r}")
+        found = self.seen.wait(check, f"an offer of {host or 'any host'} with {has!r}")
         self._used.add(found.id.value)
         return found
 
     def give_back(self) -> None:
-        """Decline all live offers, for no time: what is free comes back in one piece."""
+        """Decline all live offers without a filter, so that free resources are offered merged."""
         for offer in self.live_offers():
             self._used.add(offer.id.value)
             self.driver.decline_offers(offer, filters=0)
 
     def gather(self, has: str | Resources) -> Offer:
-        """As `offer`; what is offered in pieces is given back until it comes as one."""
+        """Wait for an offer like `offer`, declining fragments until they are offered as one."""
         wanted = _wanted(has)
-        end = time.monotonic() + PATIENCE_S
+        end = time.monotonic() + TIMEOUT_S
         while True:
             count = len(self.all("offers"))
             for offer in self.live_offers():
-                if what(offer).contains(wanted):
+                if offer_resources(offer).contains(wanted):
                     self._used.add(offer.id.value)
                     return offer
             assert time.monotonic() < end, f"no offer with {wanted}"
@@ -179,16 +181,16 @@ class Framework(Scheduler):
         return [status for status in self.all("update") if status.task_id.value == task_id]
 
     def states(self, task_id: str) -> list[str]:
-        """The states that were told, in order, one after the other without repetition."""
+        """Return the task's reported states in order, without consecutive duplicates."""
         names = [short_name(status.state) for status in self.statuses(task_id)]
         return [name for name, _ in itertools.groupby(names)]
 
     def status(
         self, task_id: str, state: State, where: Callable[[TaskStatus], object] = lambda _: True
     ) -> TaskStatus:
-        """The task's first status in this state; fails at once if it ends otherwise."""
+        """Wait for the task's first status in this state. Fail if it ends in another state."""
 
-        def look(seen: list[Seen]) -> TaskStatus | None:
+        def check(seen: list[Callback]) -> TaskStatus | None:
             for each in seen:
                 if each.kind != "update" or each.what.task_id.value != task_id:
                     continue
@@ -199,32 +201,32 @@ class Framework(Scheduler):
                     raise AssertionError(f"not {short_name(state)}: {status}")
             return None
 
-        return self.seen.wait(look, f"{task_id} {short_name(state)}")
+        return self.seen.wait(check, f"{task_id} {short_name(state)}")
 
     def outcome(self, operation_id: str) -> OperationStatus:
-        """What became of an operation."""
+        """Wait for the status of an operation."""
         found: OperationStatus = self.wait_for(
             "operation", lambda status: status.operation_id.value == operation_id
         )
         return found
 
-    # ---- Doing -----------------------------------------------------------
+    # ---- Actions ---------------------------------------------------------
 
     def task(self, command: Command, offer: Offer, **options: Any) -> TaskInfo:
-        """A small command task; its id is made unless given as `task_id`."""
+        """Build a small command task. Its ID is generated unless `task_id` is given."""
         task_id = options.pop("task_id", None) or f"t{next(self._numbers)}"
         name = options.pop("name", task_id)
         return command_task(name, task_id, offer, command, **{"cpus": 0.1, "mem": 16, **options})
 
     def launch(self, command: Command, *, host: str = "", has: str = "", **options: Any) -> str:
-        """Launch a command on some offer; the task's id.  The rest is offered again at once."""
+        """Launch a command and return its task ID. The rest of the offer is released at once."""
         offer = self.offer(host, has=has)
         task = self.task(command, offer, **options)
         self.driver.launch_tasks(offer, task, filters=0)
         return task.task_id.value
 
     def run(self, command: Command, **options: Any) -> TaskStatus:
-        """Launch a command and wait until it runs: that status."""
+        """Launch a command and wait for its RUNNING status."""
         return self.status(self.launch(command, **options), TASK_RUNNING)
 
     # ---- Callbacks -------------------------------------------------------
@@ -287,7 +289,7 @@ class Framework(Scheduler):
         self._note("error", message)
 
     def _note(self, kind: str, what: Any) -> None:
-        self.seen.note(Seen(kind, what))
+        self.seen.note(Callback(kind, what))
 
 
 def _wanted(has: str | Resources) -> Resources:
@@ -296,11 +298,11 @@ def _wanted(has: str | Resources) -> Resources:
     return Resources.parse(has) if has else EMPTY
 
 
-def what(offer: Offer) -> Resources:
-    """What is on offer."""
+def offer_resources(offer: Offer) -> Resources:
+    """Return the resources of an offer."""
     return Resources.from_proto("offer", offer.resources)
 
 
 def pid_of(status: TaskStatus) -> int:
-    """The pid of a command task, from its RUNNING."""
+    """Return the pid of a command task from its RUNNING status."""
     return status.container_status.executor_pid

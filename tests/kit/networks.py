@@ -1,7 +1,7 @@
-"""A machine and another one beside it, as network namespaces: nothing touches the host's.
+"""Two connected machines as network namespaces, which leave the real network untouched.
 
 with machine() as there:
-    ...                            # this thread, and what it starts, is in there
+    ...                            # this thread and its children run on the machine
     there.outside(lambda: socket.create_connection((there.address, 31000)))
 """
 
@@ -32,22 +32,22 @@ _FORWARD: Final = Path("/proc/sys/net/ipv4/ip_forward")
 
 @dataclass
 class Machine:
-    """Where the thread is.  `neighbour` is the namespace of the other machine."""
+    """The machine that this thread is on. `neighbour` is the other machine's namespace."""
 
     neighbour: int
     address: str = ADDRESS
 
     def forward(self, on: bool) -> None:
-        """Whether it lets through what is meant for others."""
+        """Enable or disable IP forwarding."""
         _FORWARD.write_text("1" if on else "0")
 
     def outside(self, work: Callable[[], T]) -> T:
-        """Do something on the other machine; sockets that are made there stay there."""
+        """Call `work` on the other machine. The sockets that it creates stay there."""
         return namespaces.inside(self.neighbour, work)
 
 
-def beside(work: Callable[P, T]) -> Callable[P, T]:
-    """Have it run in a thread: pyroute2 has an event loop of its own, and so have tests."""
+def in_own_thread(work: Callable[P, T]) -> Callable[P, T]:
+    """Run the function in a thread, because pyroute2's event loop conflicts with the test's."""
 
     @functools.wraps(work)
     def run(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -58,23 +58,23 @@ def beside(work: Callable[P, T]) -> Callable[P, T]:
 
 @contextlib.contextmanager
 def machine() -> Iterator[Machine]:
-    """Raises PermissionError without the rights to make namespaces."""
+    """Move this thread to a new machine. Raise PermissionError if unprivileged."""
     here, neighbour, home = namespaces.create(), namespaces.create(), namespaces.own()
     try:
         _enter(here)
         _connect(neighbour)
         set_up("eth0", ADDRESS)
         namespaces.inside(neighbour, lambda: set_up("eth0", NEIGHBOUR))
-        made = Machine(neighbour)
-        made.forward(True)
-        yield made
+        created = Machine(neighbour)
+        created.forward(True)
+        yield created
     finally:
         _enter(home)
         for fd in (home, here, neighbour):
             os.close(fd)
 
 
-@beside
+@in_own_thread
 def _connect(neighbour: int) -> None:
     with IPRoute() as route:
         route.link("set", index=route.link_lookup(ifname="lo")[0], state="up")
@@ -83,11 +83,11 @@ def _connect(neighbour: int) -> None:
 
 
 def _enter(namespace: int) -> None:
-    # Of this thread alone; threads and processes that it starts from now on inherit it.
+    # This affects only this thread, and the threads and processes that it starts later.
     assert namespaces._libc.setns(namespace, 0) == 0
 
 
-@beside
+@in_own_thread
 def set_up(device: str, address: str, prefixlen: int = 24) -> None:
     with IPRoute() as route:
         index = route.link_lookup(ifname=device)[0]
@@ -95,7 +95,7 @@ def set_up(device: str, address: str, prefixlen: int = 24) -> None:
         route.link("set", index=index, state="up")
 
 
-@beside
+@in_own_thread
 def add_device(name: str, alias: str | None = None, kind: str = "ifb") -> None:
     with IPRoute() as route:
         route.link("add", ifname=name, kind=kind)
@@ -103,24 +103,24 @@ def add_device(name: str, alias: str | None = None, kind: str = "ifb") -> None:
             route.link("set", index=route.link_lookup(ifname=name)[0], ifalias=alias)
 
 
-@beside
+@in_own_thread
 def device_names() -> set[str]:
     with IPRoute() as route:
         return {each.get_attr("IFLA_IFNAME") for each in route.get_links()}
 
 
-@beside
+@in_own_thread
 def mtu_of(device: str) -> int:
     with IPRoute() as route:
         (found,) = route.link("get", ifname=device)
         return int(found.get_attr("IFLA_MTU"))
 
 
-# ---- Talking ----------------------------------------------------------------------------
+# ---- Connectivity -----------------------------------------------------------------------
 
 
 class Greeter:
-    """Listens and answers each connection, or packet, with its name; tells who came."""
+    """A server that answers each connection or packet with its name, and records its peers."""
 
     def __init__(self, name: str, port: int, kind: int = socket.SOCK_STREAM) -> None:
         self.name = name
@@ -153,7 +153,7 @@ class Greeter:
         return self
 
     def __exit__(self, *_: object) -> None:
-        # Wakes up who waits in accept and recvfrom.
+        # Wake the thread that is blocked in accept or recvfrom.
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
         self._thread.join(_LIMIT_S)
@@ -161,7 +161,7 @@ class Greeter:
 
 
 def greet(address: str, port: int) -> str:
-    """Connect, and what was answered."""
+    """Connect and return the server's greeting."""
     with socket.create_connection((address, port), timeout=_LIMIT_S) as connection:
         return connection.recv(100).decode()
 
@@ -174,9 +174,9 @@ def greet_udp(address: str, port: int) -> str:
         return sending.recv(100).decode()
 
 
-@beside
+@in_own_thread
 def rates_of(device: str) -> list[int]:
-    """What token buckets on the device let through, in bits per second."""
+    """Return the rates of the device's token buckets in bits per second."""
     with IPRoute() as route:
         index = route.link_lookup(ifname=device)[0]
         found: list[Any] = list(route.get_qdiscs(index=index))

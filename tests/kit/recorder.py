@@ -1,4 +1,4 @@
-"""What happened, noted on one thread and waited for on another."""
+"""A thread-safe event log that tests can wait on."""
 
 from __future__ import annotations
 
@@ -10,37 +10,39 @@ from typing import Final, Generic, TypeVar
 T = TypeVar("T")
 R = TypeVar("R")
 
-# On a busy machine all takes longer; nothing waits this long for what is in order.
-PATIENCE_S: Final = 60.0
+# Generous, for busy machines. Only a failing test waits this long.
+TIMEOUT_S: Final = 60.0
 _SHOWN: Final = 5
 
 
 class Recorder(Generic[T]):
-    """A list of things that grows, with a wait for any condition on it."""
+    """An append-only list that supports waiting for a condition."""
 
     def __init__(self) -> None:
-        self._things: list[T] = []
+        self._items: list[T] = []
         self._changed = threading.Condition()
 
-    def note(self, thing: T) -> None:
+    def note(self, item: T) -> None:
         with self._changed:
-            self._things.append(thing)
+            self._items.append(item)
             self._changed.notify_all()
 
     def all(self) -> list[T]:
         with self._changed:
-            return list(self._things)
+            return list(self._items)
 
     def wait(
-        self, look: Callable[[list[T]], R | None], what: str, limit_s: float = PATIENCE_S
+        self, check: Callable[[list[T]], R | None], what: str, limit_s: float = TIMEOUT_S
     ) -> R:
-        """What `look` finds in the list, once it is not None; asked after each change."""
+        """Call `check` after each change, and return its first result other than None."""
         end = time.monotonic() + limit_s
         with self._changed:
-            while (found := look(self._things)) is None:
+            while (found := check(self._items)) is None:
                 left = end - time.monotonic()
                 if left <= 0:
-                    last = "\n".join(str(thing) for thing in self._things[-_SHOWN:])
-                    raise AssertionError(f"not within {limit_s:g} s: {what}; the last:\n{last}")
+                    last = "\n".join(str(item) for item in self._items[-_SHOWN:])
+                    raise AssertionError(
+                        f"not within {limit_s:g} s: {what}; latest events:\n{last}"
+                    )
                 self._changed.wait(left)
             return found

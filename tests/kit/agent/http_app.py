@@ -1,7 +1,6 @@
-"""The HTTP side of an agent over a core that is alone: no master, no processes.
+"""The agent's HTTP server over an isolated core, without a master or processes.
 
-async with served(tmp_path) as agent:
-    status, body = await agent.ask({"type": "GET_HEALTH"})
+status, body = await agent.ask({"type": "GET_HEALTH"})
 """
 
 from __future__ import annotations
@@ -24,16 +23,16 @@ from agent.usage.collector import UsageCollector
 from mesos_py.http.jsonpb import as_object
 from mesos_py.telemetry.metrics import Metrics
 from tests.kit.agent.core import AgentWorld
-from tests.kit.agent.nested import Host, within
+from tests.kit.agent.nested import Host, nested_containers
 from tests.kit.http.raw_http import Connection, connected, request
 
 JSON: Final = {"Content-Type": "application/json"}
-# Of the one task that has left a sandbox.
+# The sandbox of the only task.
 SANDBOX: Final = "/frameworks/F1/executors/t1/runs/latest"
 
 
 class ServedAgent:
-    """Asked over one connection."""
+    """An agent's HTTP server and one client connection to it."""
 
     def __init__(self, work_dir: Path) -> None:
         self.world = AgentWorld()
@@ -49,7 +48,7 @@ class ServedAgent:
         self.http = AgentHttp(work_dir, self.sandboxes, HttpFlags(http_max_body_bytes=2048))
         self.usage = UsageCollector(self.world.core.state, _used, self.world.clock)
         self.files = VirtualFiles(str(work_dir), lambda: "A1", self.sandboxes.open)
-        # As the launcher of containers within others.
+        # The launcher of nested containers.
         self.host = Host()
         self.operator = AgentOperator(
             self.world.core.state,
@@ -57,12 +56,12 @@ class ServedAgent:
             _numbers,
             {"work_dir": "/w"},
             self.files,
-            within(self.world, self.host),
+            nested_containers(self.world, self.host),
         )
         self.connection: Connection | None = None
 
     def open(self) -> None:
-        """It has recovered."""
+        """Enable the routes, as the agent does after recovery."""
         state = self.world.core.state
         pages = Pages(state, ProcessInfo("1.11.0", 1.0), self.usage.collect, as_object)
         self.http.operator.open(self.operator)
@@ -76,7 +75,7 @@ class ServedAgent:
         method: str = "POST",
         path: str = "/api/v1",
     ) -> tuple[int, bytes]:
-        """The status and the body of the answer."""
+        """Send a request and return the status and body of the response."""
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
         assert self.connection is not None
         await self.connection.send(request(method, path, headers, content))
@@ -94,15 +93,15 @@ class ServedAgent:
 
 @contextlib.asynccontextmanager
 async def served(work_dir: Path) -> AsyncIterator[ServedAgent]:
-    """An agent that has not recovered yet (`open`)."""
-    made = ServedAgent(work_dir)
-    await made.http.serve("127.0.0.1", 0)
+    """Serve an agent that is still recovering. Call `open` to finish the recovery."""
+    agent = ServedAgent(work_dir)
+    await agent.http.serve("127.0.0.1", 0)
     try:
-        async with connected(made.http.port) as connection:
-            made.connection = connection
-            yield made
+        async with connected(agent.http.port) as connection:
+            agent.connection = connection
+            yield agent
     finally:
-        await made.close()
+        await agent.close()
 
 
 async def _used(_: str) -> dict[str, float]:
@@ -114,4 +113,4 @@ def _numbers() -> dict[str, float]:
 
 
 def _not_followed(container_id: str, name: str, directory: int) -> RotationState:
-    raise AssertionError("nobody follows")
+    raise AssertionError("no log should be followed")

@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 AGENT: Final = "5f0c1a52-17a9-4a8e-9c0e-0e8f0a1b2c3d-S0"
 BRIDGE: Final = names.bridge(AGENT)
-# The devices of a machine where nothing runs.
+# The network devices of a machine without containers.
 PLAIN: Final = {"lo", "eth0"}
 
 
@@ -49,12 +49,12 @@ def container(
     return Container(container_id, "F1", "t", "/s", 0, 0, resources, asked or info(), {})
 
 
-class Inside:
-    """A container that is prepared: its namespace, as its process would hold it."""
+class PreparedContainer:
+    """A prepared container that holds its network namespace open, as its process would."""
 
-    def __init__(self, made: Preparation) -> None:
-        (path,) = made.namespaces
-        self.address = made.environment.get("MESOS_CONTAINER_IP", "")
+    def __init__(self, created: Preparation) -> None:
+        (path,) = created.namespaces
+        self.address = created.environment.get("MESOS_CONTAINER_IP", "")
         self.namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
 
     def greeter(self, name: str, port: int, kind: int = socket.SOCK_STREAM) -> Greeter:
@@ -72,16 +72,16 @@ class Inside:
 @contextmanager
 def running(
     network: NetworkIsolator, *containers: Container, cleanup: bool = True
-) -> Iterator[list[Inside]]:
-    """Containers from prepare to cleanup."""
-    made: list[Inside] = []
+) -> Iterator[list[PreparedContainer]]:
+    """Prepare and isolate containers, and clean them up when the block ends."""
+    created: list[PreparedContainer] = []
     try:
         for each in containers:
-            made.append(Inside(network.prepare(each)))
+            created.append(PreparedContainer(network.prepare(each)))
             network.isolate(each.container_id, os.getpid())
-        yield made
+        yield created
     finally:
-        for inside in made:
+        for inside in created:
             inside.end()
         if cleanup:
             for each in containers:

@@ -1,8 +1,7 @@
-"""A web server for fetchers: files, and every way to serve them badly.
+"""A web server for fetcher tests, with fault injection.
 
-async with Web() as web:
-    web.files["/a.txt"] = b"..."
-    uri = web.uri("/a.txt")
+web.files["/a.txt"] = b"..."
+uri = web.uri("/a.txt")
 """
 
 from __future__ import annotations
@@ -16,21 +15,21 @@ STALL: Final = object()
 
 
 class Web:
-    """`files` by path; `requests` are the paths asked for, in order."""
+    """A server of `files` by path. `requests` lists the requested paths in order."""
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
         self.requests: list[str] = []
         self.authorizations: list[str] = []
-        # Paths that answer with another status, or redirect.
+        # Paths that respond with another status or a redirect.
         self.statuses: dict[str, int] = {}
         self.redirects: dict[str, str] = {}
-        # Paths that give so many bytes and then nothing more, or end there.
+        # Paths whose response stalls or breaks off after this many bytes.
         self.stalls_after: dict[str, int] = {}
         self.breaks_after: dict[str, int] = {}
-        # Paths without a length.
+        # Paths served without a Content-Length.
         self.chunked: set[str] = set()
-        # Held until it is set.
+        # Responses wait until this is set.
         self.gate = asyncio.Event()
         self.gate.set()
         self._never = asyncio.Event()
@@ -67,17 +66,17 @@ class Web:
         if path not in self.files:
             return web.Response(status=404)
         body = self.files[path]
-        answer = web.StreamResponse()
+        response = web.StreamResponse()
         if path not in self.chunked:
-            answer.content_length = len(body)
-        await answer.prepare(request)
+            response.content_length = len(body)
+        await response.prepare(request)
         if path in self.stalls_after:
-            await answer.write(body[: self.stalls_after[path]])
+            await response.write(body[: self.stalls_after[path]])
             await self._never.wait()
         elif path in self.breaks_after:
-            await answer.write(body[: self.breaks_after[path]])
+            await response.write(body[: self.breaks_after[path]])
             assert request.transport is not None
             request.transport.close()
         else:
-            await answer.write(body)
-        return answer
+            await response.write(body)
+        return response

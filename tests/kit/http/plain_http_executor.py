@@ -1,9 +1,8 @@
-"""An executor for Apache Mesos in plain Python: nothing of ours, found by its environment.
+"""A Mesos executor that uses only the standard library and its environment variables.
 
-It runs as a process of its own: `python -S plain_http_executor.py`.  What it does with a
-task is in the task's data: "finish", "hold" (RUNNING until killed).  A message comes
-back the other way round.  It waits for an
-agent that has gone, as MESOS_CHECKPOINT says, and tells it what was not acknowledged.
+Run it as `python -S plain_http_executor.py`. Task data is "finish", or "hold" to run until killed.
+A message is echoed in reverse. If MESOS_CHECKPOINT is set, it waits for a lost agent and resends
+what was not acknowledged.
 """
 
 import base64
@@ -22,12 +21,12 @@ IDS = {
     "executor_id": {"value": os.environ["MESOS_EXECUTOR_ID"]},
 }
 HEADERS = {"Content-Type": "application/json", "Accept": "application/json"}
-# What no acknowledgement has come for.
+# Unacknowledged tasks and updates.
 tasks: dict = {}
 updates: dict = {}
 
 
-def say(line):
+def emit(line):
     sys.stdout.write(f"{line}\n")
     sys.stdout.flush()
 
@@ -46,15 +45,15 @@ def report(task_id, state):
 
 
 def send(status):
-    # What does not arrive is said again when the agent is back.
+    # A lost update is resent when the executor resubscribes.
     with contextlib.suppress(OSError, http.client.HTTPException):
-        connection, answer = post({"type": "UPDATE", "update": {"status": status}})
-        answer.read()
+        connection, response = post({"type": "UPDATE", "update": {"status": status}})
+        response.read()
         connection.close()
 
 
 def handle(event):
-    say(event["type"])
+    emit(event["type"])
     if event["type"] == "LAUNCH":
         task = event["launch"]["task"]
         tasks[task["task_id"]["value"]] = task
@@ -68,38 +67,38 @@ def handle(event):
         tasks.pop(event["acknowledged"]["task_id"]["value"], None)
     elif event["type"] == "MESSAGE":
         data = base64.b64decode(event["message"]["data"])[::-1]
-        connection, answer = post(
+        connection, response = post(
             {"type": "MESSAGE", "message": {"data": base64.b64encode(data).decode()}}
         )
-        answer.read()
+        response.read()
         connection.close()
     elif event["type"] == "SHUTDOWN":
         sys.exit(0)
 
 
-def records(answer):
-    while line := answer.readline():
-        yield json.loads(answer.read(int(line)))
+def records(response):
+    while line := response.readline():
+        yield json.loads(response.read(int(line)))
 
 
-def converse():
+def run_subscription():
     subscribe = {
         "unacknowledged_tasks": list(tasks.values()),
         "unacknowledged_updates": list(updates.values()),
     }
-    connection, answer = post({"type": "SUBSCRIBE", "subscribe": subscribe})
-    if answer.status == 200:
-        for event in records(answer):
+    connection, response = post({"type": "SUBSCRIBE", "subscribe": subscribe})
+    if response.status == 200:
+        for event in records(response):
             handle(event)
     connection.close()
 
 
 def main():
-    say(json.dumps(dict(os.environ)))
-    say(f"{Path.cwd()} {os.getpgrp() == os.getpid()} {os.getsid(0) == os.getpid()}")
+    emit(json.dumps(dict(os.environ)))
+    emit(f"{Path.cwd()} {os.getpgrp() == os.getpid()} {os.getsid(0) == os.getpid()}")
     while True:
         with contextlib.suppress(OSError, ValueError, http.client.HTTPException):
-            converse()
+            run_subscription()
         if os.environ["MESOS_CHECKPOINT"] != "1":
             sys.exit(1)
         time.sleep(0.05)

@@ -1,7 +1,6 @@
-"""A cluster in memory around MapReduce's brain: carries its orders out, checks each of them.
+"""An in-memory cluster that checks and executes the MapReduce scheduler core's effects.
 
-Nothing happens by itself but what is ordered: tests say when offers are made, when attempts
-end, and when time goes on.
+Tests decide when offers are made, attempts end and time advances.
 """
 
 from __future__ import annotations
@@ -53,7 +52,7 @@ def job_id(number: int = 1) -> str:
 
 
 def spec(number: int = 1, reduces: int = 1, **conf: str) -> JobSpec:
-    """Properties with `__` for each dot."""
+    """Build a job spec. In property names, `__` stands for a dot."""
     return JobSpec(
         job_id=job_id(number),
         name=f"job {number}",
@@ -78,7 +77,7 @@ def splits(count: int, hosts: Iterable[tuple[str, ...]] = ()) -> list[Split]:
 
 @dataclass
 class FakeAgent:
-    """refused, refused_until_s: so much, or less, is not offered again until then."""
+    """An agent. Resources within `refused` are not offered again before `refused_until_s`."""
 
     agent_id: str
     hostname: str
@@ -100,8 +99,11 @@ class FakeAgent:
 
 
 class Shell:
-    """journal: what is durable, as it is read again.  killed: attempts whose kill was ordered
-    and that have not ended.  commits, finishes: ordered and not answered."""
+    """A fake shell around the scheduler core.
+
+    `journal` has the durable records in encoded form. `killed` has the attempts that are being
+    killed. `commits` and `finishes` have the effects that await a response.
+    """
 
     def __init__(self, made: Options | None = None) -> None:
         self.options = made or options()
@@ -133,7 +135,7 @@ class Shell:
         return made
 
     def rooms(self, agents: Iterable[str] | None = None) -> list[AgentOffer]:
-        """What is free and not refused, as offers."""
+        """Build offers for the resources that are free and not filtered."""
         made = []
         for agent in list(self.agents.values()) if agents is None else map(self.agents.get, agents):
             assert agent is not None
@@ -147,16 +149,16 @@ class Shell:
             )
         return made
 
-    def offer(self, *rooms: AgentOffer) -> None:
-        """These offers, or else all that can be made."""
-        given = list(rooms) or self.rooms()
-        self._offers.update({room.offer_id: room for room in given})
+    def offer(self, *offers: AgentOffer) -> None:
+        """Send these offers, or by default all possible ones."""
+        given = list(offers) or self.rooms()
+        self._offers.update({offer.offer_id: offer for offer in given})
         self.core.offers(given, self.now_s)
         self.drain()
-        assert not self._offers, f"not answered: {sorted(self._offers)}"
+        assert not self._offers, f"unanswered offers: {sorted(self._offers)}"
 
     def offer_all(self) -> None:
-        """As `offer`, whatever was refused."""
+        """Send all possible offers, ignoring decline filters."""
         for agent in self.agents.values():
             agent.refused_until_s = 0.0
         self.offer()
@@ -170,75 +172,75 @@ class Shell:
         self.drain()
         return next_s
 
-    # ---- What is ordered -------------------------------------------------------------------
+    # ---- Effects ---------------------------------------------------------------------------
 
     def drain(self) -> None:
-        for order in self.core.take_effects():
-            if isinstance(order, Journal):
-                self.journal.extend(msgspec.json.encode(record) for record in order.records)
-            elif isinstance(order, Launch):
-                self._launch(order)
-            elif isinstance(order, Decline):
-                room = self._offers.pop(order.offer_id)
-                self._refuse(room.agent_id, order.refuse_s)
-            elif isinstance(order, KillAttempt):
-                if order.attempt in self.agent_of and order.attempt not in self.killed:
-                    self.killed.append(order.attempt)
-            elif isinstance(order, Commit):
-                self._commit(order)
-            elif isinstance(order, FinishJob):
-                self.finishes.append(order)
-            elif isinstance(order, Send):
-                self.sent.append(order)
-            elif isinstance(order, ReleaseWorker):
-                self._release(order)
-            elif isinstance(order, ReviveOffers):
+        for effect in self.core.take_effects():
+            if isinstance(effect, Journal):
+                self.journal.extend(msgspec.json.encode(record) for record in effect.records)
+            elif isinstance(effect, Launch):
+                self._launch(effect)
+            elif isinstance(effect, Decline):
+                offer = self._offers.pop(effect.offer_id)
+                self._refuse(offer.agent_id, effect.refuse_s)
+            elif isinstance(effect, KillAttempt):
+                if effect.attempt in self.agent_of and effect.attempt not in self.killed:
+                    self.killed.append(effect.attempt)
+            elif isinstance(effect, Commit):
+                self._commit(effect)
+            elif isinstance(effect, FinishJob):
+                self.finishes.append(effect)
+            elif isinstance(effect, Send):
+                self.sent.append(effect)
+            elif isinstance(effect, ReleaseWorker):
+                self._release(effect)
+            elif isinstance(effect, ReviveOffers):
                 self.asks = True
                 self.revived += 1
                 for agent in self.agents.values():
                     agent.refused_until_s = 0.0
             else:
-                assert isinstance(order, SuppressOffers)
+                assert isinstance(effect, SuppressOffers)
                 self.asks = False
 
-    def _launch(self, order: Launch) -> None:
-        assert order.starts, "a launch of nothing"
-        agent = self.agents[order.agent_id]
-        rooms = [self._offers.pop(offer_id) for offer_id in order.offer_ids]
-        assert {room.agent_id for room in rooms} == {order.agent_id}
-        offered = sum((room.resources for room in rooms), EMPTY)
-        needed = sum((start.resources for start in order.starts), EMPTY)
-        if order.worker_id not in agent.workers:
+    def _launch(self, effect: Launch) -> None:
+        assert effect.starts, "a launch without attempts"
+        agent = self.agents[effect.agent_id]
+        offers = [self._offers.pop(offer_id) for offer_id in effect.offer_ids]
+        assert {offer.agent_id for offer in offers} == {effect.agent_id}
+        offered = sum((offer.resources for offer in offers), EMPTY)
+        needed = sum((start.resources for start in effect.starts), EMPTY)
+        if effect.worker_id not in agent.workers:
             needed += WORKER_NEEDS
-            agent.workers.add(order.worker_id)
+            agent.workers.add(effect.worker_id)
         assert offered.contains(needed), f"{needed} on {offered}"
         self.records()
-        for start in order.starts:
-            assert start.attempt in self._may_launch, "launched before that was kept"
+        for start in effect.starts:
+            assert start.attempt in self._may_launch, "launched before it was journaled"
             assert start.attempt not in self.launch_of, "launched twice"
             assert start.work.attempt == start.attempt
             agent.running[start.attempt] = start
             self.launch_of[start.attempt] = start
-            self.agent_of[start.attempt] = order.agent_id
+            self.agent_of[start.attempt] = effect.agent_id
             self.launched.append(start.attempt)
-        self._refuse(order.agent_id, order.refuse_s)
+        self._refuse(effect.agent_id, effect.refuse_s)
 
     def _refuse(self, agent_id: str, seconds: float) -> None:
         agent = self.agents[agent_id]
         agent.refused_until_s, agent.refused = self.now_s + seconds, agent.free
 
-    def _commit(self, order: Commit) -> None:
+    def _commit(self, effect: Commit) -> None:
         self.records()
-        assert order.attempt in self._may_commit, "committed before that was kept"
-        self.commits.append(order)
+        assert effect.attempt in self._may_commit, "committed before it was journaled"
+        self.commits.append(effect)
 
-    def _release(self, order: ReleaseWorker) -> None:
-        agent = self.agents.get(order.agent_id)
+    def _release(self, effect: ReleaseWorker) -> None:
+        agent = self.agents.get(effect.agent_id)
         if agent is not None:
-            agent.workers.discard(order.worker_id)
-        self.released.append(order.worker_id)
+            agent.workers.discard(effect.worker_id)
+        self.released.append(effect.worker_id)
 
-    # ---- What happens ----------------------------------------------------------------------
+    # ---- Inputs ----------------------------------------------------------------------------
 
     def submit(self, made: JobSpec, parts: list[Split]) -> str:
         self.core.submit(made, parts, self.now_s)
@@ -254,7 +256,7 @@ class Shell:
         self.drain()
 
     def finish(self, *attempts: str) -> None:
-        """They end well."""
+        """Finish the attempts successfully."""
         for attempt in attempts:
             self.end(attempt, Finished(self.done(attempt)))
 
@@ -292,21 +294,21 @@ class Shell:
         self.core.agent_lost(agent_id, self.now_s)
         self.drain()
 
-    def commit(self, order: Commit | None = None) -> None:
-        """Answer this commit, or all."""
-        for one in [order] if order is not None else list(self.commits):
+    def commit(self, effect: Commit | None = None) -> None:
+        """Complete this commit, or by default all of them."""
+        for one in [effect] if effect is not None else list(self.commits):
             self.commits.remove(one)
             self.core.committed(one.job_id, one.kind, one.task, self.now_s)
             self.drain()
 
     def complete(self) -> None:
-        """Finish what is to be finished."""
+        """Complete all pending FinishJob effects."""
         while self.finishes:
             self.core.finished(self.finishes.pop(0).job_id, self.now_s)
             self.drain()
 
     def run(self, rounds: int = 200) -> None:
-        """Offers all the time, and all attempts end well, until nothing happens any more."""
+        """Keep offering and finishing attempts successfully until all jobs have ended."""
         for _ in range(rounds):
             self.offer()
             self.end_killed()
@@ -317,10 +319,10 @@ class Shell:
             if all(view.state in ENDED for view in self.core.views()):
                 return
 
-    # ---- After a crash ---------------------------------------------------------------------
+    # ---- Recovery --------------------------------------------------------------------------
 
     def records(self) -> list[Record]:
-        """As they are read again."""
+        """Return the records decoded from the journal."""
         kept = self.journal[len(self._records) :]
         for record in [msgspec.json.decode(line, type=Record) for line in kept]:
             self._records.append(record)
@@ -331,7 +333,7 @@ class Shell:
         return self._records[:]
 
     def restart(self) -> None:
-        """Another brain, from the journal; what was ordered and not done is forgotten."""
+        """Restore a new core from the journal, dropping the pending effects."""
         self.core = SchedulerCore(self.options)
         self.killed.clear()
         self.commits.clear()
@@ -344,7 +346,7 @@ class Shell:
         return [record.attempt for record in self.records() if isinstance(record, MapOutputKept)]
 
     def messages(self) -> list[ToWorker]:
-        return [order.message for order in self.sent]
+        return [effect.message for effect in self.sent]
 
 
 ENDED = ("succeeded", "failed", "killed")

@@ -1,4 +1,4 @@
-"""An agent with a task, which an operator takes out of service."""
+"""A scene for tests of agent draining."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.kit.master.operators import Operator
 
 
 class Scene:
-    """One agent with a task t1 that runs, in a master whose registry outlives it."""
+    """An agent with a running task t1, on a master with a durable registry."""
 
     def __init__(self):
         self.world = World(Options(durable=True))
@@ -27,7 +27,7 @@ class Scene:
         return self.world.cluster.agents[self.agent.id]
 
     def record(self):
-        """What a successor would read."""
+        """Return the agent's stored registry record."""
         return reg.Agent.FromString(self.world.records[f"agent/{self.agent.id}"])
 
     def drain(self, **how):
@@ -36,16 +36,16 @@ class Scene:
         assert len(done) == 1
 
     def cut_off(self):
-        """The agent is away until it is unreachable."""
+        """Disconnect the agent until it is marked unreachable."""
         self.agent.disconnect()
         self.world.advance(75)
         self.world.stored()
 
-    def back(self, **what):
-        """The agent registers, and the registry has it; what it is told."""
+    def reregister(self, **what):
+        """Re-register the agent, confirm the registry write, and return the events received."""
         events = self.agent.register(**what)
         self.world.stored()
-        return events + self.agent.greeted()
+        return events + self.agent.take_registration()
 
     def end(self, task_id="t1", acknowledge=True):
         uuid = self.agent.report(task_id, pb.TASK_KILLED, self.framework)
@@ -54,8 +54,8 @@ class Scene:
         self.world.advance(0)
         self.world.stored()
 
-    def look(self):
-        """What is due happens, and the registry has it."""
+    def run_timers(self):
+        """Run due timers and confirm the registry writes."""
         self.world.advance(0)
         self.world.stored()
 

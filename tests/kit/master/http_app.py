@@ -1,4 +1,4 @@
-"""A master's core behind its HTTP routes: a real server on loopback, time that stands still."""
+"""A master core with a manual clock, behind a real HTTP server on loopback."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ JSON = {"Content-Type": "application/json"}
 
 
 class HttpMaster:
-    """`world`: the core; `ask` and `call` go through the server."""
+    """The HTTP server of the core in `world`. `ask` and `call` go through the server."""
 
     def __init__(self, log: OwnLog | None) -> None:
-        """`log`: what is shown as its own."""
+        """Create the master. `log` is the log that it serves as its own."""
         self.world = World()
         self.shell = Shell(self.world.core, self.world.clock)
         self.channels = AgentChannels()
@@ -40,15 +40,15 @@ class HttpMaster:
         )
         self.leading = LeaderState()
         self.leading.operator = self.operator
-        front = MasterHttpServer(self.leading, Limits())
-        self.routes, self.server = front.routes, front.server
+        http_server = MasterHttpServer(self.leading, Limits())
+        self.routes, self.server = http_server.routes, http_server.server
         flags = {"port": "5050"}
         body = self.server.body
         add_operator_routes(self.routes, self.leading, body, flags, lambda _: b"metrics 1\n", log)
         self.client: Connection
 
     def elsewhere(self) -> None:
-        """Another master leads, at //head:5050."""
+        """Make another master, at //head:5050, the leader."""
         self.leading.operator = None
         other = self.leading.detected = MasterAddress("10.0.0.2", 5060)
         other.http = Address("head", 5050)
@@ -64,36 +64,36 @@ class HttpMaster:
         return await self.client.ask(chosen, path, headers, body)
 
     async def head(self, path: str, headers: dict[str, str]) -> Head:
-        """That of an answer to GET that has no body."""
+        """Send a GET whose response has no body, and return the response head."""
         await self.client.send(request("GET", path, headers))
         return await self.client.head()
 
     async def call(self, kind: str, **members: Any) -> tuple[int, Any]:
-        """POST /api/v1 as JSON: the status, and what is in the answer."""
+        """POST a JSON call to /api/v1 and return the status and the decoded body."""
         body = json.dumps({"type": kind, **members}).encode()
-        head, answer = await self.ask("/api/v1", body, JSON)
+        head, response = await self.ask("/api/v1", body, JSON)
         if head.headers.get("content-type") == "application/json":
-            return head.status, json.loads(answer)
-        return head.status, answer.decode()
+            return head.status, json.loads(response)
+        return head.status, response.decode()
 
     async def page(self, path: str) -> Any:
-        """What is at the path, which must be JSON."""
-        head, answer = await self.ask(path)
-        assert (head.status, head.headers["content-type"]) == (200, "application/json"), answer
-        return json.loads(answer)
+        """GET a path and return its body, which must be JSON."""
+        head, response = await self.ask(path)
+        assert (head.status, head.headers["content-type"]) == (200, "application/json"), response
+        return json.loads(response)
 
 
 @contextlib.asynccontextmanager
 async def http_master(log: OwnLog | None = None) -> AsyncIterator[HttpMaster]:
-    """One that serves."""
-    made = HttpMaster(log)
-    await made.server.start("127.0.0.1", 0)
+    """Serve a master for the duration of the block."""
+    master = HttpMaster(log)
+    await master.server.start("127.0.0.1", 0)
     try:
-        async with connected(made.server.port) as made.client:
-            yield made
+        async with connected(master.server.port) as master.client:
+            yield master
     finally:
-        await made.server.close()
-        await made.channels.close()
-        made.operator.end()
-        made.shell.stop()
-    made.world.check()
+        await master.server.close()
+        await master.channels.close()
+        master.operator.end()
+        master.shell.stop()
+    master.world.check()

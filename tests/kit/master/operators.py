@@ -1,4 +1,4 @@
-"""What an operator says to the master's core, and whether it was carried out."""
+"""Operator requests to the master core."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from tests.kit.master.core import FakeAgent, World
 
 
 class Operator:
-    """Each word returns a list that holds one moment once the word was carried out."""
+    """An operator. Each request returns a list that receives a timestamp on completion."""
 
     def __init__(self, world: World) -> None:
         self.world = world
 
-    def _say(self, word: Callable[..., None], *given: Any) -> list[Now]:
+    def _request(self, request: Callable[..., None], *given: Any) -> list[Now]:
         done: list[Now] = []
-        word(self.world.cluster, *given, done.append, self.world.clock.now())
+        request(self.world.cluster, *given, done.append, self.world.clock.now())
         return done
 
     def drain(
@@ -29,25 +29,25 @@ class Operator:
         config = pb.DrainConfig(mark_gone=mark_gone)
         if grace_s is not None:
             config.max_grace_period.nanoseconds = int(grace_s * 1e9)
-        return self._say(draining.drain, _id(agent), config)
+        return self._request(draining.drain, _id(agent), config)
 
     def deactivate(self, agent: FakeAgent | str) -> list[Now]:
-        return self._say(draining.deactivate, _id(agent))
+        return self._request(draining.deactivate, _id(agent))
 
     def reactivate(self, agent: FakeAgent | str) -> list[Now]:
-        return self._say(draining.reactivate, _id(agent))
+        return self._request(draining.reactivate, _id(agent))
 
     def mark_gone(self, agent: FakeAgent | str) -> list[Now]:
-        return self._say(decommission.mark_gone, _id(agent))
+        return self._request(decommission.mark_gone, _id(agent))
 
     def schedule(self, *windows: mt.Window) -> list[Now]:
-        return self._say(maintenance.update_schedule, mt.Schedule(windows=windows))
+        return self._request(maintenance.update_schedule, mt.Schedule(windows=windows))
 
     def start(self, *machines: pb.MachineID) -> list[Now]:
-        return self._say(maintenance.start, machines)
+        return self._request(maintenance.start, machines)
 
     def stop(self, *machines: pb.MachineID) -> list[Now]:
-        return self._say(maintenance.stop, machines)
+        return self._request(maintenance.stop, machines)
 
 
 def machine(hostname: str = "", ip: str = "") -> pb.MachineID:
@@ -57,13 +57,13 @@ def machine(hostname: str = "", ip: str = "") -> pb.MachineID:
 def window(
     *machines: pb.MachineID | str, start_s: float = 2e9, duration_s: float | None = None
 ) -> mt.Window:
-    """When these machines (a text: one with this host name) are to be absent."""
+    """Build a maintenance window for these machines. A string is a host name."""
     named = [machine(each) if isinstance(each, str) else each for each in machines]
-    made = mt.Window(machine_ids=named)
-    made.unavailability.start.nanoseconds = int(start_s * 1e9)
+    created = mt.Window(machine_ids=named)
+    created.unavailability.start.nanoseconds = int(start_s * 1e9)
     if duration_s is not None:
-        made.unavailability.duration.nanoseconds = int(duration_s * 1e9)
-    return made
+        created.unavailability.duration.nanoseconds = int(duration_s * 1e9)
+    return created
 
 
 def _id(agent: FakeAgent | str) -> str:

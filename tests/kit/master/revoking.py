@@ -1,4 +1,4 @@
-"""A scene for taking back: one framework holds an agent, somebody waits for it."""
+"""A scene for revocation tests: one framework holds an agent that another waits for."""
 
 from master.core import explain
 from mesos_py.model.task_states import TASK_KILLED, TASK_RUNNING
@@ -14,7 +14,7 @@ INSTANCE = {"instance": "one"}
 
 
 class Scene:
-    """A framework with four tasks of a cpu each on one agent, and somebody who waits."""
+    """A framework with four one-CPU tasks on one agent, and a second framework that waits."""
 
     def __init__(self, options=None):
         self.world = ScriptedWorld(options)
@@ -33,8 +33,8 @@ class Scene:
     def counters(self):
         return self.world.cluster.counters
 
-    def take_back(self, text="cpus:2", *task_ids):
-        return self.world.take_back(self.framework, self.agent, text, *task_ids or ("t1", "t2"))
+    def revoke(self, text="cpus:2", *task_ids):
+        return self.world.revoke(self.framework, self.agent, text, *task_ids or ("t1", "t2"))
 
     def asked(self):
         return [
@@ -49,11 +49,11 @@ class Scene:
         self.world.settle()
 
     def kills(self):
-        orders = self.agent.take(agent_pb2.Event.KILL_TASK)
-        return [order.kill_task for order in orders]
+        events = self.agent.take(agent_pb2.Event.KILL_TASK)
+        return [payload.kill_task for payload in events]
 
     def killed(self):
-        return [order.task_id.value for order in self.kills()]
+        return [payload.task_id.value for payload in self.kills()]
 
     def ends(self):
         return [(each.revocation.task_ids, each.freed) for each in self.world.script.ends()]

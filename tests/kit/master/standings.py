@@ -1,4 +1,4 @@
-"""An allocator that tells the standings that a test has written down."""
+"""An allocator that reports the standings that a test sets."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from master.allocator.drf import DrfAllocator
 from mesos_py.allocation import ClusterView, Standing
 
 
-class ToldStandings(DrfAllocator):
-    """In all else the default allocator."""
+class FixedStandingsAllocator(DrfAllocator):
+    """The default allocator with fixed standings."""
 
-    told: tuple[Standing, ...] = ()
+    fixed_standings: tuple[Standing, ...] = ()
 
     def standings(self, view: ClusterView) -> Sequence[Standing]:
-        return self.told
+        return self.fixed_standings

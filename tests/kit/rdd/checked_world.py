@@ -1,4 +1,4 @@
-"""The model of executors, which compares what the RDD core believes and orders with what is so."""
+"""An executor model that checks the RDD core's state and effects against its own."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.kit.rdd.world import World
 
 @dataclass(frozen=True)
 class _Before:
-    """Of a task that ends.  newer: outputs that were made since it was told what it reads."""
+    """The state before a task ends. `newer` has the outputs created since its inputs were sent."""
 
     attempt: Attempt
     wanted: bool
@@ -36,21 +36,21 @@ class _Before:
 
 
 class CheckedWorld(World):
-    """As World; `compare` is to be called after each step."""
+    """A World with invariant checks. Call `compare` after each step."""
 
     def __init__(self, rules: SchedulerOptions) -> None:
         super().__init__(rules, elastic=True)
-        # What the core was not told of.
+        # Losses that the core was not notified of.
         self.secretly_deleted: set[str] = set()
         self.evicted: set[tuple[str, int, int]] = set()
         self.leaving: set[str] = set()
         # By stage and index.
         self.failures: Counter[tuple[int, int]] = Counter()
         self.unfetched: Counter[tuple[int, int]] = Counter()
-        # The last stages of jobs.
+        # The final stage of each job.
         self.finals: dict[int, int] = {}
 
-    # ---- Steps, and what must come of each --------------------------------------------------
+    # ---- Steps and their postconditions -----------------------------------------------------
 
     def submit(
         self,
@@ -74,10 +74,10 @@ class CheckedWorld(World):
         super().delete(prefix)
         self.secretly_deleted |= before - set(self.files)
 
-    def evict(self, name: str, block: tuple[int, int], *, told: bool = True) -> None:
-        if not told:
+    def evict(self, name: str, block: tuple[int, int], *, notify: bool = True) -> None:
+        if not notify:
             self.evicted.add((name, *block))
-        super().evict(name, block, told=told)
+        super().evict(name, block, notify=notify)
 
     def lose(self, name: str, *, outputs_lost: bool = False, blame: bool = False) -> None:
         before = self._complete()
@@ -91,7 +91,7 @@ class CheckedWorld(World):
         assert not [each for each in self.outputs() if each.host == host]
 
     def pretend(self, name: str, task_id: int) -> None:
-        """Another than the one that runs it tells the end of a task."""
+        """Report a task's end from an executor that does not run it."""
         self.core.on_message(name, TaskEnded(task_id, Succeeded(b"666")), self.now_s)
         self.settle()
         assert task_id in self.core.state.tasks
@@ -123,7 +123,7 @@ class CheckedWorld(World):
             fatal = isinstance(outcome, Raised) and outcome.fatal
             assert self._is_gone(stage) or not (
                 fatal or self.failures[key] >= rules.max_failures
-            ), "tried again in vain"
+            ), "a task was retried after its final failure"
         elif isinstance(outcome, FetchLost) and outcome.shuffle_id != PAYLOAD:
             assert self._is_gone(stage) or outcome.executor_id or stage.ignore_cache
             counted = before.fetch_failures + before.current
@@ -163,30 +163,30 @@ class CheckedWorld(World):
             for name in sorted(self.leaving & executors.keys())
             if not executors[name].leaving and executors[name].agent_id == dropped.agent_id
         ]
-        assert stays, "it left for no executor on its agent"
+        assert stays, "dropped, but no executor on its agent is leaving"
         self.leaving.remove(stays[0])
 
     def _receive(self, send: Send) -> None:
         message, state = send.message, self.core.state
         if isinstance(message, RunTask):
-            assert send.executor_id not in self.leaving, "it is to get no more tasks"
-            assert send.executor_id not in self.drops, "it was dropped"
-            assert not state.blame.excluded(send.executor_id, self.now_s), "it is excluded"
+            assert send.executor_id not in self.leaving, "task sent to a leaving executor"
+            assert send.executor_id not in self.drops, "task sent to a dropped executor"
+            assert not state.blame.excluded(send.executor_id, self.now_s), "executor is excluded"
             beside = [
-                place.name
-                for place in self.locations.values()
-                for task_id, task in place.running.items()
+                executor_state.name
+                for executor_state in self.locations.values()
+                for task_id, task in executor_state.running.items()
                 if (task.stage_id, task.split) == (message.stage_id, message.split)
-                and task_id not in place.cancelled
+                and task_id not in executor_state.cancelled
             ]
-            assert len(beside) <= state.rules.speculation, "it runs already"
-            assert send.executor_id not in beside, "a twin is beside the first"
+            assert len(beside) <= state.rules.speculation, "the task is already running"
+            assert send.executor_id not in beside, "speculative attempt on the same executor"
         elif isinstance(message, Locations):
             live = {f"{name}:1" for name in self.locations if name != send.executor_id}
             assert {each for found in message.addresses.values() for each in found} <= live
         super()._receive(send)
 
-    # ---- What must hold after each step ------------------------------------------------------
+    # ---- Invariants --------------------------------------------------------------------------
 
     def compare(self) -> None:
         self._check_attempts()
@@ -197,10 +197,10 @@ class CheckedWorld(World):
         self._check_results()
         paths = {each.path for each in self.outputs()}
         assert paths <= self.files.keys() | self.secretly_deleted
-        assert len(self.added) == len(set(self.added)), "a sum counts twice"
+        assert len(self.added) == len(set(self.added)), "an accumulator update was applied twice"
 
     def check_readers(self, before: set[int]) -> None:
-        """Nothing begins whose input is lost.  before: the shuffles that were complete."""
+        """Check that no task starts with lost input. `before` has the once complete shuffles."""
         outputs, kept = self.core.state.outputs, self.core.state.cached
         lost = before - self._complete()
         for stage in self.core.state.stages.values():
@@ -209,7 +209,7 @@ class CheckedWorld(World):
                 assert all(outputs.complete(each.shuffle_id) for each in needed)
 
     def check_sums(self, number: int) -> None:
-        """What the tasks of a job's results have added has come."""
+        """Check that the accumulator updates of all the job's result tasks have arrived."""
         if number in self.finals:
             final = self.finals[number]
             found = {each for each in self.added if each.startswith(b"%d/" % final)}
@@ -218,22 +218,24 @@ class CheckedWorld(World):
     def _check_attempts(self) -> None:
         state = self.core.state
         for attempt in state.tasks.values():
-            place = self.locations[attempt.executor.id]
-            assert bool(attempt.cancelled) == (attempt.task_id in place.cancelled)
+            executor_state = self.locations[attempt.executor.id]
+            assert bool(attempt.cancelled) == (attempt.task_id in executor_state.cancelled)
             wanted = attempt.stage.jobs and attempt.index in attempt.stage.unfinished
-            assert wanted or attempt.cancelled, "it runs for nobody"
+            assert wanted or attempt.cancelled, "no job needs this running attempt"
             key = f"{attempt.stage.id}.{attempt.stage_attempt}"
             assert attempt.epoch == attempt.executor.defined_stages.get(key, attempt.epoch)
 
     def _check_executors(self) -> None:
         state = self.core.state
-        for name, place in self.locations.items():
+        for name, executor_state in self.locations.items():
             executor = state.executors[name]
-            held = {task.stage_key for task in place.running.values()}
-            assert set(place.stages) == set(executor.defined_stages) | held
-            assert (executor.idle_since_s is None) == bool(place.running)
-            assert not (name in self.drops and place.running), "it was dropped while it worked"
-        running = sum(len(place.running) for place in self.locations.values())
+            held = {task.stage_key for task in executor_state.running.values()}
+            assert set(executor_state.stages) == set(executor.defined_stages) | held
+            assert (executor.idle_since_s is None) == bool(executor_state.running)
+            assert not (name in self.drops and executor_state.running), (
+                "a busy executor was dropped"
+            )
+        running = sum(len(executor_state.running) for executor_state in self.locations.values())
         waiting = sum(len(each.pending) for each in state.queued_stages.values())
         assert (self.wants or [0])[-1] == running + waiting
 
@@ -245,7 +247,11 @@ class CheckedWorld(World):
             for split, by_name in places.items()
             for name in by_name
         }
-        there = {(place.name, *block) for place in self.locations.values() for block in place.cache}
+        there = {
+            (executor_state.name, *block)
+            for executor_state in self.locations.values()
+            for block in executor_state.cache
+        }
         self.evicted -= there
         assert there <= believed <= there | self.evicted
 
@@ -282,7 +288,7 @@ class CheckedWorld(World):
         return {each for each in outputs._shuffles if outputs.complete(each)}
 
     def outputs(self) -> list[MapOutput]:
-        """All that the core would have read."""
+        """Return all map outputs that the core considers available."""
         found = self.core.state.outputs
         return [output for shuffle_id in found._shuffles for output in found.available(shuffle_id)]
 

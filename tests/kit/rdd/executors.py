@@ -1,5 +1,4 @@
-"""Executors without processes: a Backend whose tasks run in threads of the test, or when the
-test says so, on what was really pickled."""
+"""A Backend whose executors are threads that run the real pickled stages."""
 
 from __future__ import annotations
 
@@ -37,12 +36,12 @@ from frameworks.rdd.protocol.messages import (
 from mesos_py.errors import Unavailable
 
 PYTHON = (3, 11, 0)
-# Results of more bytes stay in the executor, to be fetched.
+# Larger results stay on the executor until they are fetched.
 BIG = 10_000
 
 
 class Blocks:
-    """Of the driver, and of all executors."""
+    """A block store shared by the driver and all executors."""
 
     def __init__(self) -> None:
         self.address = "driver:1"
@@ -73,7 +72,7 @@ class Blocks:
 
 
 class Executor:
-    """One thread runs its tasks, one after the other; it says to have `slots` all the same."""
+    """An executor that advertises `slots` but runs its tasks serially in one thread."""
 
     def __init__(self, backend: ThreadBackend, name: str, slots: int, host: str) -> None:
         self.backend = backend
@@ -99,7 +98,7 @@ class Executor:
                 reason = self.cancelled.get(message.task_id)
                 outcome = Killed(reason) if reason is not None else self._task(message)
                 if not self.gone:
-                    self.backend.hear(self.name, TaskEnded(message.task_id, outcome))
+                    self.backend.deliver(self.name, TaskEnded(message.task_id, outcome))
 
     def _forget(self, message: Forget) -> None:
         for key in message.stages:
@@ -113,9 +112,9 @@ class Executor:
 
     def _task(self, task: RunTask) -> Outcome:
         work = self.works[task.stage_key]
-        place = _Place(self, task)
+        environment = _TaskEnvironment(self, task)
         try:
-            elements = place.iterate(work.node, task.split)
+            elements = environment.iterate(work.node, task.split)
             if work.shuffle is not None:
                 return Succeeded(output=self._write(work.shuffle, task, elements))
             result = cloudpickle.dumps(work.function(task.split, elements), protocol=5)
@@ -149,10 +148,7 @@ class Executor:
 
 
 class ThreadBackend:
-    """`join` adds executors, `lose` ends them; `files` has what maps have left.
-
-    before: called before each task's result is told, with (executor, task).
-    """
+    """A backend in which `join` adds executors and `lose` ends them. `files` has map outputs."""
 
     def __init__(self, *, elastic: bool = False) -> None:
         self.blocks = Blocks()
@@ -194,7 +190,7 @@ class ThreadBackend:
         if threading.current_thread() is not executor.thread:
             executor.thread.join()
 
-    def hear(self, name: str, message: Any) -> None:
+    def deliver(self, name: str, message: Any) -> None:
         assert self.listener is not None
         self.listener.on_message(name, message)
 
@@ -221,7 +217,7 @@ class ThreadBackend:
             executor.thread.join()
 
 
-class _Place:
+class _TaskEnvironment:
     """The Environment of one task."""
 
     def __init__(self, executor: Executor, task: RunTask) -> None:
@@ -238,7 +234,7 @@ class _Place:
         if (node.id, split) not in cache:
             cache[node.id, split] = list(node.compute(split, self))
             block: BlockId = ("rdd", node.id, split)
-            self.executor.backend.hear(self.executor.name, CacheUpdate({block: (1, True)}))
+            self.executor.backend.deliver(self.executor.name, CacheUpdate({block: (1, True)}))
         return iter(cache[node.id, split])
 
     def payload(self, node: Node) -> Any:
