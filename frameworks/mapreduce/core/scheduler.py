@@ -10,30 +10,28 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from frameworks.mapreduce.core import (
-    apply_records,
+from frameworks.mapreduce.core import view_builders
+from frameworks.mapreduce.core.allocation import needs, placement, slots
+from frameworks.mapreduce.core.allocation.opportunism import Capacity
+from frameworks.mapreduce.core.execution import (
     job_completion,
-    needs,
     periodic,
-    placement,
     results,
-    slots,
-    view_builders,
     worker_loss,
     worker_messages,
 )
-from frameworks.mapreduce.core.effects import (
+from frameworks.mapreduce.core.state import apply_records
+from frameworks.mapreduce.core.state.effects import (
     AgentOffer,
     AttemptOutcome,
     Effect,
     ReviveOffers,
     SuppressOffers,
 )
-from frameworks.mapreduce.core.job_options import parse_job_options
-from frameworks.mapreduce.core.journal import Record, Submitted
-from frameworks.mapreduce.core.opportunism import Capacity
-from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.core.state import State
+from frameworks.mapreduce.core.state.job_options import parse_job_options
+from frameworks.mapreduce.core.state.journal import Record, Submitted
+from frameworks.mapreduce.core.state.options import Options
+from frameworks.mapreduce.core.state.scheduler_state import State
 from frameworks.mapreduce.core.views import AgentView, JobView, TaskState, TaskView, Trouble
 from frameworks.mapreduce.model.ids import Kind, checked_job_id
 from frameworks.mapreduce.model.job import JobSpec, Split

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Set
 
 from frameworks.common.speculation import quantile
-from frameworks.mapreduce.core.cluster import Worker
-from frameworks.mapreduce.core.jobs import Job, Phase, add_counters
-from frameworks.mapreduce.core.placement import has_work, is_excluded
-from frameworks.mapreduce.core.state import State
-from frameworks.mapreduce.core.tasks import Attempt, Task
+from frameworks.mapreduce.core.allocation.placement import has_work, is_excluded
+from frameworks.mapreduce.core.state.cluster import Worker
+from frameworks.mapreduce.core.state.jobs import Job, Phase, add_counters
+from frameworks.mapreduce.core.state.scheduler_state import State
+from frameworks.mapreduce.core.state.tasks import Attempt, Task
 from frameworks.mapreduce.core.views import (
     AgentView,
     AttemptView,

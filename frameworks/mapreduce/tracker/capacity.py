@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
-from frameworks.mapreduce.core.opportunism import Capacity
+from frameworks.mapreduce.core.allocation.opportunism import Capacity
 from frameworks.mapreduce.core.scheduler import SchedulerCore
 from mesos_py import CellView, SchedulerDriver
 

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from frameworks.mapreduce.core.effects import (
+from frameworks.mapreduce.core.state.effects import (
     Commit,
     Decline,
     Effect,

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from frameworks.mapreduce.core import journal as records
+from frameworks.mapreduce.core.state import journal as records
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.tracker.cleanup.plan import CleanupResult

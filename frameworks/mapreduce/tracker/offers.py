@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from frameworks.mapreduce.core.effects import AgentOffer
+from frameworks.mapreduce.core.state.effects import AgentOffer
 from mesos_py import Offer, resources_of
 from mesos_py.errors import InvalidResources
 

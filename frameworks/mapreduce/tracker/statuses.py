@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from frameworks.common.task_outcomes import NO_FAULT, has_ended
-from frameworks.mapreduce.core.effects import (
+from frameworks.mapreduce.core.state.effects import (
     AttemptOutcome,
     Failed,
     Finished,

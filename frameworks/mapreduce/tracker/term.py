@@ -10,10 +10,17 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from frameworks.common.demand import DemandReporter
-from frameworks.mapreduce.core.effects import AttemptOutcome, Effect, Failed, Journal, Launch, Lost
-from frameworks.mapreduce.core.journal import JobEnded, Record, WorkerGone
-from frameworks.mapreduce.core.options import Options
 from frameworks.mapreduce.core.scheduler import SchedulerCore
+from frameworks.mapreduce.core.state.effects import (
+    AttemptOutcome,
+    Effect,
+    Failed,
+    Journal,
+    Launch,
+    Lost,
+)
+from frameworks.mapreduce.core.state.journal import JobEnded, Record, WorkerGone
+from frameworks.mapreduce.core.state.options import Options
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.data.parts import output_codec
 from frameworks.mapreduce.model.codec import encode, from_worker

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection
 from typing import Final
 
-from frameworks.mapreduce.core.effects import Launch
+from frameworks.mapreduce.core.state.effects import Launch
 from frameworks.mapreduce.model.codec import encode
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.state.store import Store, WorkerConfig

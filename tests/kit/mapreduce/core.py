@@ -13,7 +13,8 @@ from typing import Any
 
 import msgspec
 
-from frameworks.mapreduce.core.effects import (
+from frameworks.mapreduce.core.scheduler import SchedulerCore
+from frameworks.mapreduce.core.state.effects import (
     AgentOffer,
     Commit,
     Decline,
@@ -30,9 +31,8 @@ from frameworks.mapreduce.core.effects import (
     Start,
     SuppressOffers,
 )
-from frameworks.mapreduce.core.journal import CommitChosen, Launched, MapOutputKept, Record
-from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.core.scheduler import SchedulerCore
+from frameworks.mapreduce.core.state.journal import CommitChosen, Launched, MapOutputKept, Record
+from frameworks.mapreduce.core.state.options import Options
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
 from frameworks.mapreduce.model.messages import ToWorker

@@ -8,8 +8,8 @@ from hypothesis import event, note
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from frameworks.mapreduce.core.effects import Failed, Killed, Lost, Preempted
-from frameworks.mapreduce.core.journal import AttemptEnded, CommitFailed, Committed
+from frameworks.mapreduce.core.state.effects import Failed, Killed, Lost, Preempted
+from frameworks.mapreduce.core.state.journal import AttemptEnded, CommitFailed, Committed
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.messages import AttemptReport, FetchFailed, GetMapOutputs, Progress

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from typing import Final
 
 from frameworks.mapreduce import conf as properties
-from frameworks.mapreduce.core.effects import Commit, FinishJob
 from frameworks.mapreduce.core.scheduler import SchedulerCore
+from frameworks.mapreduce.core.state.effects import Commit, FinishJob
 from frameworks.mapreduce.core.views import Trouble
 from frameworks.mapreduce.tracker.io_pool import IoPool
 from frameworks.mapreduce.tracker.output.committer import OutputCommitter

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from frameworks.mapreduce.core import journal as records
+from frameworks.mapreduce.core.state import journal as records
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.tracker.cleanup.plan import WorkerKey

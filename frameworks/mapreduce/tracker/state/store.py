@@ -23,7 +23,7 @@ from typing import Final, TypeAlias
 import msgspec
 from google.protobuf.message import DecodeError
 
-from frameworks.mapreduce.core.journal import Launched, Record, WorkerGone, job_of
+from frameworks.mapreduce.core.state.journal import Launched, Record, WorkerGone, job_of
 from frameworks.mapreduce.core.views import JobView, TaskView
 from frameworks.mapreduce.model.codec import decode, encode, encode_versioned
 from frameworks.mapreduce.model.ids import checked_job_id

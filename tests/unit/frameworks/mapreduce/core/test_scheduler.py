@@ -3,8 +3,15 @@
 import msgspec
 import pytest
 
-from frameworks.mapreduce.core.effects import Finished, FinishJob, Killed, Launch, Lost, Preempted
 from frameworks.mapreduce.core.scheduler import SchedulerCore
+from frameworks.mapreduce.core.state.effects import (
+    Finished,
+    FinishJob,
+    Killed,
+    Launch,
+    Lost,
+    Preempted,
+)
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.model.work import MapDone
 from mesos_py.errors import AlreadyExists, Conflict, InvalidValue, NotFound

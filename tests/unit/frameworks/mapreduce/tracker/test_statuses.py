@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from frameworks.mapreduce.core.effects import Failed, Finished, Killed, Lost, Preempted
+from frameworks.mapreduce.core.state.effects import Failed, Finished, Killed, Lost, Preempted
 from frameworks.mapreduce.model.codec import encode
 from frameworks.mapreduce.model.ids import AttemptName
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone

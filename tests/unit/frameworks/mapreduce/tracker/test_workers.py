@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from frameworks.mapreduce.core.effects import Launch, Start
+from frameworks.mapreduce.core.state.effects import Launch, Start
 from frameworks.mapreduce.model.work import Work
 from frameworks.mapreduce.tracker.options import TrackerOptions
 from frameworks.mapreduce.tracker.state.store import Store, TrackerRecord, WorkerConfig

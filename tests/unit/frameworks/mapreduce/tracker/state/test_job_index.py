@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from frameworks.mapreduce.core.journal import (
+from frameworks.mapreduce.core.state.journal import (
     AttemptEnded,
     Launched,
     MapOutputKept,

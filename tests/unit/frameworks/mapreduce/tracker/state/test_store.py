@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from frameworks.mapreduce.core.journal import JobEnded, Launched, Submitted, WorkerGone
+from frameworks.mapreduce.core.state.journal import JobEnded, Launched, Submitted, WorkerGone
 from frameworks.mapreduce.core.views import JobView, PhaseView, TaskView
 from frameworks.mapreduce.model.job import JobSpec, Piece, Program, Split
 from frameworks.mapreduce.tracker.state.journal import Entry

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
-from frameworks.mapreduce.core.journal import Record
+from frameworks.mapreduce.core.state.journal import Record
 from frameworks.mapreduce.model.ids import Kind
 from frameworks.mapreduce.model.messages import ToWorker
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Work

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from frameworks.mapreduce.core.job_options import SlotOptions, parse_job_options
-from frameworks.mapreduce.core.opportunism import Capacity, Remaining, plan_slots
+from frameworks.mapreduce.core.allocation.opportunism import Capacity, Remaining, plan_slots
+from frameworks.mapreduce.core.state.job_options import SlotOptions, parse_job_options
 from frameworks.mapreduce.tracker.capacity import capacity_of
 from mesos_py.errors import InvalidValue
 from tests.kit.mapreduce.core import Shell, spec, splits

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from frameworks.mapreduce.core.effects import FinishJob, Outcome
-from frameworks.mapreduce.core.jobs import Job
-from frameworks.mapreduce.core.journal import JobEnded, OutputFailed, Stopping
-from frameworks.mapreduce.core.state import State
-from frameworks.mapreduce.core.tasks import Attempt
+from frameworks.mapreduce.core.state.effects import FinishJob, Outcome
+from frameworks.mapreduce.core.state.jobs import Job
+from frameworks.mapreduce.core.state.journal import JobEnded, OutputFailed, Stopping
+from frameworks.mapreduce.core.state.scheduler_state import State
+from frameworks.mapreduce.core.state.tasks import Attempt
 from frameworks.mapreduce.core.views import Trouble
 from frameworks.mapreduce.model.work import Failure
 

@@ -6,9 +6,9 @@ from collections import Counter
 from statistics import fmean
 from typing import Final
 
-from frameworks.mapreduce.core.jobs import Job, Phase
-from frameworks.mapreduce.core.opportunism import Capacity, Remaining, plan_slots
-from frameworks.mapreduce.core.state import State
+from frameworks.mapreduce.core.allocation.opportunism import Capacity, Remaining, plan_slots
+from frameworks.mapreduce.core.state.jobs import Job, Phase
+from frameworks.mapreduce.core.state.scheduler_state import State
 
 _MAX_REMEMBERED: Final = 1000
 # Without any history, only the task counts decide.

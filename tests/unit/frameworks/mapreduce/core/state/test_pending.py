@@ -1,4 +1,4 @@
-from frameworks.mapreduce.core.pending import PendingTasks, level_of
+from frameworks.mapreduce.core.state.pending import PendingTasks, level_of
 
 
 def waiting(*hosts: tuple[str, ...]) -> PendingTasks:

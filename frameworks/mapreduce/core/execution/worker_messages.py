@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from frameworks.mapreduce.core import fetching, results
-from frameworks.mapreduce.core.effects import KillAttempt
-from frameworks.mapreduce.core.state import State
+from frameworks.mapreduce.core.execution import fetching, results
+from frameworks.mapreduce.core.state.effects import KillAttempt
+from frameworks.mapreduce.core.state.scheduler_state import State
 from frameworks.mapreduce.model.messages import (
     AttemptReport,
     FetchFailed,

@@ -7,19 +7,19 @@ from typing import Final
 
 from frameworks.common.delay import Level
 from frameworks.common.fairness import JobQueue
-from frameworks.mapreduce.core import agent_hold
-from frameworks.mapreduce.core.effects import AgentOffer, Start
-from frameworks.mapreduce.core.jobs import Job, Phase
-from frameworks.mapreduce.core.journal import Launched
-from frameworks.mapreduce.core.offer_pool import (
+from frameworks.mapreduce.core.allocation import agent_hold
+from frameworks.mapreduce.core.allocation.offer_pool import (
     OfferPool,
     accept_or_decline,
     max_available,
     may_have_worker,
     pool_offers,
 )
-from frameworks.mapreduce.core.pending import level_of
-from frameworks.mapreduce.core.state import State
+from frameworks.mapreduce.core.state.effects import AgentOffer, Start
+from frameworks.mapreduce.core.state.jobs import Job, Phase
+from frameworks.mapreduce.core.state.journal import Launched
+from frameworks.mapreduce.core.state.pending import level_of
+from frameworks.mapreduce.core.state.scheduler_state import State
 from frameworks.mapreduce.model.ids import AttemptName, Kind
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.model.work import Work

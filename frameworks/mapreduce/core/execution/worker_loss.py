@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from frameworks.common.attempts import EndReason
-from frameworks.mapreduce.core import fetching, job_completion, results
-from frameworks.mapreduce.core.cluster import Worker
-from frameworks.mapreduce.core.journal import AttemptEnded, WorkerGone
-from frameworks.mapreduce.core.state import State
-from frameworks.mapreduce.core.tasks import Attempt
+from frameworks.mapreduce.core.execution import fetching, job_completion, results
+from frameworks.mapreduce.core.state.cluster import Worker
+from frameworks.mapreduce.core.state.journal import AttemptEnded, WorkerGone
+from frameworks.mapreduce.core.state.scheduler_state import State
+from frameworks.mapreduce.core.state.tasks import Attempt
 from frameworks.mapreduce.model.work import Failure
 
 

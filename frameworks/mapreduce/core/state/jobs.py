@@ -9,10 +9,10 @@ from typing import Final
 from frameworks.common.commits import Commits
 from frameworks.common.delay import Delay
 from frameworks.common.exclusion import ExclusionList
-from frameworks.mapreduce.core.job_options import JobOptions, PhaseOptions
-from frameworks.mapreduce.core.outputs import Outputs
-from frameworks.mapreduce.core.pending import PendingTasks
-from frameworks.mapreduce.core.tasks import Attempt, Task
+from frameworks.mapreduce.core.state.job_options import JobOptions, PhaseOptions
+from frameworks.mapreduce.core.state.outputs import Outputs
+from frameworks.mapreduce.core.state.pending import PendingTasks
+from frameworks.mapreduce.core.state.tasks import Attempt, Task
 from frameworks.mapreduce.core.views import JobState, Trouble
 from frameworks.mapreduce.model.ids import Kind
 from frameworks.mapreduce.model.job import JobSpec, Split

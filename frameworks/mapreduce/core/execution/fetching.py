@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from frameworks.mapreduce.core import job_completion
-from frameworks.mapreduce.core.effects import Send
-from frameworks.mapreduce.core.jobs import Job
-from frameworks.mapreduce.core.journal import OutputsLost
-from frameworks.mapreduce.core.state import State
-from frameworks.mapreduce.core.tasks import Attempt
+from frameworks.mapreduce.core.execution import job_completion
+from frameworks.mapreduce.core.state.effects import Send
+from frameworks.mapreduce.core.state.jobs import Job
+from frameworks.mapreduce.core.state.journal import OutputsLost
+from frameworks.mapreduce.core.state.scheduler_state import State
+from frameworks.mapreduce.core.state.tasks import Attempt
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.model.messages import GetMapOutputs, MapOutputs
 from frameworks.mapreduce.model.work import Failure

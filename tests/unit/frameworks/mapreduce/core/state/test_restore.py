@@ -2,9 +2,15 @@
 
 import pytest
 
-from frameworks.mapreduce.core.effects import FinishJob
-from frameworks.mapreduce.core.journal import Committed, Launched, Submitted, WorkerGone, job_of
 from frameworks.mapreduce.core.scheduler import SchedulerCore
+from frameworks.mapreduce.core.state.effects import FinishJob
+from frameworks.mapreduce.core.state.journal import (
+    Committed,
+    Launched,
+    Submitted,
+    WorkerGone,
+    job_of,
+)
 from frameworks.mapreduce.model.messages import Progress, PurgeJob
 from mesos_py.errors import InvalidValue
 from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits

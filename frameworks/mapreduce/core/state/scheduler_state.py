@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from frameworks.common.exclusion import ExclusionList
-from frameworks.mapreduce.core import apply_records
-from frameworks.mapreduce.core.cluster import Cluster
-from frameworks.mapreduce.core.effects import Effect, Journal, KillAttempt
-from frameworks.mapreduce.core.jobs import Job
-from frameworks.mapreduce.core.journal import Record
-from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.core.tasks import Attempt
+from frameworks.mapreduce.core.state import apply_records
+from frameworks.mapreduce.core.state.cluster import Cluster
+from frameworks.mapreduce.core.state.effects import Effect, Journal, KillAttempt
+from frameworks.mapreduce.core.state.jobs import Job
+from frameworks.mapreduce.core.state.journal import Record
+from frameworks.mapreduce.core.state.options import Options
+from frameworks.mapreduce.core.state.tasks import Attempt
 from frameworks.mapreduce.model.ids import parse_attempt
 from mesos_py.errors import NotFound
 

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from frameworks.mapreduce.core.job_options import SlotOptions
+from frameworks.mapreduce.core.state.job_options import SlotOptions
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,10 +6,10 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from frameworks.mapreduce.core.cluster import Agent
-from frameworks.mapreduce.core.effects import AgentOffer, Decline, Launch, Start
-from frameworks.mapreduce.core.jobs import Phase
-from frameworks.mapreduce.core.state import State
+from frameworks.mapreduce.core.state.cluster import Agent
+from frameworks.mapreduce.core.state.effects import AgentOffer, Decline, Launch, Start
+from frameworks.mapreduce.core.state.jobs import Phase
+from frameworks.mapreduce.core.state.scheduler_state import State
 from mesos_py.resources import Resources
 from mesos_py.resources.usable import usable
 from mesos_py.resources.vector import EMPTY

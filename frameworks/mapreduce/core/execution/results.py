@@ -5,8 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from frameworks.common.attempts import EndReason
-from frameworks.mapreduce.core import fetching, job_completion
-from frameworks.mapreduce.core.effects import (
+from frameworks.mapreduce.core.allocation.placement import part_url
+from frameworks.mapreduce.core.execution import fetching, job_completion
+from frameworks.mapreduce.core.state.effects import (
     AttemptOutcome,
     Commit,
     Failed,
@@ -15,17 +16,16 @@ from frameworks.mapreduce.core.effects import (
     Lost,
     Preempted,
 )
-from frameworks.mapreduce.core.jobs import Job, Phase
-from frameworks.mapreduce.core.journal import (
+from frameworks.mapreduce.core.state.jobs import Job, Phase
+from frameworks.mapreduce.core.state.journal import (
     AttemptEnded,
     CommitChosen,
     CommitFailed,
     Committed,
     MapOutputKept,
 )
-from frameworks.mapreduce.core.placement import part_url
-from frameworks.mapreduce.core.state import State
-from frameworks.mapreduce.core.tasks import Attempt
+from frameworks.mapreduce.core.state.scheduler_state import State
+from frameworks.mapreduce.core.state.tasks import Attempt
 from frameworks.mapreduce.model.ids import AttemptName, Kind, parse_attempt
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone
 

@@ -6,7 +6,7 @@ A Task is created with its first attempt. Until then it is only a number in a pe
 from __future__ import annotations
 
 from frameworks.common.attempts import Attempts
-from frameworks.mapreduce.core.journal import Level
+from frameworks.mapreduce.core.state.journal import Level
 from frameworks.mapreduce.core.views import AttemptState, TaskState
 from frameworks.mapreduce.model.ids import Kind
 from frameworks.mapreduce.model.work import Counters, Failure

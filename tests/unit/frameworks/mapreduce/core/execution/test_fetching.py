@@ -1,6 +1,6 @@
 """Map outputs: what reduces are told, and what happens when they are lost."""
 
-from frameworks.mapreduce.core.effects import Failed, Lost
+from frameworks.mapreduce.core.state.effects import Failed, Lost
 from frameworks.mapreduce.model.messages import FetchFailed, GetMapOutputs, MapOutputs
 from frameworks.mapreduce.model.work import Failure
 from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits

@@ -5,14 +5,15 @@ from __future__ import annotations
 from typing import Final
 
 from frameworks.common import speculation
-from frameworks.mapreduce.core import job_completion, needs, worker_loss
-from frameworks.mapreduce.core.cluster import RECENT_S, Worker
-from frameworks.mapreduce.core.effects import ReleaseWorker, Send
-from frameworks.mapreduce.core.jobs import Job, Phase
-from frameworks.mapreduce.core.journal import WorkerGone
-from frameworks.mapreduce.core.placement import is_excluded
-from frameworks.mapreduce.core.state import State
-from frameworks.mapreduce.core.tasks import Attempt
+from frameworks.mapreduce.core.allocation import needs
+from frameworks.mapreduce.core.allocation.placement import is_excluded
+from frameworks.mapreduce.core.execution import job_completion, worker_loss
+from frameworks.mapreduce.core.state.cluster import RECENT_S, Worker
+from frameworks.mapreduce.core.state.effects import ReleaseWorker, Send
+from frameworks.mapreduce.core.state.jobs import Job, Phase
+from frameworks.mapreduce.core.state.journal import WorkerGone
+from frameworks.mapreduce.core.state.scheduler_state import State
+from frameworks.mapreduce.core.state.tasks import Attempt
 from frameworks.mapreduce.model.messages import PurgeJob
 
 # Tick interval while there are jobs or workers.

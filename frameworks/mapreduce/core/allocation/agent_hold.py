@@ -11,9 +11,9 @@ from collections.abc import Iterable, Sequence
 from itertools import islice
 from typing import Final
 
-from frameworks.mapreduce.core.jobs import Job, Phase
-from frameworks.mapreduce.core.offer_pool import OfferPool, may_have_worker
-from frameworks.mapreduce.core.state import Hold, State
+from frameworks.mapreduce.core.allocation.offer_pool import OfferPool, may_have_worker
+from frameworks.mapreduce.core.state.jobs import Job, Phase
+from frameworks.mapreduce.core.state.scheduler_state import Hold, State
 from mesos_py.resources import Resources
 
 # Offer filter duration for the held agent.

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from frameworks.mapreduce.core.effects import Failed
-from frameworks.mapreduce.core.results import MAX_AGENTS_MISSING
+from frameworks.mapreduce.core.execution.results import MAX_AGENTS_MISSING
+from frameworks.mapreduce.core.state.effects import Failed
 from frameworks.mapreduce.model.work import Failure
 from tests.kit.mapreduce.core import Shell, job_id, options, spec, splits
 

@@ -13,9 +13,9 @@ from typing import Final
 
 from frameworks.common.demand import WAITING
 from frameworks.common.fairness import JobQueue
-from frameworks.mapreduce.core.jobs import Job, Phase
-from frameworks.mapreduce.core.placement import RETRY_AVOID_S
-from frameworks.mapreduce.core.state import State
+from frameworks.mapreduce.core.allocation.placement import RETRY_AVOID_S
+from frameworks.mapreduce.core.state.jobs import Job, Phase
+from frameworks.mapreduce.core.state.scheduler_state import State
 from mesos_py.scheduler.needs import Need
 
 # These keep a request far below the master's size limit.

@@ -8,10 +8,10 @@ from __future__ import annotations
 from functools import singledispatch
 
 from frameworks.common.exclusion import ExclusionList
-from frameworks.mapreduce.core.cluster import Cluster
-from frameworks.mapreduce.core.job_options import parse_job_options
-from frameworks.mapreduce.core.jobs import Job, Phase
-from frameworks.mapreduce.core.journal import (
+from frameworks.mapreduce.core.state.cluster import Cluster
+from frameworks.mapreduce.core.state.job_options import parse_job_options
+from frameworks.mapreduce.core.state.jobs import Job, Phase
+from frameworks.mapreduce.core.state.journal import (
     AttemptEnded,
     CommitChosen,
     CommitFailed,
@@ -26,8 +26,8 @@ from frameworks.mapreduce.core.journal import (
     Submitted,
     WorkerGone,
 )
-from frameworks.mapreduce.core.options import Options
-from frameworks.mapreduce.core.tasks import Attempt, Task
+from frameworks.mapreduce.core.state.options import Options
+from frameworks.mapreduce.core.state.tasks import Attempt, Task
 from frameworks.mapreduce.model.ids import AttemptName, parse_attempt
 from frameworks.mapreduce.model.work import Counters, Failure
 from mesos_py.errors import InvalidValue

@@ -11,7 +11,7 @@ import random
 
 import pytest
 
-from frameworks.mapreduce.core.journal import Launched
+from frameworks.mapreduce.core.state.journal import Launched
 from tests.kit.mapreduce.core import Shell, options, spec, splits
 
 HOSTS = 40

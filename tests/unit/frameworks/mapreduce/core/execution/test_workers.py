@@ -2,8 +2,8 @@
 
 import pytest
 
-from frameworks.mapreduce.core.effects import AgentOffer, Failed, Launch
-from frameworks.mapreduce.core.options import Options
+from frameworks.mapreduce.core.state.effects import AgentOffer, Failed, Launch
+from frameworks.mapreduce.core.state.options import Options
 from frameworks.mapreduce.model.messages import JobPurged, Progress, PurgeJob
 from frameworks.mapreduce.model.work import Failure
 from mesos_py.errors import InvalidValue

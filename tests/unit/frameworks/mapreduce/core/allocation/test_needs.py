@@ -1,8 +1,8 @@
 """The demand that a tracker declares."""
 
-from frameworks.mapreduce.core.effects import AgentOffer
-from frameworks.mapreduce.core.needs import STALLED_S
-from frameworks.mapreduce.core.placement import RETRY_AVOID_S
+from frameworks.mapreduce.core.allocation.needs import STALLED_S
+from frameworks.mapreduce.core.allocation.placement import RETRY_AVOID_S
+from frameworks.mapreduce.core.state.effects import AgentOffer
 from mesos_py.resources import Resources
 from tests.kit.mapreduce.core import WORKER_NEEDS, Shell, job_id, options, spec, splits
 

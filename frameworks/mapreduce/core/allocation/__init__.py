@@ -1,0 +1,1 @@
+"""Demand for resources, and the placement of task attempts on offers."""

@@ -1,0 +1,1 @@
+"""Handling of running attempts: results, shuffles, lost workers and job completion."""

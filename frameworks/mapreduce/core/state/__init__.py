@@ -1,0 +1,1 @@
+"""Jobs, tasks, agents and options, and the journal records that change them."""
