@@ -22,6 +22,7 @@ from agent.api.executor_service import ExecutorServer, ExecutorService
 from agent.api.executor_streams import ExecutorStreams
 from agent.api.files import FileService
 from agent.api.http.flags import executor_ip
+from agent.api.http.sandboxes import SandboxFiles
 from agent.api.http.server import AgentHttp
 from agent.api.master_link import MasterLink
 from agent.api.metrics import PREFIX, StartupInfo, serve_operator_api, usage_reader
@@ -29,12 +30,11 @@ from agent.api.shell import WRITE_RETRY_S, Shell
 from agent.api.v0.metrics import RecoveryStats
 from agent.checkpoint import cleanup
 from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, DiskFull, boot_id
-from agent.checks.wiring import create_prober
 from agent.containers import containerizers
 from agent.containers.credentials import ExecutorCredentials
 from agent.containers.launcher import Launcher
 from agent.containers.nested.manager import NestedContainers
-from agent.containers.os_level.users import Users
+from agent.containers.probe_routing import create_prober
 from agent.containers.router import Router
 from agent.containers.warden.server import OnAgentLoss
 from agent.core.agent import AgentCore
@@ -48,6 +48,7 @@ from agent.flags import AgentFlags
 from agent.ids import RandomIds
 from agent.isolation import base as isolation
 from agent.isolation.runner import IsolatorRunner
+from agent.os_level.users import Users
 from agent.resources import offered, parse_attributes, parse_domain, warn_of_ephemeral_ports
 from agent.sandboxes.manager import SandboxManager
 from agent.sandboxes.privacy import hide_ids
@@ -226,8 +227,8 @@ class AgentDaemon:
         on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
         stack.push_async_callback(executor_server.close)
         metrics = Metrics(prefix=PREFIX)
-        sandboxes = await self._sandbox_manager(stack, metrics)
-        http = await self._http(stack, sandboxes, metrics)
+        sandboxes, sandbox_files = self._sandboxes(stack, metrics)
+        http = await self._http(stack, sandbox_files, metrics)
         info.http_port = flags.advertise_http_port or http.port
         work_dir = str(self.work_dir)
         http_endpoint = str(Address(self._executor_host(info), http.port))
@@ -235,7 +236,7 @@ class AgentDaemon:
             executor_server.endpoint, http_endpoint, _files_url(self._identity.scheme, info)
         )
         core, saved, volumes = self._core(settings, info, metrics)
-        sandboxes.files.user_of = core.user_of
+        sandbox_files.user_of = core.user_of
         shell = self._shell = Shell(core, SystemClock(), metrics, self._checkpoint, self, sandboxes)
         stack.callback(shell.close)
         files = FileService(
@@ -329,18 +330,26 @@ class AgentDaemon:
     def _is_docker(self, container_id: str) -> bool:
         return self._docker is not None and container_id in self._docker
 
-    async def _sandbox_manager(
+    def _sandboxes(
         self, stack: contextlib.AsyncExitStack, metrics: Metrics
-    ) -> SandboxManager:
-        limits = self.flags.sandbox_limits()
-        sandboxes = SandboxManager(self.work_dir, limits, lambda: self._agent_id, metrics)
-        stack.push_async_callback(sandboxes.close)
-        return sandboxes
+    ) -> tuple[SandboxManager, SandboxFiles]:
+        manager = SandboxManager(self.work_dir, self.flags.sandbox_limits(), metrics)
+        stack.push_async_callback(manager.close)
+        files = SandboxFiles(
+            str(self.work_dir),
+            lambda: self._agent_id,
+            manager.is_live,
+            manager.removals,
+            manager.cuts,
+            metrics,
+        )
+        manager.on_ended = files.ended
+        return manager, files
 
     async def _http(
-        self, stack: contextlib.AsyncExitStack, sandboxes: SandboxManager, metrics: Metrics
+        self, stack: contextlib.AsyncExitStack, files: SandboxFiles, metrics: Metrics
     ) -> AgentHttp:
-        http = AgentHttp(self.work_dir, sandboxes.files, self.flags, self._logins)
+        http = AgentHttp(self.work_dir, files, self.flags, self._logins)
         stack.push_async_callback(http.close)
         hostname = self.flags.hostname or ""
         local = self.flags.ip == LOOPBACK and is_local_agent(hostname)

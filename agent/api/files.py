@@ -24,9 +24,9 @@ from agent.api.access.sandboxes import MayRead, audited, may_read, open_checked,
 from agent.api.inotify import FileWatcher
 from agent.api.output import OutputReader
 from agent.api.threaded_open import open_in_thread
-from agent.containers.os_level import sandbox
 from agent.core.state.effects import TaskKey
 from agent.core.state.records import SandboxLocation
+from agent.os_level import sandbox
 from agent.sandboxes.listing import list_directory
 from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals

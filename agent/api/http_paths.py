@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 from urllib.parse import unquote_to_bytes
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue
 

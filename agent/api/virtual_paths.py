@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from agent.api.http_paths import LATEST, Location
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 from mesos_py.base.ids import check_id
 from mesos_py.errors import InvalidValue, NotFound
 

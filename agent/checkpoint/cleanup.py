@@ -15,7 +15,6 @@ from agent.checkpoint.store import Checkpoint, CheckpointUnwritable, delete_chec
 from agent.checks.command import kill_orphaned_probes
 from agent.containers import containerizers
 from agent.containers.docker.settings import docker_settings
-from agent.containers.os_level.processes import become_subreaper
 from agent.containers.recovery import pidfd_watcher
 from agent.containers.warden.client import WardenClient, attach, remove_results
 from agent.core.agent import AgentCore
@@ -23,6 +22,7 @@ from agent.core.recovery import agent_record
 from agent.core.state.agent_state import Settings
 from agent.core.state.journal import Kind
 from agent.isolation import base as isolation
+from agent.os_level.processes import become_subreaper
 from agent.volumes.secrets import SecretStore
 from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.base.clock import SystemClock

@@ -10,13 +10,13 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeAlias
 
 from agent.checks.failure_messages import describe_exit
-from agent.containers.os_level.processes import MARKER, marked_container
-from agent.containers.os_level.spawn import StartRequest
 from agent.core.state.check_state import Outcome
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from agent.core.tasks.environment import command_variables
 from agent.core.tasks.launch import argv_of
+from agent.os_level.processes import MARKER, marked_container
+from agent.os_level.spawn import StartRequest
 from mesos_py.base import syscalls
 from mesos_py.v1 import types_pb2 as pb
 

@@ -12,14 +12,14 @@ from typing import Final, Protocol
 
 from agent.checks.command import CommandProbes
 from agent.checks.prober import ProbeEvents, cancel_and_wait
-from agent.containers.os_level.spawn import StartRequest
-from agent.containers.os_level.users import User, Users
 from agent.core.state.agent_state import AgentState
 from agent.core.state.check_state import Outcome
 from agent.core.state.records import Executor, Task
 from agent.core.tasks import check_schedule, environment
 from agent.default_executor import description
 from agent.isolation.runner import IsolatorRunner
+from agent.os_level.spawn import StartRequest
+from agent.os_level.users import User, Users
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.telemetry import logs
 from mesos_py.v1 import types_pb2 as pb

@@ -25,11 +25,6 @@ from typing import Any
 from agent.checks.command import CommandProbes, kill_orphaned_probes
 from agent.containers.events import ProbedContainerEvents
 from agent.containers.nested.nested_processes import NestedProcesses
-from agent.containers.os_level import sandbox, volume_links
-from agent.containers.os_level.processes import become_subreaper, start_ticks
-from agent.containers.os_level.spawn import StartRequest
-from agent.containers.os_level.users import User, Users
-from agent.containers.os_level.volume_links import SandboxDir
 from agent.containers.recovery import pidfd_watcher, reconcile
 from agent.containers.recovery.orphans import Orphans, find_started_pid
 from agent.containers.recovery.reconcile import EXIT_UNOBSERVED, LOST_AT_START
@@ -44,6 +39,11 @@ from agent.core.tasks.nested import is_nested_id, terminal_size
 from agent.fetcher.fetcher import Fetcher
 from agent.isolation.base import NOTHING, Limitation, Preparation
 from agent.isolation.runner import IsolatorRunner, isolator_container
+from agent.os_level import sandbox, volume_links
+from agent.os_level.processes import become_subreaper, start_ticks
+from agent.os_level.spawn import StartRequest
+from agent.os_level.users import User, Users
+from agent.os_level.volume_links import SandboxDir
 from agent.volumes.links import VolumeLinks
 from agent.volumes.named import link_named_volumes
 from agent.volumes.secrets import SecretStore

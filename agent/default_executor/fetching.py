@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from agent.containers.os_level.users import Users
 from agent.core.state.effects import ContainerSpec
 from agent.default_executor import description
 from agent.fetcher.fetcher import Fetcher, Limits
+from agent.os_level.users import Users
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb
 

@@ -8,22 +8,22 @@ import signal
 from collections.abc import Callable
 from pathlib import Path
 
-from agent.containers.os_level import sandbox, volume_links
-from agent.containers.os_level.processes import (
-    IDENTIFY_RETRY_S,
-    Processes,
-    become_subreaper,
-    leads_session,
-)
-from agent.containers.os_level.spawn import Spawner, StartError, StartRequest
-from agent.containers.os_level.users import User, Users
-from agent.containers.os_level.volume_links import SandboxDir
 from agent.core.resources.sandbox_paths import secrets_of
 from agent.core.state.records import Exit
 from agent.core.state.volume_mounts import mounts_in
 from agent.default_executor import description
 from agent.default_executor.fetching import TaskFetcher
 from agent.default_executor.traversal import allow_traversal
+from agent.os_level import sandbox, volume_links
+from agent.os_level.processes import (
+    IDENTIFY_RETRY_S,
+    Processes,
+    become_subreaper,
+    leads_session,
+)
+from agent.os_level.spawn import Spawner, StartError, StartRequest
+from agent.os_level.users import User, Users
+from agent.os_level.volume_links import SandboxDir
 from agent.volumes.links import VolumeLinks
 from agent.volumes.secrets import SecretStore
 from mesos_py.errors import MesosPyError

@@ -18,13 +18,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Final
 
-from agent.containers.os_level import sandbox
-from agent.containers.os_level.users import User
 from agent.core.state.effects import ContainerSpec
 from agent.fetcher.cache import Cache, Key, Lease, NotCacheable, Reservation
 from agent.fetcher.job import FORMAT, Item, Job
 from agent.fetcher.uris import parse_item
 from agent.fetcher.watch import FetchFailed, JobMonitor, size_text
+from agent.os_level import sandbox
+from agent.os_level.users import User
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.telemetry import logs

@@ -16,9 +16,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
+from agent.os_level.tree_removal import Trash, mounted_beneath
 from agent.sandboxes.removals import Removal, Removals
-from agent.sandboxes.tree_removal import Trash, mounted_beneath
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.metrics import Metrics
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 
 # Upper bound for --max-log-files.
 MAX_PARTS: Final = 100

@@ -1,4 +1,4 @@
-"""A facade over sandbox garbage collection, log rotation and file serving."""
+"""A facade over sandbox garbage collection and log rotation."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from agent.api.http.sandboxes import SandboxFiles
 from agent.sandboxes import collector, rotation
 from agent.sandboxes.logfile import RotationState
 from agent.sandboxes.removals import Removals
@@ -25,23 +24,23 @@ class Limits:
 
 
 class SandboxManager:
-    """Owns the agent's sandbox garbage collector, log rotator and file server."""
+    """The agent's sandbox garbage collector and log rotator.
 
-    def __init__(
-        self, work_dir: Path, limits: Limits, agent_id: Callable[[], str], metrics: Metrics
-    ) -> None:
+    Attributes:
+        on_ended: Called with the sandbox of each container that exits.
+    """
+
+    def __init__(self, work_dir: Path, limits: Limits, metrics: Metrics) -> None:
+        self.on_ended: Callable[[tuple[str, ...]], None] = lambda _: None
         self._live: Mapping[str, LiveContainer] = {}
         self._secrets = SecretStore(str(work_dir))
         self._tasks: list[asyncio.Task[None]] = []
         self.removals = Removals(work_dir / "sandboxes" / "removed")
         self._collector = collector.Collector(
-            str(work_dir), limits.collector, self._is_live, self.removals, metrics
+            str(work_dir), limits.collector, self.is_live, self.removals, metrics
         )
         self._rotator = rotation.Rotator(
             str(work_dir), limits.rotation, lambda: self._live, metrics
-        )
-        self.files = SandboxFiles(
-            str(work_dir), agent_id, self._is_live, self.removals, self.cuts, metrics
         )
 
     def start(self, live: Mapping[str, LiveContainer]) -> None:
@@ -64,10 +63,10 @@ class SandboxManager:
         if parts:
             self._secrets.remove(parts[-1:])
             self._collector.ended(parts)
-            self.files.ended(parts)
+            self.on_ended(parts)
 
     def cuts(self, container_id: str, name: str, directory: int) -> RotationState:
         return self._rotator.cuts(container_id, name, directory)
 
-    def _is_live(self, container_id: str) -> bool:
+    def is_live(self, container_id: str) -> bool:
         return container_id in self._live

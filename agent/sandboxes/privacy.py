@@ -8,7 +8,7 @@ import stat
 from pathlib import Path
 from typing import Final
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 from agent.volumes import named, store
 from mesos_py.errors import InvalidValue
 

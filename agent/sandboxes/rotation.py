@@ -23,7 +23,7 @@ from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Protocol
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 from agent.sandboxes.logfile import START, Extent, RotationState, load_rotation_state, part_name
 from mesos_py.base import syscalls
 from mesos_py.telemetry import logs

@@ -13,7 +13,7 @@ from typing import Final
 
 import psutil
 
-from agent.containers.os_level.processes import marked_container
+from agent.os_level.processes import marked_container
 
 # Statistics that are available for every running container.
 BASICS: Final = frozenset({"cpu_user_seconds", "cpu_system_seconds", "memory_rss_bytes", "pids"})

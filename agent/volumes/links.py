@@ -6,10 +6,10 @@ import contextlib
 import os
 from collections.abc import Iterable
 
-from agent.containers.os_level.sandbox import closing, open_directory, open_root
-from agent.containers.os_level.volume_links import SandboxDir, is_link_to, link_volume
 from agent.core.resources.sandbox_paths import split_link_path
 from agent.core.state.volume_mounts import PATH_FIELD, VolumeMount
+from agent.os_level.sandbox import closing, open_directory, open_root
+from agent.os_level.volume_links import SandboxDir, is_link_to, link_volume
 from agent.volumes.store import VolumeStore
 from mesos_py.errors import MesosPyError, Unavailable
 

@@ -8,9 +8,9 @@ import stat
 from collections.abc import Iterable
 from typing import Final
 
-from agent.containers.os_level import sandbox
-from agent.containers.os_level.volume_links import SandboxDir, link_volume, make_source
 from agent.core.resources.sandbox_paths import NamedVolume
+from agent.os_level import sandbox
+from agent.os_level.volume_links import SandboxDir, link_volume, make_source
 
 DIRECTORY: Final = "named-volumes"
 

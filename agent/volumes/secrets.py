@@ -12,9 +12,9 @@ from collections.abc import Container, Sequence
 from pathlib import Path
 from typing import Final
 
-from agent.containers.os_level import sandbox
-from agent.containers.os_level.volume_links import SandboxDir, link_volume
 from agent.core.resources.sandbox_paths import SecretFile
+from agent.os_level import sandbox
+from agent.os_level.volume_links import SandboxDir, link_volume
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.volumes")

@@ -22,7 +22,8 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agent.containers.os_level.sandbox import (
+from agent.core.state.volume_mounts import VolumeKey
+from agent.os_level.sandbox import (
     check_part,
     closing,
     new_directory,
@@ -30,8 +31,7 @@ from agent.containers.os_level.sandbox import (
     open_root,
     parent_mode,
 )
-from agent.core.state.volume_mounts import VolumeKey
-from agent.sandboxes.tree_removal import Trash, make_removable, mounted_beneath
+from agent.os_level.tree_removal import Trash, make_removable, mounted_beneath
 from mesos_py.errors import Conflict, InvalidValue, Unavailable
 from mesos_py.telemetry import logs
 

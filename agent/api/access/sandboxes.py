@@ -13,7 +13,7 @@ import stat
 from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final, Protocol, TypeAlias, TypeVar
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 from mesos_py.errors import NotFound, Unavailable
 from mesos_py.security import tokens
 from mesos_py.security.authorization.actions import Action

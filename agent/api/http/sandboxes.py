@@ -33,7 +33,7 @@ from agent.api.access.sandboxes import (
 from agent.api.http_paths import LATEST, Location, parse_location, parse_offset
 from agent.api.inotify import FileWatcher
 from agent.api.threaded_open import open_in_thread
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 from agent.sandboxes.logfile import LogFile, RotationState
 from agent.sandboxes.removals import Removals
 from mesos_py.errors import InvalidValue, MesosPyError, NotFound, Refused

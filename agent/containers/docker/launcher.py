@@ -36,12 +36,12 @@ from agent.containers.docker.startup import ContainerStarter, UriFetcher, unless
 from agent.containers.docker.statistics import usage_of
 from agent.containers.docker.weights import ParentWeights
 from agent.containers.events import ContainerEvents
-from agent.containers.os_level.processes import start_ticks
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec, Signal
 from agent.core.state.records import Exit
 from agent.core.state.volume_mounts import without_volumes
 from agent.isolation.base import Limitation
+from agent.os_level.processes import start_ticks
 from mesos_py.errors import MesosPyError, Unavailable
 from mesos_py.resources import Resources
 from mesos_py.telemetry import logs

@@ -16,7 +16,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 from mesos_py.formats import pop_format
 
 STREAMS: Final = (sandbox.STDOUT, sandbox.STDERR)

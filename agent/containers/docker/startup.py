@@ -18,10 +18,10 @@ from agent.containers.docker.request import CreateRequest
 from agent.containers.docker.retries import Attempts, retry_forever
 from agent.containers.docker.settings import DockerSettings
 from agent.containers.launcher import STOPPED
-from agent.containers.os_level import sandbox
-from agent.containers.os_level.users import User, Users
 from agent.core.resources.sandbox_paths import secrets_of
 from agent.core.state.effects import ContainerSpec
+from agent.os_level import sandbox
+from agent.os_level.users import User, Users
 from agent.volumes.secrets import SecretStore
 from agent.volumes.store import VolumeStore
 from mesos_py.executor.environment import ENDPOINT

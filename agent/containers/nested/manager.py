@@ -15,17 +15,17 @@ from typing import Final, Protocol
 
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
-from agent.containers.os_level import sandbox
-from agent.containers.os_level.spawn import StartRequest
-from agent.containers.os_level.users import User, Users
 from agent.core.state.agent_state import AgentState
 from agent.core.state.effects import Signal
 from agent.core.state.records import Executor, Exit
 from agent.core.tasks import nested
 from agent.core.tasks.nested import ContainerPath, NestedPolicy, NestedSpec, ParentContext
 from agent.isolation.runner import IsolatorRunner
+from agent.os_level import sandbox
+from agent.os_level.spawn import StartRequest
+from agent.os_level.tree_removal import Trash
+from agent.os_level.users import User, Users
 from agent.sandboxes.collector import TRASH
-from agent.sandboxes.tree_removal import Trash
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound, Refused, Unavailable
 from mesos_py.security.authorization.launches import effective_user
 from mesos_py.telemetry import logs

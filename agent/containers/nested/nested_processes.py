@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Final
 
-from agent.containers.os_level.spawn import StartRequest
 from agent.core.state.records import Exit
+from agent.os_level.spawn import StartRequest
 from mesos_py.errors import Refused
 
 # Paths to open as the process's stdin, stdout and stderr.

@@ -12,7 +12,10 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from agent.containers.os_level.processes import (
+from agent.containers.recovery import pidfd_watcher
+from agent.containers.recovery.reconcile import EXIT_UNOBSERVED
+from agent.core.state.records import Exit
+from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
     Processes,
     children,
@@ -20,9 +23,6 @@ from agent.containers.os_level.processes import (
     leads_session,
     start_ticks,
 )
-from agent.containers.recovery import pidfd_watcher
-from agent.containers.recovery.reconcile import EXIT_UNOBSERVED
-from agent.core.state.records import Exit
 
 # How long to wait for an exec, which normally takes about a millisecond.
 _EXEC_S: Final = 0.1

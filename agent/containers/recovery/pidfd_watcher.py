@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from agent.containers.os_level.processes import marked_container, start_ticks
+from agent.os_level.processes import marked_container, start_ticks
 from mesos_py.base import syscalls
 
 

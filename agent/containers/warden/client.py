@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Protocol
 
-from agent.containers.os_level import sandbox
 from agent.containers.warden import protocol
 from agent.containers.warden.server import OnAgentLoss
+from agent.os_level import sandbox
 from mesos_py.base import syscalls
 from mesos_py.formats import check_format
 from mesos_py.telemetry import logs

@@ -16,7 +16,7 @@ import selectors
 import time
 from typing import Final, cast
 
-from agent.containers.os_level.spawn import Spawner, StartRequest
+from agent.os_level.spawn import Spawner, StartRequest
 
 # Size of the reported output tail, and the output limit at which a probe is killed.
 _TAIL_BYTES: Final = 1024

@@ -23,17 +23,17 @@ from collections import deque
 from collections.abc import Callable
 from typing import Any, Final, cast
 
-from agent.containers.os_level.processes import (
+from agent.containers.warden import protocol
+from agent.containers.warden.probes import Probes
+from agent.os_level.processes import (
     IDENTIFY_RETRY_S,
     OOM_SCORE,
     Processes,
     become_subreaper,
     reset_oom_score,
 )
-from agent.containers.os_level.sandbox import open_root
-from agent.containers.os_level.spawn import Spawner, StartError, StartRequest
-from agent.containers.warden import protocol
-from agent.containers.warden.probes import Probes
+from agent.os_level.sandbox import open_root
+from agent.os_level.spawn import Spawner, StartError, StartRequest
 
 # Maximum reply delay while more starts are queued.
 _REPLY_INTERVAL_S: Final = 0.008

@@ -11,7 +11,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from agent.containers.os_level import sandbox
 from agent.isolation.base import (
     NOTHING,
     AgentFacts,
@@ -25,6 +24,7 @@ from agent.isolation.base import (
 from agent.isolation.disk.periodic import PeriodicWorkers
 from agent.isolation.disk.poll_interval import next_check_s
 from agent.isolation.disk.walk import DiskUsage, Stopped, measure_tree
+from agent.os_level import sandbox
 from mesos_py.resources import Resources
 from mesos_py.resources.vector import MILLI
 from mesos_py.telemetry import logs

@@ -10,11 +10,11 @@ from typing import Any, Final
 
 from agent.containers.docker.launcher import DockerLauncher
 from agent.containers.docker.settings import DockerSettings
-from agent.containers.os_level.users import User
 from agent.core.recovery import SavedContainer
 from agent.core.state.effects import ContainerSpec
 from agent.core.state.records import Exit
 from agent.isolation.base import Limitation
+from agent.os_level.users import User
 from mesos_py.resources import Resources
 from mesos_py.telemetry.metrics import Metrics
 from mesos_py.v1 import types_pb2 as pb

@@ -18,11 +18,11 @@ from typing import Any
 from agent.containers.nested.manager import START_LIMIT_S, NestedContainers
 from agent.containers.nested.nested_processes import NestedProcesses
 from agent.containers.nested.session import Session
-from agent.containers.os_level.users import Users
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from agent.core.tasks.nested import NestedPolicy, NestedSpec
 from agent.isolation.runner import IsolatorRunner
+from agent.os_level.users import Users
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, command
 

@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from agent.containers.os_level.spawn import StartRequest
 from agent.containers.warden import protocol
+from agent.os_level.spawn import StartRequest
 
 ROOT = Path(__file__).parents[3]
 LIMIT_S = 90.0

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from agent.checks.command import CommandProbes
-from agent.containers.os_level.spawn import StartRequest
 from agent.core.state.check_state import Outcome
+from agent.os_level.spawn import StartRequest
 from mesos_py.builders.tasks import health_command, health_tcp
 from mesos_py.v1 import types_pb2 as pb
 

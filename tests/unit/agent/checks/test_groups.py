@@ -12,11 +12,11 @@ import pytest
 
 from agent.checks.command import CommandProbes
 from agent.checks.groups import MAX_LOOKUPS, GroupProbes
-from agent.containers.os_level.users import User
 from agent.core.state.check_state import Outcome
 from agent.core.state.records import Framework
 from agent.isolation.base import AgentFacts, Isolator, Preparation
 from agent.isolation.runner import IsolatorRunner
+from agent.os_level.users import User
 from mesos_py.builders.tasks import health_command
 from mesos_py.errors import Refused
 from mesos_py.resources import Resources

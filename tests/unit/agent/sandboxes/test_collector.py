@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
+from agent.os_level.tree_removal import Trash
 from agent.sandboxes.collector import Collector, Limits, age_limit_s
 from agent.sandboxes.removals import Removal, Removals
-from agent.sandboxes.tree_removal import Trash
 from mesos_py.telemetry.metrics import Metrics
 
 NOW = 1_000_000.0

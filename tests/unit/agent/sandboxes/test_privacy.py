@@ -5,7 +5,7 @@ import stat
 
 import pytest
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 from agent.sandboxes.privacy import hide_ids
 from agent.volumes.store import VolumeKey, VolumeStore
 

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from agent.containers.os_level import sandbox
 from agent.core.state.volume_mounts import VolumeKey, VolumeMount
+from agent.os_level import sandbox
 from agent.volumes.links import VolumeLinks
 from agent.volumes.store import VolumeStore
 from mesos_py.errors import InvalidValue, Unavailable

@@ -14,11 +14,11 @@ import pytest
 
 from agent.containers.nested import manager
 from agent.containers.nested.session import Session
-from agent.containers.os_level.users import User
 from agent.core.state.effects import Signal
 from agent.core.state.records import Exit
 from agent.core.tasks.nested import MAX_DEPTH, NestedPolicy, Size
-from agent.sandboxes.tree_removal import Trash
+from agent.os_level.tree_removal import Trash
+from agent.os_level.users import User
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Refused
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import command

@@ -9,9 +9,9 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agent.containers.os_level.processes import container_of
 from agent.containers.recovery.orphans import Orphans
 from agent.core.state.records import Exit
+from agent.os_level.processes import container_of
 from tests.kit.waiting import until
 
 WITHIN_S = 60

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.containers.os_level import sandbox, volume_links
 from agent.core.resources.sandbox_paths import MAX_DEPTH, Link, split_relative_path
+from agent.os_level import sandbox, volume_links
 from mesos_py.errors import InvalidValue
 
 ME = (os.getuid(), os.getgid())

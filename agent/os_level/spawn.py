@@ -20,8 +20,8 @@ import signal
 import termios
 from typing import Any, Final, NoReturn, NotRequired, TypedDict
 
-from agent.containers.os_level import sandbox
-from agent.containers.warden.relay import fork_onto_pipes, fork_onto_terminal
+from agent.os_level import sandbox
+from agent.os_level.relay import fork_onto_pipes, fork_onto_terminal
 
 # Reset every signal, because the parent shell, Python and the warden each ignore some.
 _TO_DEFAULT: Final = tuple(sorted(signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))

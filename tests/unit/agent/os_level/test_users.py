@@ -5,7 +5,7 @@ import pwd
 
 import pytest
 
-from agent.containers.os_level.users import Users
+from agent.os_level.users import Users
 from mesos_py.errors import Refused
 
 ME = pwd.getpwuid(os.geteuid()).pw_name

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agent.containers.os_level import sandbox
-from agent.sandboxes.tree_removal import Trash, mounted_beneath
+from agent.os_level import sandbox
+from agent.os_level.tree_removal import Trash, mounted_beneath
 
 
 @pytest.fixture

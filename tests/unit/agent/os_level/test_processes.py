@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from agent.containers.os_level import processes
+from agent.os_level import processes
 from tests.kit.waiting import until
 
 SLEEP = ["/bin/sleep", "600"]
@@ -14,8 +14,8 @@ SLEEP = ["/bin/sleep", "600"]
 # A warden whose one container starts two processes, one by each way, and is killed.
 WARDEN = """
 import os, resource, signal, sys
-from agent.containers.os_level.processes import Processes, become_subreaper, children
-from agent.containers.os_level.spawn import Spawner, StartRequest
+from agent.os_level.processes import Processes, become_subreaper, children
+from agent.os_level.spawn import Spawner, StartRequest
 
 become_subreaper()
 reading, writing = os.pipe()

@@ -14,8 +14,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from agent.containers.os_level.sandbox import closing
 from agent.core.resources.sandbox_paths import Link, split_link_path, split_relative_path
+from agent.os_level.sandbox import closing
 from mesos_py.errors import InvalidValue
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC

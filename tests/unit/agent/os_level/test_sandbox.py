@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agent.containers.os_level import sandbox
+from agent.os_level import sandbox
 
 PARTS = ("agents", "A", "runs", "c1")
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-from agent.containers.os_level.sandbox import check_part
+from agent.os_level.sandbox import check_part
 
 _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 # Deeper directories are moved to the top of the trash, to bound open descriptors.

@@ -5,9 +5,9 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING
 
-from agent.checks.docker import DockerProbes
 from agent.checks.groups import GroupProbes
 from agent.checks.prober import CommandRunner, ProbeEvents, Prober
+from agent.containers.docker.probes import DockerProbes
 from agent.containers.launcher import Launcher
 from agent.core.agent import AgentCore
 

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 
 import pytest
 
-from agent.checks.docker import DockerProbes
 from agent.containers.docker.execs import ExecResult
+from agent.containers.docker.probes import DockerProbes
 from agent.core.state.check_state import Outcome
 from mesos_py.v1 import types_pb2 as pb
 
