@@ -15,9 +15,9 @@ from typing import Any, Final, TypeAlias
 import grpc.aio
 
 from master.api.grpc_streams import add_streams
-from master.api.operator import permissions
 from master.api.operator.service import (
     OperatorService,
+    authorize,
     flags_response,
     health_response,
     version_response,
@@ -131,7 +131,7 @@ class OperatorRouter(operator_pb2_grpc.OperatorServiceServicer):
             answer = _LOCAL.get(request.type)
             if answer is None:
                 raise self._leader_state.not_leader()
-            permissions.authorize(caller, request)
+            authorize(caller, request)
         except MesosPyError as error:
             await rpc.abort(context, error)
         return answer(self)

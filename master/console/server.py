@@ -15,8 +15,7 @@ from aiohttp import web
 
 from master.api.http.leader import redirect
 from master.api.http.operator import BodyReader, read_call
-from master.api.operator import permissions
-from master.api.operator.service import OperatorService
+from master.api.operator.service import OperatorService, authorize, spec_of
 from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState
 from master.console import assets, history
@@ -60,19 +59,6 @@ PAGES: Final[dict[str, Callable[[Query], Awaitable[Json]]]] = {
     "reclaims": activity.reclaims,
     "maintenance": activity.maintenance,
 }
-CALLS: Final = frozenset(
-    {
-        op.Call.KILL_TASK,
-        op.Call.TEARDOWN,
-        op.Call.DRAIN_AGENT,
-        op.Call.DEACTIVATE_AGENT,
-        op.Call.REACTIVATE_AGENT,
-        op.Call.UPDATE_ROLES,
-        op.Call.GET_PLAN,
-        op.Call.CHECK_PLAN,
-        op.Call.APPLY_PLAN,
-    }
-)
 
 
 async def _no_masters() -> list[Address]:
@@ -227,10 +213,11 @@ class Console:
 
     async def _call(self, query: Query, body: bytes) -> Json:
         call = read_call(Media.JSON, body)
-        if call.type not in CALLS:
+        spec = spec_of(call)
+        if not spec.in_console:
             raise InvalidValue("type", op.Call.Type.Name(call.type), "is not a call of the console")
         response = await query.operator.answer(call, query.view.caller)
-        if call.type not in (op.Call.GET_PLAN, op.Call.CHECK_PLAN):
+        if spec.mutates:
             self._cache.clear()
         member = op.Call.Type.Name(call.type).lower()
         return {} if response.type == op.Response.DONE else as_dict(getattr(response, member))
@@ -241,7 +228,7 @@ class Console:
         from master.console import plan_editing
 
         call = op.Call(type=op.Call.CHECK_PLAN)
-        permissions.authorize(query.view.caller, call)
+        authorize(query.view.caller, call)
         given = parse_json("body", decode_text("body", body, source=""), source="")
         if not isinstance(given, dict) or not isinstance(given.get("text"), str):
             raise InvalidValue("text", "", "must be a string")

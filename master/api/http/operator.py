@@ -12,8 +12,7 @@ from master.api.http.coalescing import Coalescer
 from master.api.http.event_stream import subscribe
 from master.api.http.files import MasterFiles
 from master.api.http.leader import require_operator
-from master.api.operator import permissions
-from master.api.operator.service import OperatorService
+from master.api.operator.service import CALLS, OperatorService, spec_of
 from master.api.operator.visibility import Visibility
 from master.api.server import LeaderState
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound
@@ -31,52 +30,10 @@ BodyReader: TypeAlias = Callable[[web.Request], Awaitable[bytes]]
 # Supplies the values for GET_METRICS, under their Mesos names.
 MetricsSource: TypeAlias = Callable[[Caller], dict[str, float]]
 
-# Mesos call types that this master does not implement.
-_UNSUPPORTED: Final = {
-    Call.UNKNOWN: "is not a valid call",
-}
-# Calls with potentially large responses that are identical for clients that see the same.
-_LARGE_CALLS: Final = frozenset(
-    {
-        Call.GET_STATE,
-        Call.GET_AGENTS,
-        Call.GET_FRAMEWORKS,
-        Call.GET_EXECUTORS,
-        Call.GET_TASKS,
-    }
-)
 _FILE_HANDLERS: Final = {
     Call.LIST_FILES: MasterFiles.list_files,
     Call.READ_FILE: MasterFiles.read_file,
 }
-# Calls that do not go through OperatorService, which authorizes all others.
-_HTTP_ONLY: Final = frozenset({*_FILE_HANDLERS, Call.GET_METRICS, Call.SUBSCRIBE})
-# Calls whose payload field may be omitted.
-_OPTIONAL: Final = frozenset({"get_tasks", "get_usage", "explain", "get_plan"})
-# Calls that return 202 because agents apply them asynchronously.
-_ACCEPTED: Final = frozenset(
-    {
-        Call.RESERVE_RESOURCES,
-        Call.UNRESERVE_RESOURCES,
-        Call.CREATE_VOLUMES,
-        Call.DESTROY_VOLUMES,
-        Call.GROW_VOLUME,
-        Call.SHRINK_VOLUME,
-    }
-)
-# Calls for which Mesos reports not-found and conflict errors as 400.
-_BAD_REQUEST: Final = frozenset(
-    {
-        Call.TEARDOWN,
-        Call.DRAIN_AGENT,
-        Call.DEACTIVATE_AGENT,
-        Call.REACTIVATE_AGENT,
-        Call.UPDATE_QUOTA,
-        Call.UPDATE_MAINTENANCE_SCHEDULE,
-        Call.START_MAINTENANCE,
-        Call.STOP_MAINTENANCE,
-    }
-)
 
 
 class OperatorApi:
@@ -102,8 +59,10 @@ class OperatorApi:
         file_call = read_files_call(media, data, call)
         accepted = accepted_media(request.headers)
         caller = caller_of(request)
-        if call.type in _HTTP_ONLY:
-            permissions.authorize(caller, call)
+        spec = spec_of(call)
+        if spec.served_by_http:
+            # OperatorService authorizes all other calls.
+            spec.requires(caller, call)
         if file_call is not None:
             handler = _FILE_HANDLERS[call.type]
             return _with_body(accepted.dumps(handler(self._files, file_call)), accepted)
@@ -113,7 +72,7 @@ class OperatorApi:
         operator = require_operator(self._leader_state, request)
         if call.type == Call.SUBSCRIBE:
             return await subscribe(operator, request, accepted, self._coalescer)
-        if call.type in _LARGE_CALLS and not call.HasField("get_tasks"):
+        if spec.large and not call.HasField("get_tasks"):
             key = (operator, call.type, accepted, Visibility(caller).key)
             data = await self._coalescer.get(key, lambda: _render(operator, call, accepted, caller))
             return _with_body(data, accepted)
@@ -131,14 +90,13 @@ def read_call(media: Media, data: bytes) -> op.Call:
     call = media.loads(op.Call, data)
     if not call.HasField("type"):
         raise InvalidValue("type", "", "is missing")
-    if call.type in _UNSUPPORTED:
-        name = Call.Type.Name(call.type)
-        raise HttpRefusal(501, f"type: {name}: {_UNSUPPORTED[call.type]}")
-    if call.type in Call.Type.values():
+    if call.type == Call.UNKNOWN:
+        raise HttpRefusal(501, "type: UNKNOWN: is not a valid call")
+    if call.type in CALLS and not CALLS[call.type].payload_optional:
         member = Call.Type.Name(call.type).lower()
         given = {field.name for field, _ in call.ListFields()}
         known = Call.DESCRIPTOR.fields_by_name
-        if member in known and member not in _OPTIONAL and member not in given:
+        if member in known and member not in given:
             raise InvalidValue(member, "", "is missing")
     return call
 
@@ -168,7 +126,7 @@ async def execute(
         response = await operator.answer(call, caller)
     except MesosPyError as error:
         raise _to_mesos_error(call, error) from None
-    if call.type in _ACCEPTED:
+    if spec_of(call).asynchronous:
         return empty(202)
     return await _respond(response, media)
 
@@ -180,10 +138,11 @@ async def _render(operator: OperatorService, call: op.Call, media: Media, caller
 
 
 def _to_mesos_error(call: op.Call, error: MesosPyError) -> MesosPyError:
+    spec = spec_of(call)
     wrong = isinstance(error, (NotFound, Conflict)) and error.fields.get("registered", True)
-    if wrong and call.type in _BAD_REQUEST:
+    if wrong and spec.errors_as_400:
         return HttpRefusal(400, error.message)
-    if isinstance(error, NotFound) and call.type in _ACCEPTED:
+    if isinstance(error, NotFound) and spec.asynchronous:
         return HttpRefusal(400, error.message)
     return error
 

@@ -1,10 +1,11 @@
-"""OperatorService, which handles calls from operators and the CLI."""
+"""OperatorService, which handles calls from operators and the CLI, and the table of calls."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple, TypeAlias
 
@@ -34,7 +35,7 @@ from mesos_py.base.time_slicing import SLICE_S, sliced
 from mesos_py.errors import Conflict, Forbidden, InvalidValue, MesosPyError, NotFound
 from mesos_py.model.operation_listing import with_statuses
 from mesos_py.model.task_states import is_terminal, short_name
-from mesos_py.security.authorization.actions import Action
+from mesos_py.security.authorization.actions import METRICS, Action
 from mesos_py.security.caller import UNRESTRICTED, Caller, concealed
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.log_level import Verbosity
@@ -108,15 +109,15 @@ class OperatorService(operator_pb2_grpc.OperatorServiceServicer):
 
         Raises MesosPyError, without changing state, if the call is rejected.
         """
-        handler = HANDLERS.get(call.type)
         try:
-            if handler is None:
-                raise InvalidValue("type", call.type, "is not supported by this master")
-            permissions.authorize(caller, call)
-            if call.type in MUTATING_CALLS:
+            spec = spec_of(call)
+            if spec.handler is None:
+                raise _unsupported(call)
+            spec.requires(caller, call)
+            if spec.mutates:
                 await self._changes.confirm_lease()
-            response = handler(self, call, caller)
-            if call.type in MUTATING_CALLS or call.type == op.Call.SET_LOGGING_LEVEL:
+            response = spec.handler(self, call, caller)
+            if spec.mutates or spec.audited:
                 return await _audited(response, call, caller)
             return response if isinstance(response, op.Response) else await response
         finally:
@@ -446,9 +447,9 @@ async def _audited(
         result = response if isinstance(response, op.Response) else await response
     except asyncio.CancelledError:
         # The client has left, but the registry write goes on.
-        permissions.audit(caller, call)
+        _audit(caller, call)
         raise
-    permissions.audit(caller, call)
+    _audit(caller, call)
     return result
 
 
@@ -480,89 +481,330 @@ Handler: TypeAlias = Callable[
     [OperatorService, op.Call, Caller], op.Response | Coroutine[Any, Any, op.Response]
 ]
 
-HANDLERS: Final[dict[int, Handler]] = {
-    op.Call.GET_HEALTH: OperatorService.get_health,
-    op.Call.GET_FLAGS: OperatorService.get_flags,
-    op.Call.GET_VERSION: OperatorService.get_version,
-    op.Call.GET_METRICS: OperatorService.get_metrics,
-    op.Call.GET_LOGGING_LEVEL: OperatorService.get_logging_level,
-    op.Call.SET_LOGGING_LEVEL: OperatorService.set_logging_level,
-    op.Call.GET_STATE: lambda service, _, caller: service.snapshots.state(Visibility(caller)),
-    op.Call.GET_AGENTS: lambda service, _, caller: service.snapshots.agents(Visibility(caller)),
-    op.Call.GET_FRAMEWORKS: lambda service, _, caller: service.snapshots.frameworks(
-        Visibility(caller)
+
+@dataclass(frozen=True)
+class CallSpec:
+    """Everything that the master's transports need to know about one operator call.
+
+    Attributes:
+        handler: Executes the call. None if gRPC does not offer it.
+        requires: The permission check, which runs before the handler.
+        mutates: Whether it changes the cluster. Such a call needs the leader lease and is audited.
+        audited: Whether to audit it although it does not change the cluster.
+        audit_as: Describes the request in the audit record.
+        payload_optional: Whether an HTTP request may omit the field that is named after the call.
+        served_by_http: Whether the HTTP API answers it without `handler`.
+        large: Whether HTTP clients that may see the same share one response.
+        asynchronous: Whether agents apply it later, so that HTTP answers 202.
+        errors_as_400: Whether HTTP reports NotFound and Conflict as 400, as Mesos does.
+        in_console: Whether the web console may make it.
+    """
+
+    handler: Handler | None
+    _: KW_ONLY
+    requires: permissions.Rule
+    mutates: bool
+    audited: bool = False
+    audit_as: Callable[[op.Call], object] = permissions.arguments
+    payload_optional: bool = False
+    served_by_http: bool = False
+    large: bool = False
+    asynchronous: bool = False
+    errors_as_400: bool = False
+    in_console: bool = False
+
+
+CALLS: Final[Mapping[int, CallSpec]] = {
+    op.Call.GET_HEALTH: CallSpec(
+        OperatorService.get_health, requires=permissions.anyone, mutates=False
     ),
-    op.Call.GET_EXECUTORS: lambda service, _, caller: service.snapshots.executors(
-        Visibility(caller)
+    op.Call.GET_FLAGS: CallSpec(
+        OperatorService.get_flags, requires=permissions.always(Action.VIEW_FLAGS), mutates=False
     ),
-    op.Call.GET_OPERATIONS: OperatorService.get_operations,
-    op.Call.GET_TASKS: OperatorService.get_tasks,
-    op.Call.GET_ROLES: lambda service, _, caller: service.roles.get_roles(Visibility(caller)),
-    op.Call.GET_WEIGHTS: lambda service, _, caller: service.roles.get_weights(Visibility(caller)),
-    op.Call.UPDATE_WEIGHTS: lambda service, call, _: service.roles.update_weights(call),
-    op.Call.GET_QUOTA: lambda service, _, caller: service.roles.get_quota(caller),
-    op.Call.UPDATE_QUOTA: lambda service, call, _: service.roles.update_quota(call),
-    op.Call.SET_QUOTA: lambda service, call, _: service.roles.set_quota(call),
-    op.Call.REMOVE_QUOTA: lambda service, call, _: service.roles.remove_quota(call),
-    op.Call.UPDATE_ROLES: lambda service, call, _: service.roles.update_roles(call),
-    op.Call.GET_PLAN: lambda service, call, _: service.plans.get(call),
-    op.Call.GET_PLAN_STATUS: lambda service, _, caller: service.plans.get_status(
-        Visibility(caller)
+    op.Call.GET_VERSION: CallSpec(
+        OperatorService.get_version, requires=permissions.anyone, mutates=False
     ),
-    op.Call.CHECK_PLAN: lambda service, call, caller: service.plans.check(call, Visibility(caller)),
-    op.Call.APPLY_PLAN: lambda service, call, caller: service.plans.apply(call, caller),
-    op.Call.GET_SECURITY_POLICY: lambda service, _, caller: service.security_policy.get(caller),
-    op.Call.APPLY_SECURITY_POLICY: lambda service, call, caller: service.security_policy.apply(
-        call, caller
+    op.Call.GET_METRICS: CallSpec(
+        OperatorService.get_metrics,
+        requires=permissions.always(Action.GET_ENDPOINTS, METRICS),
+        mutates=False,
+        served_by_http=True,
     ),
-    op.Call.GET_MASTER: OperatorService.get_master,
-    op.Call.TEARDOWN: OperatorService.teardown,
-    op.Call.KILL_TASK: OperatorService.kill_task,
-    op.Call.RESERVE_RESOURCES: OperatorService.reserve_resources,
-    op.Call.UNRESERVE_RESOURCES: OperatorService.unreserve_resources,
-    op.Call.CREATE_VOLUMES: OperatorService.create_volumes,
-    op.Call.DESTROY_VOLUMES: OperatorService.destroy_volumes,
-    op.Call.GROW_VOLUME: OperatorService.grow_volume,
-    op.Call.SHRINK_VOLUME: OperatorService.shrink_volume,
-    op.Call.EXPLAIN: OperatorService.explain,
-    op.Call.GET_USAGE: OperatorService.get_usage,
-    op.Call.DRAIN_AGENT: lambda service, call, _: service.maintenance.drain(call),
-    op.Call.DEACTIVATE_AGENT: lambda service, call, _: service.maintenance.deactivate(call),
-    op.Call.REACTIVATE_AGENT: lambda service, call, _: service.maintenance.reactivate(call),
-    op.Call.MARK_AGENT_GONE: lambda service, call, _: service.maintenance.mark_gone(call),
-    op.Call.GET_MAINTENANCE_SCHEDULE: OperatorService.get_maintenance_schedule,
-    op.Call.GET_MAINTENANCE_STATUS: OperatorService.get_maintenance_status,
-    op.Call.UPDATE_MAINTENANCE_SCHEDULE: lambda service, call, _: (
-        service.maintenance.update_schedule(call)
+    op.Call.GET_LOGGING_LEVEL: CallSpec(
+        OperatorService.get_logging_level, requires=permissions.anyone, mutates=False
     ),
-    op.Call.START_MAINTENANCE: lambda service, call, _: service.maintenance.start(call),
-    op.Call.STOP_MAINTENANCE: lambda service, call, _: service.maintenance.stop(call),
+    op.Call.SET_LOGGING_LEVEL: CallSpec(
+        OperatorService.set_logging_level,
+        requires=permissions.always(Action.SET_LOG_LEVEL),
+        mutates=False,
+        audited=True,
+    ),
+    op.Call.GET_STATE: CallSpec(
+        lambda service, _, caller: service.snapshots.state(Visibility(caller)),
+        requires=permissions.filtered,
+        mutates=False,
+        large=True,
+    ),
+    op.Call.GET_AGENTS: CallSpec(
+        lambda service, _, caller: service.snapshots.agents(Visibility(caller)),
+        requires=permissions.filtered,
+        mutates=False,
+        large=True,
+    ),
+    op.Call.GET_FRAMEWORKS: CallSpec(
+        lambda service, _, caller: service.snapshots.frameworks(Visibility(caller)),
+        requires=permissions.filtered,
+        mutates=False,
+        large=True,
+    ),
+    op.Call.GET_EXECUTORS: CallSpec(
+        lambda service, _, caller: service.snapshots.executors(Visibility(caller)),
+        requires=permissions.filtered,
+        mutates=False,
+        large=True,
+    ),
+    op.Call.GET_OPERATIONS: CallSpec(
+        OperatorService.get_operations, requires=permissions.filtered, mutates=False
+    ),
+    op.Call.GET_TASKS: CallSpec(
+        OperatorService.get_tasks,
+        requires=permissions.filtered,
+        mutates=False,
+        payload_optional=True,
+        large=True,
+    ),
+    op.Call.GET_ROLES: CallSpec(
+        lambda service, _, caller: service.roles.get_roles(Visibility(caller)),
+        requires=permissions.filtered,
+        mutates=False,
+    ),
+    op.Call.GET_WEIGHTS: CallSpec(
+        lambda service, _, caller: service.roles.get_weights(Visibility(caller)),
+        requires=permissions.filtered,
+        mutates=False,
+    ),
+    op.Call.UPDATE_WEIGHTS: CallSpec(
+        lambda service, call, _: service.roles.update_weights(call),
+        requires=permissions.per_role(
+            Action.UPDATE_WEIGHTS,
+            lambda call: [each.role for each in call.update_weights.weight_infos],
+        ),
+        mutates=True,
+    ),
+    op.Call.GET_QUOTA: CallSpec(
+        lambda service, _, caller: service.roles.get_quota(caller),
+        requires=permissions.filtered,
+        mutates=False,
+    ),
+    op.Call.UPDATE_QUOTA: CallSpec(
+        lambda service, call, _: service.roles.update_quota(call),
+        requires=permissions.per_role(
+            Action.UPDATE_QUOTAS,
+            lambda call: [each.role for each in call.update_quota.quota_configs],
+        ),
+        mutates=True,
+        errors_as_400=True,
+    ),
+    op.Call.SET_QUOTA: CallSpec(
+        lambda service, call, _: service.roles.set_quota(call),
+        requires=permissions.per_role(
+            Action.UPDATE_QUOTAS, lambda call: [call.set_quota.quota_request.role]
+        ),
+        mutates=True,
+    ),
+    op.Call.REMOVE_QUOTA: CallSpec(
+        lambda service, call, _: service.roles.remove_quota(call),
+        requires=permissions.per_role(Action.UPDATE_QUOTAS, lambda call: [call.remove_quota.role]),
+        mutates=True,
+    ),
+    op.Call.UPDATE_ROLES: CallSpec(
+        lambda service, call, _: service.roles.update_roles(call),
+        requires=permissions.role_changes,
+        mutates=True,
+        in_console=True,
+    ),
+    op.Call.GET_PLAN: CallSpec(
+        lambda service, call, _: service.plans.get(call),
+        requires=permissions.for_all_roles(Action.VIEW_ROLES, Action.GET_QUOTAS),
+        mutates=False,
+        payload_optional=True,
+        in_console=True,
+    ),
+    op.Call.GET_PLAN_STATUS: CallSpec(
+        lambda service, _, caller: service.plans.get_status(Visibility(caller)),
+        requires=permissions.filtered,
+        mutates=False,
+    ),
+    op.Call.CHECK_PLAN: CallSpec(
+        lambda service, call, caller: service.plans.check(call, Visibility(caller)),
+        requires=permissions.for_all_roles(Action.VIEW_ROLES, Action.GET_QUOTAS),
+        mutates=False,
+        in_console=True,
+    ),
+    op.Call.APPLY_PLAN: CallSpec(
+        lambda service, call, caller: service.plans.apply(call, caller),
+        requires=permissions.for_all_roles(Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS),
+        mutates=True,
+        audit_as=permissions.plan_digest,
+        in_console=True,
+    ),
+    op.Call.GET_SECURITY_POLICY: CallSpec(
+        lambda service, _, caller: service.security_policy.get(caller),
+        requires=permissions.checked_by_handler,
+        mutates=False,
+    ),
+    op.Call.APPLY_SECURITY_POLICY: CallSpec(
+        lambda service, call, caller: service.security_policy.apply(call, caller),
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        audit_as=permissions.policy_digest,
+    ),
+    op.Call.GET_MASTER: CallSpec(
+        OperatorService.get_master, requires=permissions.anyone, mutates=False
+    ),
+    op.Call.TEARDOWN: CallSpec(
+        OperatorService.teardown,
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        errors_as_400=True,
+        in_console=True,
+    ),
+    op.Call.KILL_TASK: CallSpec(
+        OperatorService.kill_task,
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        in_console=True,
+    ),
+    op.Call.RESERVE_RESOURCES: CallSpec(
+        OperatorService.reserve_resources,
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        asynchronous=True,
+    ),
+    op.Call.UNRESERVE_RESOURCES: CallSpec(
+        OperatorService.unreserve_resources,
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        asynchronous=True,
+    ),
+    op.Call.CREATE_VOLUMES: CallSpec(
+        OperatorService.create_volumes,
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        asynchronous=True,
+    ),
+    op.Call.DESTROY_VOLUMES: CallSpec(
+        OperatorService.destroy_volumes,
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        asynchronous=True,
+    ),
+    op.Call.GROW_VOLUME: CallSpec(
+        OperatorService.grow_volume,
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        asynchronous=True,
+    ),
+    op.Call.SHRINK_VOLUME: CallSpec(
+        OperatorService.shrink_volume,
+        requires=permissions.checked_by_handler,
+        mutates=True,
+        asynchronous=True,
+    ),
+    op.Call.EXPLAIN: CallSpec(
+        OperatorService.explain, requires=permissions.filtered, mutates=False, payload_optional=True
+    ),
+    op.Call.GET_USAGE: CallSpec(
+        OperatorService.get_usage,
+        requires=permissions.filtered,
+        mutates=False,
+        payload_optional=True,
+    ),
+    op.Call.DRAIN_AGENT: CallSpec(
+        lambda service, call, _: service.maintenance.drain(call),
+        requires=permissions.draining,
+        mutates=True,
+        errors_as_400=True,
+        in_console=True,
+    ),
+    op.Call.DEACTIVATE_AGENT: CallSpec(
+        lambda service, call, _: service.maintenance.deactivate(call),
+        requires=permissions.always(Action.DEACTIVATE_AGENTS),
+        mutates=True,
+        errors_as_400=True,
+        in_console=True,
+    ),
+    op.Call.REACTIVATE_AGENT: CallSpec(
+        lambda service, call, _: service.maintenance.reactivate(call),
+        requires=permissions.always(Action.REACTIVATE_AGENTS),
+        mutates=True,
+        errors_as_400=True,
+        in_console=True,
+    ),
+    op.Call.MARK_AGENT_GONE: CallSpec(
+        lambda service, call, _: service.maintenance.mark_gone(call),
+        requires=permissions.always(Action.MARK_AGENTS_GONE),
+        mutates=True,
+    ),
+    op.Call.GET_MAINTENANCE_SCHEDULE: CallSpec(
+        OperatorService.get_maintenance_schedule, requires=permissions.filtered, mutates=False
+    ),
+    op.Call.GET_MAINTENANCE_STATUS: CallSpec(
+        OperatorService.get_maintenance_status, requires=permissions.filtered, mutates=False
+    ),
+    op.Call.UPDATE_MAINTENANCE_SCHEDULE: CallSpec(
+        lambda service, call, _: service.maintenance.update_schedule(call),
+        requires=permissions.always(Action.UPDATE_MAINTENANCE_SCHEDULES),
+        mutates=True,
+        errors_as_400=True,
+    ),
+    op.Call.START_MAINTENANCE: CallSpec(
+        lambda service, call, _: service.maintenance.start(call),
+        requires=permissions.always(Action.START_MAINTENANCES),
+        mutates=True,
+        errors_as_400=True,
+    ),
+    op.Call.STOP_MAINTENANCE: CallSpec(
+        lambda service, call, _: service.maintenance.stop(call),
+        requires=permissions.always(Action.STOP_MAINTENANCES),
+        mutates=True,
+        errors_as_400=True,
+    ),
+    op.Call.LIST_FILES: CallSpec(
+        None,
+        requires=permissions.always(Action.ACCESS_MESOS_LOGS),
+        mutates=False,
+        served_by_http=True,
+    ),
+    op.Call.READ_FILE: CallSpec(
+        None,
+        requires=permissions.always(Action.ACCESS_MESOS_LOGS),
+        mutates=False,
+        served_by_http=True,
+    ),
+    op.Call.SUBSCRIBE: CallSpec(
+        None, requires=permissions.filtered, mutates=False, served_by_http=True
+    ),
 }
 
-# Calls that change state and therefore require a valid leader lease.
-MUTATING_CALLS: Final = frozenset(
-    {
-        op.Call.UPDATE_WEIGHTS,
-        op.Call.UPDATE_ROLES,
-        op.Call.UPDATE_QUOTA,
-        op.Call.SET_QUOTA,
-        op.Call.REMOVE_QUOTA,
-        op.Call.APPLY_PLAN,
-        op.Call.APPLY_SECURITY_POLICY,
-        op.Call.TEARDOWN,
-        op.Call.KILL_TASK,
-        op.Call.RESERVE_RESOURCES,
-        op.Call.UNRESERVE_RESOURCES,
-        op.Call.CREATE_VOLUMES,
-        op.Call.DESTROY_VOLUMES,
-        op.Call.GROW_VOLUME,
-        op.Call.SHRINK_VOLUME,
-        op.Call.DRAIN_AGENT,
-        op.Call.DEACTIVATE_AGENT,
-        op.Call.REACTIVATE_AGENT,
-        op.Call.MARK_AGENT_GONE,
-        op.Call.UPDATE_MAINTENANCE_SCHEDULE,
-        op.Call.START_MAINTENANCE,
-        op.Call.STOP_MAINTENANCE,
-    }
-)
+
+def spec_of(call: op.Call) -> CallSpec:
+    """Return a call's entry in `CALLS`. Raises InvalidValue if it has none."""
+    spec = CALLS.get(call.type)
+    if spec is None:
+        raise _unsupported(call)
+    return spec
+
+
+def authorize(caller: Caller, call: op.Call) -> None:
+    """Raise Forbidden unless the caller may make the call."""
+    spec_of(call).requires(caller, call)
+
+
+def _unsupported(call: op.Call) -> InvalidValue:
+    return InvalidValue("type", call.type, "is not supported by this master")
+
+
+def _audit(caller: Caller, call: op.Call) -> None:
+    if caller.policy.audit is not None:
+        caller.record(op.Call.Type.Name(call.type).lower(), request=spec_of(call).audit_as(call))

@@ -8,7 +8,7 @@ import pytest
 
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.log_proxy import LogRelay
-from master.api.operator.service import HANDLERS, OperatorService, TermInfo
+from master.api.operator.service import CALLS, OperatorService, TermInfo
 from master.api.runtime.shell import Shell
 from mesos_py.errors import Conflict, InvalidValue, NotFound, Unavailable
 from mesos_py.resources import Resources
@@ -110,7 +110,10 @@ NOT_THERE = {
 
 
 def test_every_call_has_a_handler():
-    assert set(Call.Type.values()) - set(HANDLERS) == NOT_THERE
+    assert (
+        set(Call.Type.values()) - {kind for kind, spec in CALLS.items() if spec.handler}
+        == NOT_THERE
+    )
 
 
 @pytest.mark.parametrize("kind", sorted(set(Call.Type.values()) - NOT_THERE))

@@ -5,8 +5,7 @@ import pytest
 from master.api.operator.agent_client import AgentChannels, UsageRelay
 from master.api.operator.events import Subscriber
 from master.api.operator.log_proxy import LogRelay, readable_users
-from master.api.operator.permissions import REQUIRED
-from master.api.operator.service import HANDLERS, OperatorService, TermInfo
+from master.api.operator.service import OperatorService, TermInfo
 from master.api.operator.visibility import Visibility
 from master.api.runtime.shell import Shell
 from master.api.v0.pages import MasterSummary, Pages, TaskQuery
@@ -51,10 +50,6 @@ def populate(world):
         framework.call(type=sched.Call.SUPPRESS)
     world.core.set_weight("hidden-role", 2, world.clock.now())
     return framework
-
-
-def test_every_handler_has_a_permission_rule():
-    assert HANDLERS.keys() <= REQUIRED.keys()
 
 
 @pytest.mark.parametrize("name", ["GET_STATE", "GET_ROLES", "GET_WEIGHTS", "EXPLAIN"])

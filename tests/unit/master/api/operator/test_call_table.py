@@ -1,0 +1,59 @@
+"""The table of operator calls."""
+
+import inspect
+
+import pytest
+
+from master.api.operator import permissions
+from master.api.operator.service import CALLS, CallSpec, authorize
+from mesos_py.errors import InvalidValue
+from mesos_py.security.caller import UNRESTRICTED
+from mesos_py.v1.operator_pb2 import Call
+
+SPECS = {Call.Type.Name(kind): spec for kind, spec in CALLS.items()}
+
+
+def test_every_call_in_the_protocol_has_an_entry():
+    assert SPECS.keys() == set(Call.Type.keys()) - {"UNKNOWN"}
+
+
+@pytest.mark.parametrize("field", ["requires", "mutates"])
+def test_permission_and_mutation_have_no_default(field):
+    assert inspect.signature(CallSpec).parameters[field].default is inspect.Parameter.empty
+
+
+def test_only_known_read_only_calls_skip_the_lease_check():
+    read_only = {name for name, spec in SPECS.items() if not spec.mutates}
+    assert {name for name in read_only if not name.startswith("GET_")} == {
+        "CHECK_PLAN",
+        "EXPLAIN",
+        "LIST_FILES",
+        "READ_FILE",
+        "SET_LOGGING_LEVEL",
+        "SUBSCRIBE",
+    }
+
+
+def test_no_mutating_call_is_open_to_every_caller():
+    rules = {spec.requires for spec in SPECS.values() if spec.mutates}
+    assert rules.isdisjoint({permissions.anyone, permissions.filtered})
+
+
+def test_no_mutating_call_bypasses_the_service_or_shares_a_response():
+    for name, spec in SPECS.items():
+        assert not (spec.mutates and (spec.served_by_http or spec.large)), name
+
+
+def test_every_call_is_served_by_some_transport():
+    assert [name for name, spec in SPECS.items() if not (spec.handler or spec.served_by_http)] == []
+
+
+def test_every_audited_call_can_be_described():
+    for kind, spec in CALLS.items():
+        if spec.mutates or spec.audited:
+            assert isinstance(spec.audit_as(Call(type=Call.Type.ValueType(kind))), dict)
+
+
+def test_a_call_without_an_entry_is_not_authorized():
+    with pytest.raises(InvalidValue, match="is not supported"):
+        authorize(UNRESTRICTED, Call(type=Call.UNKNOWN))
