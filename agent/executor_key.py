@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import hmac
-import os
 import secrets
 from pathlib import Path
 from typing import Final
 
 from agent.ids import RandomIds
+from mesos_py.base.atomic_files import write_atomically
 from mesos_py.errors import InvalidValue
 from mesos_py.security.reloading import is_world_readable
 
@@ -67,10 +67,5 @@ def load_key(given: Path | None, work_dir: Path) -> bytes:
 
 
 def _generate(path: Path) -> None:
-    temporary = path.with_name(f".{path.name}")
-    temporary.unlink(missing_ok=True)
-    with os.fdopen(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-        file.write(f"{secrets.token_hex(32)}\n")
-        file.flush()
-        os.fsync(file.fileno())
-    temporary.replace(path)
+    key = f"{secrets.token_hex(32)}\n"
+    write_atomically(path, key, mode=0o600, durable=True, parents=False)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import tempfile
 from pathlib import Path
 from typing import BinaryIO
 
@@ -20,14 +19,7 @@ def write_with_master(path: Path, text: str, master: str) -> None:
 
 def write_private(path: Path, text: str) -> None:
     """Atomically replace a file with one that only its owner may read."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    fd, temporary = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-    try:
-        with os.fdopen(fd, "w") as file:
-            file.write(text)
-        Path(temporary).replace(path)
-    finally:
-        Path(temporary).unlink(missing_ok=True)
+    write_atomically(path, text, mode=0o600)
 
 
 def create_log(path: Path) -> BinaryIO:

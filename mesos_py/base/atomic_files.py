@@ -9,37 +9,41 @@ from pathlib import Path
 from mesos_py.errors import Conflict, InvalidValue
 
 
-def write_atomically(path: Path, text: str) -> None:
-    """Replace the file at `path` so that readers never see partial content.
+def write_atomically(
+    path: Path, text: str | bytes, *, mode: int = 0o666, durable: bool = False, parents: bool = True
+) -> None:
+    """Replace the file at `path` so that readers never see partial content. Raises OSError.
 
-    Creates missing parent directories. Does not fsync. Raises OSError.
+    Args:
+        path: The file to replace. A symbolic link is replaced, not followed.
+        text: The new content.
+        mode: The permissions from the moment of creation, less the umask.
+        durable: Whether to fsync the content before the rename.
+        parents: Whether to create missing parent directories.
     """
-    path.parent.mkdir(parents=True, exist_ok=True)
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
+    if parents:
+        path.parent.mkdir(parents=True, exist_ok=True)
+    # A random name keeps concurrent writers apart, including threads.
+    temporary = path.with_name(f".{path.name}.{os.urandom(4).hex()}")
+    fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     try:
-        temporary.write_text(text)
+        with os.fdopen(fd, "w" if isinstance(text, str) else "wb") as file:
+            file.write(text)
+            if durable:
+                file.flush()
+                os.fsync(fd)
         temporary.replace(path)
     finally:
         temporary.unlink(missing_ok=True)
 
 
 def write_durably(path: Path, data: bytes, *, private: bool = False) -> None:
-    """Replace a file atomically, with fsync. A private file is never readable by others.
+    """Replace a file in an existing directory, with fsync. Only the owner may read a private one.
 
     Follows symbolic links. Raises OSError.
     """
-    path = path.resolve()
-    temporary = path.with_name(f".{path.name}.{os.getpid()}")
-    try:
-        temporary.unlink(missing_ok=True)
-        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
-        with os.fdopen(os.open(temporary, flags, 0o600 if private else 0o644), "wb") as file:
-            file.write(data)
-            file.flush()
-            os.fsync(file.fileno())
-        temporary.replace(path)
-    finally:
-        temporary.unlink(missing_ok=True)
+    mode = 0o600 if private else 0o644
+    write_atomically(path.resolve(), data, mode=mode, durable=True, parents=False)
 
 
 class DirectoryLock:
