@@ -202,10 +202,6 @@ class Launcher:
     def __len__(self) -> int:
         return len(self._containers)
 
-    @property
-    def warden_pid(self) -> int:
-        return self._warden.pid if self._warden is not None else 0
-
     # --- Commands --------------------------------------------------------------------------------
 
     def launch(self, spec: ContainerSpec) -> None:

@@ -22,9 +22,10 @@ from agent.core.state.effects import ContainerSpec
 from agent.fetcher.cache import Cache, Key, Lease, NotCacheable, Reservation
 from agent.fetcher.job import FORMAT, Item, Job
 from agent.fetcher.uris import parse_item
-from agent.fetcher.watch import FetchFailed, JobMonitor, size_text
+from agent.fetcher.watch import FetchFailed, JobMonitor
 from agent.os_level import sandbox
 from agent.os_level.users import User
+from mesos_py.base.human_units import format_size
 from mesos_py.config.types import duration_text
 from mesos_py.errors import InvalidValue, Refused
 from mesos_py.telemetry import logs
@@ -218,7 +219,7 @@ class Fetcher:
             log.info("fetch without cache", container=destination.container_id, why=str(error))
             return None
         if lease.found:
-            destination.report(f"{item['shown']} is in the cache ({size_text(lease.size)})")
+            destination.report(f"{item['shown']} is in the cache ({format_size(lease.size)})")
         return lease
 
     async def _run_job(

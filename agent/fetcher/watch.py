@@ -6,6 +6,7 @@ from typing import Final, Protocol
 
 from agent.fetcher.cache import Reservation
 from agent.fetcher.job import Item, Job, Message
+from mesos_py.base.human_units import format_size
 from mesos_py.telemetry import logs
 
 log = logs.get("agent.fetcher")
@@ -69,7 +70,9 @@ class JobMonitor:
             return message["bytes"] > 0
         elif message["what"] == "got" and self.item["source"] is None:
             took_s = now_s - self._began_s
-            self._sink.report(f"fetched {shown} ({size_text(message['bytes'])} in {took_s:.1f} s)")
+            self._sink.report(
+                f"fetched {shown} ({format_size(message['bytes'])} in {took_s:.1f} s)"
+            )
             log.info(
                 "fetched",
                 container=self._sink.container_id,
@@ -78,14 +81,16 @@ class JobMonitor:
                 seconds=round(took_s, 3),
             )
         elif message["what"] == "unpacked":
-            text = f"unpacked {shown} ({message['entries']} entries, {size_text(message['bytes'])})"
+            text = (
+                f"unpacked {shown} ({message['entries']} entries, {format_size(message['bytes'])})"
+            )
             self._sink.report(text)
         return True
 
     def _report_progress(self, message: Message) -> None:
         total = message.get("total")
-        of = f" of {size_text(total)}" if total is not None else ""
-        self._sink.report(f"fetching {self.item['shown']}: {size_text(message['bytes'])}{of}")
+        of = f" of {format_size(total)}" if total is not None else ""
+        self._sink.report(f"fetching {self.item['shown']}: {format_size(message['bytes'])}{of}")
         log.info(
             "fetch in progress",
             container=self._sink.container_id,
@@ -104,9 +109,3 @@ class JobMonitor:
         log.error("fetcher subprocess crashed", code=code, errors=errors)
         reason = f"the fetcher subprocess exited unexpectedly (status {code})"
         raise FetchFailed(self.item, "other", f"{reason}: {errors}" if errors else reason)
-
-
-def size_text(count: int) -> str:
-    if count < 1024:
-        return f"{count} bytes"
-    return f"{count / 2**10:.1f} KB" if count < 2**20 else f"{count / 2**20:.1f} MB"

@@ -22,8 +22,8 @@ def _size(default_unit: str) -> Kind[int]:
         return int(match[1]) * _UNITS[(match[2] or default_unit).lower()]
 
     def show(value: int) -> str:
-        unit = next(u for u in reversed(_UNITS) if not value % _UNITS[u]) if value else "b"
-        return f"{value // _UNITS[unit]}{unit}"
+        # The JVM writes 512m, not 512MB.
+        return re.sub("(?<=[a-z])b$", "", types.size_text(value).lower())
 
     allowed = f"a size such as 512m or 2g (without a unit: {default_unit})"
     return Kind("jvm_size", "SIZE", allowed, parse, show, (int,))

@@ -195,10 +195,6 @@ class Master:
         """
         policies.update(self.cluster, changes, force, lambda _: done(), now)
 
-    def set_weights(self, weights: Mapping[str, float], now: Now, done: Callable[[], None]) -> None:
-        """Update only role weights; otherwise like `update_roles`."""
-        self.update_roles(policies.weight_changes(weights), now, done)
-
     def set_weight(self, role: str, weight: float, now: Now) -> None:
         """Apply a weight from the flags without persisting it. Raises InvalidValue."""
         check_role("role", role)

@@ -29,7 +29,7 @@ from frameworks.mapreduce.data.input.manifests import Manifest
 from frameworks.mapreduce.data.locations import Block
 from frameworks.mapreduce.data.shuffle.hashing import of_bytes, of_parts
 from frameworks.mapreduce.data.shuffle.map_output import MapOutput
-from frameworks.mapreduce.data.shuffle.segments import codec_of, read_segment
+from frameworks.mapreduce.data.shuffle.segments import codec_of
 from frameworks.mapreduce.model.codec import decode, from_worker, to_worker
 from frameworks.mapreduce.model.job import JobSpec
 from frameworks.mapreduce.model.work import Failure, MapDone, ReduceDone, Segment, Work
@@ -50,6 +50,7 @@ from mesos_py.election.zookeeper import layout
 from mesos_py.formats import UnsupportedFormat, pop_format
 from tests.compat import samples
 from tests.compat.samples import FIXTURES, JOB_ID
+from tests.kit.mapreduce.shuffle import read_segment
 from tests.kit.master.fake_tree import World
 from tests.kit.master.on_fake_tree import OnFake
 

@@ -11,6 +11,7 @@ import click
 from frameworks.mapreduce.client import report
 from frameworks.mapreduce.client.watch import Display
 from frameworks.mapreduce.core.views import JobView, PhaseView, TaskView
+from mesos_py.base.human_units import format_duration
 
 if TYPE_CHECKING:
     from rich.progress import TaskID
@@ -202,7 +203,7 @@ def format_bar_label(view: JobView, phase: PhaseView, rate: str = "") -> str:
     if rate and phase.running:
         parts.append(rate)
     if phase.eta_s is not None and phase.done < phase.total:
-        parts.append(f"{_duration(phase.eta_s)} left")
+        parts.append(f"{format_duration(phase.eta_s)} left")
     if view.waiting_for and not phase.running and phase.done < phase.total:
         parts.append(view.waiting_for)
     return ", ".join(parts)
@@ -211,7 +212,7 @@ def format_bar_label(view: JobView, phase: PhaseView, rate: str = "") -> str:
 def end_lines(view: JobView) -> list[str]:
     """Format the outcome and counters of a finished job."""
     took = max(0.0, view.ended_s - view.submitted_s)
-    lines = [f"{_PREFIX}{view.job_id} {_OUTCOMES[view.state]} after {_duration(took)}"]
+    lines = [f"{_PREFIX}{view.job_id} {_OUTCOMES[view.state]} after {format_duration(took)}"]
     rate = _rate(view, took)
     if rate:
         lines[0] += f" ({rate})"
@@ -229,16 +230,6 @@ _TASKS: Final = "org.apache.hadoop.mapreduce.TaskCounter"
 def _rate(view: JobView, seconds: float) -> str:
     records = view.counters.get(_TASKS, {}).get("MAP_INPUT_RECORDS", 0)
     return f"{records / seconds:,.0f} records/s" if records and seconds >= 0.1 else ""
-
-
-def _duration(seconds: float) -> str:
-    if seconds < 10:
-        return f"{seconds:.1f} s"
-    minutes, rest = divmod(round(seconds), 60)
-    hours, minutes = divmod(minutes, 60)
-    if hours:
-        return f"{hours} h {minutes} min"
-    return f"{minutes} min {rest} s" if minutes else f"{rest} s"
 
 
 def _show(lines: Sequence[str]) -> None:

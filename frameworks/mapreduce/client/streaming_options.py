@@ -22,7 +22,6 @@ _JAVA_CLASS: Final = re.compile(r"(?:[a-z_]\w*\.){2,}[A-Z][\w$]*")
 NO_REDUCER: Final = "NONE"
 # The identity reducer, which is Hadoop's default.
 IDENTITY: Final = "cat"
-PARTITIONER_CLASS: Final = (properties.PARTITIONER.name, *properties.PARTITIONER.old)
 _IDENTITY_MAPPER: Final = "org.apache.hadoop.mapred.lib.IdentityMapper"
 _AGGREGATE_COMBINER: Final = "org.apache.hadoop.mapred.lib.aggregate.ValueAggregatorCombiner"
 _BUILT_IN: Final = {

@@ -49,7 +49,10 @@ def run(argv: Sequence[str], streams: Streams) -> int:
     except KeyboardInterrupt:
         return 130
     except BrokenPipeError:
-        _discard_stdout()
+        # Imported lazily to keep start-up fast.
+        from mesos_py.cli.output import discard_stdout
+
+        discard_stdout()
         return FAILED
     except (MesosPyError, OSError, UnicodeError) as error:
         streams.print_error(f"hadoop: {error}")
@@ -76,10 +79,3 @@ def _run(command: str, rest: list[str], streams: Streams) -> int:
     streams.print_error(f"hadoop: {command}: unknown command{hint}")
     streams.print_error(_USAGE)
     return USAGE_ERROR
-
-
-def _discard_stdout() -> None:
-    """Redirect stdout to /dev/null after a broken pipe, so that the flush at exit succeeds."""
-    null = os.open(os.devnull, os.O_WRONLY)
-    os.dup2(null, sys.stdout.fileno())
-    os.close(null)

@@ -10,7 +10,7 @@ A broadcast is a `BroadcastHeader` in block ("broadcast", id, 0), followed by bl
 from __future__ import annotations
 
 import pickle
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Final, Protocol
@@ -150,8 +150,3 @@ class Backend(Protocol):
         `start`.
         """
         ...
-
-
-def all_blocks(kind: str, number: int, chunks: int) -> Sequence[BlockId]:
-    """Return the block ids (kind, number, 0) to (kind, number, chunks - 1)."""
-    return [(kind, number, chunk) for chunk in range(chunks)]

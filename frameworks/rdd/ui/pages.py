@@ -7,6 +7,7 @@ from html import escape
 from typing import Final, TypeVar
 
 from frameworks.rdd.core.views import JobView, StageView, View
+from mesos_py.base.human_units import format_duration, format_size
 
 # Auto-refresh interval.
 REFRESH_S: Final = 3
@@ -84,7 +85,7 @@ def _tasks(view: View) -> str:
             str(task.partition),
             str(task.attempt),
             escape(f"{task.executor} on {task.host}"),
-            _seconds(task.ran_s) + (" (cancelled)" if task.cancelled else ""),
+            format_duration(task.ran_s) + (" (cancelled)" if task.cancelled else ""),
             str(task.elements),
         )
         for task in view.tasks
@@ -98,8 +99,8 @@ def _storage(view: View) -> str:
         (
             f"RDD {each.rdd_id}",
             str(each.partitions),
-            _bytes(each.memory_bytes),
-            _bytes(each.disk_bytes),
+            format_size(each.memory_bytes),
+            format_size(each.disk_bytes),
         )
         for each in view.kept
     ]
@@ -112,8 +113,8 @@ def _executors(view: View) -> str:
             escape(each.id),
             escape(each.host),
             f"{each.running} of {each.slots}",
-            _bytes(each.memory_bytes),
-            _bytes(each.disk_bytes),
+            format_size(each.memory_bytes),
+            format_size(each.disk_bytes),
             "excluded" if each.excluded else "draining" if each.leaving else "",
         )
         for each in view.executors
@@ -160,24 +161,8 @@ def _bar(stage: StageView) -> str:
 def _duration(now_s: float, view: JobView | StageView) -> str:
     if view.began_s is None:
         return ""
-    return _seconds((now_s if view.ended_s is None else view.ended_s) - view.began_s)
+    return format_duration((now_s if view.ended_s is None else view.ended_s) - view.began_s)
 
 
 def _cell(text: str, group: str) -> str:
     return escape(text) + (f" <i>{escape(group)}</i>" if group else "")
-
-
-def _seconds(seconds: float) -> str:
-    if seconds < 60:
-        return f"{seconds:.1f} s"
-    minutes, rest = divmod(int(seconds), 60)
-    return f"{minutes} min {rest} s"
-
-
-def _bytes(count: int) -> str:
-    size = float(count)
-    for unit in ("B", "KB", "MB", "GB"):
-        if size < 1024:
-            return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
-        size /= 1024
-    return f"{size:.1f} TB"

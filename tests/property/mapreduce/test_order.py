@@ -12,13 +12,13 @@ from hypothesis import strategies as st
 from frameworks.mapreduce.data.blocks import Lines
 from frameworks.mapreduce.data.shuffle.map_output import MapOutput
 from frameworks.mapreduce.data.shuffle.partitions import Partitioner
-from frameworks.mapreduce.data.shuffle.segments import read_segment
 from frameworks.mapreduce.data.sort.external_sort import Sorter
 from frameworks.mapreduce.data.sort.key_fields import KeyPart
 from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.data.sort.ordering import gather, gather_groups, order
 from frameworks.mapreduce.data.sort.runs import whole_lines
 from frameworks.mapreduce.model.job import JobSpec, Program
+from tests.kit.mapreduce.shuffle import partition_of, read_segment
 
 _ANY = st.binary(max_size=12).map(lambda line: line.replace(b"\n", b""))
 # Bytes that have a meaning somewhere, in lines that are alike.
@@ -138,7 +138,7 @@ def test_parts_of_keys_are_ordered_as_gnu_sort_orders_them(separator, parts, lin
 def test_a_line_is_where_its_key_is(keys, parts, count, lines):
     partitioner = Partitioner(keys, count, parts)
     due = [
-        [line for line in lines if partitioner.of_key(keys.key(line)) == number]
+        [line for line in lines if partition_of(partitioner, keys.key(line)) == number]
         for number in range(count)
     ]
     assert partitioner.divide(block(lines)) == list(map(block, due))

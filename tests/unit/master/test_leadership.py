@@ -8,6 +8,7 @@ import pytest
 
 from master.api.operator.agent_client import AgentChannels
 from master.api.server import LeaderState
+from master.core.roles.policies import weight_changes
 from master.flags import MasterFlags
 from master.leadership import Leadership
 from master.registry.memory import MemoryState, MemoryStorage
@@ -196,7 +197,7 @@ async def test_a_lost_leadership_ends_whole_and_the_next_one_begins_with_nothing
 async def test_what_was_stored_is_there_in_the_next_leadership(scene):
     election = await scene.lead()
     core, done = scene.terms[0].shell.core, asyncio.Event()
-    core.set_weights({"web": 3.0}, scene.terms[0].shell.now(), done.set)
+    core.update_roles(weight_changes({"web": 3.0}), scene.terms[0].shell.now(), done.set)
     async with asyncio.timeout(5):
         await done.wait()
     assert scene.shelf.records == {"weight/web": reg.Weight(weight=3.0).SerializeToString()}
@@ -226,7 +227,9 @@ async def test_a_leadership_that_another_has_superseded_ends_and_tells_nobody_th
     await scene.lead()
     await MemoryStorage(scene.shelf).claim()
     term, told = scene.terms[0], []
-    term.shell.core.set_weights({"web": 3.0}, term.shell.now(), lambda: told.append(1))
+    term.shell.core.update_roles(
+        weight_changes({"web": 3.0}), term.shell.now(), lambda: told.append(1)
+    )
     await until(term.lease.ended.is_set)
     assert (told, scene.shelf.records) == ([], {})
 

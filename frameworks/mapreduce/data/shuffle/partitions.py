@@ -45,12 +45,6 @@ class Partitioner:
             separator(properties.KEY_SEPARATOR, spec.conf)
         return cls(Keys.of(spec.conf), max(spec.reduces, 1), parts)
 
-    def of_key(self, key: bytes) -> int:
-        if not self.parts:
-            return hashing.of_bytes(key) % self.count
-        parts = [part.of(key, self.keys.part_separator) for part in self.parts]
-        return hashing.of_parts(parts) % self.count
-
     def numbers(self, lines: Lines, ends: Positions) -> Groups:
         """Return the partition of each line, given the end offsets of the keys."""
         if self.count == 1:

@@ -68,11 +68,6 @@ class SegmentWriter:
         return found
 
 
-def read_segment(path: Path, segment: Segment, codec: Codec | None) -> Iterator[bytes]:
-    """Yield a segment's decompressed data in arbitrary chunks. Raises CorruptSegment or OSError."""
-    yield from decompress(verify(read_raw(path, segment), segment, str(path)), segment, codec)
-
-
 def read_raw(path: Path, segment: Segment, skip: int = 0) -> Iterator[bytes]:
     """Yield a segment's stored bytes from offset `skip`, stopping early at EOF."""
     with path.open("rb") as file:

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 from google.protobuf.message import Message
 
+from master.core.roles.policies import weight_changes
 from mesos_py.errors import MesosPyError
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -297,7 +298,7 @@ class Run(AgentSteps):
         tasks = [task for f in self.cluster.frameworks.values() for task in f.tasks.values()]
         if rng.random() < 0.5:
             weights = {rng.choice(ROLES): rng.choice((0.5, 1.0, 3.0))}
-            self.core.set_weights(weights, now, lambda: None)
+            self.core.update_roles(weight_changes(weights), now, lambda: None)
         elif tasks:
             self.core.kill_task(rng.choice(tasks), None)
 

@@ -6,7 +6,8 @@ import pytest
 
 from agent.fetcher.cache import NotCacheable
 from agent.fetcher.job import Item, Job, Message
-from agent.fetcher.watch import REPORT_INTERVAL_S, FetchFailed, JobMonitor, size_text
+from agent.fetcher.watch import REPORT_INTERVAL_S, FetchFailed, JobMonitor
+from mesos_py.base.human_units import format_size
 
 
 class Place:
@@ -122,7 +123,7 @@ def test_a_process_without_a_last_word_broke():
 
 @pytest.mark.parametrize(
     ("count", "text"),
-    [(0, "0 bytes"), (1023, "1023 bytes"), (1024, "1.0 KB"), (3 << 29, "1536.0 MB")],
+    [(0, "0 bytes"), (1023, "1023 bytes"), (1024, "1.0 KB"), (3 << 29, "1.5 GB")],
 )
 def test_sizes(count, text):
-    assert size_text(count) == text
+    assert format_size(count) == text

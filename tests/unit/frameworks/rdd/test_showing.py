@@ -143,7 +143,7 @@ def test_everything_is_on_the_page_and_nothing_of_it_is_markup():
         "1 failed",
         "was cancelled: test",
         "shuffle 1",
-        "8 B",
+        "8 bytes",
     ):
         assert text in shown
     for markup in ("<title>title", "<script>", "<h1>:", "<group>"):

@@ -11,11 +11,12 @@ from frameworks.mapreduce.data.shuffle import map_output
 from frameworks.mapreduce.data.shuffle import spills as spilling
 from frameworks.mapreduce.data.shuffle.map_output import MapOutput
 from frameworks.mapreduce.data.shuffle.partitions import Partitioner
-from frameworks.mapreduce.data.shuffle.segments import CorruptSegment, codec_of, read_segment
+from frameworks.mapreduce.data.shuffle.segments import CorruptSegment, codec_of
 from frameworks.mapreduce.data.shuffle.spills import Spills
 from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.data.sort.runs import whole_lines
 from frameworks.mapreduce.model.job import JobSpec, Program
+from tests.kit.mapreduce.shuffle import read_segment
 
 pytestmark = pytest.mark.long
 

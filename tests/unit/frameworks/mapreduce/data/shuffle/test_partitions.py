@@ -6,6 +6,7 @@ from frameworks.mapreduce.data.shuffle.partitions import Partitioner
 from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.model.job import JobSpec, Program
 from mesos_py.errors import InvalidValue
+from tests.kit.mapreduce.shuffle import partition_of
 
 
 def spec(reduces=1, partitioner="hash", **conf):
@@ -25,7 +26,7 @@ def spec(reduces=1, partitioner="hash", **conf):
 def test_words_are_where_they_have_always_been():
     partitioner = Partitioner.of(spec(7))
     words = [b"", b"a", b"the", b"12345678", b"123456789", b"\0"]
-    assert [partitioner.of_key(word) for word in words] == [6, 2, 5, 4, 5, 0]
+    assert [partition_of(partitioner, word) for word in words] == [6, 2, 5, 4, 5, 0]
 
 
 def test_lines_are_divided_by_key_in_the_order_in_which_they_come():
@@ -33,7 +34,7 @@ def test_lines_are_divided_by_key_in_the_order_in_which_they_come():
     lines = [b"%d\t%d\n" % (number % 10, number) for number in range(100)]
     parts = partitioner.divide(b"".join(lines))
     for number, part in enumerate(parts):
-        due = [line for line in lines if partitioner.of_key(Keys().key(line)) == number]
+        due = [line for line in lines if partition_of(partitioner, Keys().key(line)) == number]
         assert part == b"".join(due)
 
 
@@ -59,7 +60,7 @@ def test_only_named_fields_count_with_key_field():
     )
     parts = partitioner.divide(b"".join(b"a\t%d\tx\n" % number for number in range(100)))
     assert sorted(part.count(b"\n") for part in parts) == [0] * 7 + [100]
-    assert parts[partitioner.of_key(b"a\twhatever")]
+    assert parts[partition_of(partitioner, b"a\twhatever")]
 
 
 @pytest.mark.parametrize("both", [False, True])

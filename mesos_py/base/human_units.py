@@ -1,0 +1,26 @@
+"""Rounded durations and sizes for display. `mesos_py.config.types` has the exact forms."""
+
+from __future__ import annotations
+
+
+def format_duration(seconds: float) -> str:
+    """Format a duration in at most two units: "1.5 s", "2 min 5 s" or "1 h 30 min"."""
+    if seconds < 10:
+        return f"{seconds:.1f} s"
+    minutes, rest = divmod(round(seconds), 60)
+    hours, minutes = divmod(minutes, 60)
+    if hours:
+        return f"{hours} h {minutes} min"
+    return f"{minutes} min {rest} s" if minutes else f"{rest} s"
+
+
+def format_size(size_bytes: int) -> str:
+    """Format a byte count in powers of 1024: "512 bytes" or "1.5 GB"."""
+    if size_bytes < 1024:
+        return f"{size_bytes} bytes"
+    size = size_bytes / 1024
+    for unit in ("KB", "MB", "GB"):
+        if size < 1024:
+            return f"{size:.1f} {unit}"
+        size /= 1024
+    return f"{size:.1f} TB"
