@@ -227,6 +227,7 @@ class AgentDaemon:
         on_loss = OnAgentLoss.WAIT if flags.tasks_on_exit == "keep" else OnAgentLoss.KILL
         stack.push_async_callback(executor_server.close)
         metrics = Metrics(prefix=PREFIX)
+        metrics.report_version()
         sandboxes, sandbox_files = self._sandboxes(stack, metrics)
         http = await self._http(stack, sandbox_files, metrics)
         info.http_port = flags.advertise_http_port or http.port

@@ -1,9 +1,9 @@
-"""The package version. A test checks that it matches pyproject.toml."""
+"""The package version, which pyproject.toml also reads."""
 
 from __future__ import annotations
 
 from typing import Final
 
-VERSION: Final = "0.1.0"
+VERSION: Final = "0.3.0.dev0"
 # The Mesos API version reported to clients.
 MESOS_VERSION: Final = "1.11.0"

@@ -28,6 +28,7 @@ from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError
 from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.telemetry import logs
+from mesos_py.version import VERSION
 
 log = logs.get("spark")
 
@@ -70,6 +71,7 @@ def serve(
         lock = DirectoryLock(directory)
     except InvalidValue as error:
         raise InvalidValue("--state-dir", error.value, error.reason) from None
+    log.info("Spark wrapper starting", version=VERSION)
     _remove_files(directory)
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:

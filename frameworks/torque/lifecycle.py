@@ -33,6 +33,7 @@ from mesos_py.election import ELECTION_TIMEOUT_S
 from mesos_py.formats import FORMAT_KEY, pop_format
 from mesos_py.operator import OperatorClient
 from mesos_py.telemetry import logs
+from mesos_py.version import VERSION
 
 log = logs.get("torque")
 
@@ -50,6 +51,7 @@ def serve(options: TorqueOptions, ready: Callable[[Path], None]) -> None:
     directory, and any error of `Wrapper.run`.
     """
     lock = DirectoryLock(options.state_dir)
+    log.info("wrapper starting", version=VERSION)
     try:
         backend = create_backend(options)
         _save_options(options)

@@ -50,6 +50,7 @@ from mesos_py.resources.usable import usable
 from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkID, FrameworkInfo
+from mesos_py.version import VERSION
 
 log = logs.get("webfarm")
 Capability = FrameworkInfo.Capability
@@ -155,6 +156,7 @@ class Wrapper:
         for instance in self._record.instances:
             self._farm.adopt(instance, now_s)
         taken_over = await self._balancer.start()
+        log.info("wrapper starting", version=VERSION)
         log.info(
             "farm started",
             balancer="taken over" if taken_over else "started",

@@ -11,7 +11,9 @@ from typing import Final, TypeVar
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 from prometheus_client.exposition import CONTENT_TYPE_LATEST, generate_latest
 from prometheus_client.metrics import MetricWrapperBase
-from prometheus_client.metrics_core import Metric
+from prometheus_client.metrics_core import GaugeMetricFamily, Metric
+
+from mesos_py.version import VERSION
 
 CONTENT_TYPE: Final = CONTENT_TYPE_LATEST
 
@@ -21,6 +23,7 @@ LATENCY_BUCKETS: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 
 # Bounds label cardinality in case a caller passes a non-constant reason.
 MAX_DROP_REASONS: Final = 200
 OTHER: Final = "other"
+_BUILD_INFO_HELP: Final = "Always 1; the label is the mesos-py version"
 
 M = TypeVar("M", bound=MetricWrapperBase)
 
@@ -88,6 +91,10 @@ class Metrics:
 
         self.gauge(name, help).set_function(guarded)
 
+    def report_version(self) -> None:
+        """Add the `build_info` metric of a daemon."""
+        self.gauge("build_info", _BUILD_INFO_HELP, ("version",)).labels(VERSION).set(1)
+
     def drop(self, reason: str, count: int = 1) -> None:
         """Count ignored inputs. `reason` becomes a label, so it must be a constant string."""
         child = self._reasons.get(reason)
@@ -128,6 +135,13 @@ class Metrics:
         if not isinstance(found, kind) or found_labels != tuple(labels):
             raise ValueError(f"metric {name!r} exists as another type or with other labels")
         return found
+
+
+def build_info(prefix: str) -> Metric:
+    """Return the `build_info` metric for a daemon that has no registry."""
+    family = GaugeMetricFamily(f"{prefix}build_info", _BUILD_INFO_HELP, labels=("version",))
+    family.add_metric((VERSION,), 1)
+    return family
 
 
 def rendered(families: Iterable[Metric]) -> bytes:

@@ -27,6 +27,7 @@ from mesos_py.scheduler import SchedulerClient
 from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkInfo
+from mesos_py.version import VERSION
 
 T = TypeVar("T")
 log = logs.get("flow")
@@ -58,6 +59,7 @@ def serve(settings: Settings) -> None:
     """Run the queue until SIGINT or SIGTERM. Its tasks keep running afterwards."""
     with contextlib.ExitStack() as stack:
         stack.callback(_lock(settings.state_dir).release)
+        log.info("flow scheduler starting", version=VERSION)
         store = stack.enter_context(contextlib.closing(Store(settings.state_dir)))
         worker = stack.enter_context(ThreadPoolExecutor(1, "flow-engine"))
         # Closed before the worker, which may be waiting for it.

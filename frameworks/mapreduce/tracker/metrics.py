@@ -21,6 +21,7 @@ class TrackerMetrics:
     def __init__(self) -> None:
         self._metrics = Metrics(prefix="mesos_py_mapreduce_")
         metrics = self._metrics
+        metrics.report_version()
         self._submitted = metrics.counter("jobs_submitted_total", "Jobs accepted")
         self._ended = metrics.counter("jobs_ended_total", "Jobs finished", ("outcome",))
         self._launched = metrics.counter(

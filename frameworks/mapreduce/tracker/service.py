@@ -37,6 +37,7 @@ from mesos_py.http.error_responses import HttpRefusal
 from mesos_py.security.tls.listener import TlsListener
 from mesos_py.telemetry import logs
 from mesos_py.telemetry.prometheus import mount
+from mesos_py.version import VERSION
 
 log = logs.get("mapreduce.service")
 
@@ -181,7 +182,7 @@ class Server:
             raise PortInUse(text, ip=ip, port=port) from None
         self._runner = runner
         self._guard.start()
-        log.info("tracker listening", ip=ip, port=bound)
+        log.info("tracker listening", ip=ip, port=bound, version=VERSION)
         return bound
 
     async def _listen(self, runner: web.AppRunner, ip: str, port: int) -> int:

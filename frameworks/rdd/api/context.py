@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import getpass
-import importlib.metadata
+import importlib
 import itertools
 import logging
 import os
@@ -40,6 +40,7 @@ from frameworks.rdd.errors import NotPicklable, Unsupported
 from frameworks.rdd.sparkfiles import ARCHIVE_PREFIX, SparkFiles, is_archive
 from mesos_py.errors import Conflict, InvalidValue
 from mesos_py.telemetry import logs
+from mesos_py.version import VERSION
 
 T = TypeVar("T")
 U = TypeVar("U")
@@ -267,7 +268,7 @@ class SparkContext:
     @property
     def version(self) -> str:
         """The mesos-py version."""
-        return importlib.metadata.version("mesos-py")
+        return VERSION
 
     @property
     def pythonVer(self) -> str:

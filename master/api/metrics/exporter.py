@@ -16,6 +16,7 @@ from master.core.state.machines import MODE
 from master.registry.registrar import Registrar, RegistrarStats
 from mesos_py.model.task_states import is_terminal
 from mesos_py.security.caller import UNRESTRICTED, Caller
+from mesos_py.telemetry.metrics import build_info
 from mesos_py.v1 import types_pb2 as pb
 
 PREFIX: Final = "mesos_py_master_"
@@ -162,6 +163,7 @@ class MasterMetrics:
                 "Actions delayed by an unconfirmed lease in this term",
             )
             found.append(CounterMetricFamily(f"{PREFIX}held", help, value=held))
+        found.append(build_info(PREFIX))
         registrar = self._election.registrar
         if registrar is not None:
             found.extend(registry_families(registrar.stats, registrar.waiting))

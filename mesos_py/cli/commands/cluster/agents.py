@@ -27,7 +27,8 @@ def command(client: OperatorClient, *, with_gone: bool, as_json: bool) -> None:
     """List agents and their resources.
 
     CPUS and MEM (in MB) show allocated/total. --json adds offered and free resources. On a secure
-    cluster, POLICY is the version of the security policy that the agent enforces.
+    cluster, POLICY is the version of the security policy that the agent enforces. VERSION appears
+    while the agents run different releases.
     """
     from mesos_py.cli import rows
 
@@ -40,6 +41,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
     """Return the columns of the agent table, with ages relative to `now`."""
     ids = short_ids([row["id"] for row in listed])
     has_policies = any(row.get("policy") for row in listed)
+    mixed = len({row["version"] for row in listed if row["version"]}) > 1
     return [
         Column("ID", lambda row: row["id"], lambda row: ids[row["id"]]),
         Column("HOST", lambda row: agent_name(row["hostname"])),
@@ -48,6 +50,7 @@ def columns(listed: Sequence[Row], now: float) -> list[Column]:
         Column("CPUS", lambda row: _format_usage(row, "cpus"), right=True),
         Column("MEM", lambda row: _format_usage(row, "mem"), right=True),
         *([Column("POLICY", policy)] if has_policies else []),
+        *([Column("VERSION", lambda row: row["version"] or "-")] if mixed else []),
         Column("ATTRIBUTES", lambda row: output.amounts(row["attributes"]), loose=True),
         Column("AGE", lambda row: output.age(row["registered"], now), right=True),
     ]

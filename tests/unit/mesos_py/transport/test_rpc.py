@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import pkgutil
 import socket
 import tomllib
 from base64 import b64encode
@@ -30,7 +31,8 @@ LOOPBACK = "127.0.0.1"
 
 def test_the_version_is_that_of_the_distribution() -> None:
     text = Path("pyproject.toml").read_text(encoding="utf-8")
-    assert tomllib.loads(text)["project"]["version"] == VERSION
+    source = tomllib.loads(text)["tool"]["setuptools"]["dynamic"]["version"]["attr"]
+    assert pkgutil.resolve_name(source) == VERSION
 
 
 # --- versions ---------------------------------------------------------------
