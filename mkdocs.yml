@@ -111,6 +111,7 @@ nav:
       - internals/flow.md
       - internals/testing.md
       - internals/style.md
+      - internals/releasing.md
       - Design decisions:
           - internals/decisions/index.md
           - internals/decisions/0001-dependencies.md

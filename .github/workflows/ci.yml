@@ -1,0 +1,45 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container:
+      # The tests use Debian's packages. Ubuntu ships Chromium only as a snap, and its runner image
+      # has a Docker that conflicts with docker.io.
+      image: debian:12
+      # The tests create namespaces and cgroups, and need an init that reaps orphans. They also
+      # start dockerd under /tmp, whose storage cannot be on the container's overlay file system.
+      options: --privileged --init --cgroupns=host --shm-size=1g --volume /tmp
+    env:
+      LANG: C.UTF-8
+    steps:
+      # Without git, the checkout would be an archive with no history.
+      - name: Install the build tools
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends \
+            build-essential ca-certificates curl git procps python3 python3-venv
+          chmod 1777 /tmp
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+        env:
+          DEBIAN_FRONTEND: noninteractive
+      - uses: actions/checkout@v5
+        with:
+          # The upgrade tests install earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: .ci/run
