@@ -156,12 +156,12 @@ class Wrapper:
         for instance in self._record.instances:
             self._farm.adopt(instance, now_s)
         taken_over = await self._balancer.start()
-        log.info("wrapper starting", version=VERSION)
         log.info(
             "farm started",
             balancer="taken over" if taken_over else "started",
             instances=len(self._record.instances),
             wanted=self._farm.wanted,
+            version=VERSION,
         )
         try:
             await self._supervise()
