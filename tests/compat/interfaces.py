@@ -16,11 +16,12 @@ from mesos_py.cli.exits import Exit  # type: ignore[import-not-found]
 from mesos_py.cli.main import group
 from tests.compat.python_api import SOURCE, sources
 
+_FRAMEWORKS = ("dask", "flow", "mapreduce", "mpi", "rdd", "spark", "torque", "webfarm")
 _COMPONENTS = (
     "mesos_py",
     "master",
     "agent",
-    *(f"frameworks.{name}" for name in ("mapreduce", "mpi", "rdd", "torque", "webfarm")),
+    *(f"frameworks.{name}" for name in _FRAMEWORKS),
 )
 # For each kind of string: the released modules that define it, and what it looks like.
 _LITERALS = {
@@ -34,6 +35,9 @@ _LITERALS = {
 _JSON_MODULES = re.compile(
     r"\.older|http\.(shapes|pages|numbers)$|\.(kept_)?rows$|core\.report$"
     r"|^mesos_py\.(usage|cli\.(explain|shares|roles|maintenance|top|version))$"
+    # The same modules from 0.2.0 on.
+    r"|\.v0\.(json_models|pages|metrics)$"
+    r"|\.cli\.commands\.(\w+\.)?(explain|roles|maintenance|top|version)$"
 )
 
 
@@ -130,7 +134,7 @@ def record_literals() -> dict[str, set[str]]:
     found: dict[str, set[str]] = defaultdict(set)
     for component in _COMPONENTS:
         for module, text in sources(component).items():
-            if module.startswith(("mesos_py.v1", "mesos_py.testing")):
+            if module.startswith(("mesos_py.v1", "mesos_py.testing", "mesos_py.moved")):
                 continue
             literals = string_literals(text) - sources("mesos_py").keys()
             literals -= set(re.findall(r'(?:logs\.get|getLogger)\("(.*?)"', text))

@@ -23,12 +23,15 @@ from types import ModuleType
 from typing import Any
 
 import mesos_py
+from tests.compat import release, snapshot
 
 # The tree under inspection: the release while recording, the checkout while testing.
 SOURCE = Path(mesos_py.__file__).parents[1]
 PACKAGES = ("mesos_py", "master", "agent", "frameworks")
 
-# Public in full, like every module of mesos_py.
+_STABILITY_PAGE = Path(__file__).resolve().parents[2] / "docs/reference/stability.md"
+
+# Public in full since 0.1.0, like every module of mesos_py in that release.
 _PUBLIC_MODULES = (
     "agent.isolation.base",
     "frameworks.mapreduce",
@@ -73,8 +76,32 @@ def sources(package: str) -> dict[str, str]:
     }
 
 
-def record() -> dict[str, list[str]]:
-    modules = [name for name in sources("mesos_py") if not name.endswith("__main__")]
+def declared_modules() -> dict[str, str]:
+    """Read the stability page's table of public modules, and the release that added each."""
+    section = _STABILITY_PAGE.read_text().split("### Public modules\n")[1].split("\n#")[0]
+    return {
+        module: version
+        for version, cell in re.findall(r"^\| (\d[\d.]+) \|(.*)", section, re.MULTILINE)
+        for module in re.findall(r"`([\w.]+)`", cell)
+    }
+
+
+def _public_modules(version: str) -> list[str]:
+    if version == release.FIRST:
+        return [name for name in sources("mesos_py") if not name.endswith("__main__")]
+    # The first snapshot covers the command line's modules. Their later names are internal.
+    first = [
+        importlib.import_module(name).__name__
+        for name in snapshot.read(release.FIRST, "python_api")
+        if name.partition(".")[0] == "mesos_py" and not name.startswith("mesos_py.cli")
+    ]
+    versions = list(release.RELEASES)
+    released = versions[: versions.index(version) + 1]
+    return first + [name for name, since in declared_modules().items() if since in released]
+
+
+def record(version: str) -> dict[str, list[str]]:
+    modules = _public_modules(version)
     public = {name: _names(importlib.import_module(name)) for name in (*modules, *_PUBLIC_MODULES)}
     public |= {module: set(names) for module, names in _PUBLIC_NAMES.items()}
     for package in ("frameworks.rdd", "frameworks.mapreduce"):

@@ -1,4 +1,4 @@
-"""An installation of the previous release, extracted from git history."""
+"""The releases, and their installation from git history."""
 
 import os
 import subprocess
@@ -9,11 +9,16 @@ import venv
 from dataclasses import dataclass
 from pathlib import Path
 
-COMMIT = "7c86d7add90bf12dff126b4f939e45063cb91037"
+# The commit of each release, oldest first.
+RELEASES = {
+    "0.1.0": "7c86d7add90bf12dff126b4f939e45063cb91037",
+    "0.2.0": "f4edddfbb3e42ba6f5ad692ab3023cceeca81fe6",
+}
+FIRST, *_, LATEST = RELEASES
 ROOT = Path(__file__).parents[2]
 _CONTENTS = ("mesos_py", "master", "agent", "frameworks", "examples", "tests/kit", "pyproject.toml")
-# The release requires protobuf 7, which OR-Tools in the development environment does not allow.
-_PROTOBUF = "protobuf==7.36.2"
+# 0.1.0 requires protobuf 7, which OR-Tools in the development environment does not allow.
+_OVERLAYS = {"0.1.0": ["protobuf==7.36.2"]}
 
 
 class HistoryMissing(Exception):
@@ -24,6 +29,7 @@ class HistoryMissing(Exception):
 class Release:
     """The release's source tree, and an interpreter that imports mesos-py from it."""
 
+    version: str
     source: Path
     python: str
 
@@ -37,21 +43,22 @@ class Release:
         )
 
 
-def install(directory: Path) -> Release:
+def install(directory: Path, version: str) -> Release:
     """Extract the release into `directory` and create a virtual environment for it.
 
     PYTHONPATH would not be enough, because agents start executors with a clean environment.
-    Third-party packages other than protobuf are shared with the running interpreter.
+    Third-party packages outside `_OVERLAYS` are shared with the running interpreter.
     """
+    commit = RELEASES[version]
     try:
         archive = subprocess.run(
-            ["git", "-c", f"safe.directory={ROOT}", "archive", COMMIT, *_CONTENTS],
+            ["git", "-c", f"safe.directory={ROOT}", "archive", commit, *_CONTENTS],
             cwd=ROOT,
             capture_output=True,
             check=True,
         ).stdout
     except (OSError, subprocess.CalledProcessError) as error:
-        raise HistoryMissing(f"git history with commit {COMMIT}") from error
+        raise HistoryMissing(f"git history with commit {commit}") from error
     source = directory / "source"
     source.mkdir(parents=True)
     subprocess.run(["tar", "-x", "-C", source], input=archive, check=True)
@@ -60,20 +67,22 @@ def install(directory: Path) -> Release:
     venv.create(directory / "venv", symlinks=True)
     site = directory / f"venv/lib/python3.{sys.version_info.minor}/site-packages"
     # Python ignores .pth files in directories added this way, which hides the current checkout.
-    overlay = subprocess.check_output([ROOT / "tools/overlay.sh", _PROTOBUF], text=True).strip()
-    (site / "release.pth").write_text(f"{source}\n{overlay}\n{sysconfig.get_path('purelib')}\n")
-    _write_metadata(source, site)
-    return Release(source, str(directory / "venv/bin/python"))
+    overlays = [
+        subprocess.check_output([ROOT / "tools/overlay.sh", pin], text=True).strip()
+        for pin in _OVERLAYS.get(version, ())
+    ]
+    paths = [source, *overlays, sysconfig.get_path("purelib")]
+    (site / "release.pth").write_text("".join(f"{path}\n" for path in paths))
+    _write_metadata(source, site, version)
+    return Release(version, source, str(directory / "venv/bin/python"))
 
 
-def _write_metadata(source: Path, site: Path) -> None:
+def _write_metadata(source: Path, site: Path, version: str) -> None:
     """Shadow the current entry points, whose targets may not exist in the release."""
     project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
-    info = site / f"mesos_py-{project['version']}.dist-info"
+    info = site / f"mesos_py-{version}.dist-info"
     info.mkdir()
-    (info / "METADATA").write_text(
-        f"Metadata-Version: 2.1\nName: mesos-py\nVersion: {project['version']}\n"
-    )
+    (info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: mesos-py\nVersion: {version}\n")
     lines = []
     for group, entries in {
         "console_scripts": project["scripts"],

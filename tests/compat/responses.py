@@ -80,13 +80,14 @@ def collect(directory: Path, python: str) -> dict[str, set[str]]:
     return found
 
 
-def record() -> None:
+def record(version: str) -> None:
     """Write the snapshot of the names that the release reports in each of three runs."""
     with tempfile.TemporaryDirectory() as installation:
-        python = release.install(Path(installation)).python
+        python = release.install(Path(installation), version).python
         runs = [collect(Path(tempfile.mkdtemp(dir=installation)), python) for _ in range(3)]
     common = {name: set.intersection(*(run[name] for run in runs)) for name in runs[0]}
     snapshot.write(
+        version,
         "responses",
         {name: [e for e in entries if not _UNSTABLE.search(e)] for name, entries in common.items()},
     )

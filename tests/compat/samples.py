@@ -1,4 +1,4 @@
-"""Inputs of the stored fixtures. The release imports this module too: use public names only."""
+"""Inputs of the stored fixtures. Each release imports this module too: use public names only."""
 
 import datetime
 import uuid
@@ -11,7 +11,8 @@ from mesos_py.policy import RolePolicy
 from mesos_py.reserved import Reservation  # type: ignore[import-not-found]
 from mesos_py.v1 import types_pb2 as pb
 
-FIXTURES = Path(__file__).resolve().parents[1] / "fixtures/7c86d7a"
+# Has one directory for each release.
+FIXTURES = Path(__file__).resolve().parents[1] / "fixtures"
 
 AGENT_RESOURCES = "cpus:4;mem:8192;disk:1024;ports:[21000-21009]"
 # Together these store a record under every key prefix of the registry.

@@ -7,17 +7,18 @@ DIRECTORY = Path(__file__).resolve().parent / "snapshots"
 _HEADER = "# Recorded from the release by `python -m tests.compat.generate`. Do not edit."
 
 
-def write(name: str, sections: Mapping[str, Iterable[str]]) -> None:
+def write(version: str, name: str, sections: Mapping[str, Iterable[str]]) -> None:
     lines = [_HEADER]
     for section in sorted(sections):
         lines += [f"[{section}]", *sorted(set(sections[section]))]
-    (DIRECTORY / f"{name}.txt").write_text("\n".join(lines) + "\n")
+    (DIRECTORY / version).mkdir(exist_ok=True)
+    (DIRECTORY / version / f"{name}.txt").write_text("\n".join(lines) + "\n")
 
 
-def read(name: str) -> dict[str, list[str]]:
+def read(version: str, name: str) -> dict[str, list[str]]:
     sections: dict[str, list[str]] = {}
     entries: list[str] = []
-    for line in (DIRECTORY / f"{name}.txt").read_text().splitlines()[1:]:
+    for line in (DIRECTORY / version / f"{name}.txt").read_text().splitlines()[1:]:
         if line.startswith("["):
             entries = sections[line[1:-1]] = []
         else:

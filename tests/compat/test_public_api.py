@@ -1,4 +1,4 @@
-"""Everything that was public in the release still exists (docs/reference/stability.md)."""
+"""Everything that was public in a release still exists (docs/reference/stability.md)."""
 
 import importlib.util
 import pkgutil
@@ -9,25 +9,37 @@ from types import ModuleType
 import pytest
 
 from tests.compat import interfaces, python_api, snapshot
+from tests.compat.release import RELEASES
 
-API = snapshot.read("python_api")
+API = {version: snapshot.read(version, "python_api") for version in RELEASES}
+every_release = pytest.mark.parametrize("version", RELEASES)
 
 
-@pytest.mark.parametrize("module", API)
-def test_python_api(module):
-    broken = python_api.check(module, API[module])
+@pytest.mark.parametrize(("version", "module"), [(v, m) for v in API for m in API[v]])
+def test_python_api(version, module):
+    broken = python_api.check(module, API[version][module])
     assert not broken, "\n".join(broken)
 
 
+def test_every_declared_module_exists_and_is_in_its_snapshot():
+    declared = python_api.declared_modules()
+    assert declared
+    for module, version in declared.items():
+        assert importlib.util.find_spec(module), module
+        assert version not in API or module in API[version], module
+
+
+@every_release
 @pytest.mark.parametrize("name", interfaces.DESCRIPTIONS)
-def test_interface(name):
-    lost = snapshot.missing(snapshot.read(name), interfaces.DESCRIPTIONS[name]())
+def test_interface(version, name):
+    lost = snapshot.missing(snapshot.read(version, name), interfaces.DESCRIPTIONS[name]())
     assert not lost, "\n".join(lost)
 
 
-def test_no_command_has_a_new_required_parameter():
+@every_release
+def test_no_command_has_a_new_required_parameter(version):
     current = interfaces.commands()
-    for command, entries in snapshot.read("commands").items():
+    for command, entries in snapshot.read(version, "commands").items():
         assert {e for e in current[command] if e.endswith(" required")} <= set(entries), command
 
 
@@ -36,8 +48,9 @@ def _literals(package: str) -> set[str]:
     return interfaces.string_literals("".join(python_api.sources(package).values()))
 
 
-def test_variables_labels_metrics_routes_and_json_keys():
-    recorded = snapshot.read("literals")
+@every_release
+def test_variables_labels_metrics_routes_and_json_keys(version):
+    recorded = snapshot.read(version, "literals")
     lost = snapshot.missing(recorded, {name: _literals(name.split()[0]) for name in recorded})
     assert not lost, "\n".join(lost)
 
@@ -61,6 +74,8 @@ def test_entry_points_load():
         "frameworks.mpi.agent",
         "frameworks.mpi.tether",
         "frameworks.rdd.executor",
+        "frameworks.rdd.launcher",
+        "frameworks.spark.worker",
         "mesos_py.cli",
     ],
 )

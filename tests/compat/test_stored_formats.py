@@ -1,11 +1,13 @@
-"""Data written by the release (see write_fixtures.py.txt) is still read in full.
+"""Data written by each release (see fixture_writers) is still read in full.
 
 tests/integration/upgrade covers the work directories, the gRPC protocol and the warden socket.
 """
 
+import contextlib
 import json
 import os
 import pickle
+import re
 import shutil
 import subprocess
 import sys
@@ -23,6 +25,8 @@ from agent.containers.warden.client import read_results
 from agent.core.state.journal import Kind
 from agent.default_executor.program import limits_of
 from agent.sandboxes.removals import Removals
+from frameworks.flow.core.jobs import parse_job
+from frameworks.flow.service.store import Store as FlowStore
 from frameworks.mapreduce import functions
 from frameworks.mapreduce.data.input.listing import InputFile
 from frameworks.mapreduce.data.input.manifests import Manifest
@@ -44,31 +48,50 @@ from frameworks.torque.options import TorqueOptions
 from frameworks.torque.state_file import read as read_wrapper_state
 from frameworks.torque.views import read as read_status
 from frameworks.webfarm.state import StateDirectory
+from master.plans.parser import load as load_plan
 from master.registry.sqlite import SqliteStorage
+from mesos_py.base.atomic_files import DirectoryLock
 from mesos_py.cli.main import run as run_cli
 from mesos_py.election.zookeeper import layout
 from mesos_py.formats import UnsupportedFormat, pop_format
+from mesos_py.security.authority import Authority
+from mesos_py.security.identity import Identity
 from tests.compat import samples
+from tests.compat.release import RELEASES
 from tests.compat.samples import FIXTURES, JOB_ID
 from tests.kit.mapreduce.shuffle import read_segment
 from tests.kit.master.fake_tree import World
 from tests.kit.master.on_fake_tree import OnFake
 
 
+@pytest.fixture(params=RELEASES)
+def fixtures(request: pytest.FixtureRequest) -> Path:
+    """Return the directory that one release wrote."""
+    return FIXTURES / str(request.param)
+
+
 @pytest.fixture
-def stored(tmp_path: Path) -> Path:
+def stored(fixtures: Path, tmp_path: Path) -> Path:
     """Return a writable copy of the fixtures."""
-    return Path(shutil.copytree(FIXTURES, tmp_path / "stored"))
+    return Path(shutil.copytree(fixtures, tmp_path / "stored"))
 
 
-def load(name: str) -> Any:
-    return json.loads((FIXTURES / name).read_bytes())
+def since(version: str) -> pytest.MarkDecorator:
+    """Limit a test to the fixtures of `version` and later releases."""
+    versions = list(RELEASES)
+    return pytest.mark.parametrize("fixtures", versions[versions.index(version) :], indirect=True)
+
+
+def load(path: Path) -> Any:
+    return json.loads(path.read_bytes())
 
 
 def assert_retains(value: object, original: object) -> None:
     """Assert that `value`, encoded as JSON, has every field of `original`; it may have more."""
     current = json.loads(msgspec.json.encode(value, enc_hook=str))
     if isinstance(original, dict):
+        # Readers consume the format version.
+        original = {k: v for k, v in original.items() if (k, v) != ("format", 1)}
         assert original.keys() <= current.keys()
         for key in original:
             assert_retains(current[key], original[key])
@@ -83,22 +106,62 @@ def assert_retains(value: object, original: object) -> None:
 
 
 @pytest.mark.parametrize("backend", ["sqlite", "zookeeper"])
-async def test_registry(stored, backend):
+async def test_registry(fixtures, stored, backend):
     nodes = {
         path: (bytes.fromhex(data), 0)
-        for path, data in load("cluster/zookeeper-nodes.json").items()
+        for path, data in load(fixtures / "cluster/zookeeper-nodes.json").items()
     }
     storage = SqliteStorage(stored / "cluster") if backend == "sqlite" else OnFake(World([nodes]))
     try:
         records = (await storage.claim()).records
     finally:
         await storage.close()
-    assert {k: data.hex() for k, data in records.items()} == load("cluster/registry-records.json")
+    assert {k: data.hex() for k, data in records.items()} == load(
+        fixtures / "cluster/registry-records.json"
+    )
     assert {key.split("/")[0] for key in records} == {"agent", "weight", "role", "maintenance"}
 
 
-def test_zookeeper_candidate_node():
-    node = FIXTURES / "cluster/json.info_0000000007"
+@since("0.2.0")
+async def test_registry_with_plans_and_owners(stored):
+    storage = SqliteStorage(stored / "plans")
+    try:
+        records = (await storage.claim()).records
+    finally:
+        await storage.close()
+    written = load(stored / "plans/registry-records.json")
+    assert {key: data.hex() for key, data in records.items()} == written
+    assert {"plan/1", "plan/2"} < records.keys()
+
+
+@since("0.2.0")
+def test_plan_file(fixtures):
+    plan = load_plan((fixtures / "plans/departments.toml").read_text())
+    assert plan.name == "departments"
+    assert {"web", "research/training", "research/reports"} < set(plan.consumers)
+
+
+@since("0.2.0")
+def test_security_directory(stored):
+    authority = Authority(stored / "security")
+    assert [(each.principal, each.kind, each.revoked) for each in authority.issued()] == [
+        ("a1", "certificate", False),
+        ("admin", "certificate", False),
+        ("alice", "certificate", False),
+        ("master", "certificate", False),
+        ("sam", "certificate", True),
+        ("web", "token", False),
+    ]
+    authorizer = authority.authorizer()
+    assert authorizer.is_administrator("admin")
+    assert not authorizer.is_administrator("alice")
+    # Git does not keep file modes.
+    (stored / "security/alice/key.pem").chmod(0o600)
+    assert Identity.from_directory(stored / "security/alice").uses_tls
+
+
+def test_zookeeper_candidate_node(fixtures):
+    node = fixtures / "cluster/json.info_0000000007"
     assert layout.sequence_of(node.name) == 7
     assert str(layout.decode(node.read_bytes())) == "127.0.0.1:5060"
     assert_retains(json.loads(layout.encode(samples.MASTER_INFO)), json.loads(node.read_bytes()))
@@ -107,8 +170,8 @@ def test_zookeeper_candidate_node():
 # ---- Agent
 
 
-def test_checkpoint_record_kinds():
-    assert set(load("agent/checkpoint-kinds.json")) <= {kind.value for kind in Kind}
+def test_checkpoint_record_kinds(fixtures):
+    assert set(load(fixtures / "agent/checkpoint-kinds.json")) <= {kind.value for kind in Kind}
 
 
 def test_warden_exit_statuses(stored):
@@ -120,26 +183,26 @@ def test_removed_sandboxes(stored):
     assert_retains(removal, ["container", "framework", "executor", 1.5])
 
 
-def test_docker_labels():
-    for label in load("agent/docker-labels.json"):
+def test_docker_labels(fixtures):
+    for label in load(fixtures / "agent/docker-labels.json"):
         assert label in vars(docker_settings).values()
 
 
-def test_docker_log_positions():
-    positions = Positions.resumed((FIXTURES / "agent/docker-positions.json").read_text(), [4, 4])
+def test_docker_log_positions(fixtures):
+    positions = Positions.resumed((fixtures / "agent/docker-positions.json").read_text(), [4, 4])
     positions.resume()
     assert positions.since() == "1767225601.000000000"
     assert positions.take([Entry(*entry) for entry in samples.DOCKER_LOG]) == [b"new\n", b""]
 
 
-def test_default_executor_arguments():
-    text = (FIXTURES / "agent/executor-limits.json").read_text()
+def test_default_executor_arguments(fixtures):
+    text = (fixtures / "agent/executor-limits.json").read_text()
     assert_retains(limits_of(text), json.loads(text))
 
 
-def test_fetcher_job(tmp_path):
+def test_fetcher_job(fixtures, tmp_path):
     (tmp_path / "input").write_text("content")
-    job = load("agent/fetcher-job.json")
+    job = load(fixtures / "agent/fetcher-job.json")
     job["items"][0]["uri"] = (tmp_path / "input").as_uri()
     job["sandbox"] = os.open(tmp_path, os.O_RDONLY)
     with subprocess.Popen(
@@ -174,16 +237,22 @@ def test_mapreduce_journal(stored):
     assert_retains(decode_entries(entries), written)
 
 
-def test_mapreduce_state_files(stored):
+def test_mapreduce_state_files(fixtures, stored):
     state = stored / "mapreduce/state"
     store = Store(str(state))
-    assert store.framework_id() == load("mapreduce/state/framework.json")["id"]
-    assert_retains(store.tracker(2), load("mapreduce/state/trackers/000002.json"))
-    assert_retains(store.summary(JOB_ID), load(f"mapreduce/state/history/{JOB_ID}.json"))
+    assert store.framework_id() == load(fixtures / "mapreduce/state/framework.json")["id"]
+    assert_retains(store.tracker(2), load(fixtures / "mapreduce/state/trackers/000002.json"))
+    assert_retains(store.summary(JOB_ID), load(fixtures / f"mapreduce/state/history/{JOB_ID}.json"))
     tasks = (state / f"history/{JOB_ID}.tasks.json").read_text().splitlines()
     assert_retains(store.tasks(JOB_ID), [json.loads(task) for task in tasks])
     job = (state / f"jobs/{JOB_ID}/job.json").read_bytes()
     assert_retains(decode(JobSpec, job, "job.json"), json.loads(job))
+
+
+@since("0.2.0")
+def test_mapreduce_shuffle_token(stored):
+    token = Store(str(stored / "mapreduce/state")).shuffle_token()
+    assert token == (stored / "mapreduce/shuffle-token.txt").read_text()
 
 
 _MESSAGE_DECODERS: dict[str, Any] = {
@@ -197,21 +266,21 @@ _MESSAGE_DECODERS: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("name", _MESSAGE_DECODERS)
-def test_mapreduce_worker_messages(name):
-    for line in (FIXTURES / f"mapreduce/{name}.jsonl").read_bytes().splitlines():
+def test_mapreduce_worker_messages(fixtures, name):
+    for line in (fixtures / f"mapreduce/{name}.jsonl").read_bytes().splitlines():
         assert_retains(_MESSAGE_DECODERS[name](line), json.loads(line))
 
 
 @pytest.mark.parametrize("name", ["plain", "compressed"])
-def test_map_output_matches_what_a_current_worker_writes(name, tmp_path):
+def test_map_output_matches_what_a_current_worker_writes(fixtures, name, tmp_path):
     spec, segments = msgspec.convert(
-        load(f"mapreduce/map-{name}.json"), tuple[JobSpec, list[Segment]]
+        load(fixtures / f"mapreduce/map-{name}.json"), tuple[JobSpec, list[Segment]]
     )
 
     def partitions(path, index):
         return [b"".join(read_segment(path, segment, codec_of(spec))) for segment in index]
 
-    old = partitions(FIXTURES / f"mapreduce/map-{name}.out", segments)
+    old = partitions(fixtures / f"mapreduce/map-{name}.out", segments)
     assert b"".join(old).count(b"\n") == len(samples.MAP_LINES)
     output = MapOutput(tmp_path / "new", spec, 1 << 24, tmp_path)
     output.add(b"".join(samples.MAP_LINES))
@@ -219,30 +288,30 @@ def test_map_output_matches_what_a_current_worker_writes(name, tmp_path):
     output.close()
 
 
-def test_mapreduce_partition_hashes():
+def test_mapreduce_partition_hashes(fixtures):
     hashes = [[of_bytes(key), of_parts([key, b"x"])] for key in samples.BYTE_KEYS]
-    assert hashes == load("mapreduce/hashes.json")
+    assert hashes == load(fixtures / "mapreduce/hashes.json")
 
 
-def test_mapreduce_intermediate_values():
-    lines = (FIXTURES / "mapreduce/values.txt").read_bytes().split(b"\n")
+def test_mapreduce_intermediate_values(fixtures):
+    lines = (fixtures / "mapreduce/values.txt").read_bytes().split(b"\n")
     assert [functions.decoded_value(line) for line in lines] == samples.MAP_VALUES
 
 
-def test_mapreduce_function_pickled_by_reference():
-    assert functions.unpacked((FIXTURES / "mapreduce/count.pickle").read_bytes()) is functions.count
+def test_mapreduce_function_pickled_by_reference(fixtures):
+    assert functions.unpacked((fixtures / "mapreduce/count.pickle").read_bytes()) is functions.count
 
 
-def test_mapreduce_function_pickled_by_value(capsys):
-    path = FIXTURES / f"mapreduce/mapper.{sys.implementation.cache_tag}.pickle"
+def test_mapreduce_function_pickled_by_value(fixtures, capsys):
+    path = fixtures / f"mapreduce/mapper.{sys.implementation.cache_tag}.pickle"
     if not path.exists():
         pytest.skip("the fixture contains bytecode of another Python version")
     assert list(functions.unpacked(path.read_bytes())("word")) == [("word", 1)]
     assert capsys.readouterr().err == "reporter:status:mapping\nreporter:counter:demo,words,1\n"
 
 
-def test_location_manifest():
-    manifest = Manifest(f"manifest:{FIXTURES}/mapreduce/manifest.json", {})
+def test_location_manifest(fixtures):
+    manifest = Manifest(f"manifest:{fixtures}/mapreduce/manifest.json", {})
     whole, blocks = manifest.hosts(
         [InputFile(f"file://{url}", 20, True) for url in ("/data/x", "/big")]
     )
@@ -253,10 +322,10 @@ def test_location_manifest():
 # ---- RDD
 
 
-def test_rdd_pickle_files():
+def test_rdd_pickle_files(fixtures):
     with SparkContext("local[1]", "compat") as context:
         grouped, results, values = (
-            context.pickleFile(str(FIXTURES / "rdd" / name), 1).collect()
+            context.pickleFile(str(fixtures / "rdd" / name), 1).collect()
             for name in ("grouped", "results", "sdk")
         )
     assert {key: list(group) for key, group in grouped} == {"a": [1, 3], "b": [2]}
@@ -269,49 +338,81 @@ def test_rdd_pickle_files():
     assert list(mesos_py.volumes_in(values[1])) == ["orders"]
 
 
-def test_rdd_checkpoint():
-    directory = str(FIXTURES / "rdd/checkpoint")
+def test_rdd_checkpoint(fixtures):
+    directory = str(fixtures / "rdd/checkpoint")
     groups = {
         key: list(group) for part in (0, 1) for key, group in read_checkpoint(directory, part)
     }
     assert groups == {"a": [1, 3], "b": [2]}
 
 
-def test_rdd_partition_hashes():
-    assert [portable_hash(key) for key in samples.RDD_KEYS] == load("rdd/hashes.json")
+def test_rdd_partition_hashes(fixtures):
+    assert [portable_hash(key) for key in samples.RDD_KEYS] == load(fixtures / "rdd/hashes.json")
 
 
-def test_pickled_error():
-    error = pickle.loads((FIXTURES / "rdd/error.pickle").read_bytes())
+def test_pickled_error(fixtures):
+    error = pickle.loads((fixtures / "rdd/error.pickle").read_bytes())
     assert type(error) is mesos_py.NotFound
     assert error.fields.keys() == mesos_py.NotFound("task", "t1").fields.keys()
+
+
+# ---- Flow and Spark
+
+
+@since("0.2.0")
+def test_flow_queue(stored):
+    with contextlib.closing(FlowStore(stored / "flow")) as queue:
+        framework_id, jobs = queue.framework_id(), list(queue.jobs())
+    rows = [
+        {**job._asdict(), "tasks": {index: task._asdict() for index, task in job.tasks.items()}}
+        for job in jobs
+    ]
+    assert_retains({"framework_id": framework_id, "jobs": rows}, load(stored / "flow/queue.json"))
+    assert [parse_job(json.loads(job.document)).instances for job in jobs] == [2, 1, 1]
+
+
+@since("0.2.0")
+def test_spark_status(stored, capsys):
+    # The status counts only while `spark up` holds the lock.
+    lock = DirectoryLock(stored / "spark")
+    try:
+        run_cli(["spark", "status", "--state-dir", str(stored / "spark"), "--json"])
+    finally:
+        lock.release()
+    written = load(stored / "spark/status.json")
+    del written["master"]
+    assert_retains(json.loads(capsys.readouterr().out), [written])
 
 
 # ---- Torque and the web farm
 
 
-def test_torque_state(stored):
+def test_torque_state(fixtures, stored):
     state = stored / "torque"
     wrapper = asdict(read_wrapper_state(state / "wrapper.json"))
-    assert_retains({**wrapper, "nodes": [*wrapper["nodes"].values()]}, load("torque/wrapper.json"))
-    assert_retains(read_options(state), {**load("torque/options.json"), "state_dir": str(state)})
+    assert_retains(
+        {**wrapper, "nodes": [*wrapper["nodes"].values()]}, load(fixtures / "torque/wrapper.json")
+    )
+    assert_retains(
+        read_options(state), {**load(fixtures / "torque/options.json"), "state_dir": str(state)}
+    )
     assert read_ports(TorqueOptions(master="", state_dir=state)) == (6817, 6818)
 
 
-def test_torque_status(stored, capsys):
+def test_torque_status(fixtures, stored, capsys):
     run_cli(["torque", "status", "--state-dir", str(stored / "torque"), "--json"])
     (status,) = json.loads(capsys.readouterr().out)
     # The command replaces `problem`, because the wrapper is not running.
-    assert_retains(status, {**load("torque/status.json"), "problem": status["problem"]})
+    assert_retains(status, {**load(fixtures / "torque/status.json"), "problem": status["problem"]})
 
 
-def test_webfarm_state(stored):
+def test_webfarm_state(fixtures, stored):
     state = StateDirectory(stored / "webfarm")
-    farm = load("webfarm/farm.json")
+    farm = load(fixtures / "webfarm/farm.json")
     assert farm.pop("format") == 1
     assert_retains(state.record(), farm)
-    assert_retains(state.request(), load("webfarm/wish.json"))
-    assert_retains(state.status(), load("webfarm/status.json"))
+    assert_retains(state.request(), load(fixtures / "webfarm/wish.json"))
+    assert_retains(state.status(), load(fixtures / "webfarm/status.json"))
 
 
 # ---- Format versions
@@ -347,7 +448,8 @@ def test_a_newer_format_is_refused_and_left_unchanged(stored, name):
         return {path: path.read_bytes() for path in stored.rglob("*") if path.is_file()}
 
     path = stored / name
-    path.write_text('{"format": 99, ' + path.read_text().replace('"format": 1, ', "")[1:])
+    text, found = re.subn(r'"format": ?1\b', '"format": 99', path.read_text(), count=1)
+    path.write_text(text if found else '{"format": 99, ' + text[1:])
     before = contents()
     with pytest.raises(UnsupportedFormat, match=rf"{path.name}.*newer.*upgrade mesos-py"):
         _READERS[name](path)
@@ -375,8 +477,9 @@ def test_new_files_record_their_version(tmp_path):
         assert json.JSONDecoder().raw_decode((tmp_path / name).read_text())[0]["format"] == 1
 
 
-def test_a_running_webfarm_wrapper_of_the_release_can_read_new_requests(tmp_path):
+def test_a_running_webfarm_wrapper_of_the_release_can_read_new_requests(fixtures, tmp_path):
     StateDirectory(tmp_path).submit_request(down=True)
     assert (
-        json.loads((tmp_path / "wish.json").read_text()).keys() == load("webfarm/wish.json").keys()
+        json.loads((tmp_path / "wish.json").read_text()).keys()
+        == load(fixtures / "webfarm/wish.json").keys()
     )

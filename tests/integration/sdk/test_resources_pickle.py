@@ -4,7 +4,7 @@ import base64
 import subprocess
 import sys
 
-# Written by commit 7c86d7a: cpus:1, cpus(ads):2 and a persistent volume of 8 MB.
+# Written by 0.1.0: cpus:1, cpus(ads):2 and a persistent volume of 8 MB.
 PICKLE = base64.b64decode(
     "gASVtQAAAAAAAACMEm1lc29zX3B5LnJlc291cmNlc5SMCVJlc291cmNlc5STlCmBlE59lCiMBl9wbGFpbpROjAZf"
     "cHJvdG+UTowGcmFuZ2VzlH2UjAdzY2FsYXJzlH2UKIwEY3B1c5RN6AOMCWNwdXMoYWRzKZRN0AeMMWRpc2soW1si"

@@ -162,7 +162,7 @@ def test_two_masters_move_to_zookeeper_with_tls_and_a_password(tmp_path):
 @pytest.mark.extended
 def test_the_previous_release_refuses_a_registry_with_owners(tmp_path, tmp_path_factory, lacking):
     try:
-        release = install(tmp_path_factory.mktemp("release"))
+        release = install(tmp_path_factory.mktemp("release"), "0.1.0")
     except HistoryMissing as error:
         lacking(str(error))
     with SecureCluster(tmp_path) as cluster:

@@ -1,19 +1,29 @@
+from functools import cache
+
 import pytest
 
-from tests.compat.release import HistoryMissing, Release, install
+from tests.compat.release import LATEST, RELEASES, HistoryMissing, Release, install
 
 
 @pytest.fixture(scope="session")
-def installation(tmp_path_factory: pytest.TempPathFactory) -> Release | HistoryMissing:
-    try:
-        return install(tmp_path_factory.mktemp("release"))
-    except HistoryMissing as error:
-        return error
+def installer(tmp_path_factory: pytest.TempPathFactory):
+    """Return a function that installs a release, at most once per session."""
+    return cache(lambda version: install(tmp_path_factory.mktemp("release"), version))
+
+
+@pytest.fixture(
+    params=[pytest.param(v, marks=() if v == LATEST else pytest.mark.extended) for v in RELEASES]
+)
+def version(request: pytest.FixtureRequest) -> str:
+    """Return each release's version. `make test` covers only the latest."""
+    return str(request.param)
 
 
 @pytest.fixture
-def release(installation, lacking):
-    """The previous release, installed once per session."""
-    if isinstance(installation, HistoryMissing):
-        lacking(str(installation))
-    return installation
+def release(installer, version, lacking) -> Release:
+    """Return the installation of a release."""
+    try:
+        installed: Release = installer(version)
+    except HistoryMissing as error:
+        lacking(str(error))
+    return installed

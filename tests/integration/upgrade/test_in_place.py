@@ -1,6 +1,7 @@
-"""A cluster of the previous release is upgraded in place."""
+"""A cluster of an earlier release is upgraded in place."""
 
 import json
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -9,10 +10,25 @@ import psutil
 import pytest
 
 from frameworks import mapreduce
+from mesos_py.security.authority import Authority
 from tests.compat import live, samples
-from tests.compat.release import ROOT
+from tests.compat.release import RELEASES, ROOT
 from tests.kit.cluster import Cluster, Daemon
+from tests.kit.local import environment
+from tests.kit.security import SecureCluster
 from tests.kit.waiting import LIMIT_S, gone, until
+
+PLAN = """\
+schema = 1
+consumer = [{ path = "db", owned = 4 }]
+
+[plan]
+name = "upgrade"
+
+[[group]]
+name = "compute"
+slot = "cpus:1;mem:512"
+"""
 
 
 def source_of(daemon: Daemon) -> Path:
@@ -74,6 +90,7 @@ def test_tasks_survive_an_upgrade(tmp_path, release):
         (tmp_path / "stopped").touch()
         until((b.work_dir / "warden.ends").exists)
         start_current(a)
+        assert "VERSION" in live.cli(cluster, "agents")
         start_current(b)
 
         assert [cluster.agent_id(name) for name in "ab"] == agent_ids
@@ -102,15 +119,49 @@ def test_tasks_survive_an_upgrade(tmp_path, release):
         assert not scheduler.events(state="TASK_LOST")
 
 
-def test_stored_work_directories_are_recovered(tmp_path):
+@pytest.mark.extended
+@pytest.mark.parametrize("version", list(RELEASES)[1:])
+def test_tasks_and_plan_survive_the_upgrade_of_a_secure_cluster(tmp_path, release, monkeypatch):
+    def create_with_release(directory, hosts):
+        argv = [release.python, "-m", "mesos_py.cli", "security", "init", directory, "--host"]
+        subprocess.run([*argv, *hosts], cwd=tmp_path, check=True)
+        return Authority(directory)
+
+    monkeypatch.setattr(Authority, "create", create_with_release)
+    cluster = SecureCluster(tmp_path, allocator="plan")
+    monkeypatch.setattr(live, "environment", lambda master: environment(master) | cluster.env())
+    plan = tmp_path / "plan.toml"
+    plan.write_text(PLAN)
+    live.use_python(cluster.master, release.python)
+    with cluster:
+        agent = cluster.agent("a", samples.AGENT_RESOURCES, tasks_on_exit="keep")
+        live.use_python(agent, release.python).start()
+        assert {source_of(daemon) for daemon in cluster.daemons} == {release.source}
+        live.cli(cluster, f"plan apply {plan}", release.python)
+        with live.remote_scheduler(cluster, release.python) as scheduler:
+            scheduler.launch("kept", "a", f"{wait_for_file(tmp_path / 'upgraded')}; echo after")
+            assert cluster.master.stop() == 0
+            start_current(cluster.master)
+            cluster.wait_for_agent("a", "connected")
+            assert agent.stop() == 0
+            start_current(agent)
+            (tmp_path / "upgraded").touch()
+            scheduler.wait("kept", "TASK_FINISHED")
+            scheduler.launch("fresh", "a", "true")
+            scheduler.wait("fresh", "TASK_FINISHED")
+            assert live.cli(cluster, "logs kept", release.python) == "after\n"
+        assert live.cli(cluster, "plan show", release.python) == PLAN
+
+
+def test_stored_work_directories_are_recovered(tmp_path, version):
     # -m resets modification times; otherwise the sandbox would be old enough to be collected.
-    archive = samples.FIXTURES / "cluster/work-dirs.tar.gz"
+    archive = samples.FIXTURES / version / "cluster/work-dirs.tar.gz"
     subprocess.run(["tar", "-xmf", archive, "--no-same-owner", "-C", tmp_path], check=True)
     (tmp_path / "a/sandboxes/http-port").unlink()  # Another test may be using the stored port.
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", samples.AGENT_RESOURCES, gc_disk_headroom="0")
         info = cluster.agent_row("a").agent_info
-        assert info.id.value == (samples.FIXTURES / "cluster/agent_id").read_text()
+        assert info.id.value == (samples.FIXTURES / version / "cluster/agent_id").read_text()
         assert live.get(info.http_port, "/files/stored/writer/latest/stdout") == "logged\n"
         role = json.loads(live.cli(cluster, "roles show db --json"))[0]
         assert (role["weight"], role["limit"]) == (2, {"cpus": 3})
@@ -119,6 +170,20 @@ def test_stored_work_directories_are_recovered(tmp_path):
             scheduler.launch("reader", "a", "cat data/file", "orders")
             scheduler.wait("reader", "TASK_FINISHED")
             assert live.get(info.http_port, "/files/remote/reader/latest/stdout") == "stored\n"
+
+
+@pytest.mark.parametrize("version", list(RELEASES)[1:])
+def test_stored_plans_are_put_in_force(tmp_path, version):
+    stored = samples.FIXTURES / version / "plans"
+    (tmp_path / "master").mkdir()
+    shutil.copy(stored / "registry.sqlite", tmp_path / "master")
+    with Cluster(tmp_path, allocator="plan") as cluster:
+        history = json.loads(live.cli(cluster, "plan history --json"))
+        written = json.loads((stored / "history.json").read_text())
+        assert all(old.items() <= new.items() for old, new in zip(written, history, strict=True))
+        assert live.cli(cluster, "plan show 1") == (stored / "departments.toml").read_text()
+        assert "owned = 3" in live.cli(cluster, "plan show")
+        assert "research/training" in live.cli(cluster, "plan status --json")
 
 
 @pytest.mark.extended

@@ -1,9 +1,14 @@
-"""Network usage reports in clusters that mix the previous release with the current code."""
+"""Network usage reports in clusters that mix 0.1.0 with the current code."""
+
+import pytest
 
 from mesos_py import FrameworkInfo, Scheduler, SchedulerDriver
 from tests.compat import live
 from tests.kit.cluster import Cluster
 from tests.kit.waiting import until
+
+# Later releases have network reports.
+pytestmark = [pytest.mark.extended, pytest.mark.parametrize("version", ["0.1.0"])]
 
 
 def test_released_master_receives_no_reports(tmp_path, release):

@@ -31,9 +31,9 @@ def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster
 @pytest.fixture
 def cluster(shared_cluster, release):
     """A cluster in whose directory `examples` is the released package."""
-    shutil.copytree(
-        release.source / "examples", shared_cluster.directory / "examples", dirs_exist_ok=True
-    )
+    examples = shared_cluster.directory / "examples"
+    shutil.rmtree(examples, ignore_errors=True)
+    shutil.copytree(release.source / "examples", examples)
     return shared_cluster
 
 

@@ -3,8 +3,14 @@
 import sys
 
 from tests.compat import responses, snapshot
+from tests.compat.release import RELEASES
 
 
 def test_responses_keep_their_keys(tmp_path):
-    lost = snapshot.missing(snapshot.read("responses"), responses.collect(tmp_path, sys.executable))
+    current = responses.collect(tmp_path, sys.executable)
+    lost = [
+        f"{version}: {entry}"
+        for version in RELEASES
+        for entry in snapshot.missing(snapshot.read(version, "responses"), current)
+    ]
     assert not lost, "\n".join(lost)
