@@ -24,6 +24,7 @@ consumer = [{ path = "db", owned = 4 }]
 
 [plan]
 name = "upgrade"
+timezone = "UTC"
 
 [[group]]
 name = "compute"
@@ -183,7 +184,7 @@ def test_stored_plans_are_put_in_force(tmp_path, version):
         assert all(old.items() <= new.items() for old, new in zip(written, history, strict=True))
         assert live.cli(cluster, "plan show 1") == (stored / "departments.toml").read_text()
         assert "owned = 3" in live.cli(cluster, "plan show")
-        assert "research/training" in live.cli(cluster, "plan status --json")
+        assert "research/training" in live.cli(cluster, "plan tree --json")
 
 
 @pytest.mark.extended

@@ -22,6 +22,7 @@ def test_a_master_that_does_not_lead_tells_of_itself():
         "mesos_py_master_epoch": 0,
         "mesos_py_master_elections_total": 2,
         "mesos_py_master_doubts_total": 3,
+        "mesos_py_master_build_info": 1,
     }
     told = {metric.name: metric.value for metric in MasterMetrics(led).local()}
     assert told["master/elections"] == 2
