@@ -49,6 +49,7 @@ from mesos_py.scheduler.outcomes import code_of, is_framework_removed, is_unheal
 from mesos_py.telemetry import logs
 from mesos_py.v1.scheduler_pb2 import Event
 from mesos_py.v1.types_pb2 import FrameworkID, FrameworkInfo
+from mesos_py.version import VERSION
 
 log = logs.get("webfarm")
 Capability = FrameworkInfo.Capability
@@ -159,6 +160,7 @@ class Wrapper:
             balancer="taken over" if taken_over else "started",
             instances=len(self._record.instances),
             wanted=self._farm.wanted,
+            version=VERSION,
         )
         try:
             await self._supervise()

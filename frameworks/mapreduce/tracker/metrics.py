@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from frameworks.mapreduce.core import journal as records
+from frameworks.mapreduce.core.state import journal as records
 from frameworks.mapreduce.core.views import JobView
 from frameworks.mapreduce.model.ids import parse_attempt
 from frameworks.mapreduce.tracker.cleanup.plan import CleanupResult
@@ -21,6 +21,7 @@ class TrackerMetrics:
     def __init__(self) -> None:
         self._metrics = Metrics(prefix="mesos_py_mapreduce_")
         metrics = self._metrics
+        metrics.report_version()
         self._submitted = metrics.counter("jobs_submitted_total", "Jobs accepted")
         self._ended = metrics.counter("jobs_ended_total", "Jobs finished", ("outcome",))
         self._launched = metrics.counter(

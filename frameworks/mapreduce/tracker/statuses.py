@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from frameworks.mapreduce.core.effects import (
+from frameworks.mapreduce.core.state.effects import (
     AttemptOutcome,
     Failed,
     Finished,
