@@ -10,6 +10,7 @@ from typing import Final
 
 # Old path -> current path. Programs and stored pickles use these, so never remove an entry.
 MOVED: Final = {
+    "frameworks.common.task_outcomes": "mesos_py.scheduler.outcomes",
     "frameworks.mapreduce.data.inputs": "frameworks.mapreduce.data.input.listing",
     "frameworks.rdd.approximate": "frameworks.rdd.api.approximate",
     "frameworks.rdd.context": "frameworks.rdd.api.context",
@@ -26,7 +27,8 @@ MOVED: Final = {
     "mesos_py.cli.deactivate": "mesos_py.cli.commands.maintenance.deactivate",
     "mesos_py.cli.drain": "mesos_py.cli.commands.maintenance.drain",
     "mesos_py.cli.exec": "mesos_py.cli.commands.tasks.exec",
-    "mesos_py.cli.exits": "mesos_py.cli.exit_codes",
+    "mesos_py.cli.exit_codes": "mesos_py.base.exit_codes",
+    "mesos_py.cli.exits": "mesos_py.base.exit_codes",
     "mesos_py.cli.explain": "mesos_py.cli.commands.cluster.explain",
     "mesos_py.cli.frameworks": "mesos_py.cli.commands.cluster.frameworks",
     "mesos_py.cli.gone": "mesos_py.cli.commands.maintenance.gone",

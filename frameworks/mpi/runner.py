@@ -31,9 +31,9 @@ from mesos_py import (
     SchedulerClient,
     TaskInfo,
 )
+from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cell.transaction import with_resources
-from mesos_py.cli.exit_codes import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.signals import on_ending_signals
 from mesos_py.election import ELECTION_TIMEOUT_S

@@ -22,7 +22,7 @@ from frameworks.spark.cluster import POLL_S, ClusterOptions, SparkCluster, clien
 from frameworks.spark.core import settings
 from frameworks.spark.core.scaling import Limits
 from frameworks.spark.installation import Installation
-from mesos_py.cli.exit_codes import of_signal
+from mesos_py.base.exit_codes import of_signal
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.telemetry import logs
 

@@ -12,9 +12,9 @@ import click
 
 from master.plans import output as show
 from master.plans.problems import NOT_FOLLOWED
+from mesos_py.base.exit_codes import Exit
 from mesos_py.base.ids import check_role
 from mesos_py.cli import output
-from mesos_py.cli.exit_codes import Exit
 from mesos_py.cli.options import master_option, open_master, timeout_option, with_master
 from mesos_py.cli.output import Column
 from mesos_py.cli.summaries import SUMMARIES

@@ -22,7 +22,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from mesos_py.base.address import PASSWORD_WARNING, has_password
-from mesos_py.cli.exit_codes import MEANING, Exit, of_error
+from mesos_py.base.exit_codes import MEANING, Exit, of_error
 from mesos_py.cli.summaries import SECTIONS, SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError
 from mesos_py.version import VERSION

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from mesos_py.cli.exit_codes import Exit, of_signal
+from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.errors import FrameworkRemoved
 from mesos_py.model.task_states import (
     NOT_ON_AGENT,

@@ -21,9 +21,9 @@ from frameworks.flow.core.planner import Planner
 from frameworks.flow.core.records import KILLED, SAVED_FIELDS, Job, SavedTask, Task
 from frameworks.flow.core.rounds import Decisions
 from frameworks.flow.core.tasks import COMMITTING, RUNNING, STARTING, STOPPING, WAITING
+from mesos_py.base.exit_codes import Exit
 from mesos_py.cell.transaction import CONFLICTS, Transaction
 from mesos_py.cell.view import CellView
-from mesos_py.cli.exit_codes import Exit
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_states import (
     TASK_FINISHED,

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any, Final
 import click
 
 from frameworks.webfarm.state import StateDirectory
+from mesos_py.base.exit_codes import Exit
 from mesos_py.cli import output
-from mesos_py.cli.exit_codes import Exit
 from mesos_py.cli.output import Column
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ import click
 
 from master.simulator.progress import progress_bar
 from master.simulator.table import number_column, show_rows
-from mesos_py.cli.exit_codes import Exit
+from mesos_py.base.exit_codes import Exit
 from mesos_py.cli.options import F
 from mesos_py.cli.output import Column
 from mesos_py.errors import InvalidValue

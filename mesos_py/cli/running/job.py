@@ -13,7 +13,7 @@ from enum import Enum
 from itertools import product
 from typing import Final
 
-from mesos_py.cli.exit_codes import Exit
+from mesos_py.base.exit_codes import Exit
 from mesos_py.config.types import duration_text
 from mesos_py.model.task_output import FOLLOWED_LABEL, PIPED_LABEL
 from mesos_py.model.task_states import (

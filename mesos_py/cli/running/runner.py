@@ -11,7 +11,7 @@ from collections.abc import AsyncGenerator, Callable, Sequence
 from dataclasses import dataclass
 from typing import Final, cast
 
-from mesos_py.cli.exit_codes import Exit, of_signal
+from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.cli.output import discard_stdout
 from mesos_py.cli.running.copies import Copies
 from mesos_py.cli.running.job import Heard, Instance, Job

@@ -16,7 +16,7 @@ from frameworks.webfarm.core.balancer import Mode
 from frameworks.webfarm.core.haproxy import Front
 from frameworks.webfarm.haproxy.process import Haproxy
 from frameworks.webfarm.state import StateDirectory
-from mesos_py.cli.exit_codes import Exit
+from mesos_py.base.exit_codes import Exit
 from mesos_py.errors import Conflict, InternalError, PortInUse, Unavailable
 from tests.kit.local import LIMIT_S, MESOS_PY, environment
 from tests.kit.webfarm.cluster import free_port

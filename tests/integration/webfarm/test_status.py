@@ -18,7 +18,7 @@ import pytest
 from frameworks.webfarm.core.policy import Decision
 from frameworks.webfarm.core.report import Report
 from frameworks.webfarm.state import StateDirectory
-from mesos_py.cli.exit_codes import Exit
+from mesos_py.base.exit_codes import Exit
 from tests.kit.local import END_WITH_THE_TESTS, LIMIT_S, MESOS_PY, environment
 from tests.kit.webfarm.world import World
 

@@ -9,7 +9,7 @@ import pytest
 from agent.flags import ENV_PREFIX as AGENT_PREFIX
 from agent.flags import AgentFlags
 from master.flags import ENV_PREFIX as MASTER_PREFIX
-from mesos_py.cli.exit_codes import of_error
+from mesos_py.base.exit_codes import of_error
 from mesos_py.config.flags import flags_of
 from mesos_py.errors import Conflict, InvalidValue, PortInUse
 

@@ -17,9 +17,9 @@ from typing import Final
 import click
 
 from mesos_py.base.atomic_files import DirectoryLock
+from mesos_py.base.exit_codes import Exit, of_signal
 from mesos_py.base.local_hosts import LOOPBACK, MAX_AGENTS, local_hostname
 from mesos_py.cli.commands.local.supervisor import Child, Keeper, kept
-from mesos_py.cli.exit_codes import Exit, of_signal
 from mesos_py.cli.options import MASTER_VARIABLE, expand_file_uri
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue, MesosPyError

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from mesos_py.base.exit_codes import Exit
 from mesos_py.base.local_hosts import agent_name
 from mesos_py.cli import output
 from mesos_py.cli.commands.cluster.agents import policy as policy_text
 from mesos_py.cli.commands.security.directory import APPLIES, directory_argument, warn
-from mesos_py.cli.exit_codes import Exit
 from mesos_py.cli.options import DURATION, json_option, master_option, with_master
 from mesos_py.cli.output import Row
 from mesos_py.errors import Conflict, InvalidValue, MesosPyError, NotFound

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
+from mesos_py.base.exit_codes import Exit
 from mesos_py.cli import output
 from mesos_py.cli.commands.security import directory as reports
 from mesos_py.cli.commands.security.applying import with_apply
 from mesos_py.cli.commands.security.directory import directory_argument, open_authority
 from mesos_py.cli.commands.security.selection import Selection, summary, update_defaults
-from mesos_py.cli.exit_codes import Exit
 from mesos_py.cli.options import json_option
 from mesos_py.cli.output import Column
 from mesos_py.errors import InvalidValue, NotFound, Refused

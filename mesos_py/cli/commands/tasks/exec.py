@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Final
 
 import click
 
+from mesos_py.base.exit_codes import of_signal
 from mesos_py.cli import completers
 from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import require_text, variables_of
-from mesos_py.cli.exit_codes import of_signal
 from mesos_py.cli.options import with_master
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import Conflict, InvalidValue, Refused, Unavailable

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import click
 
+from mesos_py.base.exit_codes import Exit
 from mesos_py.cli import completers
-from mesos_py.cli.exit_codes import Exit
 from mesos_py.cli.options import SIZE, with_master
 from mesos_py.cli.summaries import SUMMARIES
 from mesos_py.errors import InvalidValue

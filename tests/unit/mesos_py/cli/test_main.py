@@ -10,7 +10,8 @@ from pathlib import Path
 import click
 import pytest
 
-from mesos_py.cli import exit_codes, main, summaries
+from mesos_py.base import exit_codes
+from mesos_py.cli import main, summaries
 from mesos_py.errors import (
     Conflict,
     InternalError,
