@@ -203,7 +203,7 @@ def _open_files() -> set[str]:
         try:
             target = os.readlink(f"/proc/self/fd/{name}")  # noqa: PTH115
         except FileNotFoundError:
-            continue  # the descriptor of this very listing
+            continue  # the descriptor of this listing
         if target not in ("anon_inode:[eventpoll]", "anon_inode:[eventfd]", "/dev/null"):
             found.add(f"{name} -> {target}")
     return found
@@ -227,7 +227,7 @@ def _children() -> set[str]:
         try:
             pids = listing.read_text().split()
         except OSError:
-            continue  # a thread that has just ended
+            continue  # the thread has just exited
         for pid in pids:
             try:
                 found.add(f"{pid} ({Path(f'/proc/{pid}/comm').read_text().strip()})")

@@ -24,7 +24,7 @@ workers=${WORKERS:-$((2 * cores))}
 
 # Scenarios that depend on the transport, which `all` repeats with the SDK on HTTP.
 readonly HTTP_TESTS=(
-    tests/system/master/test_masters.py::test_when_the_leader_goes_the_next_one_takes_over_and_no_task_is_touched
+    tests/system/master/test_masters.py::test_leader_failover_leaves_running_tasks_untouched
     tests/integration/master/test_{standbys,drain,maintenance,frameworks,offers,launch,kill}.py
     tests/integration/master/test_{reconciliation,needs,roles,offer_timeouts,short_tasks}.py
     tests/integration/master/test_field_cases_{links,offers,tasks,sandboxes}.py

@@ -12,7 +12,7 @@ from mesos_py.moved import MOVED
 from tests.compat.release import ROOT
 
 
-def test_an_old_path_is_the_same_module_as_the_new_one():
+def test_old_module_path_imports_the_same_module_as_the_new_path():
     for old, new in MOVED.items():
         module = importlib.import_module(old)
         assert module is importlib.import_module(new)
@@ -20,7 +20,7 @@ def test_an_old_path_is_the_same_module_as_the_new_one():
         assert module.__name__ == module.__spec__.name == new
 
 
-def test_no_alias_hides_a_real_module():
+def test_no_old_path_alias_shadows_a_real_module():
     for old in MOVED:
         path = ROOT.joinpath(*old.split("."))
         assert not path.with_suffix(".py").exists()
@@ -50,11 +50,11 @@ def test_patching_an_old_path_patches_the_current_module():
         r"import pickle; pickle.loads(b'cmesos_py.address\nAddress\n.')",
     ],
 )
-def test_first_use_in_a_new_interpreter(program):
+def test_old_import_paths_work_on_first_use_in_a_new_interpreter(program):
     subprocess.run([sys.executable, "-W", "error", "-c", program], cwd=ROOT, check=True)
 
 
-def test_an_old_path_runs_as_a_module():
+def test_old_module_path_is_runnable_with_python_m():
     program = (
         "import runpy, mesos_py.moved as moved; moved.MOVED['mesos_py.old'] = 'json.tool';"
         "runpy.run_module('mesos_py.old', run_name='__main__')"
@@ -63,7 +63,7 @@ def test_an_old_path_runs_as_a_module():
     subprocess.run([sys.executable, "-m", "mesos_py.clock"], cwd=ROOT, check=True)
 
 
-def test_the_placeholder_that_a_concurrent_import_can_see_is_usable(monkeypatch):
+def test_placeholder_module_resolves_attributes_during_a_concurrent_import(monkeypatch):
     current = importlib.import_module("mesos_py.clock")
     monkeypatch.delitem(sys.modules, "mesos_py.clock")
     spec = importlib.util.find_spec("mesos_py.clock")

@@ -16,7 +16,7 @@ every_release = pytest.mark.parametrize("version", RELEASES)
 
 
 @pytest.mark.parametrize(("version", "module"), [(v, m) for v in API for m in API[v]])
-def test_python_api(version, module):
+def test_released_python_api_is_still_supported(version, module):
     broken = python_api.check(module, API[version][module])
     assert not broken, "\n".join(broken)
 
@@ -31,7 +31,7 @@ def test_every_declared_module_exists_and_is_in_its_snapshot():
 
 @every_release
 @pytest.mark.parametrize("name", interfaces.DESCRIPTIONS)
-def test_interface(version, name):
+def test_released_commands_codes_packaging_and_protocol_still_exist(version, name):
     lost = snapshot.missing(snapshot.read(version, name), interfaces.DESCRIPTIONS[name]())
     assert not lost, "\n".join(lost)
 
@@ -49,7 +49,7 @@ def _literals(package: str) -> set[str]:
 
 
 @every_release
-def test_variables_labels_metrics_routes_and_json_keys(version):
+def test_released_variables_labels_metrics_routes_and_json_keys_still_exist(version):
     recorded = snapshot.read(version, "literals")
     lost = snapshot.missing(recorded, {name: _literals(name.split()[0]) for name in recorded})
     assert not lost, "\n".join(lost)
@@ -134,11 +134,11 @@ def _load(source: str) -> ModuleType:
         (", **rest", "", False),
     ],
 )
-def test_the_checker_detects_breaking_changes(old, new, compatible):
+def test_api_checker_detects_breaking_changes(old, new, compatible):
     entries = python_api.describe("Sample", _load(_SAMPLE).Sample)
     changed = _load(_SAMPLE.replace(old, new))
     assert all(python_api.satisfies(changed, entry) for entry in entries) == compatible
 
 
-def test_the_comparison_reports_removals_and_allows_additions():
+def test_snapshot_comparison_reports_removals_and_allows_additions():
     assert snapshot.missing({"a": ["x", "y"], "b": []}, {"a": ["x", "z"]}) == ["[a] y", "[b]"]

@@ -38,7 +38,7 @@ def run_dask(cluster, directory):
 
 
 @pytest.mark.parametrize("run", [run_mapreduce, run_rdd, run_dask])
-def test_an_engine_runs_on_a_cluster_that_another_role_fills(tmp_path, run):
+def test_each_engine_gets_its_share_of_a_cluster_filled_by_another_role(tmp_path, run):
     with Cluster(tmp_path, revocation_grace="1s") as cluster:
         cluster.start_agent("a", "cpus:2;mem:8192;disk:0")
         with filled(cluster, 2):

@@ -96,7 +96,7 @@ def test_nghttp_reads_a_response(master, options):
 
 @pytest.mark.needs("nghttp")
 @pytest.mark.parametrize("compress", [False, True])
-def test_nghttp_sends_a_megabyte(master, compress):
+def test_one_megabyte_request_from_nghttp_succeeds(master, compress):
     body = master.body(op.Call.GET_HEALTH, filler=FILLER, compress=compress)
     output = master.http2("nghttp", "-nv", "-H", "grpc-encoding: gzip", *body)
     assert b"grpc-status: 0" in output
@@ -162,7 +162,7 @@ def test_client_certificates_are_verified(tmp_path):
         assert b"grpc-status" not in run(*request).stdout
 
 
-def test_grpcio_may_ping_often_and_cancel_thousands_of_calls(tmp_path):
+def test_server_tolerates_frequent_grpcio_pings_and_mass_cancellation(tmp_path):
     options = [("grpc.keepalive_time_ms", 50), ("grpc.http2.max_pings_without_data", 0)]
     request = op.Call(type=op.Call.GET_FLAGS).SerializeToString()
     with Cluster(tmp_path) as cluster, grpc.insecure_channel(cluster.address, options) as channel:

@@ -1,4 +1,4 @@
-"""What tests of the whole system share."""
+"""Fixtures shared by the system tests."""
 
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -10,7 +10,7 @@ from tests.kit.networks import Machine, machine
 
 @pytest.fixture
 def here(lacking) -> Iterator[Machine]:
-    """A machine of the test's own, in network namespaces."""
+    """Provide a private simulated host built from network namespaces."""
     with ExitStack() as stack:
         try:
             made = stack.enter_context(machine())

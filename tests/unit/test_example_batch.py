@@ -1,4 +1,4 @@
-"""What the example of a batch scheduler counts as its jobs' own failures."""
+"""Which task endings the batch scheduler example counts as job failures."""
 
 from typing import Any
 
@@ -27,7 +27,7 @@ class Deaf:
     ("state", "reason", "failures"),
     [(TASK_KILLED, PREEMPTED, 0), (TASK_LOST, None, 0), (TASK_FAILED, None, 1)],
 )
-def test_a_job_whose_room_was_taken_back_has_not_failed(state, reason, failures):
+def test_preempted_or_lost_job_is_requeued_without_counting_as_a_failure(state, reason, failures):
     job = Job(1, "true", task_id="t1")
     batch = Batch([], Resources.of(cpus=1), retries=1, limit_s=None)
     batch.running["t1"] = job

@@ -1,4 +1,4 @@
-"""What the example of a service with a state does about each thing that may come."""
+"""How the stateful counter example handles offers, task statuses and operation updates."""
 
 import json
 from typing import Any
@@ -22,7 +22,7 @@ KINDS = Offer.Operation
 
 
 class Recording:
-    """A driver that notes what it is asked for."""
+    """Driver that records its calls."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[str, tuple[Any, ...]]] = []
@@ -31,7 +31,7 @@ class Recording:
         return lambda *args, **_: self.calls.append((name, args))
 
     def made(self, name):
-        """The arguments of all calls of that name."""
+        """Return the arguments of all calls with this name."""
         return [args for called, args in self.calls if called == name]
 
 
@@ -52,7 +52,7 @@ def counter(notes, driver, remove=False):
 
 
 def at_home(notes, driver, remove=False):
-    """One that has its place on the agent a, where the task does not run."""
+    """Return a counter whose volume is on agent a and whose task is not running."""
     notes.write(agent_id="a", attempt=1, made=True)
     made = counter(notes, driver, remove)
     made.status_update(driver, make_status("counter-1", mesos_py.TASK_FAILED))
@@ -71,12 +71,12 @@ def operation_status(name, state):
 
 
 def accepted(driver):
-    """The operations of the only accepted offer, and its agent."""
+    """Return the agent and the operations of the only accepted offer."""
     ((given, operations),) = driver.made("accept_offers")
     return given.agent_id.value, operations
 
 
-def test_the_first_offer_with_room_becomes_the_place(notes, driver):
+def test_counter_reserves_creates_and_launches_on_the_first_fitting_offer(notes, driver):
     made = counter(notes, driver)
     small = offer("a", Resources.of(cpus=2, mem=256))
     made.resource_offers(driver, [small, offer("b"), offer("c")])
@@ -94,7 +94,7 @@ def test_the_first_offer_with_room_becomes_the_place(notes, driver):
     assert (written["agent_id"], written["attempt"], written["made"]) == ("b", 1, False)
 
 
-def test_the_next_task_has_the_place_and_no_other(notes, driver):
+def test_counter_relaunches_only_on_its_existing_reservation_and_volume(notes, driver):
     made = at_home(notes, driver)
     left = ROOMY + PLACE + VOLUME
     made.resource_offers(driver, [offer("b"), offer("a", left), offer("c")])
@@ -105,14 +105,14 @@ def test_the_next_task_has_the_place_and_no_other(notes, driver):
     assert Resources.from_proto("task", task.resources) == PLACE + VOLUME
 
 
-def test_a_place_without_its_volume_is_waited_for(notes, driver):
+def test_counter_declines_offers_until_its_agent_offers_the_volume(notes, driver):
     made = at_home(notes, driver)
     made.resource_offers(driver, [offer("a"), offer("b", ROOMY + VOLUME)])
     assert not driver.made("accept_offers")
     assert len(driver.made("decline_offers")) == 2
 
 
-def test_nothing_is_launched_before_the_task_was_heard_of(notes, driver):
+def test_counter_relaunches_only_after_reconciliation_shows_the_task_is_gone(notes, driver):
     notes.write(agent_id="a", attempt=3, made=True)
     made = counter(notes, driver)
     assert driver.made("reconcile_tasks") == [([("counter-3", "a")],)]
@@ -128,8 +128,8 @@ def test_nothing_is_launched_before_the_task_was_heard_of(notes, driver):
 
 
 @pytest.mark.parametrize("state", [types_pb2.OPERATION_ERROR, types_pb2.OPERATION_UNKNOWN])
-def test_where_nothing_was_made_another_place_is_looked_for(notes, driver, state):
-    """Its maker may have been killed between its note and its call."""
+def test_counter_picks_another_agent_if_its_volume_was_never_created(notes, driver, state):
+    """Allow for a scheduler that was killed between saving its state and sending the call."""
     notes.write(agent_id="a", attempt=1)
     made = counter(notes, driver)
     assert driver.made("reconcile_operations") == [([("make-1", "a")],)]
@@ -139,7 +139,7 @@ def test_where_nothing_was_made_another_place_is_looked_for(notes, driver, state
     assert (notes.agent_id, notes.attempt) == ("b", 2)
 
 
-def test_what_was_made_once_is_not_given_up(notes, driver):
+def test_counter_keeps_its_created_volume_despite_later_operation_errors(notes, driver):
     notes.write(agent_id="a", attempt=1)
     made = counter(notes, driver)
     made.operation_update(driver, operation_status("make-1", types_pb2.OPERATION_FINISHED))
@@ -149,14 +149,14 @@ def test_what_was_made_once_is_not_given_up(notes, driver):
     assert notes.agent_id == "a"
 
 
-def test_an_agent_that_is_gone_for_good_is_no_place(notes, driver):
+def test_counter_picks_another_agent_if_its_agent_is_marked_gone(notes, driver):
     made = at_home(notes, driver)
     made.status_update(driver, make_status("counter-1", mesos_py.TASK_GONE_BY_OPERATOR))
     made.resource_offers(driver, [offer("b")])
     assert accepted(driver)[0] == "b"
 
 
-def test_where_no_volume_can_be_made_it_is_not_tried_for_ever(notes, driver):
+def test_counter_gives_up_after_repeated_volume_creation_failures(notes, driver):
     made = counter(notes, driver)
     for attempt in range(1, MAX_FAILURES):
         made.resource_offers(driver, [offer("a")])
@@ -170,7 +170,7 @@ def test_where_no_volume_can_be_made_it_is_not_tried_for_ever(notes, driver):
         )
 
 
-def test_all_is_given_back_when_it_is_removed(notes, driver):
+def test_remove_kills_the_task_and_releases_the_volume_and_reservations(notes, driver):
     notes.write(agent_id="a", attempt=1, made=True)
     made = counter(notes, driver, remove=True)
     made.status_update(driver, make_status("counter-1", mesos_py.TASK_RUNNING))
@@ -188,20 +188,20 @@ def test_all_is_given_back_when_it_is_removed(notes, driver):
     assert not notes.file.exists()
 
 
-def test_what_is_not_there_is_removed_at_once(notes, driver):
+def test_remove_stops_at_once_if_nothing_was_created(notes, driver):
     notes.write()
     counter(notes, driver, remove=True)
     assert driver.made("stop")
     assert not notes.file.exists()
 
 
-def test_an_offer_that_was_gone_is_no_end_of_removing(notes, driver):
+def test_failed_remove_operation_is_retried_on_the_next_offer(notes, driver):
     made = at_home(notes, driver, remove=True)
     made.resource_offers(driver, [offer("a", ROOMY + PLACE + VOLUME)])
     made.operation_update(driver, operation_status("remove-0", types_pb2.OPERATION_ERROR))
     assert not driver.made("stop")
     driver.calls.clear()
-    # What was destroyed may not have been unreserved.
+    # The volume may have been destroyed without its disk being unreserved.
     left = PLACE + mesos_py.disk_of_volume(VOLUME)
     made.resource_offers(driver, [offer("b", ROOMY + left), offer("a", ROOMY + left)])
     _, (unreserve,) = accepted(driver)
@@ -211,7 +211,7 @@ def test_an_offer_that_was_gone_is_no_end_of_removing(notes, driver):
 
 
 @pytest.mark.parametrize("content", [None, "[1", '{"other": 1}'])
-def test_a_file_that_cannot_be_used_is_said(tmp_path, content):
+def test_unusable_state_file_exits_with_an_error_naming_it(tmp_path, content):
     file = tmp_path / "below" / "counter.json"
     if content is not None:
         file.parent.mkdir()

@@ -11,6 +11,6 @@ ROOT = Path(__file__).parents[2]
 
 
 @pytest.mark.long
-def test_the_page_is_what_the_declarations_give() -> None:
+def test_configuration_page_matches_the_flag_declarations() -> None:
     page = runpy.run_path(str(ROOT / "tools" / "flags_reference.py"))["page"]()
     assert (ROOT / "docs/reference/configuration.md").read_text() == page, "run `make docs`"

@@ -1,4 +1,4 @@
-"""The leak check of tests/conftest.py finds what a test leaves behind, and only that."""
+"""The leak check in tests/conftest.py, which must report a test's leaks and nothing else."""
 
 import re
 import subprocess
@@ -64,7 +64,7 @@ def _run(folder: Path, ci: str) -> str:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    # not below a folder called unit, where the look for stray processes is left out
+    # Avoid a folder named unit, where the check for stray processes is skipped.
     place = tmp_path / "integration"
     place.mkdir()
     return place

@@ -47,20 +47,20 @@ def options(words: list[str]) -> set[str]:
     return {text for each in loaded.params for text in (*each.opts, *each.secondary_opts)}
 
 
-def test_its_log_messages_are_said(code):
+def test_documented_log_messages_exist_in_the_code(code):
     messages = [span for span in SPANS if span.startswith('"')]
     assert len(messages) > 5
     assert [each for each in messages if f"({each}" not in code and f" {each}" not in code] == []
 
 
-def test_its_metrics_are_counted(code):
+def test_documented_metrics_exist_in_the_code(code):
     names = [span for span in SPANS if re.fullmatch(r"mesos_py_master_\w+", span)]
     assert names
     stems = [n.removeprefix("mesos_py_master_").removesuffix("_total") for n in names]
     assert [stem for stem in stems if f'"{stem}' not in code] == []
 
 
-def test_its_commands_and_their_options_are_there():
+def test_documented_commands_and_options_exist():
     assert len(uses()) > 10
     for words in uses():
         if words[1].startswith("--"):
@@ -70,7 +70,7 @@ def test_its_commands_and_their_options_are_there():
         assert asked <= known, words
 
 
-def test_its_flags_are_declared():
+def test_documented_flags_are_declared():
     known = {f"--{flag.name}" for cls in (MasterFlags, AgentFlags) for flag in flags_of(cls)}
     commands = {
         text for words in uses() if not words[1].startswith("--") for text in options(words)

@@ -1,4 +1,4 @@
-"""Rules for the repository as a whole: names, imports, nothing of one machine in it."""
+"""Repository-wide rules for file names, imports and machine-specific content."""
 
 import ast
 import graphlib
@@ -36,7 +36,7 @@ FORBIDDEN_IN_CORES = frozenset(
     {"asyncio", "grpc", "kazoo", "time", "random", "os", "socket", "subprocess", "threading"}
 )
 
-# Written so that this file does not contain what it looks for.
+# The patterns are split so that this file does not match them.
 MARKERS = re.compile(
     "|".join(rf"\b{a}{b}\b" for a, b in [("TO", "DO"), ("FIX", "ME"), ("X", "XX")])
 )
@@ -57,7 +57,7 @@ REGISTRY_HOSTS = re.compile(
 
 @cache
 def _files() -> list[str]:
-    """What is tracked, or would be if it were added; without git, every file that is no cache."""
+    """Return tracked and unignored files or, without git, all files except caches."""
     command = ["git", "ls-files", "--cached", "--others", "--exclude-standard", "-z"]
     try:
         done = subprocess.run(command, cwd=ROOT, capture_output=True, check=True, text=True)
@@ -92,14 +92,14 @@ def _lines_that_match(pattern: re.Pattern[str], names: list[str]) -> list[str]:
     return [
         f"{name}:{number}: {line.strip()}"
         for name, text in texts.items()
-        if pattern.search(text)  # no match goes over the end of a line
+        if pattern.search(text)  # no match spans lines
         for number, line in enumerate(text.splitlines(), start=1)
         if pattern.search(line)
     ]
 
 
 def _statements(tree: ast.AST) -> Iterator[ast.AST]:
-    """Everything that may have a function or an import in it: no expression does."""
+    """Yield every node that may contain a function or an import, which excludes expressions."""
     todo = [tree]
     while todo:
         node = todo.pop()
@@ -109,7 +109,7 @@ def _statements(tree: ast.AST) -> Iterator[ast.AST]:
 
 
 def _imports(source: str) -> set[str]:
-    """Top-level names of everything that is imported absolutely, inside functions too."""
+    """Return the top-level names of all absolute imports, including those inside functions."""
     found: set[str] = set()
     for node in _statements(ast.parse(source)):
         if isinstance(node, ast.Import):
@@ -119,25 +119,25 @@ def _imports(source: str) -> set[str]:
     return found
 
 
-def test_there_is_no_module_for_everything():
+def test_no_module_is_named_utils():
     assert [name for name in _files() if Path(name).name == "utils.py"] == []
 
 
-def test_cores_import_nothing_that_does_io_or_tells_time():
+def test_core_modules_import_no_io_time_or_random_modules():
     cores = [name for name in _modules() if name.startswith(CORES)]
     assert cores
     broken = {name: _imports(_text(name)) & FORBIDDEN_IN_CORES for name in cores}
     assert {name: found for name, found in broken.items() if found} == {}
 
 
-def test_the_rule_for_cores_sees_every_way_to_import():
+def test_import_scanner_finds_nested_dotted_and_from_imports():
     source = (
         "def f():\n    import os.path\n    from time import monotonic as now\nimport mesos_py.ids"
     )
     assert _imports(source) == {"os", "time", "mesos_py"}
 
 
-def test_import_linter_has_the_same_rule_for_cores():
+def test_import_linter_contract_matches_the_core_import_rule():
     contracts = tomllib.loads(_text("pyproject.toml"))["tool"]["importlinter"]["contracts"]
     (cores,) = [c for c in contracts if "master.core" in c.get("source_modules", [])]
     assert set(cores["forbidden_modules"]) == FORBIDDEN_IN_CORES
@@ -152,12 +152,14 @@ def test_there_are_no_import_cycles():
 
 
 @pytest.mark.parametrize("package", PACKAGES)
-def test_packages_are_typed(package):
+def test_each_package_has_a_py_typed_marker(package):
     assert f"{package}/py.typed" in _files()
 
 
-def test_versions_agree():
-    """The floors of grpcio and protobuf are what the generated code asks for."""
+def test_grpcio_and_protobuf_minimum_versions_match_the_generated_code():
+    """Check that the minimum grpcio and protobuf versions are those that the generated code
+    requires.
+    """
     declared = tomllib.loads(_text("pyproject.toml"))["project"]["dependencies"]
     stubs = "".join(
         _text(n) for n in _files() if n.startswith(GENERATED) and n.endswith("_grpc.py")
@@ -173,12 +175,12 @@ def _pb2() -> str:
     return "".join(_text(n) for n in _files() if n.startswith(GENERATED) and n.endswith("_pb2.py"))
 
 
-def test_nothing_of_one_machine_is_in_a_file():
+def test_no_file_contains_machine_paths_or_registry_hosts():
     assert _lines_that_match(MACHINE_PATHS, _files()) == []
     assert _lines_that_match(REGISTRY_HOSTS, _files()) == []
 
 
-def test_no_work_is_left_as_a_marker():
+def test_source_files_contain_no_unfinished_work_markers():
     sources = [
         n for n in _files() if n.endswith((".py", ".pyi", ".sh", ".proto")) or n == ".ci/run"
     ]
@@ -193,13 +195,13 @@ def test_no_work_is_left_as_a_marker():
         (REGISTRY_HOSTS, "https://py" + "pi.org/project/x"),
     ],
 )
-def test_the_patterns_find_what_they_are_for(pattern, line):
+def test_forbidden_text_patterns_match_sample_violations(pattern, line):
     assert pattern.search(line)
 
 
 @pytest.mark.parametrize(
     "line", ["/var/lib/mesos/wo" + "rk/", "${DIR}/wo" + "rk/x", "network/working", "TODOS"]
 )
-def test_the_patterns_leave_other_text_alone(line):
+def test_forbidden_text_patterns_ignore_similar_harmless_text(line):
     assert not MARKERS.search(line)
     assert not MACHINE_PATHS.search(line)

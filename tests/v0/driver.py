@@ -49,7 +49,7 @@ def _load(value: Any) -> Any:
 
 
 class Credential:
-    """A `mesos.Credential`, which our protobufs do not have."""
+    """A `mesos.Credential`, which the mesos-py protobufs lack."""
 
     def __init__(self, principal: str, secret: str) -> None:
         # Parameter also has two strings, in fields 1 and 2.
@@ -85,7 +85,7 @@ class Driver:
             env=environment,
         )
         self._callbacks: queue.Queue[tuple[str, list]] = queue.Queue()
-        # Callbacks that `wait` has passed over.
+        # Callbacks that `wait` has skipped.
         self.skipped: list[tuple[str, list]] = []
         self._reader = threading.Thread(target=self._read)
         self._reader.start()

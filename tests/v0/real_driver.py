@@ -51,7 +51,7 @@ def frameworks(cluster):
     return cluster.operator.frameworks().frameworks
 
 
-def test_launch_reconcile_kill_and_teardown(cluster, master):
+def test_driver_can_launch_reconcile_kill_and_tear_down(cluster, master):
     with Driver(master) as driver:
         framework_id = driver.registered().value
         offer = driver.launch("short", "true")
@@ -69,7 +69,7 @@ def test_launch_reconcile_kill_and_teardown(cluster, master):
         cluster.wait_until(lambda: not frameworks(cluster))
 
 
-def test_explicit_acknowledgements(cluster, master):
+def test_task_completes_only_after_explicit_acknowledgements(cluster, master):
     with Driver(master, implicit_acks=False) as driver:
         framework_id = driver.registered().value
         driver.launch("t", "true")
@@ -84,7 +84,7 @@ def test_explicit_acknowledgements(cluster, master):
         cluster.wait_for_history(framework_id)
 
 
-def test_decline_revive_suppress_and_update(cluster, master):
+def test_decline_revive_suppress_and_update_framework_take_effect(cluster, master):
     multi_role = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
     with Driver(master, roles=["a"], capabilities=[multi_role]) as driver:
         driver.registered()
@@ -103,7 +103,7 @@ def test_decline_revive_suppress_and_update(cluster, master):
         assert "framework_info.user" in driver.wait("error")[0]
 
 
-def test_reserve(cluster, master):
+def test_reserved_resources_are_offered_back_to_the_role(cluster, master):
     with Driver(master, role="web") as driver:
         driver.registered()
         (cpus,) = Resources.parse("cpus:1").to_proto()
@@ -116,7 +116,7 @@ def test_reserve(cluster, master):
         assert [(each.name, each.scalar.value) for each in mine] == [("cpus", 1)]
 
 
-def test_executor_messages_and_losses(cluster, master):
+def test_driver_receives_executor_messages_and_executor_and_agent_loss(cluster, master):
     with Driver(master) as driver:
         driver.registered()
         agent_id = driver.launch("t", None).agent_id
@@ -131,7 +131,7 @@ def test_executor_messages_and_losses(cluster, master):
         assert driver.wait("slaveLost") == [agent_id]
 
 
-def test_scheduler_failover(cluster, master):
+def test_new_driver_takes_over_the_framework_and_its_tasks(cluster, master):
     with Driver(master) as first:
         framework_id = first.registered()
         first.launch("t")
@@ -159,7 +159,7 @@ def test_abort_returns_offers_and_stop_still_tears_down(cluster, master):
         cluster.wait_until(lambda: not frameworks(cluster))
 
 
-def test_standalone_master_restart(cluster, master):
+def test_new_driver_recovers_its_task_after_a_standalone_master_restart(cluster, master):
     with Driver(master) as driver:
         framework_id = driver.registered()
         driver.launch("t")
@@ -177,7 +177,7 @@ def test_standalone_master_restart(cluster, master):
         assert driver.wait("error") == ["Framework disconnected: the master is stopping"]
 
 
-def test_a_driver_that_starts_before_the_master(tmp_path, port, master):
+def test_driver_started_before_the_master_registers_and_loses_no_calls(tmp_path, port, master):
     # Such a driver sends each burst of messages on a new connection, which it closes at once.
     with Driver(master, failover_timeout=10) as driver, Cluster(tmp_path, http_port=port) as late:
         framework_id = driver.registered().value
@@ -188,7 +188,7 @@ def test_a_driver_that_starts_before_the_master(tmp_path, port, master):
 
 
 @pytest.mark.needs("java")
-def test_zookeeper_leader_change(tmp_path, secrets):
+def test_driver_reregisters_after_a_zookeeper_leader_change(tmp_path, secrets):
     with Masters(tmp_path, count=2, credentials=secrets) as masters:
         masters.start_agent("a")
         with Driver(masters.url, credential=ALICE, principal="alice") as driver:
@@ -204,7 +204,9 @@ def test_zookeeper_leader_change(tmp_path, secrets):
             driver.status(pb.TASK_KILLED)
 
 
-def test_credentials(tmp_path, port, master, secrets):
+def test_master_accepts_only_valid_credentials_with_a_matching_principal(
+    tmp_path, port, master, secrets
+):
     with Cluster(tmp_path, http_port=port, credentials=secrets) as cluster:
         with Driver(master, credential=Credential("alice", "wrong")) as driver:
             assert driver.wait("error") == ["Master refused authentication"]
@@ -217,7 +219,7 @@ def test_credentials(tmp_path, port, master, secrets):
             assert [each.framework_info.principal for each in frameworks(cluster)] == ["alice"]
 
 
-def test_credentials_that_the_master_does_not_require(cluster, master):
+def test_driver_with_credentials_works_on_a_master_without_authentication(cluster, master):
     with Driver(master, credential=ALICE) as driver:
         assert driver.offer()
 
@@ -228,7 +230,7 @@ def test_a_secure_cluster_refuses_plain_text(tmp_path, port, master):
         assert not frameworks(cluster)
 
 
-def test_a_secure_cluster_without_credentials(tmp_path, port, master):
+def test_secure_master_without_a_credentials_file_refuses_the_login(tmp_path, port, master):
     cluster = SecureCluster(tmp_path, http_port=port, tls_allow_plaintext="loopback")
     with cluster, Driver(master, credential=ALICE) as driver:
         assert "has no --credentials file" in driver.wait("error")[0]
@@ -244,14 +246,14 @@ def test_a_secure_cluster_applies_acls(tmp_path, port, master, secrets):
         assert cluster.audit(action="subscribe", principal="alice", login="cram-md5")
 
 
-def test_a_driver_that_advertises_another_address(cluster, master, monkeypatch):
-    # As on a host whose name resolves to another address than the one that it connects from.
+def test_driver_advertising_another_address_still_gets_offers(cluster, master, monkeypatch):
+    # Simulate a host whose name resolves to an address other than the one it connects from.
     monkeypatch.setenv("LIBPROCESS_ADVERTISE_IP", "127.0.1.1")
     with Driver(master) as driver:
         assert driver.offer()
 
 
-def test_a_driver_that_listens_on_another_address(tmp_path, port, master):
+def test_driver_on_another_address_requires_v0_callback_networks(tmp_path, port, master):
     with Cluster(tmp_path, http_port=port) as cluster:
         with Driver(master, ip="127.0.0.2"):
             cluster.wait_until(lambda: "--v0-callback-networks" in cluster.master.log)

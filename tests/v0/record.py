@@ -35,7 +35,7 @@ SENT_TYPES = (
 
 
 class Tap(socketserver.BaseRequestHandler):
-    """A proxy to the master that keeps what the driver sends."""
+    """A proxy to the master that records what the driver sends."""
 
     def handle(self) -> None:
         target = (LOOPBACK, self.server.master_port)

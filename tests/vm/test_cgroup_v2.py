@@ -81,7 +81,7 @@ def test_the_isolator_works_in_a_group_that_systemd_delegates(user, state):
     ], done.stderr
 
 
-def test_an_oom_above_the_task_is_not_blamed_on_its_earlier_reclaim(h, isolator):
+def test_agent_level_oom_is_not_attributed_to_the_tasks_own_limit(h, isolator):
     container = h.container(resources="cpus:1;mem:32")
     running = h.start(isolator, container, f"{CACHE.format(mb=40)}; exec sleep 1000")
     assert running.note("done") == "0"

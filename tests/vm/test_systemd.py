@@ -94,7 +94,7 @@ def test_the_master_runs_without_privileges(client):
     assert "CapBnd:\t0000000000000000" in status
 
 
-def test_tasks_keep_running_with_their_limits_through_a_reload_and_restarts(client):
+def test_tasks_keep_running_with_their_limits_across_reload_and_agent_restart(client):
     script = "echo started; until test -e $MESOS_SANDBOX/go; do sleep 1; done; echo finished"
     with ExitStack() as stack:
         jobs = []
@@ -123,7 +123,7 @@ def test_tasks_keep_running_with_their_limits_through_a_reload_and_restarts(clie
     until(lambda: weights() == ["100", "100"], LIMIT_S)
 
 
-def test_a_docker_task_over_its_memory_limit_fails_for_that_reason(client):
+def test_docker_task_over_its_memory_limit_reports_memory_limit_exceeded(client):
     command = [*client, "run", "--user", "nobody", "--mem", "32", "--image", IMAGE]
     # On cgroup v2, Docker can miss an OOM kill in a container that exits at once.
     script = "sleep 1; tail /dev/zero; sleep 10; exit 1"

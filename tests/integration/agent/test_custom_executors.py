@@ -1,4 +1,4 @@
-"""Custom executors on a real agent: processes of their own, over a Unix socket or over HTTP."""
+"""Custom executors on a real agent, as separate processes over a Unix socket or HTTP."""
 
 import os
 import signal
@@ -60,7 +60,9 @@ def task_for(executor: ExecutorInfo, offer: Offer, task_id: str, data: bytes = b
 
 
 def start(framework: Framework, executor: ExecutorInfo, task_id: str = "one") -> TaskStatus:
-    """A task that runs in the executor: its RUNNING, with the executor's pid as data."""
+    """Launch a task in the executor and return its RUNNING status, whose data is the executor's
+    pid.
+    """
     offer = framework.offer()
     framework.driver.launch_tasks(offer, task_for(executor, offer, task_id), filters=0)
     return framework.status(task_id, TASK_RUNNING)
@@ -74,7 +76,7 @@ def executors(cluster: Cluster) -> list[str]:
 # --- a life ---------------------------------------------------------------------------
 
 
-def test_a_task_runs_in_its_executor_and_the_executor_has_the_word(cluster, framework):
+def test_task_status_updates_come_from_the_custom_executor(cluster, framework):
     offer = framework.offer()
     framework.driver.launch_tasks(offer, task_for(echo(), offer, "one", b"finish"), filters=0)
     finished = framework.status("one", TASK_FINISHED)
@@ -85,7 +87,7 @@ def test_a_task_runs_in_its_executor_and_the_executor_has_the_word(cluster, fram
     assert finished.agent_id.value == cluster.agent_id("a")
 
 
-def test_tasks_with_an_equal_executor_share_its_process(cluster, framework):
+def test_tasks_with_identical_executor_info_share_one_process(cluster, framework):
     first = start(framework, echo(), "one")
     second = start(framework, echo(), "two")
     assert first.data == second.data
@@ -93,7 +95,7 @@ def test_tasks_with_an_equal_executor_share_its_process(cluster, framework):
     assert Path(f"/proc/{int(first.data)}").exists()
 
 
-def test_tasks_of_one_call_reach_their_executor_in_order(cluster, framework):
+def test_tasks_launched_in_one_call_reach_the_executor_in_order(cluster, framework):
     offer = framework.offer()
     ids = [f"t{n}" for n in range(20)]
     tasks = [executor_task(i, i, offer, echo(), data=b"finish", cpus=0.1, mem=1) for i in ids]
@@ -104,7 +106,7 @@ def test_tasks_of_one_call_reach_their_executor_in_order(cluster, framework):
     assert b"".join(part.data for part in parts).decode().split() == ids
 
 
-def test_an_executor_is_charged_once_beside_its_tasks_and_stays_when_they_end(framework):
+def test_executor_resources_are_charged_once_and_held_after_its_tasks_end(framework):
     first = framework.offer()
     whole = offer_resources(first)
     framework.driver.launch_tasks(first, task_for(echo(), first, "one"), filters=0)
@@ -121,7 +123,7 @@ def test_an_executor_is_charged_once_beside_its_tasks_and_stays_when_they_end(fr
     assert framework.all("executor lost") == []
 
 
-def test_an_offer_names_the_frameworks_executors_there(cluster, framework):
+def test_offer_lists_only_the_frameworks_own_executor_ids(cluster, framework):
     start(framework, echo())
     assert [e.value for e in framework.offer().executor_ids] == ["echo"]
     with Framework(cluster.address) as other:
@@ -130,13 +132,13 @@ def test_an_offer_names_the_frameworks_executors_there(cluster, framework):
         assert not other.offer().executor_ids
 
 
-def test_a_kill_is_the_executors_to_carry_out_with_the_grace_it_is_told(framework):
+def test_kill_is_forwarded_to_the_executor_with_its_grace_period(framework):
     start(framework, echo())
     framework.driver.kill_task("one", grace_s=2.5)
     assert framework.status("one", TASK_KILLED).message == "grace 2.5"
 
 
-def test_messages_go_both_ways(cluster, framework):
+def test_framework_messages_round_trip_between_scheduler_and_executor(cluster, framework):
     start(framework, echo())
     agent_id = cluster.agent_id("a")
     data = bytes(range(256)) * 100
@@ -144,7 +146,7 @@ def test_messages_go_both_ways(cluster, framework):
     assert framework.wait_for("message") == (agent_id, "echo", data[::-1])
 
 
-def test_a_message_to_an_agent_that_is_not_there_is_refused_aloud(framework):
+def test_framework_message_to_an_unknown_agent_is_refused_as_not_found(framework):
     framework.driver.send_framework_message("echo", "no-such-agent", b"x")
     refused = framework.wait_for("refused")
     assert refused.code == "not-found"
@@ -154,7 +156,7 @@ def test_a_message_to_an_agent_that_is_not_there_is_refused_aloud(framework):
 # --- an end ---------------------------------------------------------------------------
 
 
-def test_a_shutdown_is_told_to_the_executor_and_its_tasks_end_as_it_says(cluster, framework):
+def test_executor_shutdown_lets_it_kill_its_tasks_and_exit_cleanly(cluster, framework):
     running = start(framework, echo())
     framework.driver.shutdown_executor("echo", running.agent_id)
     assert framework.status("one", TASK_KILLED).message == "shut down"
@@ -164,7 +166,7 @@ def test_a_shutdown_is_told_to_the_executor_and_its_tasks_end_as_it_says(cluster
     assert gone(int(running.data))
 
 
-def test_a_killed_executor_takes_its_tasks_with_it_and_its_room_is_free_again(cluster, framework):
+def test_killed_executor_fails_its_tasks_and_frees_its_resources(cluster, framework):
     whole = offer_resources(framework.offer())
     framework.driver.decline_offers(framework.all("offers")[0][0], filters=0)
     running = start(framework, echo())
@@ -178,7 +180,7 @@ def test_a_killed_executor_takes_its_tasks_with_it_and_its_room_is_free_again(cl
     assert offer_resources(framework.gather("cpus:4;mem:4096")) == whole
 
 
-def test_what_a_killed_executor_has_started_dies_with_it(framework, tmp_path):
+def test_child_processes_of_a_killed_executor_are_killed(framework, tmp_path):
     command = (
         f"sh -c 'echo $$ > {tmp_path}/pid; exec sleep 600' & "
         f"exec {sys.executable} {echo_executor.__file__}"
@@ -191,7 +193,7 @@ def test_what_a_killed_executor_has_started_dies_with_it(framework, tmp_path):
     assert gone(int((tmp_path / "pid").read_text()))
 
 
-def test_an_executor_that_exits_by_itself_tells_with_which_status(cluster, framework):
+def test_executor_exit_status_is_reported_and_a_new_task_restarts_it(cluster, framework):
     running = start(framework, echo())
     framework.driver.send_framework_message("echo", running.agent_id, b"exit 7")
     failed = framework.status("one", TASK_FAILED)
@@ -212,7 +214,7 @@ def test_an_executor_that_cannot_be_started_fails_its_tasks_with_the_reason(clus
     assert executors(cluster) == []
 
 
-def test_an_executor_that_never_connects_is_given_up(tmp_path):
+def test_task_fails_when_its_executor_does_not_register_in_time(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", executor_registration_timeout="300ms")
         with Framework(cluster.address) as framework:
@@ -224,7 +226,7 @@ def test_an_executor_that_never_connects_is_given_up(tmp_path):
             assert cluster.strays() == []
 
 
-def test_the_end_of_the_framework_ends_its_executors(cluster, framework):
+def test_framework_teardown_shuts_down_its_executors(cluster, framework):
     running = start(framework, echo())
     framework.end()
     until(lambda: gone(int(running.data)))
@@ -233,7 +235,7 @@ def test_the_end_of_the_framework_ends_its_executors(cluster, framework):
     assert sandbox.exists()
 
 
-def test_an_executor_survives_the_masters_end(tmp_path):
+def test_executor_survives_a_master_restart(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", registration_backoff="50ms")
         with Framework(cluster.address) as framework:
@@ -250,7 +252,7 @@ def test_an_executor_survives_the_masters_end(tmp_path):
 # --- what cannot be -------------------------------------------------------------------
 
 
-def test_another_description_under_a_running_executors_id_is_an_error(cluster, framework):
+def test_reusing_a_running_executor_id_with_different_info_is_a_task_error(cluster, framework):
     running = start(framework, echo())
     offer = framework.offer()
     other = custom_executor("echo", ["/bin/true"])
@@ -260,7 +262,7 @@ def test_another_description_under_a_running_executors_id_is_an_error(cluster, f
     assert not gone(int(running.data))
 
 
-def test_an_executor_that_does_not_fit_beside_its_task_is_an_error(cluster, framework):
+def test_task_plus_executor_exceeding_the_offer_is_a_task_error(cluster, framework):
     offer = framework.offer()
     large = custom_executor("large", ECHO, cpus=3.5, mem=64)
     framework.driver.launch_tasks(offer, task_for(large, offer, "one"), filters=0)

@@ -80,7 +80,7 @@ async def connect(tmp_path_factory):
 
 
 @pytest.mark.parametrize("name", SUPPORTED)
-async def test_the_replies_of_a_supported_version_are_understood(connect, name):
+async def test_replies_of_each_supported_docker_version_are_parsed(connect, name):
     replies = SUPPORTED[name]
     engine = await connect(replies)
     assert (engine.dockerd.api_version, engine.dockerd.has_init) == (replies["api"], True)
@@ -96,14 +96,16 @@ async def test_the_replies_of_a_supported_version_are_understood(connect, name):
 @pytest.mark.parametrize(
     ("version", "oldest", "newest"), [("19.03.15", "1.12", "1.40"), ("99.0.0", "1.90", "1.99")]
 )
-async def test_an_unsupported_version_is_named(connect, version, oldest, newest):
+async def test_unsupported_docker_version_fails_with_an_error_naming_it(
+    connect, version, oldest, newest
+):
     text = f"docker-socket: '.*': Docker {version} is not supported: .* {oldest} to {newest}, "
     with pytest.raises(Unavailable, match=text):
         await connect(derived(version, oldest, newest))
 
 
 @pytest.mark.parametrize("name", ["20.10.24", "28.5.2", "29.0 with only 1.52"])
-async def test_the_mac_address_is_sent_where_the_api_version_reads_it(connect, name):
+async def test_mac_address_is_sent_in_the_field_that_the_api_version_expects(connect, name):
     created, address = {}, "02:42:ac:11:00:63"
     engine = await connect(SUPPORTED[name], created)
     host = {"network_mode": "bridge", "log": {}}

@@ -1,4 +1,4 @@
-"""Custom executors with real processes: they connect back, work, come back, end."""
+"""Custom executor processes: registration, tasks, reconnection and shutdown."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.kit.agent.fake_master import (
 
 Event = agent_pb2.Event
 
-# A small executor without our SDK: what it does with a task is in the task's data.
+# A minimal executor that does not use the SDK. Each task's data selects its behavior.
 PROGRAM = """
 import os, queue, sys, uuid, grpc
 from mesos_py.v1 import executor_pb2 as e, types_pb2 as pb
@@ -104,7 +104,7 @@ async def master() -> AsyncIterator[FakeMaster]:
 
 @pytest.fixture
 async def agent(master: FakeMaster, tmp_path: Path) -> AsyncIterator[AgentProcess]:
-    # Enough for an executor on a machine that stands still for a while.
+    # Long enough for an executor on a machine that stalls for a while.
     flags = ("--executor-shutdown-grace-period", "20s")
     async with running_agent(master, tmp_path / "agent", *flags) as made:
         yield made
@@ -117,14 +117,14 @@ def shut_down(master: FakeMaster) -> None:
     master.send(Event(type=Event.SHUTDOWN_EXECUTOR, shutdown_executor=order))
 
 
-async def test_an_executor_runs_tasks_takes_kills_and_messages_and_ends_when_told(master, agent):
+async def test_executor_handles_launch_kill_message_and_shutdown(master, agent):
     master.run(for_executor("a", executor()), for_executor("b", executor(), data=b"finish"))
     running = await master.status("a", pb.TASK_RUNNING)
     assert running.source == pb.TaskStatus.SOURCE_EXECUTOR
     assert running.executor_id.value == "ex"
     assert running.container_status.executor_pid in processes_of("ex")
     await master.status("b", pb.TASK_FINISHED)
-    # Each update came three times, and counts once.
+    # The executor sent each update three times; duplicates are dropped.
     assert master.states("b") == ["RUNNING", "FINISHED"]
     assert len(processes_of("ex")) == 1
     master.kill("a")
@@ -141,7 +141,7 @@ async def test_an_executor_runs_tasks_takes_kills_and_messages_and_ends_when_tol
     assert agent.output("ex").split("\n")[:3] == ["20secs", "SUBSCRIBED ", "LAUNCH "]
 
 
-async def test_an_executor_that_exits_fails_the_tasks_that_it_had(master, agent):
+async def test_executor_exit_fails_its_running_tasks(master, agent):
     master.run(for_executor("a", executor()), for_executor("b", executor(), data=b"exit"))
     for name in ("a", "b"):
         failed = await master.status(name, pb.TASK_FAILED)
@@ -150,7 +150,7 @@ async def test_an_executor_that_exits_fails_the_tasks_that_it_had(master, agent)
     assert gone.executor_exited.status == 9 << 8
 
 
-async def test_an_executor_that_does_not_end_is_killed_after_the_grace(master, tmp_path):
+async def test_executor_that_ignores_shutdown_is_killed_after_the_grace_period(master, tmp_path):
     async with running_agent(
         master, tmp_path / "agent", "--executor-shutdown-grace-period", "500ms"
     ):
@@ -163,12 +163,12 @@ async def test_an_executor_that_does_not_end_is_killed_after_the_grace(master, t
 
 
 def limited(task_id: str, **environment: str) -> pb.TaskInfo:
-    """A task on room for short tasks, which never ends by itself."""
+    """Return a time-limited short task that never exits by itself."""
     limit = pb.DurationInfo(nanoseconds=200_000_000)
     return for_executor(task_id, executor(**environment), max_completion_time=limit, short=True)
 
 
-async def test_a_task_out_of_time_is_ended_and_its_executor_goes_on(master, agent):
+async def test_task_over_its_time_limit_fails_and_its_executor_keeps_running(master, agent):
     master.run(for_executor("a", executor()), limited("b"))
     failed = await master.status("b", pb.TASK_FAILED)
     assert failed.reason == pb.TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
@@ -178,7 +178,7 @@ async def test_a_task_out_of_time_is_ended_and_its_executor_goes_on(master, agen
     assert master.states("a") == ["RUNNING"]
 
 
-async def test_an_executor_that_keeps_a_task_out_of_time_is_ended(master, tmp_path):
+async def test_executor_is_killed_if_it_does_not_stop_a_task_over_its_time_limit(master, tmp_path):
     async with running_agent(
         master, tmp_path / "agent", "--executor-shutdown-grace-period", "100ms"
     ):
@@ -188,7 +188,7 @@ async def test_an_executor_that_keeps_a_task_out_of_time_is_ended(master, tmp_pa
         assert not processes_of("ex")
 
 
-async def test_an_executor_that_comes_back_goes_on(master, agent):
+async def test_reconnected_executor_keeps_receiving_tasks(master, agent):
     master.run(for_executor("a", executor(), data=b"reconnect"))
     await master.status("a", pb.TASK_RUNNING)
     await eventually(lambda: agent.output("ex").count("SUBSCRIBED") == 2)
@@ -197,7 +197,7 @@ async def test_an_executor_that_comes_back_goes_on(master, agent):
     assert agent.output("ex").count("LAUNCH") == 2
 
 
-async def test_an_executor_that_breaks_the_rules_is_told_and_cut_off(master, agent):
+async def test_executor_reporting_task_staging_gets_an_error(master, agent):
     master.run(for_executor("a", executor(), data=b"stage"))
     await eventually(
         lambda: (
@@ -208,12 +208,12 @@ async def test_an_executor_that_breaks_the_rules_is_told_and_cut_off(master, age
     assert set(master.states("a")) == {"RUNNING"}
 
 
-async def test_an_executor_that_speaks_a_newer_protocol_is_refused(master, agent):
+async def test_executor_with_a_newer_protocol_version_is_refused(master, agent):
     master.run(for_executor("a", executor(SPEAKS="99")))
     await eventually(lambda: "speaks protocol version 99" in agent.output("ex"))
 
 
-async def test_an_executor_that_never_connects_is_killed_in_time(master, tmp_path):
+async def test_executor_that_never_registers_is_killed_after_the_timeout(master, tmp_path):
     flags = ("--executor-registration-timeout", "300ms")
     async with running_agent(master, tmp_path / "agent", *flags):
         silent = executor_info(command=pb.CommandInfo(value="exec sleep 1000"))
@@ -223,7 +223,7 @@ async def test_an_executor_that_never_connects_is_killed_in_time(master, tmp_pat
         assert not processes_of("ex")
 
 
-async def test_a_work_directory_with_a_long_path_has_its_socket_elsewhere(master, tmp_path):
+async def test_executor_socket_is_relocated_when_the_work_dir_path_is_too_long(master, tmp_path):
     deep = tmp_path / ("d" * MAX_SOCKET_PATH) / "agent"
     deep.parent.mkdir()
     async with running_agent(master, deep) as agent:

@@ -1,4 +1,4 @@
-"""URIs of tasks: fetched, shared, refused, stopped; by a real agent from a real server."""
+"""Fetching, caching, rejection and cancellation of task URIs, with a real agent and HTTP server."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def failed(master: FakeMaster, task_id: str) -> pb.TaskStatus:
 
 
 def helpers_of(agent: AgentProcess) -> list[Path]:
-    """The processes that fetch for the agent."""
+    """Return the agent's fetcher processes."""
     children = [Path(f"/proc/{pid}") for pid in children_of(agent.pid)]
     return [each for each in children if b"agent.fetcher" in (each / "cmdline").read_bytes()]
 
@@ -75,7 +75,9 @@ def tar_of(**files: bytes) -> bytes:
     return out.getvalue()
 
 
-async def test_files_are_there_before_the_command_starts(master, agent, web, tmp_path):
+async def test_uris_are_fetched_and_extracted_before_the_command_starts(
+    master, agent, web, tmp_path
+):
     web.files["/tool"] = b"#!/bin/sh\necho ran $1\n"
     web.files["/pack.tar.gz"] = tar_of(inner=b"from the archive\n")
     (tmp_path / "local.txt").write_text("local\n")
@@ -102,7 +104,7 @@ async def test_files_are_there_before_the_command_starts(master, agent, web, tmp
     assert "fetched container=" in agent.log.read_text()
 
 
-async def test_a_custom_executors_uris_are_fetched_too(master, agent, web):
+async def test_uris_of_a_custom_executor_are_fetched(master, agent, web):
     web.files["/who"] = b"#!/bin/sh\ncat who > seen\n"
     executor = pb.ExecutorInfo(
         executor_id=pb.ExecutorID(value="E"),
@@ -117,7 +119,7 @@ async def test_a_custom_executors_uris_are_fetched_too(master, agent, web):
     assert (agent.sandbox("E") / "seen").read_bytes() == web.files["/who"]
 
 
-async def test_what_cannot_be_had_fails_the_task_with_uri_and_cause(master, agent, web, tmp_path):
+async def test_failed_fetch_fails_the_task_with_the_uri_and_cause(master, agent, web, tmp_path):
     web.files["/f"] = b"x" * 1000
     web.breaks_after["/f"] = 10
     web.statuses["/auth"] = 403
@@ -151,14 +153,14 @@ async def test_what_cannot_be_had_fails_the_task_with_uri_and_cause(master, agen
         sandbox = agent.sandbox(task_id)
         log = (sandbox / "stderr").read_text()
         assert "fetcher: cannot fetch" in log
-        # Nothing of what is not whole or not right is left; the output can be read.
+        # No partial or corrupt file remains, and the output is readable.
         assert {each.name for each in sandbox.iterdir()} == {"stderr", "stdout"}
         assert "hunter" not in log
     assert "hunter" not in agent.log.read_text()
     assert "Basic am9lOmh1bnRlcjI=" in web.authorizations
 
 
-async def test_a_right_checksum_and_a_redirect_are_fine(master, agent, web):
+async def test_fetch_follows_a_redirect_and_accepts_a_matching_checksum(master, agent, web):
     web.files["/f"] = b"content"
     web.redirects["/moved"] = web.uri("/f")
     digits = hashlib.sha512(b"content").hexdigest()
@@ -168,7 +170,7 @@ async def test_a_right_checksum_and_a_redirect_are_fine(master, agent, web):
     assert agent.output("t") == "content"
 
 
-async def test_a_server_that_stalls_and_a_fetch_that_takes_too_long(master, web, tmp_path):
+async def test_stalled_or_timed_out_fetch_fails_the_task(master, web, tmp_path):
     web.files["/f"] = b"x" * 1000
     web.stalls_after["/f"] = 10
     stalling = ("--fetcher-stall-timeout", "300ms")
@@ -183,7 +185,7 @@ async def test_a_server_that_stalls_and_a_fetch_that_takes_too_long(master, web,
         assert status.message.endswith("/f: timed out after 500ms")
 
 
-async def test_a_kill_while_fetching_stops_it(master, agent, web):
+async def test_killing_a_task_cancels_its_fetch(master, agent, web):
     web.files["/f"] = b"x" * 1000
     web.stalls_after["/f"] = 10
     master.run(fetching("t", URI(value=web.uri("/f"), cache=True)))
@@ -191,16 +193,16 @@ async def test_a_kill_while_fetching_stops_it(master, agent, web):
     master.kill("t", 5)
     status = await master.status("t", pb.TASK_KILLED)
     assert status.reason == pb.TaskStatus.REASON_TASK_KILLED_DURING_LAUNCH
-    # The process that fetched is gone; the warden is left.
+    # The fetcher process has exited; only the warden remains.
     assert len(children_of(agent.pid)) == 1
-    # What was fetched in part is not used for the next one.
+    # The partial download is not reused for the next task.
     del web.stalls_after["/f"]
     master.run(fetching("t2", URI(value=web.uri("/f"), cache=True), script="wc -c < f"))
     await master.status("t2", pb.TASK_FINISHED)
     assert agent.output("t2") == "1000\n"
 
 
-async def test_an_agent_that_is_killed_leaves_no_process_that_fetches(master, web, tmp_path):
+async def test_killed_agent_leaves_no_fetcher_process(master, web, tmp_path):
     web.files["/f"] = b"x"
     web.gate.clear()
     async with running_agent(master, tmp_path / "agent") as agent:
@@ -214,9 +216,7 @@ async def test_an_agent_that_is_killed_leaves_no_process_that_fetches(master, we
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-async def test_an_agent_that_goes_while_it_fetches_settles_the_task_when_it_is_back(
-    master, web, tmp_path, number
-):
+async def test_agent_restart_during_a_fetch_fails_the_task(master, web, tmp_path, number):
     web.files["/f"] = b"x"
     web.gate.clear()
     keep = ("--tasks-on-exit", "keep")
@@ -231,7 +231,7 @@ async def test_an_agent_that_goes_while_it_fetches_settles_the_task_when_it_is_b
         assert "before the container was started" in (await failed(master, "t")).message
 
 
-async def test_cached_files_are_fetched_once_also_at_the_same_time(master, agent, web):
+async def test_concurrent_tasks_download_a_cached_uri_once(master, agent, web):
     web.files["/data.tar.gz"] = tar_of(inner=b"cached\n")
     web.gate.clear()
     uri = URI(value=web.uri("/data.tar.gz"), cache=True)
@@ -241,16 +241,16 @@ async def test_cached_files_are_fetched_once_also_at_the_same_time(master, agent
     web.gate.set()
     for number in range(4):
         await master.status(f"t{number}", pb.TASK_FINISHED)
-        # Mesos: of a cached archive only what is in it appears.
+        # As in Mesos, only the contents of a cached archive appear in the sandbox.
         assert agent.output(f"t{number}").splitlines() == ["cached", "inner", "stderr", "stdout"]
     assert web.requests == ["/data.tar.gz"]
     logs = [(agent.sandbox(f"t{number}") / "stderr").read_text() for number in range(4)]
-    # All but the one that came first, whichever that was.
+    # Every task but the first to arrive hits the cache.
     assert sum("is in the cache" in each for each in logs) == 3
 
 
 @pytest.mark.extended
-async def test_many_fetches_leave_nothing_open(master, agent, web):
+async def test_many_fetches_leak_no_processes_or_file_descriptors(master, agent, web):
     web.files["/f"] = b"x" * 100_000
     web.files["/bad.zip"] = b"no zip"
     kinds = (
@@ -275,7 +275,7 @@ async def test_many_fetches_leave_nothing_open(master, agent, web):
     await eventually(lambda: descriptors_of(agent.pid) <= before)
 
 
-async def test_a_bad_cached_file_is_not_used_again(master, agent, web):
+async def test_cached_file_with_a_wrong_checksum_is_downloaded_again(master, agent, web):
     web.files["/f"] = b"wrong"
     uri = web.uri("/f") + "#sha256=" + hashlib.sha256(b"right").hexdigest()
     master.run(fetching("t1", URI(value=uri, cache=True)))
@@ -284,7 +284,7 @@ async def test_a_bad_cached_file_is_not_used_again(master, agent, web):
     master.run(fetching("t2", URI(value=uri, cache=True), script="cat f"))
     await master.status("t2", pb.TASK_FINISHED)
     assert agent.output("t2") == "right"
-    # One that somebody has changed in the cache itself is fetched again.
+    # A file that was modified inside the cache is downloaded again.
     (cached,) = (agent.work_dir / "fetcher/cache").iterdir()
     cached.write_bytes(b"changed")
     master.run(fetching("t3", URI(value=uri, cache=True), script="cat f"))
@@ -293,7 +293,7 @@ async def test_a_bad_cached_file_is_not_used_again(master, agent, web):
     assert web.requests == ["/f"] * 3
 
 
-async def test_what_does_not_fit_into_the_cache_is_fetched_without_it(master, web, tmp_path):
+async def test_file_larger_than_the_cache_is_fetched_without_caching(master, web, tmp_path):
     web.files["/big"] = b"x" * 5000
     web.files["/unsized"] = b"x" * 5000
     web.chunked.add("/unsized")
@@ -307,7 +307,7 @@ async def test_what_does_not_fit_into_the_cache_is_fetched_without_it(master, we
         assert not list((agent.work_dir / "fetcher/cache").iterdir())
 
 
-async def test_more_than_is_allowed_is_refused_fetched_or_unpacked(master, web, tmp_path):
+async def test_download_or_extraction_over_the_size_limit_fails_the_task(master, web, tmp_path):
     web.files["/big"] = b"x" * 20_000
     web.files["/bomb.tar.gz"] = tar_of(zeros=bytes(1_000_000))
     assert len(web.files["/bomb.tar.gz"]) < 2_000
@@ -321,7 +321,7 @@ async def test_more_than_is_allowed_is_refused_fetched_or_unpacked(master, web, 
 
 
 @pytest.mark.needs("root")
-async def test_fetching_has_the_rights_of_the_tasks_user_only(master, agent, web, tmp_path):
+async def test_fetcher_runs_with_the_permissions_of_the_task_user(master, agent, web, tmp_path):
     secret = tmp_path / "secret"
     secret.write_text("canary")
     secret.chmod(0o600)
@@ -335,7 +335,7 @@ async def test_fetching_has_the_rights_of_the_tasks_user_only(master, agent, web
     master.run(fetching("t2", *uris, user="nobody", script="stat -c %U inner p.tar.gz . stderr"))
     await master.status("t2", pb.TASK_FINISHED)
     assert agent.output("t2") == "nobody\n" * 4
-    # Another user's cached file is not ours.
+    # Cache entries are not shared between users.
     asked = len(web.requests)
     master.run(fetching("t3", uris[1]))
     await master.status("t3", pb.TASK_FINISHED)
@@ -343,9 +343,9 @@ async def test_fetching_has_the_rights_of_the_tasks_user_only(master, agent, web
 
 
 @pytest.mark.needs("root", "unshare", "mount")
-async def test_a_full_disk_is_named_as_the_cause(master, web, tmp_path, monkeypatch):
+async def test_fetch_failure_on_a_full_disk_reports_the_cause(master, web, tmp_path, monkeypatch):
     web.files["/f"] = b"x" * 3_000_000
-    # The agent's mounts are its own, and end with it.
+    # The agent has a private mount namespace, so the mount disappears when it exits.
     script = 'mount -t tmpfs -o size=1m tmpfs "$1" && shift && exec "$@"'
     work = tmp_path / "agent"
     work.mkdir()
@@ -358,7 +358,7 @@ async def test_a_full_disk_is_named_as_the_cause(master, web, tmp_path, monkeypa
             assert web.uri("/f") in message
 
 
-async def test_a_shared_file_that_is_missing_is_missing_for_everybody(master, agent, web):
+async def test_failed_shared_download_fails_all_waiting_tasks(master, agent, web):
     web.gate.clear()
     uri = URI(value=web.uri("/none"), cache=True)
     for number in range(3):

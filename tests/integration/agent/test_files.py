@@ -19,14 +19,14 @@ from tests.kit.agent.fake_master import AgentProcess, FakeMaster, eventually, ru
 
 
 class Reader:
-    """Reads as the master does, over one channel."""
+    """A client that reads files as the master does, over one channel."""
 
     def __init__(self, master: FakeMaster) -> None:
         self._channel = rpc.open_channel(f"127.0.0.1:{master.registrations[0].agent_info.port}")
 
     async def close(self) -> None:
         await self._channel.close()
-        # gRPC keeps its sockets as long as anybody keeps a channel.
+        # gRPC keeps its sockets open while any reference to the channel exists.
         del self._channel
 
     async def chunks(self, task_id: str, path: str = "stdout", **more) -> AsyncIterator[bytes]:
@@ -79,7 +79,7 @@ async def finished(master: FakeMaster, task_id: str, script: str) -> None:
     await master.status(task_id, pb.TASK_FINISHED)
 
 
-async def test_output_is_read_in_whole_in_part_and_from_the_end(master, reader):
+async def test_read_returns_the_whole_file_a_range_or_the_tail(master, reader):
     await finished(master, "t", "printf 0123456789; mkdir out; echo deep > out/part-0")
     assert await reader.read("t") == b"0123456789"
     assert await reader.read("t", offset=3, length=4) == b"3456"
@@ -90,14 +90,14 @@ async def test_output_is_read_in_whole_in_part_and_from_the_end(master, reader):
     assert await reader.read("t", "out/part-0") == b"deep\n"
 
 
-async def test_a_large_file_comes_in_pieces(master, reader):
+async def test_large_file_is_streamed_in_chunks(master, reader):
     await finished(master, "t", "head -c 3000000 /dev/zero")
     pieces = [data async for data in reader.chunks("t")]
     assert len(pieces) > 1
     assert sum(map(len, pieces)) == 3_000_000
 
 
-async def test_following_gives_what_comes_and_ends_with_the_task(master, agent, reader):
+async def test_follow_streams_new_output_until_the_task_ends(master, agent, reader):
     script = "echo one; while [ ! -e go ]; do sleep 0.02; done; echo two"
     master.run(command("t", script))
     chunks = reader.chunks("t", follow=True)
@@ -107,11 +107,9 @@ async def test_following_gives_what_comes_and_ends_with_the_task(master, agent, 
     await master.status("t", pb.TASK_FINISHED)
 
 
-async def test_following_may_begin_before_the_task_has_started_and_the_file_is_there(
-    master, agent, reader
-):
+async def test_follow_can_start_before_the_task_and_file_exist(master, agent, reader):
     following = asyncio.create_task(reader.read("t", "late", follow=True))
-    # One that never comes is not waited for long.
+    # The wait for a task that never appears is short.
     never = asyncio.create_task(reader.error("never", follow=True))
     await asyncio.sleep(0)
     master.run(command("t", "while [ ! -e go ]; do sleep 0.02; done; echo late > late"))
@@ -121,18 +119,18 @@ async def test_following_may_begin_before_the_task_has_started_and_the_file_is_t
     assert isinstance(await never, NotFound)
 
 
-async def test_following_an_ended_task_ends_at_once(master, reader):
+async def test_following_a_finished_task_returns_immediately(master, reader):
     await finished(master, "t", "echo x")
     assert await reader.read("t", follow=True) == b"x\n"
     assert isinstance(await reader.error("t", "nothing", follow=True), NotFound)
 
 
-async def test_following_gives_only_so_many_bytes_as_asked_for(master, reader):
+async def test_follow_stops_after_the_requested_length(master, reader):
     master.run(command("t", "printf 12; sleep 0.1; printf 34; sleep 1000"))
     assert await reader.read("t", follow=True, length=3) == b"123"
 
 
-async def test_a_file_that_is_cut_off_is_followed_from_its_new_start(master, agent, reader):
+async def test_follow_restarts_at_the_beginning_of_a_truncated_file(master, agent, reader):
     script = (
         "exec >>log; echo the first; while [ ! -e go ]; do sleep 0.02; done; echo again; sleep 1000"
     )
@@ -140,14 +138,14 @@ async def test_a_file_that_is_cut_off_is_followed_from_its_new_start(master, age
     await master.status("t", pb.TASK_RUNNING)
     chunks = reader.chunks("t", "log", follow=True)
     assert await anext(chunks) == b"the first\n"
-    # Whenever it is looked at, it is shorter than it was: only by that a cut is known.
+    # Truncation is detected only by a smaller size, so the new content must stay shorter.
     (agent.sandbox("t") / "log").write_text("")
     (agent.sandbox("t") / "go").touch()
     assert await anext(chunks) == b"again\n"
     await chunks.aclose()
 
 
-async def test_tasks_that_the_agent_has_forgotten_are_found_by_their_place(master, tmp_path):
+async def test_sandbox_of_a_task_evicted_from_agent_history_is_still_readable(master, tmp_path):
     flags = ("--max-completed-executors", "1")
     async with running_agent(master, tmp_path / "agent", *flags):
         reader = Reader(master)
@@ -158,7 +156,9 @@ async def test_tasks_that_the_agent_has_forgotten_are_found_by_their_place(maste
         await reader.close()
 
 
-async def test_what_is_not_there_is_said(master, agent, reader):
+async def test_read_errors_distinguish_missing_file_unknown_task_and_unstarted_task(
+    master, agent, reader
+):
     await finished(master, "t", "echo x")
     assert "is not in the sandbox" in (await reader.error("t", "nothing")).message
     assert "no sandbox" in (await reader.error("nobody")).message
@@ -171,7 +171,7 @@ async def test_what_is_not_there_is_said(master, agent, reader):
     assert await reader.read("missing", "stderr") == b""
 
 
-async def test_a_sandbox_that_was_removed_is_said_to_be_removed_and_when(master, agent, reader):
+async def test_reading_a_removed_sandbox_reports_the_removal_time(master, agent, reader):
     await finished(master, "t", "echo x")
     shutil.rmtree(agent.sandbox("t"))
     error = await reader.error("t")
@@ -182,13 +182,13 @@ async def test_a_sandbox_that_was_removed_is_said_to_be_removed_and_when(master,
 @pytest.mark.parametrize(
     "path", ["../canary", "/etc/passwd", "", "a//b", "./stdout", "out/../stdout", "..", "x\0y"]
 )
-async def test_a_path_that_leads_elsewhere_is_refused(master, agent, reader, path):
+async def test_escaping_or_malformed_sandbox_path_is_rejected(master, agent, reader, path):
     await finished(master, "t", "mkdir out")
     (agent.sandbox("t").parent / "canary").write_text("secret")
     assert isinstance(await reader.error("t", path), InvalidValue)
 
 
-async def test_percent_signs_and_look_alikes_are_only_names(master, agent, reader):
+async def test_encoded_paths_and_crafted_task_ids_cannot_escape_the_sandbox(master, agent, reader):
     await finished(master, "t", "true")
     sibling = agent.sandbox("t").with_name(agent.sandbox("t").name + "-x")
     sibling.mkdir()
@@ -199,8 +199,8 @@ async def test_percent_signs_and_look_alikes_are_only_names(master, agent, reade
         assert isinstance(await reader.error(task_id), InvalidValue)
 
 
-async def test_planting_links_shows_nothing_and_changes_nothing(master, agent, reader, tmp_path):
-    """The field case: stdout, a directory, and a link race in a loop."""
+async def test_symlinks_planted_by_a_task_are_never_followed(master, agent, reader, tmp_path):
+    """Cover a symlinked stdout, a symlinked directory and a looping symlink race."""
     canary = tmp_path / "canary"
     canary.write_text("secret")
     canary.chmod(0o600)

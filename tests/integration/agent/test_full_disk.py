@@ -29,7 +29,7 @@ async def waiting(tmp_path):
                 agent.process.wait()
 
 
-async def test_it_registers_once_there_is_space(waiting):
+async def test_agent_registers_once_disk_space_is_freed(waiting):
     master, disk, agent = waiting
     assert "the disk is full" in agent.log.read_text()
     assert len(master.registrations) == 1
@@ -40,7 +40,9 @@ async def test_it_registers_once_there_is_space(waiting):
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGTERM, 0), (signal.SIGINT, 2)])
-async def test_a_signal_ends_the_wait_and_only_stopping_tasks_fails(waiting, number, code):
+async def test_agent_waiting_for_disk_space_exits_0_on_sigterm_and_2_on_sigint(
+    waiting, number, code
+):
     _, _, agent = waiting
     agent.process.send_signal(number)
     assert await agent.ended() == code

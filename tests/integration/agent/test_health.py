@@ -1,4 +1,4 @@
-"""Health checks and checks by a real agent: commands, HTTP, TCP, and what they do to tasks."""
+"""Command, HTTP and TCP checks and health checks on a real agent, and their effect on tasks."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def until_nothing_runs_of(task_id: str) -> None:
 
 
 async def healthy(master: FakeMaster, task_id: str, wanted: bool = True) -> pb.TaskStatus:
-    """Wait until the task is said to be healthy, or not to be."""
+    """Wait for a status update that reports the wanted health."""
 
     def found() -> pb.TaskStatus | None:
         reported = [s for s in master.updates(task_id) if s.HasField("healthy")]
@@ -57,7 +57,7 @@ async def healthy(master: FakeMaster, task_id: str, wanted: bool = True) -> pb.T
     return status
 
 
-async def test_a_command_check_runs_as_the_task_does_and_makes_it_healthy(master, agent):
+async def test_command_check_runs_in_the_task_environment_and_marks_it_healthy(master, agent):
     times = {**SOON, "grace_s": 60}
     check = health_command('test "$(pwd)" = "$MESOS_SANDBOX" && test -f up && test $X = 1', **times)
     variables = [pb.Environment.Variable(name="X", value="1")]
@@ -71,7 +71,7 @@ async def test_a_command_check_runs_as_the_task_does_and_makes_it_healthy(master
     assert not master.updates("t")[1].HasField("healthy")
 
 
-async def test_a_command_check_that_fails_kills_the_task_and_says_why(master, agent):
+async def test_failing_command_check_kills_the_task_and_reports_the_cause(master, agent):
     check = health_command("echo it is broken >&2; exit 3", failures=2, **SOON)
     master.run(command("t", "exec sleep 1000", health_check=check))
     ended = await master.status("t", pb.TASK_KILLED)
@@ -82,12 +82,12 @@ async def test_a_command_check_that_fails_kills_the_task_and_says_why(master, ag
     )
     reported = [s.healthy for s in master.updates("t") if s.HasField("healthy")]
     assert reported == [False, False, False]
-    # Nothing of the probes is in the task's own output.
+    # Probe output does not appear in the task's output.
     assert (agent.sandbox("t") / "stderr").read_text() == ""
     assert not processes_of("t")
 
 
-async def test_a_task_becomes_healthy_once_its_server_answers(master, agent, unused_port):
+async def test_task_becomes_healthy_once_its_http_server_responds(master, agent, unused_port):
     server = (
         "import http.server, os\n"
         "class H(http.server.BaseHTTPRequestHandler):\n"
@@ -134,7 +134,9 @@ def unused_port() -> int:
         (lambda port: health_http(port, scheme="https", failures=1, **SOON), "Connection refused"),
     ],
 )
-async def test_a_server_that_is_not_there_is_not_healthy(master, agent, unused_port, check, words):
+async def test_http_or_tcp_check_on_a_closed_port_kills_the_task(
+    master, agent, unused_port, check, words
+):
     master.run(command("t", "exec sleep 1000", health_check=check(unused_port)))
     ended = await master.status("t", pb.TASK_KILLED)
     assert str(unused_port) in ended.message
@@ -143,22 +145,22 @@ async def test_a_server_that_is_not_there_is_not_healthy(master, agent, unused_p
 
 @pytest.fixture
 def silent() -> Iterator[int]:
-    """A server that takes connections and never says a word."""
+    """Yield the port of a server that takes connections but never responds."""
     with socket.socket() as made:
         made.bind(("127.0.0.1", 0))
-        # The kernel takes them; nobody accepts.
+        # The kernel queues the connections; accept() is never called.
         made.listen(100)
         yield int(made.getsockname()[1])
 
 
-async def test_a_probe_without_an_answer_ends_by_its_timeout(master, agent, silent):
+async def test_unresponsive_http_and_command_probes_time_out(master, agent, silent):
     times: dict[str, Any] = {**SOON, "timeout_s": 0.2, "failures": 1}
     master.run(
         command("http", "exec sleep 1000", health_check=health_http(silent, **times)),
         command("cmd", "exec sleep 1000", health_check=health_command("sleep 1000", **times)),
-        # It leaves children of its own behind, and does not listen to SIGTERM.
+        # This probe leaves child processes behind and ignores SIGTERM.
         command("deaf", "exec sleep 1000", health_check=health_command(DEAF, **times)),
-        # The kernel's answer is one.
+        # The kernel's handshake is enough for a TCP check.
         command("tcp", "exec sleep 1000", health_check=health_tcp(silent, **SOON)),
     )
     for name in ("http", "cmd", "deaf"):
@@ -172,7 +174,7 @@ async def test_a_probe_without_an_answer_ends_by_its_timeout(master, agent, sile
 DEAF = "trap '' TERM; (trap '' TERM; setsid sleep 1000 &); while :; do sleep 100; done"
 
 
-async def test_a_probe_neither_holds_up_the_end_of_its_task_nor_outlives_it(master, agent):
+async def test_running_probe_neither_delays_task_exit_nor_outlives_the_task(master, agent):
     check = health_command(f"touch begun; {DEAF}", **{**SOON, "timeout_s": 500})
     script = "while ! test -f begun; do sleep 0.01; done; exit 7"
     master.run(command("t", script, health_check=check))
@@ -181,7 +183,7 @@ async def test_a_probe_neither_holds_up_the_end_of_its_task_nor_outlives_it(mast
     await until_nothing_runs_of("t")
 
 
-async def test_what_a_probe_writes_is_limited(master, agent):
+async def test_probe_that_writes_over_1_mib_fails_the_health_check(master, agent):
     check = health_command("yes", **{**SOON, "timeout_s": 500, "failures": 1})
     master.run(command("t", "exec sleep 1000", health_check=check))
     ended = await master.status("t", pb.TASK_KILLED)
@@ -189,7 +191,7 @@ async def test_what_a_probe_writes_is_limited(master, agent):
     await until_nothing_runs_of("t")
 
 
-async def test_a_command_check_that_cannot_be_run_says_so(master, agent):
+async def test_unrunnable_check_command_kills_the_task_and_reports_the_cause(master, agent):
     check = health_command(["/no/such/probe"], failures=1, **SOON)
     master.run(command("t", "exec sleep 1000", health_check=check))
     ended = await master.status("t", pb.TASK_KILLED)
@@ -209,8 +211,8 @@ async def test_a_command_check_runs_as_the_tasks_user(master, agent, tmp_path):
     assert (agent.sandbox("t") / "mine").owner() == "nobody"
 
 
-async def test_the_warden_may_die_without_harm_to_a_healthy_task(master, agent):
-    # Most of the time a probe is under way.
+async def test_healthy_task_and_its_checks_survive_a_warden_crash(master, agent):
+    # A probe is running most of the time.
     check = health_command(
         "test -f up && sleep 0.2", failures=1, **{**SOON, "interval_s": 0, "grace_s": 60}
     )
@@ -221,7 +223,7 @@ async def test_the_warden_may_die_without_harm_to_a_healthy_task(master, agent):
         os.kill(warden, signal.SIGKILL)
         await until_replaced(agent, warden)
         before = len(agent.log.read_text())
-        await asyncio.sleep(0.3)  # probes of a task that is well have nothing to show for it
+        await asyncio.sleep(0.3)  # passing probes emit no event to wait for
         assert "Traceback" not in agent.log.read_text()[before:]
     assert master.states("t") == ["STARTING", "RUNNING", "RUNNING"]
     (agent.sandbox("t") / "up").unlink()
@@ -243,15 +245,13 @@ def wardens(agent: AgentProcess) -> list[int]:
     return found
 
 
-async def test_an_agent_that_was_stopped_does_not_hold_it_against_its_tasks(
-    master, agent, unused_port
-):
+async def test_pausing_the_agent_does_not_fail_health_checks(master, agent, unused_port):
     times: dict[str, Any] = {**SOON, "timeout_s": 3.0, "failures": 1}
     script = "echo $$; exec sleep 1000"
     master.run(command("t", script, health_check=health_command("sleep 0.1", **times)))
     await healthy(master, "t")
     agent.process.send_signal(signal.SIGSTOP)
-    await asyncio.sleep(4.5)  # far beyond the time-out; real time, since a process is stopped
+    await asyncio.sleep(4.5)  # well past the timeout; real time, since a process is stopped
     agent.process.send_signal(signal.SIGCONT)
     await asyncio.sleep(0.5)
     assert all(s.healthy for s in master.updates("t") if s.HasField("healthy"))
@@ -259,7 +259,7 @@ async def test_an_agent_that_was_stopped_does_not_hold_it_against_its_tasks(
     await master.status("after", pb.TASK_FINISHED)
 
 
-async def test_a_killed_task_with_checks_ends_as_killed(master, agent):
+async def test_task_killed_during_a_probe_ends_as_killed_with_no_health_status(master, agent):
     check = health_command("sleep 1000", **{**SOON, "timeout_s": 900})
     master.run(command("t", "exec sleep 1000", health_check=check))
     await master.status("t", pb.TASK_RUNNING)
@@ -295,7 +295,7 @@ http.server.HTTPServer(("127.0.0.1", PORT), H).serve_forever()
 async def elsewhere(
     master: FakeMaster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> AsyncIterator[AgentProcess]:
-    """An agent whose tasks have a network of their own (all of them the same)."""
+    """Yield an agent whose tasks all share one separate network namespace."""
     holder = await asyncio.create_subprocess_exec("unshare", "--net", "--uts", "sleep", "1000")
     await eventually(lambda: networks(holder.pid) != networks(os.getpid()))
     plugins = tmp_path / "plugins"
@@ -321,9 +321,9 @@ def networks(pid: int) -> str:
 
 
 @pytest.mark.needs("root", "unshare")
-async def test_probes_look_into_the_network_of_their_task(master, elsewhere, unused_port):
+async def test_probes_run_in_the_network_namespace_of_their_task(master, elsewhere, unused_port):
     times: dict[str, Any] = {**SOON, "grace_s": 60}
-    # A command is there too: its parent of parents is not.
+    # A command probe runs in the task's network namespace too, unlike the agent.
     look = f"test $(readlink /proc/self/ns/net) = $(readlink /proc/{elsewhere.pid}/ns/net)"
     argv = ["python", "-c", SERVER.replace("PORT", str(unused_port))]
     run = pb.CommandInfo(shell=False, value=sys.executable, arguments=argv)
@@ -335,5 +335,5 @@ async def test_probes_look_into_the_network_of_their_task(master, elsewhere, unu
     for name in ("server", "sleeps", "command"):
         await healthy(master, name)
     with socket.socket() as made:
-        # Nothing of it can be reached from here.
+        # The task's server is unreachable from the host's namespace.
         assert made.connect_ex(("127.0.0.1", unused_port)) != 0

@@ -1,4 +1,4 @@
-"""Health through all of it: SDK, master, agent, and what the command line shows."""
+"""Health reporting end to end: SDK, master, agent and CLI."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     directory: Path = tmp_path_factory.mktemp("health")
     with Cluster(directory) as made:
         made.start_agent("a")
-        # Its channel lives as long as the cluster.
+        # Open the operator channel here, because it lives as long as the cluster.
         assert made.operator.agents()
         yield made
 
@@ -34,7 +34,7 @@ def framework(cluster: Cluster) -> Iterator[Framework]:
         yield made
 
 
-def test_a_task_is_said_to_be_healthy_then_not_then_is_killed(cluster, framework):
+def test_task_is_reported_healthy_then_killed_when_its_check_fails(cluster, framework):
     health = health_command("test -f up", **SOON, failures=2)
     script = "touch up; while test -f up; do sleep 0.02; test -f $STOP && rm up; done; sleep 1000"
     stop = cluster.directory / "stop"
@@ -44,7 +44,7 @@ def test_a_task_is_said_to_be_healthy_then_not_then_is_killed(cluster, framework
     assert (row["healthy"], row["reason"]) == (True, "REASON_TASK_HEALTH_CHECK_STATUS_UPDATED")
     assert b" healthy " in cluster.cli("tasks").out
     assert b"its health check reports healthy" in cluster.cli("explain", task_id).out
-    # What its health check has told since does not hide when it began to run.
+    # Later health updates do not overwrite the start time.
     assert row["started"] == framework.status(task_id, TASK_RUNNING).timestamp
     framework.driver.reconcile_tasks([task_id])
     reconciled = framework.status(
@@ -62,7 +62,7 @@ def test_a_task_is_said_to_be_healthy_then_not_then_is_killed(cluster, framework
     assert (row["state"], row["healthy"]) == ("TASK_KILLED", False)
 
 
-def test_a_check_that_makes_no_sense_is_a_task_error_that_names_it(cluster, framework):
+def test_invalid_health_check_is_a_task_error_naming_the_field(cluster, framework):
     health = health_tcp(80)
     health.tcp.port = 70_000
     task_id = framework.launch("true", health=health)
@@ -71,7 +71,7 @@ def test_a_check_that_makes_no_sense_is_a_task_error_that_names_it(cluster, fram
     assert "health_check.tcp.port: 70000: must be a port from 1 to 65535" in refused.message
 
 
-def test_a_run_that_is_not_healthy_is_ended_with_the_code_of_a_signal(cluster):
+def test_run_command_exits_143_when_its_health_check_fails(cluster):
     times = ["--health-delay", "0s", "--health-interval", "50ms", "--health-grace", "0s"]
     ended = cluster.cli("run", "--health-cmd", "echo too hot; false", *times, "exec sleep 1000")
     assert ended.code == 143

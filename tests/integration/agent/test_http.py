@@ -1,4 +1,4 @@
-"""The agent's file server: what it gives, and what it refuses."""
+"""The agent's HTTP file server: served and rejected requests."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Client:
         return json.loads((await self.answer(path)).body)
 
     async def raw(self, target: str) -> bytes:
-        """As a client that does not tidy its paths."""
+        """Send a request without normalizing its path."""
         reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
         writer.write(f"GET {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
         try:
@@ -84,7 +84,7 @@ async def finished(master: FakeMaster, task_id: str, script: str) -> None:
     await master.status(task_id, pb.TASK_FINISHED)
 
 
-async def test_files_in_whole_and_in_part(master, client):
+async def test_files_are_served_whole_by_offset_and_by_range(master, client):
     await finished(master, "t", "printf 0123456789; mkdir out; head -c 3000000 /dev/zero > out/big")
     assert await client.get("t/latest/stdout") == (200, b"0123456789")
     assert await client.get("t/latest/stdout?offset=7") == (200, b"789")
@@ -101,7 +101,7 @@ async def test_files_in_whole_and_in_part(master, client):
     assert await client.get("t/latest/stderr") == (200, b"")
 
 
-async def test_what_is_known_is_not_sent_again_and_what_changed_is_sent_whole(master, client):
+async def test_file_responses_support_etag_if_range_head_and_download(master, client):
     await finished(master, "t", "printf 0123456789")
     answer = await client.answer("t/latest/stdout")
     etag = answer.headers["ETag"]
@@ -117,7 +117,7 @@ async def test_what_is_known_is_not_sent_again_and_what_changed_is_sent_whole(ma
     assert download.headers["Content-Disposition"] == 'attachment; filename="stdout"'
 
 
-async def test_directories_are_listed(master, client):
+async def test_directory_request_returns_a_json_listing(master, client):
     await finished(master, "t", "mkdir d; ln -s /etc link; mkfifo pipe; printf xyz > d/file")
     listed = await client.json("t/latest")
     kinds = {each["name"]: each["kind"] for each in listed["entries"]}
@@ -133,7 +133,7 @@ async def test_directories_are_listed(master, client):
     assert (row["name"], row["size"], row["mode"]) == ("file", 3, "-rw-r--r--")
 
 
-async def test_what_tasks_publish_is_found_by_its_url_and_outlives_them(master, agent, client):
+async def test_published_files_are_served_at_the_task_url_after_it_finishes(master, agent, client):
     script = "mkdir published; echo shuffled > published/part-0; echo $MESOS_PY_FILES_URL"
     await finished(master, "t", script)
     url = agent.output("t").strip()
@@ -142,19 +142,19 @@ async def test_what_tasks_publish_is_found_by_its_url_and_outlives_them(master, 
         assert await answer.text() == "shuffled\n"
 
 
-async def test_an_agent_that_is_started_anew_serves_at_the_same_place(master, tmp_path):
+async def test_restarted_agent_reuses_its_http_port_if_it_is_free(master, tmp_path):
     ports = []
     for _ in range(2):
         async with running_agent(master, tmp_path / "agent"):
             ports.append(master.registrations[-1].agent_info.http_port)
-    # Unless somebody else is there meanwhile.
+    # The port changes if another process has taken it in the meantime.
     with socket.create_server(("127.0.0.1", ports[0])):
         async with running_agent(master, tmp_path / "agent"):
             ports.append(master.registrations[-1].agent_info.http_port)
     assert ports[0] == ports[1] != ports[2]
 
 
-async def test_a_port_that_is_taken_keeps_the_agent_from_starting(master, tmp_path):
+async def test_agent_fails_to_start_when_its_http_port_is_in_use(master, tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         agent = AgentProcess(master.address, tmp_path / "agent", "--http-port", str(port))
@@ -162,7 +162,7 @@ async def test_a_port_that_is_taken_keeps_the_agent_from_starting(master, tmp_pa
     assert f"http-port: 127.0.0.1:{port} cannot be bound" in agent.log.read_text()
 
 
-async def test_following_gives_what_comes_and_ends_with_the_task(master, agent, client):
+async def test_follow_streams_new_output_until_the_task_ends(master, agent, client):
     master.run(command("t", "echo one; while [ ! -e go ]; do sleep 0.02; done; echo two"))
     await master.status("t", pb.TASK_RUNNING)
     await eventually(lambda: agent.output("t"))
@@ -174,7 +174,7 @@ async def test_following_gives_what_comes_and_ends_with_the_task(master, agent, 
     assert await client.get("t/latest/stdout?follow=1&offset=-4") == (200, b"two\n")
 
 
-async def test_a_follower_does_not_keep_the_agent_from_ending(master, agent, client):
+async def test_open_follow_request_does_not_block_agent_shutdown(master, agent, client):
     master.run(command("t", "echo one; sleep 1000"))
     await master.status("t", pb.TASK_RUNNING)
     await eventually(lambda: agent.output("t"))
@@ -185,7 +185,7 @@ async def test_a_follower_does_not_keep_the_agent_from_ending(master, agent, cli
         assert await answer.content.read() == b""
 
 
-async def test_clients_that_hang_up_leave_nothing_open(master, agent, client):
+async def test_disconnecting_clients_leak_no_file_descriptors(master, agent, client):
     master.run(command("t", "echo x; sleep 1000"))
     await master.status("t", pb.TASK_RUNNING)
     await eventually(lambda: agent.output("t"))
@@ -208,7 +208,7 @@ async def test_clients_that_hang_up_leave_nothing_open(master, agent, client):
     await eventually(lambda: descriptors_of(agent.pid) <= before)
 
 
-async def test_what_is_not_there_is_said_in_words(master, agent, client):
+async def test_bad_file_requests_get_an_error_status_and_message(master, agent, client):
     await finished(master, "t", "true")
     for path, status, text in (
         ("t/latest/none", 404, "is not in the sandbox"),
@@ -223,7 +223,7 @@ async def test_what_is_not_there_is_said_in_words(master, agent, client):
         assert answer.status == 405
 
 
-async def test_a_removed_sandbox_is_gone_since(master, tmp_path):
+async def test_removed_sandbox_returns_410_with_the_removal_time(master, tmp_path):
     flags = ("--gc-delay", "0", "--disk-watch-interval", "50ms")
     async with (
         running_agent(master, tmp_path / "agent", *flags),
@@ -236,8 +236,10 @@ async def test_a_removed_sandbox_is_gone_since(master, tmp_path):
         assert (status, b"was removed at 20" in body) == (410, True)
 
 
-async def test_paths_and_links_that_lead_elsewhere_show_nothing(master, agent, client, tmp_path):
-    """The field case: ../, absolute, %2e%2e, sibling, planted links, a race in a loop."""
+async def test_path_traversal_and_symlinks_reveal_nothing_outside_the_sandbox(
+    master, agent, client, tmp_path
+):
+    """Cover ../, absolute paths, %2e%2e, a sibling directory, symlinks and a looping race."""
     canary = tmp_path / "canary"
     canary.write_text("secret")
     canary.chmod(0o600)
@@ -296,8 +298,8 @@ async def test_paths_and_links_that_lead_elsewhere_show_nothing(master, agent, c
     await master.status("t", pb.TASK_KILLED)
 
 
-async def test_logs_are_rotated_under_a_follower(master, tmp_path):
-    """`logs --follow` neither misses nor repeats a line of a task that writes a lot."""
+async def test_follow_neither_loses_nor_repeats_output_across_log_rotation(master, tmp_path):
+    """Check that `logs --follow` neither misses nor repeats a line of a verbose task."""
     from tests.integration.agent.test_files import Reader
 
     flags = ("--max-log-size", "128KB", "--max-log-files", "1")
@@ -320,7 +322,7 @@ async def test_logs_are_rotated_under_a_follower(master, tmp_path):
         whole = burst * 4
         assert len(received) == len(whole)
         assert received == whole
-        # What is left is the end of it, in one piece.
+        # The retained output is a contiguous suffix.
         kept = await reader.read("t")
         assert len(kept) < len(whole)
         assert whole.endswith(kept)

@@ -1,4 +1,4 @@
-"""An isolator of somebody else, found by its entry point, at each step of a container."""
+"""A third-party isolator, loaded by entry point, at each step of the container lifecycle."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def labelled(name: str, script: str, fail: str) -> pb.TaskInfo:
     return command(name, script, labels=pb.Labels(labels=[pb.Label(key="fail", value=fail)]))
 
 
-async def test_an_isolator_is_called_in_order_and_what_it_prepares_reaches_the_task(master, agent):
+async def test_isolator_hooks_run_in_order_and_their_settings_reach_the_task(master, agent):
     given = pb.Environment(variables=[pb.Environment.Variable(name="OVER", value="user")])
     info = pb.CommandInfo(value="echo $FROM $OVER; ulimit -n", environment=given)
     master.run(command("t", cpus=0.5, command=info))
@@ -107,7 +107,7 @@ async def test_an_isolator_is_called_in_order_and_what_it_prepares_reaches_the_t
     assert rest[0] == ["prepare", "t", "cpus:0.5", True]
 
 
-async def test_a_failed_preparation_fails_the_task_with_its_words_and_is_cleaned_up(master, agent):
+async def test_isolator_prepare_error_fails_the_task_and_runs_cleanup(master, agent):
     master.run(labelled("t", "true", "prepare"))
     failed = await master.status("t", pb.TASK_FAILED)
     assert failed.reason == pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
@@ -122,7 +122,7 @@ async def test_a_container_that_cannot_be_isolated_is_killed(master, agent):
     assert not processes_of("t")
 
 
-async def test_a_container_over_its_limit_is_killed_for_the_isolators_reason(master, agent):
+async def test_container_over_its_limit_is_killed_with_the_isolators_reason(master, agent):
     master.run(labelled("t", "sleep 1000", "limit"))
     failed = await master.status("t", pb.TASK_FAILED)
     assert failed.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY

@@ -1,4 +1,4 @@
-"""The contract of isolators, on those that need no rights: rlimits and disk."""
+"""The isolator contract tests for the unprivileged isolators: rlimits and disk."""
 
 from agent.isolation import base
 from agent.isolation.disk.isolator import DiskIsolator

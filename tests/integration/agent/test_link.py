@@ -1,4 +1,4 @@
-"""The agent daemon and its master: found, lost, found again; and how the agent refuses to start."""
+"""The agent's link to its master (registration, loss, re-registration) and startup errors."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ async def master() -> AsyncIterator[FakeMaster]:
         yield made
 
 
-async def test_after_a_break_it_registers_again_with_its_running_tasks(master, tmp_path):
+async def test_agent_reregisters_with_its_running_tasks_after_a_disconnect(master, tmp_path):
     async with running_agent(master, tmp_path / "agent"):
         master.run(command("runs", "sleep 1000"), command("ends", "read x < /dev/null; exit 5"))
         pid = (await master.status("runs", pb.TASK_RUNNING)).container_status.executor_pid
         await master.status("ends", pb.TASK_FAILED)
-        # Once it answers, it has the acknowledgement that was sent before.
+        # The pong proves that the agent has processed the earlier acknowledgement.
         master.ping(1)
         await master.call(agent_pb2.Call.PONG)
         await master.stop()
@@ -46,12 +46,12 @@ async def test_after_a_break_it_registers_again_with_its_running_tasks(master, t
         assert again.tasks[0].state == pb.TASK_RUNNING
         assert [info.id.value for info in again.frameworks] == ["F1"]
         assert not gone(pid)
-        # And it takes orders again.
+        # The agent accepts commands again.
         master.kill("runs")
         await master.status("runs", pb.TASK_KILLED)
 
 
-async def test_what_ended_while_there_was_no_master_is_told_to_the_next(master, tmp_path):
+async def test_unacknowledged_updates_are_resent_to_the_restarted_master(master, tmp_path):
     master.acks = False
     async with running_agent(master, tmp_path / "agent"):
         master.run(command("t", "exit 4"))
@@ -67,7 +67,7 @@ async def test_what_ended_while_there_was_no_master_is_told_to_the_next(master, 
         assert master.states("t") == ["STARTING", "RUNNING", "FAILED"]
 
 
-async def test_a_lost_run_order_is_answered_when_the_master_asks(master, tmp_path):
+async def test_reconciling_a_task_the_agent_never_received_reports_task_lost(master, tmp_path):
     async with running_agent(master, tmp_path / "agent"):
         expected = Event.Reconcile.Expected(
             framework_id=pb.FrameworkID(value="F1"), task_id=pb.TaskID(value="lost")
@@ -77,13 +77,13 @@ async def test_a_lost_run_order_is_answered_when_the_master_asks(master, tmp_pat
         assert lost.reason == pb.TaskStatus.REASON_RECONCILIATION
 
 
-async def test_a_ping_is_answered(master, tmp_path):
+async def test_agent_replies_to_a_ping_with_a_matching_pong(master, tmp_path):
     async with running_agent(master, tmp_path / "agent"):
         master.ping(7)
         assert (await master.call(agent_pb2.Call.PONG)).pong.sequence == 7
 
 
-async def test_a_master_that_falls_silent_is_left_and_asked_again(tmp_path):
+async def test_agent_reregisters_when_the_master_stops_pinging(tmp_path):
     async with (
         FakeMaster(ping_timeout_s=0.3) as master,
         running_agent(master, tmp_path / "agent"),
@@ -95,7 +95,7 @@ async def test_a_master_that_falls_silent_is_left_and_asked_again(tmp_path):
         assert attempts == sorted(set(attempts))
 
 
-async def test_orders_of_an_older_leadership_are_refused(master, tmp_path):
+async def test_commands_from_an_older_epoch_are_refused(master, tmp_path):
     master.epoch = 5
     async with running_agent(master, tmp_path / "agent"):
         master.epoch = 4
@@ -108,7 +108,7 @@ async def test_orders_of_an_older_leadership_are_refused(master, tmp_path):
         assert not master.updates("t")
 
 
-async def test_it_follows_a_master_that_names_the_leader(master, tmp_path):
+async def test_agent_follows_a_standby_redirect_to_the_leader(master, tmp_path):
     async with FakeMaster() as standby:
         standby.error = NotLeader(master.address)
         agent = AgentProcess(standby.address, tmp_path / "agent")
@@ -120,7 +120,7 @@ async def test_it_follows_a_master_that_names_the_leader(master, tmp_path):
 
 
 class Elected(StandaloneDetector):
-    """Nobody is where the leader is said to be, until another one is elected."""
+    """A detector that returns a dead leader until a new one is elected."""
 
     def __init__(self, dead: Address, then: Address) -> None:
         super().__init__([dead])
@@ -137,7 +137,7 @@ class Elected(StandaloneDetector):
 
 
 class Registering:
-    """What a link needs of an agent."""
+    """The minimal agent interface that a link needs."""
 
     async def may_register(self) -> None: ...
 
@@ -153,7 +153,7 @@ class Registering:
     def refused_permanently(self, reason: str, *, shut_down: bool) -> None: ...
 
 
-async def test_a_new_leader_is_not_kept_waiting_by_a_pause_for_the_old_one(master):
+async def test_leader_election_interrupts_the_reconnect_backoff(master):
     with socket.create_server(("127.0.0.1", 0)) as nobody:
         dead = Address("127.0.0.1", nobody.getsockname()[1])
     detector = Elected(dead, Address("127.0.0.1", master.port))
@@ -168,7 +168,7 @@ async def test_a_new_leader_is_not_kept_waiting_by_a_pause_for_the_old_one(maste
 
 
 class Waiting(StandaloneDetector):
-    """The addresses of masters of which the leader is none; how often there was a pause."""
+    """A detector of standby masters only, which counts the backoff pauses."""
 
     pauses = 0
 
@@ -177,9 +177,9 @@ class Waiting(StandaloneDetector):
         await super().news(left)
 
 
-async def test_masters_that_named_a_dead_leader_for_long_are_believed_afterwards(master):
+async def test_redirect_is_followed_after_a_long_period_without_a_leader(master):
     async with FakeMaster() as standby:
-        # It knows no better before the dead one's session has expired.
+        # The standby knows no live leader until the dead leader's session expires.
         standby.error = NotLeader(None)
         detector = Waiting([Address("127.0.0.1", standby.port)])
         backoff = Backoff(0.01, 0.02, lambda: 0.0)
@@ -193,7 +193,7 @@ async def test_masters_that_named_a_dead_leader_for_long_are_believed_afterwards
 
 
 class Late(FakeMaster):
-    """Answers REGISTER when it is told to."""
+    """A master that delays its REGISTER response until `answer` is called."""
 
     def _register(self, call, stream):
         self.registrations.append(call)
@@ -203,7 +203,7 @@ class Late(FakeMaster):
         super()._register(*self._held)
 
 
-async def test_what_ends_between_register_and_its_answer_is_told_after_the_answer():
+async def test_executor_exit_during_registration_is_sent_once_registered():
     master = Late()
     async with master:
         detector = StandaloneDetector([Address("127.0.0.1", master.port)])
@@ -224,7 +224,7 @@ async def test_what_ends_between_register_and_its_answer_is_told_after_the_answe
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def test_an_agent_that_is_refused_for_good_ends_with_the_reason(master, tmp_path):
+async def test_permanently_refused_agent_exits_and_logs_the_reason(master, tmp_path):
     master.refusal = Event.Refused(code="gone", message="marked gone by Ann", final=True)
     agent = AgentProcess(master.address, tmp_path / "agent")
     assert await agent.ended() == 1
@@ -232,7 +232,7 @@ async def test_an_agent_that_is_refused_for_good_ends_with_the_reason(master, tm
     assert not agent.port_file.exists()
 
 
-async def test_a_refusal_that_may_pass_is_tried_again(master, tmp_path):
+async def test_registration_is_retried_after_a_temporary_refusal(master, tmp_path):
     master.refusal = Event.Refused(code="busy", message="not now")
     agent = AgentProcess(master.address, tmp_path / "agent")
     try:
@@ -245,7 +245,7 @@ async def test_a_refusal_that_may_pass_is_tried_again(master, tmp_path):
         assert await agent.ended() == 0
 
 
-async def test_an_agent_refused_for_good_later_ends_its_tasks_first(master, tmp_path):
+async def test_agent_refused_on_reregistration_kills_its_tasks_and_exits(master, tmp_path):
     agent = AgentProcess(master.address, tmp_path / "agent")
     await master.registered()
     master.run(command("t", "sleep 1000"))
@@ -259,17 +259,17 @@ async def test_an_agent_refused_for_good_later_ends_its_tasks_first(master, tmp_
 # ---- It does not start ---------------------------------------------------------------
 
 
-async def test_a_second_agent_on_a_work_directory_is_refused_naming_the_first(master, tmp_path):
+async def test_second_agent_on_a_work_dir_fails_with_the_pid_of_the_first(master, tmp_path):
     async with running_agent(master, tmp_path / "agent") as agent:
         done = run_agent("--master", master.address, "--work-dir", str(agent.work_dir))
         assert done.returncode == 1
         assert f"in use by process {agent.pid}" in done.stderr
-        # The first one is as it was.
+        # The first agent is unaffected.
         master.run(command("t"))
         await master.status("t", pb.TASK_FINISHED)
 
 
-def test_a_port_in_use_is_said(tmp_path):
+def test_agent_exits_with_an_error_when_its_port_is_in_use(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
         done = run_agent("--master", "127.0.0.1:1", "--work-dir", str(tmp_path), "--port", port)
@@ -295,7 +295,7 @@ def test_a_port_in_use_is_said(tmp_path):
         (["--executor-shutdown-grace-period", "-1s"], "executor-shutdown-grace-period"),
     ],
 )
-def test_a_bad_flag_is_a_clear_error_and_leaves_nothing(flags, words, tmp_path):
+def test_invalid_agent_flag_exits_2_with_a_message_and_writes_no_state(flags, words, tmp_path):
     work_dir = tmp_path / "agent"
     given = ["--master", "127.0.0.1:1", "--work-dir", str(work_dir), "--port", "0", *flags]
     done = run_agent(*given)

@@ -7,7 +7,7 @@ from tests.kit.cluster import Cluster
 from tests.kit.waiting import until
 
 
-def test_loopback_traffic_reaches_the_cell_view(tmp_path):
+def test_agent_network_traffic_appears_in_the_schedulers_cell_view(tmp_path):
     with Cluster(tmp_path) as cluster, socket.socket(type=socket.SOCK_DGRAM) as sink:
         sink.bind(("127.0.0.1", 0))
         cluster.start_agent(

@@ -1,4 +1,4 @@
-"""kill -9 and restart of a real agent: what runs goes on, what ended is told once."""
+"""Agent restart after kill -9: running tasks continue, and exits are reported once."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ async def host(master: FakeMaster, tmp_path: Path) -> AsyncIterator[Host]:
 
 
 def counting(path: Path) -> str:
-    """A command that notes each of its starts, and runs until `path`.go is there."""
+    """Return a command that records each start and runs until `path`.go exists."""
     return f"echo x >> {path}; while [ ! -e {path}.go ]; do sleep 0.02; done; exit 7"
 
 
@@ -58,7 +58,9 @@ def go(path: Path) -> None:
 
 
 @pytest.mark.parametrize("how", ["kill", "leave"])
-async def test_what_runs_keeps_its_pid_and_is_told_with_its_true_end(master, host, tmp_path, how):
+async def test_task_survives_an_agent_restart_and_reports_its_exit_code(
+    master, host, tmp_path, how
+):
     await host.start()
     starts = tmp_path / "starts"
     master.run(command("t", counting(starts)))
@@ -77,9 +79,7 @@ async def test_what_runs_keeps_its_pid_and_is_told_with_its_true_end(master, hos
 
 
 @pytest.mark.parametrize("others", [True, False], ids=["warden_lives", "warden_has_left_word"])
-async def test_a_task_that_ends_meanwhile_is_told_once_with_its_status(
-    master, host, tmp_path, others
-):
+async def test_task_exit_while_the_agent_is_down_is_reported_once(master, host, tmp_path, others):
     agent = await host.start()
     starts = tmp_path / "starts"
     master.run(command("t", counting(starts)))
@@ -105,7 +105,7 @@ async def test_a_task_that_ends_meanwhile_is_told_once_with_its_status(
     assert not (host.work_dir / "warden.ends").exists()
 
 
-async def test_a_signal_is_told_from_an_exit_code_also_over_a_restart(master, host):
+async def test_signal_and_exit_code_stay_distinct_across_an_agent_restart(master, host):
     await host.start()
     master.run(command("a", "exec sleep 600"), command("b", "sleep 1; exit 137"))
     pid = (await master.status("a", pb.TASK_RUNNING)).container_status.executor_pid
@@ -118,7 +118,7 @@ async def test_a_signal_is_told_from_an_exit_code_also_over_a_restart(master, ho
     assert (await master.status("b", pb.TASK_FAILED)).exit_status.exit_code == 137
 
 
-async def test_updates_that_were_not_acknowledged_come_again_in_order(master, host):
+async def test_unacknowledged_updates_are_resent_in_order_after_a_restart(master, host):
     master.acks = False
     await host.start()
     master.run(command("t", "exit 3"))
@@ -137,7 +137,7 @@ async def test_updates_that_were_not_acknowledged_come_again_in_order(master, ho
     assert [status.uuid for status in master.updates("t")].count(first.uuid) >= 2
 
 
-async def test_a_kill_works_after_the_restart_and_reaches_all_processes(master, host):
+async def test_kill_after_an_agent_restart_terminates_all_task_processes(master, host):
     await host.start()
     master.run(command("t", "sleep 600 & (setsid sleep 600 &); wait"))
     await master.status("t", pb.TASK_RUNNING)
@@ -150,7 +150,7 @@ async def test_a_kill_works_after_the_restart_and_reaches_all_processes(master, 
 
 
 @pytest.mark.parametrize("over", [{}, transports.OVER_HTTP], ids=transports.TRANSPORTS)
-async def test_an_executor_comes_back_with_its_tasks(master, host, over):
+async def test_executor_reconnects_with_its_tasks_after_an_agent_restart(master, host, over):
     await host.start()
     master.framework.checkpoint = True
     executor = executor_info(command=pb.CommandInfo(value=f"exec {sys.executable} {ECHO}"))
@@ -170,8 +170,8 @@ async def test_an_executor_comes_back_with_its_tasks(master, host, over):
     assert distinct_states(master, "a") == ["RUNNING", "KILLED"]
 
 
-async def test_one_damaged_record_settles_that_task_alone(master, host, tmp_path):
-    """Field case: A ends, B runs on, C's log and D's checkpoint are damaged meanwhile."""
+async def test_corrupt_checkpoint_record_fails_only_its_own_task(master, host, tmp_path):
+    """Recover after A exits, B keeps running, and C's log and D's checkpoint are damaged."""
     await host.start()
     starts = tmp_path / "starts"
     master.run(
@@ -201,7 +201,7 @@ async def test_one_damaged_record_settles_that_task_alone(master, host, tmp_path
     assert "damaged record" in agent.log.read_text()
 
 
-async def test_a_container_that_only_the_warden_knows_is_ended(master, host):
+async def test_container_missing_from_the_checkpoint_is_killed_on_recovery(master, host):
     await host.start()
     master.run(command("t", "exec sleep 600"))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
@@ -212,7 +212,7 @@ async def test_a_container_that_only_the_warden_knows_is_ended(master, host):
     await until_gone(pid)
 
 
-async def test_after_another_boot_nothing_is_looked_for(master, host):
+async def test_tasks_are_reported_lost_after_a_host_reboot(master, host):
     await host.start()
     master.run(command("t", "sleep 600"))
     await master.status("t", pb.TASK_RUNNING)
@@ -229,7 +229,7 @@ async def test_after_another_boot_nothing_is_looked_for(master, host):
     assert master.registrations[-1].agent_info.id.value == "A1"
 
 
-async def test_flags_that_do_not_fit_what_runs_are_refused_and_nothing_is_lost(master, host):
+async def test_restart_with_too_few_resources_is_refused_and_tasks_survive(master, host):
     await host.start()
     master.run(command("t", "exec sleep 600", cpus=4))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
@@ -243,7 +243,7 @@ async def test_flags_that_do_not_fit_what_runs_are_refused_and_nothing_is_lost(m
 
 
 @pytest.mark.parametrize("damaged", [False, True], ids=["whole", "unreadable"])
-async def test_cleanup_ends_everything_and_forgets_the_agent(master, host, damaged):
+async def test_cleanup_kills_all_tasks_and_discards_the_agent_id(master, host, damaged):
     agent = await host.start()
     master.run(command("t", "trap '' TERM; sleep 600 & wait"))
     await master.status("t", pb.TASK_RUNNING)
@@ -266,7 +266,7 @@ async def test_cleanup_ends_everything_and_forgets_the_agent(master, host, damag
     assert not master.registrations[-1].tasks
 
 
-async def test_cleanup_does_nothing_beside_a_running_agent(master, host):
+async def test_cleanup_is_refused_while_the_agent_is_running(master, host):
     await host.start()
     master.run(command("t", "exec sleep 600"))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
@@ -276,7 +276,7 @@ async def test_cleanup_does_nothing_beside_a_running_agent(master, host):
     assert processes_of("t") == [pid]
 
 
-async def test_an_agent_that_was_asked_to_end_its_tasks_is_a_new_one_next_time(master, host):
+async def test_sigusr1_kills_tasks_and_the_next_start_registers_as_a_new_agent(master, host):
     agent = await host.start()
     master.run(command("t", "exec sleep 600"))
     await master.status("t", pb.TASK_RUNNING)
@@ -289,7 +289,9 @@ async def test_an_agent_that_was_asked_to_end_its_tasks_is_a_new_one_next_time(m
     assert not master.registrations[-1].agent_info.id.value
 
 
-async def test_two_agents_of_one_machine_leave_each_others_tasks_alone(master, host, tmp_path):
+async def test_agent_recovery_does_not_affect_another_agents_tasks_on_the_host(
+    master, host, tmp_path
+):
     await host.start()
     master.run(*[command(f"a{number}", "exec sleep 600") for number in range(3)])
     for number in range(3):
@@ -323,10 +325,10 @@ def healths(master: FakeMaster, task_id: str) -> list[bool]:
 
 
 @pytest.mark.parametrize("how", ["kill", "leave"])
-async def test_checks_of_a_task_go_on_after_a_restart(master, host, how):
+async def test_health_checks_resume_after_an_agent_restart(master, host, how):
     agent = await host.start()
     times: dict[str, Any] = {"delay_s": 0, "interval_s": 0.05, "grace_s": 60, "failures": 1}
-    # Most of the time one is under way; it needs the task's environment.
+    # A probe is running most of the time, and it needs the task's environment.
     check = health_command('test -f "$MARK" && sleep 0.3', **times)
     given = [pb.Environment.Variable(name="MARK", value="up")]
     info = pb.CommandInfo(
@@ -344,7 +346,7 @@ async def test_checks_of_a_task_go_on_after_a_restart(master, host, how):
     await eventually(lambda: not processes_of("t"))
 
 
-async def test_a_probe_that_has_lost_agent_and_warden_is_ended_and_its_task_goes_on(master, host):
+async def test_orphaned_probe_is_killed_on_recovery_and_its_task_keeps_running(master, host):
     agent = await host.start()
     check = health_command("touch begun; exec sleep 1000", delay_s=0, timeout_s=0)
     master.run(command("t", "exec sleep 1000", health_check=check))
@@ -357,7 +359,7 @@ async def test_a_probe_that_has_lost_agent_and_warden_is_ended_and_its_task_goes
     await eventually(lambda: len(processes_of("t")) == 2)
     agent = await host.start()
     await eventually(lambda: processes_of("t") == [running.container_status.executor_pid])
-    # How it was started nobody knows any more: that is not held against it.
+    # The probe's launch details were lost, which does not count as a failed check.
     await eventually(lambda: "probe was lost" in agent.log.read_text())
     assert healths(master, "t") == []
 
@@ -365,14 +367,14 @@ async def test_a_probe_that_has_lost_agent_and_warden_is_ended_and_its_task_goes
 # ---- Leaderships -----------------------------------------------------------------------------
 
 
-async def test_orders_of_an_older_leadership_are_refused_after_a_restart_too(master, host):
+async def test_commands_from_an_older_epoch_are_refused_after_a_restart(master, host):
     master.epoch = 5
     await host.start()
     master.run(command("t"))
     await master.status("t", pb.TASK_FINISHED)
     await host.kill()
     master.epoch = 4
-    # It leaves as soon as it hears of that epoch: what is said to it is said together.
+    # The agent disconnects as soon as it sees that epoch, so send the command in the same batch.
     master.greeting = master.run_event(command("u"))
     await host.start()
     await master.registered(len(master.registrations) + 1)

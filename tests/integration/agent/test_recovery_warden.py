@@ -1,4 +1,4 @@
-"""The agent is started again, and its warden was lost, hangs, or has waited in vain."""
+"""Agent recovery when the warden has died, hangs or has timed out."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ async def host(master: FakeMaster, tmp_path: Path) -> AsyncIterator[Host]:
         await made.close()
 
 
-async def test_when_the_warden_dies_too_its_tasks_are_watched_to_their_end(master, host):
+async def test_tasks_are_still_monitored_after_both_agent_and_warden_die(master, host):
     agent = await host.start()
     master.run(command("t", "sleep 600 & exec sleep 600"), command("u", "exec sleep 600"))
     await master.status("t", pb.TASK_RUNNING)
@@ -46,7 +46,7 @@ async def test_when_the_warden_dies_too_its_tasks_are_watched_to_their_end(maste
     os.kill(warden, signal.SIGKILL)
     await until_gone(warden)
     await host.start()
-    # New ones start as ever, and what runs goes on.
+    # New tasks start as usual, and running tasks continue.
     master.run(command("new"))
     await master.status("new", pb.TASK_FINISHED)
     assert processes_of("u") == [pid]
@@ -58,7 +58,7 @@ async def test_when_the_warden_dies_too_its_tasks_are_watched_to_their_end(maste
     assert processes_of("t") == []
 
 
-async def test_a_warden_that_was_found_may_be_lost_in_turn(master, host):
+async def test_tasks_survive_the_death_of_a_reattached_warden(master, host):
     agent = await host.start()
     master.run(command("t", "exec sleep 600"))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
@@ -74,7 +74,7 @@ async def test_a_warden_that_was_found_may_be_lost_in_turn(master, host):
     assert processes_of("t") == []
 
 
-async def test_a_warden_that_hangs_is_ended_and_its_tasks_go_on(master, host, monkeypatch):
+async def test_hung_warden_is_killed_and_its_tasks_keep_running(master, host, monkeypatch):
     agent = await host.start()
     master.run(command("t", "exec sleep 600"))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
@@ -88,7 +88,7 @@ async def test_a_warden_that_hangs_is_ended_and_its_tasks_go_on(master, host, mo
     assert processes_of("t") == [pid]
 
 
-async def test_a_warden_that_ends_just_then_is_none(tmp_path):
+async def test_attach_returns_none_if_the_warden_exits_while_connecting(tmp_path):
     listener = socket.socket(socket.AF_UNIX)
     listener.bind(str(tmp_path / "warden.sock"))
     listener.listen()
@@ -98,7 +98,7 @@ async def test_a_warden_that_ends_just_then_is_none(tmp_path):
     assert await found is None
 
 
-async def test_a_start_that_fails_late_ends_nothing(master, host):
+async def test_late_agent_startup_failure_leaves_tasks_running(master, host):
     await host.start()
     master.run(command("t", "exec sleep 600"))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
@@ -113,7 +113,7 @@ async def test_a_start_that_fails_late_ends_nothing(master, host):
     await master.status("t", pb.TASK_KILLED)
 
 
-async def test_nobody_comes_back_and_the_tasks_end(master, host):
+async def test_warden_kills_tasks_after_the_recovery_timeout(master, host):
     agent = await host.start("--recovery-timeout", "300ms")
     master.run(command("t", "trap '' TERM; sleep 600 & wait"))
     await master.status("t", pb.TASK_RUNNING)
@@ -125,8 +125,8 @@ async def test_nobody_comes_back_and_the_tasks_end(master, host):
     assert (await master.status("t", pb.TASK_FAILED)).exit_status.signal == signal.SIGKILL
 
 
-async def test_a_warden_whose_work_directory_was_removed_ends_with_its_tasks(master, host):
-    """It could not leave word of how they had ended, and tried for ever."""
+async def test_warden_exits_after_its_last_task_if_the_work_dir_was_removed(master, host):
+    """Check that the warden does not retry forever when it cannot persist exit statuses."""
     agent = await host.start()
     master.run(command("t", "exec sleep 600"))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid

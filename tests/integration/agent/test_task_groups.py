@@ -1,4 +1,4 @@
-"""Groups of tasks on a real cluster: from LAUNCH_GROUP to executors that take them."""
+"""Task groups on a real cluster, from LAUNCH_GROUP to custom and default executors."""
 
 import os
 import signal
@@ -63,7 +63,7 @@ def echo() -> ExecutorInfo:
     return custom_executor("echo", ECHO, cpus=0.5, mem=64, resources=Resources.of(disk=10))
 
 
-def test_a_custom_executor_gets_a_group_and_its_tasks_are_its_own(cluster, framework):
+def test_custom_executor_runs_the_tasks_of_a_group_independently(cluster, framework):
     offer = framework.offer()
     tasks = [
         executor_task(name, name, offer, echo(), data=data, cpus=1, mem=32)
@@ -77,7 +77,7 @@ def test_a_custom_executor_gets_a_group_and_its_tasks_are_its_own(cluster, frame
     assert executors(cluster) == ["echo"]
 
 
-def test_a_group_with_a_bad_task_is_refused_whole(framework):
+def test_one_invalid_task_rejects_the_whole_group(framework):
     offer = framework.offer()
     tasks = [
         executor_task(name, name, offer, echo(), cpus=cpus, mem=32)
@@ -100,7 +100,7 @@ def launch(
     uris: dict[str, list[str]] | None = None,
     **more: Any,
 ) -> None:
-    """A group of these commands, by id of the task."""
+    """Launch a task group of `commands`, keyed by task id."""
     offer = framework.offer()
     tasks = [
         command_task(
@@ -122,19 +122,19 @@ def executors(cluster: Cluster) -> list[str]:
 
 
 def pid_of(cluster: Cluster, framework: Framework, task_id: str) -> int:
-    """Of a task whose first word that is."""
+    """Return the pid that the task prints as its only output."""
     framework.status(task_id, TASK_RUNNING)
     until(lambda: output(cluster, framework, task_id).endswith("\n"))
     return int(output(cluster, framework, task_id))
 
 
-# It says its pid, and goes on.
+# Prints its pid and keeps running.
 STAY = "echo $$; exec sleep 1000"
-# The same, deaf to TERM; its sleep is in the same process group.
+# The same, but ignores SIGTERM. Its sleep is in the same process group.
 DEAF = "trap '' TERM; echo $$; while :; do sleep 1000; done"
 
 
-def test_each_task_has_its_directory_and_the_executor_ends_with_the_last(cluster, framework):
+def test_each_task_gets_its_own_sandbox_and_the_executor_exits_after_the_last(cluster, framework):
     text = "echo out; echo err >&2; pwd >where; env >environment"
     launch(framework, {"one": text, "latest": text})
     for name in ("one", "latest"):
@@ -148,12 +148,12 @@ def test_each_task_has_its_directory_and_the_executor_ends_with_the_last(cluster
         environment = output(cluster, framework, name, "environment").splitlines()
         reported = dict(line.split("=", 1) for line in environment)
         assert (reported["MESOS_TASK_ID"], reported["MESOS_SANDBOX"]) == (name, where)
-        # Nothing that is meant for the executor.
+        # Variables meant for the executor do not leak into the task.
         assert not [each for each in reported if "ENDPOINT" in each or "GRPC" in each]
     until(lambda: executors(cluster) == [])
 
 
-def test_one_that_fails_ends_its_group_and_no_other(cluster, framework):
+def test_failed_task_kills_its_own_group_only(cluster, framework):
     launch(framework, {"stays": STAY})
     launch(framework, {"beside": STAY, "bad": "sleep 0.1; exit 3"})
     assert framework.status("bad", TASK_FAILED).message == "Command exited with status 3"
@@ -164,7 +164,7 @@ def test_one_that_fails_ends_its_group_and_no_other(cluster, framework):
     until(lambda: executors(cluster) == [])
 
 
-def test_a_kill_ends_the_group_after_its_grace(cluster, framework):
+def test_killing_one_task_kills_its_group_after_the_grace_period(cluster, framework):
     launch(framework, {"gentle": STAY, "deaf": DEAF}, kill_grace_s=0.2)
     pids = [pid_of(cluster, framework, name) for name in ("gentle", "deaf")]
     framework.driver.kill_task("gentle")
@@ -174,8 +174,9 @@ def test_a_kill_ends_the_group_after_its_grace(cluster, framework):
 
 
 @pytest.mark.needs("root")
-def test_one_that_is_not_well_is_killed_with_its_group(cluster, framework):
-    # Run where the task is, and as the task; well until that was seen.
+def test_unhealthy_task_is_killed_with_its_group(cluster, framework):
+    # The check runs in the task's sandbox as its user. The task stays healthy until one check
+    # passes.
     look = (
         'test "$(id -un) $(pwd) $MESOS_TASK_ID" = "nobody $MESOS_SANDBOX ill" '
         "&& cat well && touch seen"
@@ -195,7 +196,7 @@ def test_one_that_is_not_well_is_killed_with_its_group(cluster, framework):
     framework.status("other", TASK_KILLED)
 
 
-def test_a_check_tells_what_it_has_found(cluster, framework):
+def test_command_check_reports_its_exit_code_without_killing_the_task(cluster, framework):
     offer = framework.offer()
     task = command_task("looked-at", "looked-at", offer, STAY, cpus=0.3, mem=32)
     task.check.type, task.check.delay_seconds = CheckInfo.COMMAND, 0
@@ -211,7 +212,7 @@ def test_a_check_tells_what_it_has_found(cluster, framework):
     framework.status("looked-at", TASK_KILLED)
 
 
-def test_a_command_that_is_not_there_fails_its_group(framework):
+def test_task_with_a_missing_program_fails_and_kills_its_group(framework):
     launch(framework, {"missing": ["/no/such/program"], "other": STAY})
     status = framework.status("missing", TASK_FAILED)
     assert "cannot run '/no/such/program'" in status.message
@@ -225,13 +226,13 @@ def test_uris_are_fetched_into_the_tasks_own_directory(cluster, framework, tmp_p
     launch(framework, {"reads": "cat file"}, uris=uris)
     framework.status("reads", TASK_FINISHED)
     assert output(cluster, framework, "reads") == "content"
-    # Another one, since the first is about to end.
+    # Use another executor, because the first is about to exit.
     launch(framework, {"lacks": "true", "waits": STAY}, "pod2", uris=uris)
     assert "missing" in framework.status("lacks", TASK_FAILED).message
     framework.status("waits", TASK_KILLED)
 
 
-def test_a_kill_stops_what_is_fetched(cluster, framework):
+def test_killing_a_task_during_its_fetch_cancels_the_launch(cluster, framework):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         silent.settimeout(TIMEOUT_S)
         uris = {"fetches": [f"http://127.0.0.1:{silent.getsockname()[1]}/file"]}
@@ -268,7 +269,7 @@ def test_tasks_share_a_directory_of_their_executors_sandbox(cluster, framework):
     framework.status("says", TASK_FINISHED)
 
 
-def test_a_volume_that_is_in_the_way_of_another_fails_its_group(framework):
+def test_volume_path_conflict_fails_the_task_and_kills_its_group(framework):
     offer = framework.offer()
     task = command_task("bad", "bad", offer, "true", cpus=0.3, mem=32)
     task.container.CopyFrom(volume("data", SandboxPath.SELF, "data"))
@@ -280,7 +281,7 @@ def test_a_volume_that_is_in_the_way_of_another_fails_its_group(framework):
     framework.status("other", TASK_KILLED)
 
 
-def test_a_command_task_has_volumes_in_its_own_sandbox(cluster, framework):
+def test_command_task_can_mount_a_volume_from_its_own_sandbox(cluster, framework):
     offer = framework.offer()
     task = command_task("alone", "alone", offer, "echo x >a/shown/f; cat d/f", cpus=1, mem=32)
     task.container.CopyFrom(volume("a/shown", SandboxPath.SELF, "d"))
@@ -290,27 +291,27 @@ def test_a_command_task_has_volumes_in_its_own_sandbox(cluster, framework):
 
 
 @pytest.mark.needs("root")
-def test_a_task_runs_as_its_user_and_reaches_its_directory(cluster, framework):
+def test_group_task_runs_as_its_user_and_can_access_its_sandbox(cluster, framework):
     launch(framework, {"own": "id -un; cat ../../tasks/own/stdout >copy"}, user="nobody")
     framework.status("own", TASK_FINISHED)
     assert output(cluster, framework, "own", "copy") == "nobody\n"
 
 
-def test_what_a_task_leaves_behind_is_gone_before_its_end_is_told(cluster, framework):
-    # In a session of its own, and nobody's child.
+def test_leftover_processes_are_killed_before_the_terminal_update(cluster, framework):
+    # The process is orphaned and has its own session.
     launch(framework, {"leaves": "setsid sleep 1000 & echo $!; sleep 0.2"})
     framework.status("leaves", TASK_FINISHED)
     assert gone(int(output(cluster, framework, "leaves")))
 
 
-def test_what_a_running_task_leaves_behind_is_reaped_when_it_ends(cluster, framework):
+def test_executor_reaps_exited_orphans_of_a_running_task(cluster, framework):
     launch(framework, {"leaves": f"for i in 1 2 3 4 5; do (true &); done; {STAY}"})
     pid = pid_of(cluster, framework, "leaves")
     executor = psutil.Process(psutil.Process(pid).ppid())
     until(lambda: [child.pid for child in executor.children()] == [pid])
 
 
-def test_the_end_of_the_executor_is_the_end_of_its_tasks(cluster, framework):
+def test_killing_the_executor_fails_and_kills_all_its_tasks(cluster, framework):
     launch(framework, {"a": STAY, "b": DEAF, "c": "echo $$; exec env -i sleep 1000"})
     pids = [pid_of(cluster, framework, name) for name in ("a", "b", "c")]
     until(lambda: b"MESOS" not in Path(f"/proc/{pids[2]}/environ").read_bytes())
@@ -321,7 +322,7 @@ def test_the_end_of_the_executor_is_the_end_of_its_tasks(cluster, framework):
     assert all(gone(pid) for pid in pids)
 
 
-def test_a_torn_down_framework_leaves_nothing(cluster):
+def test_framework_teardown_leaves_no_task_process_or_executor(cluster):
     with Framework(cluster.address) as framework:
         launch(framework, {"a": STAY, "b": STAY})
         pids = [pid_of(cluster, framework, name) for name in ("a", "b")]
@@ -329,7 +330,7 @@ def test_a_torn_down_framework_leaves_nothing(cluster):
     until(lambda: executors(cluster) == [])
 
 
-def test_groups_go_on_while_their_agent_is_started_again(tmp_path):
+def test_task_groups_survive_an_agent_restart(tmp_path):
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent(
             "a",
@@ -356,7 +357,7 @@ def test_groups_go_on_while_their_agent_is_started_again(tmp_path):
             until(lambda: executors(cluster) == [])
 
 
-def test_without_switch_user_tasks_and_groups_run_as_the_agent(tmp_path):
+def test_without_switch_user_tasks_and_groups_run_as_the_agent_user(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", "cpus:4;mem:4096;disk:1000", no_switch_user=ON)
         assert int(cluster.cli("run", "--user", "absent-user", "id -u").out) == os.geteuid()

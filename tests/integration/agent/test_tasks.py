@@ -41,7 +41,7 @@ async def agent(master: FakeMaster, tmp_path: Path) -> AsyncIterator[AgentProces
         yield made
 
 
-async def test_it_says_what_it_has_and_is_ready_when_it_is_registered(master, tmp_path):
+async def test_agent_registers_its_info_and_keeps_a_port_file_while_running(master, tmp_path):
     flags = ("--attributes", "rack:r1", "--hostname", "h1")
     async with running_agent(master, tmp_path / "agent", *flags) as agent:
         info = master.registrations[0].agent_info
@@ -54,7 +54,7 @@ async def test_it_says_what_it_has_and_is_ready_when_it_is_registered(master, tm
     assert not agent.port_file.exists()
 
 
-async def test_a_task_runs_and_reports_its_end_with_its_output_in_the_sandbox(master, agent):
+async def test_task_reports_its_exit_code_and_writes_output_to_the_sandbox(master, agent):
     master.run(command("t", "echo out; echo err >&2; env; exit 3"))
     ended = await master.status("t", pb.TASK_FAILED)
     assert master.states("t") == ["STARTING", "RUNNING", "FAILED"]
@@ -71,17 +71,17 @@ async def test_a_task_runs_and_reports_its_end_with_its_output_in_the_sandbox(ma
     }
 
 
-async def test_the_pid_that_it_reports_is_that_of_the_process(master, agent):
+async def test_reported_executor_pid_is_the_pid_of_the_task_process(master, agent):
     master.run(command("t", "echo $$; exec sleep 1000"))
     running = await master.status("t", pb.TASK_RUNNING)
     pid = running.container_status.executor_pid
     await eventually(lambda: agent.output("t") == f"{pid}\n")
-    # One process per task, below the one helper of the agent.
+    # One process per task, as a child of the agent's only helper, the warden.
     assert parent_of(parent_of(pid)) == agent.pid
     assert len(children_of(agent.pid)) == 1
 
 
-async def test_a_hundred_tasks_at_once_all_end(master, agent):
+async def test_a_hundred_concurrent_tasks_all_reach_their_terminal_state(master, agent):
     names = [f"t{n}" for n in range(100)]
     master.run(*(command(name, f"exit {n % 3}") for n, name in enumerate(names)))
     for n, name in enumerate(names):
@@ -96,7 +96,7 @@ async def test_a_hundred_tasks_at_once_all_end(master, agent):
         (pb.CommandInfo(value="true", user="no-such-user"), "no-such-user"),
     ],
 )
-async def test_what_cannot_be_started_failed_with_the_reason(master, agent, info, words):
+async def test_unlaunchable_task_fails_with_the_cause(master, agent, info, words):
     master.run(command("t", command=info), command("good"))
     failed = await master.status("t", pb.TASK_FAILED)
     assert failed.reason == pb.TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
@@ -106,7 +106,7 @@ async def test_what_cannot_be_started_failed_with_the_reason(master, agent, info
 
 
 @pytest.mark.needs("root")
-async def test_a_task_runs_as_the_user_that_it_asks_for(master, agent, tmp_path):
+async def test_task_runs_as_the_requested_user(master, agent, tmp_path):
     for directory in [tmp_path, *tmp_path.parents][:4]:
         directory.chmod(directory.stat().st_mode | 0o011)
     info = pb.CommandInfo(value="id -un; touch mine", user="nobody")
@@ -120,12 +120,12 @@ async def test_a_task_runs_as_the_user_that_it_asks_for(master, agent, tmp_path)
 
 
 def shell_started(program: str) -> pb.TaskInfo:
-    """The field case: a shell runs the real program and would do more after it."""
+    """Return a task whose shell runs the program as a child, with more commands after it."""
     script = f"cat > srv.py <<'END'\n{program}\nEND\n{sys.executable} srv.py; echo x"
     return command("t", script)
 
 
-async def test_kill_grace_did_nothing_for_shell_started_commands(master, agent):
+async def test_kill_grace_period_applies_to_a_program_started_by_a_shell(master, agent):
     master.framework = framework_info(CAPABILITY.TASK_KILLING_STATE, user=USER)
     master.run(shell_started(POLITE))
     await master.status("t", pb.TASK_RUNNING)
@@ -138,7 +138,7 @@ async def test_kill_grace_did_nothing_for_shell_started_commands(master, agent):
     assert not processes_of("t")
 
 
-async def test_at_the_end_of_the_grace_the_whole_group_is_killed(master, agent):
+async def test_whole_process_group_is_killed_after_the_grace_period(master, agent):
     master.framework = framework_info(CAPABILITY.TASK_KILLING_STATE, user=USER)
     master.run(shell_started(RUDE))
     await master.status("t", pb.TASK_RUNNING)
@@ -151,7 +151,7 @@ async def test_at_the_end_of_the_grace_the_whole_group_is_killed(master, agent):
     assert not processes_of("t")
 
 
-async def test_a_task_that_exceeds_its_time_failed_for_that(master, agent):
+async def test_task_exceeding_max_completion_time_is_killed_and_fails(master, agent):
     limit = pb.DurationInfo(nanoseconds=200_000_000)
     master.run(command("t", "trap '' TERM; sleep 1000", max_completion_time=limit))
     failed = await master.status("t", pb.TASK_FAILED)
@@ -172,7 +172,7 @@ async def test_a_removed_framework_leaves_no_process(master, agent):
 # ---- The end of the agent -----------------------------------------------------------
 
 
-async def test_a_stopped_agent_kills_its_tasks_reports_them_and_says_goodbye(master, tmp_path):
+async def test_sigterm_makes_the_agent_kill_its_tasks_and_unregister(master, tmp_path):
     async with running_agent(master, tmp_path / "agent") as agent:
         master.run(command("a", "sleep 1000"), command("b", "(setsid sleep 1000 &) ; sleep 1000"))
         for name in ("a", "b"):
@@ -185,7 +185,7 @@ async def test_a_stopped_agent_kills_its_tasks_reports_them_and_says_goodbye(mas
     assert master.calls[-1].type == agent_pb2.Call.UNREGISTER
 
 
-async def test_a_second_signal_ends_it_at_once(master, tmp_path):
+async def test_second_sigterm_stops_the_agent_without_the_grace_period(master, tmp_path):
     flags = ("--executor-shutdown-grace-period", "60s")
     async with running_agent(master, tmp_path / "agent", *flags) as agent:
         master.run(command("t", "trap '' TERM; echo up; sleep 1000"))
@@ -198,7 +198,7 @@ async def test_a_second_signal_ends_it_at_once(master, tmp_path):
     assert not processes_of("t")
 
 
-async def test_a_killed_agent_takes_its_tasks_with_it(master, tmp_path):
+async def test_sigkill_of_the_agent_also_kills_its_tasks_and_warden(master, tmp_path):
     async with running_agent(master, tmp_path / "agent") as agent:
         master.run(command("t", "(setsid sleep 1000 &); sleep 1000"))
         running = await master.status("t", pb.TASK_RUNNING)
@@ -214,7 +214,7 @@ async def test_a_killed_agent_takes_its_tasks_with_it(master, tmp_path):
 # ---- The loss of the warden -----------------------------------------------------------
 
 
-async def test_the_loss_of_the_warden_costs_no_running_task_and_new_ones_start(master, agent):
+async def test_running_tasks_survive_a_warden_crash_and_new_tasks_start(master, agent):
     master.run(
         command("runs", "while [ ! -e go ]; do sleep 0.05; done; exit 7"),
         command("killed", "sleep 1000 & sleep 1000"),
@@ -233,12 +233,12 @@ async def test_the_loss_of_the_warden_costs_no_running_task_and_new_ones_start(m
     assert not processes_of("killed")
     (agent.sandbox("runs") / "go").touch()
     ended = await master.status("runs", pb.TASK_FAILED)
-    # The true status: the agent had become its parent.
+    # The exit status is known because the task was reparented to the agent.
     assert ended.exit_status.exit_code == 7
     await eventually(lambda: len(children_of(agent.pid)) == 1)
 
 
-async def test_wardens_that_are_lost_again_and_again_are_replaced(master, agent):
+async def test_warden_is_replaced_after_each_of_repeated_crashes(master, agent):
     for number in range(4):
         (warden,) = children_of(agent.pid)
         signal_to(warden)

@@ -1,4 +1,4 @@
-"""What containers use, from the processes to `mesos-py top` and Prometheus."""
+"""Container resource usage, from the processes to `mesos-py top` and Prometheus."""
 
 from __future__ import annotations
 
@@ -46,18 +46,18 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def framework(cluster: Cluster) -> Iterator[Framework]:
     with Framework(cluster.address, "usage") as made:
         yield made
-    # What is left of it is nothing that the next test should see.
+    # Wait for the containers to exit so that the next test does not see them.
     for name in ("a", "b"):
         cluster.wait_until(partial(is_empty, http_port(cluster, name)))
 
 
 def is_empty(port: int) -> bool:
-    """Whether the agent there has no container."""
+    """Return whether the agent on `port` has no containers."""
     return Scrape(port).value("mesos_py_agent_containers") == 0
 
 
 class Scrape:
-    """What a daemon's /metrics says."""
+    """The parsed samples of a daemon's /metrics."""
 
     def __init__(self, port: int) -> None:
         with urllib.request.urlopen(f"http://127.0.0.1:{port}/metrics") as answer:
@@ -71,7 +71,7 @@ class Scrape:
 
 
 def top(cluster: Cluster, *args: str) -> list[dict[str, Any]]:
-    """Of all agents: on a machine that stands still one of them may be too late."""
+    """Return rows from all agents, retrying if a stalled machine makes one time out."""
     while True:
         ended = cluster.cli("top", "--json", "--interval", "300ms", *args)
         assert ended.code == 0, ended
@@ -82,22 +82,22 @@ def top(cluster: Cluster, *args: str) -> list[dict[str, Any]]:
 
 
 def settled(rows: list[dict[str, Any]]) -> bool:
-    """Whether both tasks are what they are to be; they run before that."""
+    """Return whether both tasks have reached steady usage, which happens after RUNNING."""
     by_host = {row["hostname"]: row for row in rows}
     return by_host["a"]["memory"] > 60e6 and by_host["b"]["pids"] == 2 and not by_host["b"]["cpu"]
 
 
-def test_top_shows_the_busiest_first_with_what_it_uses(cluster, framework):
+def test_top_lists_container_usage_with_the_busiest_first(cluster, framework):
     busy = framework.run(BUSY, host="a", cpus=1, mem=100)
     idle = framework.run(IDLE, host="b")
     cluster.wait_until(lambda: settled(top(cluster)))
     first, second = top(cluster)
     assert (first["name"], second["name"]) == (busy.task_id.value, idle.task_id.value)
     assert (first["framework"], first["hostname"], first["cpus"]) == ("usage", "a", 1)
-    # How much that is, others on the machine decide.
+    # The exact value depends on other load on the machine.
     assert first["cpu"] > 0
     assert 60e6 < first["memory"] < 200e6
-    assert (second["cpu"], second["pids"]) == (0, 2)  # the one that left the session too
+    assert (second["cpu"], second["pids"]) == (0, 2)  # includes the one in a new session
     assert 0 < second["memory"] < 50e6
     assert top(cluster, "--sort", "pids")[0]["name"] == idle.task_id.value
     (only,) = top(cluster, "--agent", "b")
@@ -111,14 +111,14 @@ def test_top_shows_the_busiest_first_with_what_it_uses(cluster, framework):
     assert len(table) == 3
 
 
-def test_an_agent_that_does_not_answer_is_named_and_the_others_are_shown(cluster, framework):
+def test_top_names_an_unresponsive_agent_and_shows_the_others(cluster, framework):
     task_id = framework.run(IDLE, host="a").task_id.value
     stopped = cluster.agents[1]
     stopped.pause()
     try:
         while True:
             ended = cluster.cli("top", "--json", "--interval", "100ms")
-            if "missing: agent a" not in ended.err:  # else the machine has stood still
+            if "missing: agent a" not in ended.err:  # else the machine stalled
                 break
     finally:
         stopped.resume()
@@ -163,7 +163,7 @@ def metrics_port(daemon: Daemon) -> int:
     return int(port)
 
 
-def test_the_agent_itself_answers_as_mesos_agents_do(cluster, framework):
+def test_agent_operator_api_serves_containers_health_and_metrics(cluster, framework):
     status = framework.run(IDLE, host="a")
     with grpc.insecure_channel(f"127.0.0.1:{cluster.agents[0].port}") as channel:
         agent = AgentOperatorServiceStub(channel)
@@ -191,20 +191,20 @@ def test_the_agent_itself_answers_as_mesos_agents_do(cluster, framework):
         (("--sort", "size"), 2, "'size' is not one of"),
     ],
 )
-def test_what_cannot_be_shown_is_said(cluster, args, code, words):
+def test_top_rejects_invalid_arguments_with_an_error_message(cluster, args, code, words):
     ended = cluster.cli("top", "--once", *args)
     assert ended.code == code
     assert words in ended.err
 
 
-def test_a_port_for_metrics_that_is_taken_ends_the_daemon_with_its_number(cluster):
+def test_master_exits_with_an_error_when_its_metrics_port_is_in_use(cluster):
     taken = str(cluster.master.port)
     ended = cluster.cli("master", "--port", "0", "--http-port", "0", "--metrics-port", taken)
     assert ended.code == 1
     assert f"metrics-port: 127.0.0.1:{taken} cannot be bound" in ended.err
 
 
-def test_on_a_terminal_it_goes_on_until_it_is_interrupted(cluster, framework):
+def test_top_refreshes_on_a_terminal_until_interrupted(cluster, framework):
     task_id = framework.run(IDLE, host="a").task_id.value
     ours, theirs = pty.openpty()
     process = subprocess.Popen(
@@ -217,7 +217,7 @@ def test_on_a_terminal_it_goes_on_until_it_is_interrupted(cluster, framework):
     os.close(theirs)
     try:
         seen = b""
-        # Shown, and shown again.
+        # Wait for several refreshes.
         while seen.count(task_id.encode()) < 3:
             assert select.select([ours], [], [], 60)[0], seen
             seen += os.read(ours, 65536)
@@ -226,7 +226,7 @@ def test_on_a_terminal_it_goes_on_until_it_is_interrupted(cluster, framework):
             try:
                 os.read(ours, 65536)
             except OSError:
-                break  # it has gone
+                break  # it exited
         assert process.wait(60) == 0
     finally:
         process.kill()

@@ -1,4 +1,4 @@
-"""The warden with real processes: starts, true ends, and nothing that stays behind."""
+"""The warden with real processes: launch, exit statuses and cleanup."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.kit.agent.warden import ROOT, Warden, make, sh
 from tests.kit.descriptors import no_descriptor_leak
 from tests.kit.waiting import gone, until
 
-# With another user wanted the process is forked, else spawned: both must do the same.
+# A process is forked if a user is requested and spawned otherwise. Both must behave the same.
 ME = (os.getuid(), os.getgid(), sorted(os.getgroups()))
 ways = pytest.mark.parametrize(
     "way",
@@ -51,19 +51,19 @@ def test_a_process_starts_in_its_sandbox_with_its_own_session_output_and_environ
 
 
 @ways
-def test_a_process_starts_with_default_signals_and_no_open_files_of_the_wardens(warden, way):
+def test_process_starts_with_default_signals_and_no_inherited_descriptors(warden, way):
     script = "grep -E '^Sig(Blk|Ign)' /proc/self/status; ls /proc/self/fd"
     warden.run("t", *sh(script), **way)
     blocked, ignored, *fds = warden.output("t").split("\n")
-    # 32 and 33 are glibc's own; its posix_spawn leaves them ignored.
+    # Signals 32 and 33 are internal to glibc, whose posix_spawn leaves them ignored.
     own = 1 << 31 | 1 << 32
     assert int(blocked.split()[1], 16) == int(ignored.split()[1], 16) & ~own == 0
     assert [fd for fd in fds if fd] == ["0", "1", "2", "3"]  # 3: that of ls itself
 
 
 @ways
-def test_a_task_heeds_signals_that_whoever_started_the_agent_ignores(tmp_path, way):
-    # As of a daemon that a shell starts in the background.
+def test_task_does_not_inherit_signals_ignored_by_the_agents_parent(tmp_path, way):
+    # Mimic a daemon that a shell starts in the background.
     ignored = {
         each: signal.signal(each, signal.SIG_IGN) for each in (signal.SIGQUIT, signal.SIGUSR1)
     }
@@ -89,7 +89,7 @@ def test_a_task_heeds_signals_that_whoever_started_the_agent_ignores(tmp_path, w
         ("kill -SEGV $$", None, signal.SIGSEGV),
     ],
 )
-def test_the_true_wait_status_is_told(warden, way, script, code, number):
+def test_warden_reports_the_exact_wait_status(warden, way, script, code, number):
     _, status = warden.run("t", *sh(script), **way)
     if number is None:
         assert os.WIFEXITED(status)
@@ -111,7 +111,7 @@ def test_the_true_wait_status_is_told(warden, way, script, code, number):
         ("./text", "Exec format error"),
     ],
 )
-def test_what_cannot_be_run_is_told_with_the_reason(warden, way, exe, words):
+def test_unrunnable_program_is_reported_with_the_cause(warden, way, exe, words):
     warden.sandbox("t").mkdir(parents=True)
     for name, text in (("script", "#!/no/such/interpreter\n"), ("text", "no program\n")):
         (warden.sandbox("t") / name).write_text(text)
@@ -121,7 +121,7 @@ def test_what_cannot_be_run_is_told_with_the_reason(warden, way, exe, words):
     assert warden.run("next")[1] == 0
 
 
-def test_a_program_is_looked_up_in_the_path_of_the_task(warden, tmp_path):
+def test_program_is_resolved_using_the_tasks_path_variable(warden, tmp_path):
     tools = tmp_path / "tools"
     tools.mkdir()
     (tools / "mine").write_text("#!/bin/sh\necho mine\n")
@@ -133,7 +133,7 @@ def test_a_program_is_looked_up_in_the_path_of_the_task(warden, tmp_path):
 
 
 @pytest.mark.needs("root")
-def test_another_user_gets_the_process_and_the_sandbox_and_no_rights_of_ours(warden, tmp_path):
+def test_process_runs_with_only_the_uid_and_groups_of_the_requested_user(warden, tmp_path):
     tmp_path.chmod(0o755)
     for parent in tmp_path.parents[:3]:
         parent.chmod(parent.stat().st_mode | 0o011)
@@ -145,7 +145,7 @@ def test_another_user_gets_the_process_and_the_sandbox_and_no_rights_of_ours(war
 
 
 @pytest.mark.needs("root")
-def test_steps_before_the_program_name_what_failed(warden):
+def test_cgroup_namespace_and_rlimit_errors_name_the_failed_step(warden):
     warden.start("t", enter=["/no/such/cgroup.procs"])
     assert warden.receive("failed", "t") == "cannot enter /no/such/cgroup.procs: " + os.strerror(2)
     warden.start("u", namespaces=["/no/such/ns"])
@@ -155,7 +155,7 @@ def test_steps_before_the_program_name_what_failed(warden):
 
 
 @pytest.mark.needs("root")
-def test_a_process_enters_groups_and_has_limits_before_its_program_runs(warden, tmp_path):
+def test_process_joins_cgroups_and_gets_rlimits_before_exec(warden, tmp_path):
     group = tmp_path / "cgroup.procs"
     group.touch()
     _, status = warden.run("t", *sh("ulimit -n"), enter=[str(group)], rlimits=[(7, 99, 99)])
@@ -165,7 +165,7 @@ def test_a_process_enters_groups_and_has_limits_before_its_program_runs(warden, 
 
 
 @pytest.mark.needs("root")
-def test_a_process_enters_a_namespace(warden):
+def test_process_joins_the_requested_namespace(warden):
     with subprocess.Popen(
         ["unshare", "--uts", "sh", "-c", "echo; exec sleep 1000"], stdout=-1
     ) as other:
@@ -177,7 +177,7 @@ def test_a_process_enters_a_namespace(warden):
         other.kill()
 
 
-def test_a_link_planted_as_stdout_is_not_written_through(warden, tmp_path):
+def test_symlink_planted_as_stdout_is_not_followed(warden, tmp_path):
     canary = tmp_path / "canary"
     canary.write_text("secret")
     warden.sandbox("t").mkdir(parents=True)
@@ -188,12 +188,12 @@ def test_a_link_planted_as_stdout_is_not_written_through(warden, tmp_path):
 
 
 @pytest.mark.parametrize("part", ["..", "a/b", ""])
-def test_a_sandbox_elsewhere_is_refused(warden, part):
+def test_sandbox_path_with_an_invalid_component_is_refused(warden, part):
     warden.start("t", sandbox=["agents", part])
     assert "cannot create the sandbox" in warden.receive("failed", "t")
 
 
-def test_a_request_that_makes_no_sense_fails_alone(warden):
+def test_malformed_start_request_fails_without_affecting_others(warden):
     warden.send(["start", {"id": "t"}], ["start", make("u")])
     assert "KeyError" in warden.receive("failed", "t")
     warden.receive("ended", "u")
@@ -203,7 +203,7 @@ def test_a_request_that_makes_no_sense_fails_alone(warden):
 
 # ---- Signals ------------------------------------------------------------------------
 
-# Writes down that it was told to end, and takes a moment over it.
+# Takes a moment to handle SIGTERM, then records it in a file.
 POLITE = """
 import pathlib, signal, sys, time
 def end(*_):
@@ -214,7 +214,7 @@ signal.signal(signal.SIGTERM, end)
 pathlib.Path("ready").touch()
 while True: signal.pause()
 """
-# Does not listen.
+# Ignores SIGTERM.
 RUDE = """
 import pathlib, signal
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
@@ -224,7 +224,7 @@ while True: signal.pause()
 
 
 def shell_started(warden: Warden, name: str, program: str) -> int:
-    """A program that a shell runs and waits for; returns the shell's pid."""
+    """Start a program as the child of a shell and return the shell's pid."""
     warden.sandbox(name).mkdir(parents=True)
     (warden.sandbox(name) / "srv.py").write_text(program)
     warden.start(name, *sh(f"{sys.executable} srv.py; echo x"))
@@ -233,26 +233,26 @@ def shell_started(warden: Warden, name: str, program: str) -> int:
     return pid
 
 
-def test_kill_grace_reaches_a_program_that_a_shell_has_started(warden):
+def test_sigterm_reaches_the_child_of_a_shell_and_its_exit_is_awaited(warden):
     shell_started(warden, "t", POLITE)
     warden.signal("t", signal.SIGTERM)
     status = warden.receive("ended", "t")
-    # The shell dies at once, its program in its own time: not before is it the end.
+    # The shell dies at once, but the container ends only when its program exits.
     assert (warden.sandbox("t") / "polite").read_text() == "said goodbye"
     assert os.WTERMSIG(status) == signal.SIGTERM
 
 
-def test_a_process_that_left_the_session_is_asked_to_end_when_its_parent_is_gone(warden):
+def test_sigterm_reaches_a_daemonized_process_once_its_parent_exits(warden):
     warden.start("t", *sh("(setsid sleep 1000 &); sleep 1000"))
     warden.receive("started", "t")
     until(lambda: len(processes_of("t")) == 3)
     warden.signal("t", signal.SIGTERM)
-    # No KILL is needed.
+    # No SIGKILL is needed.
     warden.receive("ended", "t")
     assert not processes_of("t")
 
 
-def test_kill_ends_a_whole_group_that_does_not_listen(warden):
+def test_sigkill_terminates_a_process_group_that_ignores_sigterm(warden):
     shell = shell_started(warden, "t", RUDE)
     warden.signal("t", signal.SIGTERM)
     until(lambda: gone(shell))
@@ -262,14 +262,14 @@ def test_kill_ends_a_whole_group_that_does_not_listen(warden):
     assert not processes_of("t")
 
 
-def test_a_signal_before_the_start_takes_the_request_back(warden):
-    # Busy with the first, it reads both messages about the second together.
+def test_signal_before_launch_cancels_the_start_request(warden):
+    # While busy with the first start, the warden reads both messages about the second together.
     warden.send(["start", make("a")], ["start", make("b")], ["signal", "b", 15])
     assert warden.receive("failed", "b") == "stopped before it was started"
     warden.receive("ended", "a")
 
 
-def test_a_signal_for_a_container_that_is_gone_or_unknown_is_nothing(warden):
+def test_signal_for_an_exited_or_unknown_container_is_ignored(warden):
     warden.run("t")
     warden.signal("t", signal.SIGKILL)
     warden.signal("unknown", signal.SIGTERM)
@@ -280,7 +280,7 @@ def test_a_signal_for_a_container_that_is_gone_or_unknown_is_nothing(warden):
 
 
 def processes_of(name: str) -> list[int]:
-    """All processes that were started for the container, whatever became of them."""
+    """Return all processes started for the container, even if they were reparented."""
     found = []
     for entry in Path("/proc").iterdir():
         if entry.name.isdigit():
@@ -292,22 +292,22 @@ def processes_of(name: str) -> list[int]:
     return found
 
 
-def test_what_the_first_process_leaves_behind_ends_with_it(warden):
+def test_background_processes_are_killed_when_the_main_process_exits(warden):
     pid, status = warden.run("t", *sh("sleep 1000 & sleep 1001 & exit 4"))
     assert os.WEXITSTATUS(status) == 4
     assert not processes_of("t")
     assert gone(pid)
 
 
-def test_children_that_forked_twice_and_left_the_session_are_ended_and_reaped(warden):
+def test_double_forked_daemons_are_killed_and_reaped(warden):
     script = "for i in 1 2 3; do (setsid setsid sleep 1000 & ) ; done; sleep 0.1; exit 0"
     warden.run("t", *sh(script))
     assert not processes_of("t")
-    # Its own children are gone as well: no zombie is left.
+    # The warden has no children left, so there are no zombies.
     assert children(warden.process.pid) == []
 
 
-def test_other_containers_are_left_alone_by_the_end_of_one(warden):
+def test_container_exit_does_not_affect_other_containers(warden):
     warden.start("other", *sh("(setsid sleep 1000 &); sleep 1000"))
     warden.receive("started", "other")
     until(lambda: len(processes_of("other")) == 3)
@@ -337,7 +337,7 @@ def children(pid: int) -> list[str]:
 # ---- The agent's end ---------------------------------------------------------------------
 
 
-def test_the_death_of_the_agent_ends_everything(tmp_path):
+def test_agent_death_kills_all_container_processes(tmp_path):
     warden = Warden(tmp_path)
     warden.start("a", *sh("sleep 1000 & (setsid sleep 1000 &); sleep 1000"))
     warden.start("b", *sh("trap '' TERM; while :; do sleep 1000; done"))
@@ -349,14 +349,14 @@ def test_the_death_of_the_agent_ends_everything(tmp_path):
     assert not processes_of("b")
 
 
-def test_signals_for_the_whole_machine_do_not_end_it(warden):
+def test_warden_ignores_sigterm_sigint_and_sighup(warden):
     warden.run("up")
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         warden.process.send_signal(number)
     assert warden.run("t")[1] == 0
 
 
-def test_it_imports_nothing_large():
+def test_warden_imports_no_heavy_modules():
     code = (
         "import sys, agent.containers.warden.server; "
         "big = {'grpc', 'google', 'logging', 'asyncio', 'subprocess', 'pathlib', 'click'}; "

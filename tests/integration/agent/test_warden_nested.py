@@ -1,4 +1,4 @@
-"""Containers within others, as the warden starts and ends them."""
+"""Launch and termination of nested containers by the warden."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ def warden(tmp_path: Path) -> Iterator[Warden]:
 
 
 def within(name: str, container: str, script: str, **request: Any) -> list[Any]:
-    """To be started within `container`."""
+    """Return a request to start a container nested in `container`."""
     sandbox = ["agents", "A", "runs", container, "containers", name.partition("..")[2]]
     return ["within", make(name, *sh(script), **{"sandbox": sandbox, **request}), [container, None]]
 
 
-def test_a_container_within_another_has_a_directory_of_its_own_and_ends_alone(warden):
+def test_nested_container_has_its_own_sandbox_and_exits_independently(warden):
     warden.start("c1", *sh("sleep 600"))
     warden.receive("started", "c1")
     warden.send(within("c1..a", "c1", "echo $MESOS_CONTAINER_ID; sleep 600 & exit 3"))
@@ -35,7 +35,7 @@ def test_a_container_within_another_has_a_directory_of_its_own_and_ends_alone(wa
     directory = warden.sandbox("c1") / "containers"
     assert [each.name for each in directory.iterdir()] == ["a"]
     assert (directory / "a" / "stdout").read_text() == "c1..a\n"
-    # TERM has no KILL after it: what the first process leaves behind ends with it.
+    # No SIGKILL follows the SIGTERM: leftover processes are killed when the main process exits.
     warden.send(within("c1..b", "c1", "(trap '' TERM; echo; exec sleep 600) & echo; wait"))
     warden.receive("probing", "c1..b")
     until(lambda: (directory / "b" / "stdout").read_text() == "\n\n")
@@ -44,7 +44,7 @@ def test_a_container_within_another_has_a_directory_of_its_own_and_ends_alone(wa
     assert not warden.has_received("ended", "c1")
 
 
-def test_the_end_of_a_container_is_told_after_that_of_those_within_it(warden):
+def test_parent_container_exit_is_reported_after_its_nested_containers(warden):
     warden.start("c1", *sh("exec sleep 600"))
     warden.receive("started", "c1")
     pids = []
@@ -60,13 +60,13 @@ def test_the_end_of_a_container_is_told_after_that_of_those_within_it(warden):
     assert warden.receive("unprobed", "c1..c").startswith("the parent container has exited")
 
 
-def test_a_container_within_another_that_cannot_be_started_is_told_of(warden, tmp_path):
+def test_nested_container_launch_failure_is_reported(warden, tmp_path):
     warden.start("c1", *sh("exec sleep 600"))
     warden.receive("started", "c1")
     warden.send(within("c1..a", "c1", "", exe="/no/such"))
     status, _, why = warden.receive("probed", "c1..a")
     assert (status, why) == (None, "cannot run '/no/such': No such file or directory")
-    # Somebody else's place, by a link of the task's.
+    # The task has planted a symlink to a directory outside its sandbox.
     (warden.sandbox("c1") / "containers" / "b").symlink_to(tmp_path)
     warden.send(within("c1..b", "c1", "true"))
     assert warden.receive("probed", "c1..b")[0] is None

@@ -1,4 +1,4 @@
-"""The benches run; what they measure on a busy machine is nobody's business here."""
+"""Smoke tests of the benchmarks. Their measurements on a busy machine are not checked."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def test_the_launch_bench_runs_and_saves_its_result(tmp_path):
 
 
 @pytest.mark.parametrize("front", ["lean", pytest.param("grpc", marks=pytest.mark.extended)])
-def test_a_cluster_large_enough_for_batching_runs_tasks(front):
+def test_scale_benchmark_runs_tasks_on_1100_agents(front):
     load = replace(scale.QUICK, agents=1100, slots=1, task_s=3.0, fill_within_s=2)
     results = scale.measure(load, front)
     assert results["steady"]["launched"] > load.probes
@@ -52,30 +52,30 @@ def test_every_bench_runs_and_saves_its_result(tmp_path):
 
 @pytest.mark.parametrize("name", ["dask", "flow", "flow_figures", "mapreduce", "rdd", "spark"])
 @pytest.mark.extended
-def test_the_bench_of_a_framework_runs_too(tmp_path, name):
+def test_each_framework_benchmark_runs_and_saves_its_result(tmp_path, name):
     run_and_check(tmp_path, [name])
 
 
 @pytest.mark.extended
-def test_the_bench_of_the_http_api_runs_too(tmp_path):
+def test_http_api_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["http"])
 
 
 @pytest.mark.needs("apache2", "httperf", "runc", "root")
 @pytest.mark.extended
-def test_the_bench_that_needs_other_programs_runs_too(tmp_path):
+def test_isolation_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["isolation"])
 
 
 @pytest.mark.needs("apache2", "haproxy")
 @pytest.mark.extended
-def test_the_bench_of_the_web_farm_runs_too(tmp_path):
+def test_webfarm_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["webfarm"])
 
 
 @pytest.mark.needs("slurmctld", "slurmd", "munged", "qsub", "unshare", "root")
 @pytest.mark.extended
-def test_the_bench_of_the_batch_system_runs_too(tmp_path):
+def test_torque_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["torque"])
 
 
@@ -95,7 +95,7 @@ def test_the_console_bench_runs(tmp_path):
 
 @pytest.mark.needs("hpcc", "mpirun.openmpi")
 @pytest.mark.extended
-def test_the_bench_of_mpi_runs_too(tmp_path):
+def test_mpi_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["mpi"])
 
 

@@ -1,4 +1,4 @@
-"""The examples of the SDK, run as their own first lines say, on a real cluster."""
+"""The SDK examples, run on a real cluster as their docstrings describe."""
 
 import json
 import signal
@@ -33,7 +33,7 @@ def frameworks(cluster):
     return cluster.json("frameworks")
 
 
-def test_hello_runs_five_tasks_and_leaves_nothing(cluster):
+def test_hello_example_runs_five_tasks_and_unregisters(cluster):
     ended = example(cluster, "hello")
     assert ended.returncode == 0, ended.stderr
     assert ended.stdout.count("FINISHED") == 5
@@ -41,7 +41,7 @@ def test_hello_runs_five_tasks_and_leaves_nothing(cluster):
 
 
 @pytest.mark.extended
-def test_hello_without_a_cluster_ends_with_what_it_tried():
+def test_hello_example_without_a_master_fails_and_names_the_address():
     ended = subprocess.run(
         [sys.executable, "-m", "examples.hello"],
         cwd=ROOT,
@@ -56,7 +56,7 @@ def test_hello_without_a_cluster_ends_with_what_it_tried():
 
 
 @pytest.mark.extended
-def test_batch_retries_limits_and_sums_up(cluster, tmp_path):
+def test_batch_example_retries_times_out_and_summarizes_commands(cluster, tmp_path):
     commands = tmp_path / "commands.txt"
     commands.write_text(
         "# a comment\n\necho one\nexit 3\ntest $BATCH_ATTEMPT = 2\nsleep 600\necho last\n"
@@ -68,7 +68,7 @@ def test_batch_retries_limits_and_sums_up(cluster, tmp_path):
     assert frameworks(cluster) == []
 
 
-def test_batch_of_commands_that_all_succeed_says_so_by_its_exit_code(cluster, tmp_path):
+def test_batch_example_exits_0_when_all_commands_succeed(cluster, tmp_path):
     commands = tmp_path / "commands.txt"
     commands.write_text("true\n" * 20)
     ended = example(cluster, "batch", commands)
@@ -76,7 +76,7 @@ def test_batch_of_commands_that_all_succeed_says_so_by_its_exit_code(cluster, tm
     assert "20 of 20" in ended.stdout
 
 
-def test_batch_is_told_why_nothing_fits(cluster, tmp_path):
+def test_explain_shows_the_unsatisfiable_request_of_the_batch_example(cluster, tmp_path):
     commands = tmp_path / "commands.txt"
     commands.write_text("true\n")
     batch = subprocess.Popen(
@@ -110,7 +110,7 @@ def test_custom_executor_shares_a_process_among_tasks_and_exchanges_messages(clu
 
 
 @pytest.mark.extended
-def test_mapreduce_programs_write_what_pipelines_write(cluster, tmp_path):
+def test_mapreduce_examples_match_the_equivalent_shell_pipelines(cluster, tmp_path):
     (tmp_path / "alpha.py").write_text("import beta\nimport sys\n\nprint(beta.x)\n")
     (tmp_path / "beta.py").write_text("from gamma import y\nx = y\n")
     (tmp_path / "gamma.py").write_text("import beta\ny = 1\n")

@@ -1,5 +1,6 @@
-"""Daemons that are told what cannot be: one line that names the flag and the value, an
-exit code that scripts can trust, and nothing left behind."""
+"""Daemons with invalid flags: a one-line error that names the flag and value, a reliable exit code,
+and no leftover files.
+"""
 
 from pathlib import Path
 
@@ -9,7 +10,7 @@ from tests.kit.cluster import ON, Daemon
 
 NOBODY = "127.0.0.1:1"
 
-# A few, since each is a process; the kinds of flags have unit tests.
+# Only a few cases, since each starts a process. Unit tests cover each type of flag.
 CASES = [
     ("agent", "resources", "cpus:-1"),
     ("agent", "resources", "ports:[5-1]"),
@@ -29,7 +30,7 @@ CASES = [
 
 @pytest.fixture(scope="module")
 def ended(tmp_path_factory) -> dict[tuple[str, str, str], tuple[int, str, list[Path]]]:
-    """Each case, run to its end: exit code, output, files left.  A few at a time."""
+    """Run the cases a few at a time and return each exit code, output and leftover files."""
     base = tmp_path_factory.mktemp("flags")
     results = {}
     for start in range(0, len(CASES), 4):
@@ -49,7 +50,7 @@ def ended(tmp_path_factory) -> dict[tuple[str, str, str], tuple[int, str, list[P
 
 
 @pytest.mark.parametrize(("kind", "flag", "value"), CASES)
-def test_it_is_said_in_one_line_and_nothing_is_left(ended, kind, flag, value):
+def test_invalid_flag_exits_2_with_a_one_line_error_and_no_leftover_files(ended, kind, flag, value):
     code, log, left = ended[kind, flag, value]
     assert code == 2, log
     last = log.splitlines()[-1]
@@ -59,7 +60,7 @@ def test_it_is_said_in_one_line_and_nothing_is_left(ended, kind, flag, value):
     assert [path for path in left if path.suffix in (".port", ".sock")] == []
 
 
-def test_a_work_directory_that_is_a_file(tmp_path):
+def test_daemon_fails_to_start_when_its_work_dir_is_a_file(tmp_path):
     (tmp_path / "it").write_text("here first")
     for kind, flags in (("agent", {"master": NOBODY}), ("master", {})):
         daemon = Daemon(kind, "it", tmp_path, flags).launch()

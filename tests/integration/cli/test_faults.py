@@ -1,4 +1,4 @@
-"""Commands while daemons die and come back."""
+"""CLI commands while daemons crash and restart."""
 
 import subprocess
 from collections.abc import Iterator
@@ -26,7 +26,7 @@ def cluster(directory) -> Iterator[Cluster]:
 
 @pytest.fixture
 def hasty(directory) -> Iterator[Cluster]:
-    """One that soon gives up an agent whose link has ended."""
+    """Yield a cluster with a short agent re-registration timeout."""
     with Cluster(directory, agent_reregister_timeout="1s") as cluster:
         yield cluster
 
@@ -50,7 +50,7 @@ def holding(directory: Path) -> str:
     return f"while ! [ -e {directory}/go ]; do sleep 0.05; done"
 
 
-def test_a_run_outlives_its_master_and_loses_no_output(cluster, tmp_path):
+def test_run_survives_a_master_restart_without_losing_output(cluster, tmp_path):
     cluster.start_agent()
     run = start(
         cluster, "run", "--name", "long", f"echo one; {holding(tmp_path)}; echo two; exit 5"
@@ -74,7 +74,7 @@ def test_a_run_outlives_its_master_and_loses_no_output(cluster, tmp_path):
                 process.communicate()
 
 
-def test_a_task_that_is_lost_with_its_agent_has_code_4(hasty):
+def test_run_exits_4_when_its_task_is_lost_with_the_agent(hasty):
     agent = hasty.start_agent()
     run = start(hasty, "run", "echo one; sleep 600")
     assert first_line(run) == b"one\n"
@@ -86,7 +86,7 @@ def test_a_task_that_is_lost_with_its_agent_has_code_4(hasty):
 
 
 @pytest.mark.extended
-def test_a_task_that_is_lost_can_be_run_again_elsewhere(hasty, tmp_path):
+def test_run_retries_a_lost_task_on_another_agent(hasty, tmp_path):
     first = hasty.start_agent("first")
     command = f"echo attempt $MESOS_PY_ATTEMPT; {holding(tmp_path)}"
     run = start(hasty, "run", "--retry", "1", command)
@@ -101,7 +101,7 @@ def test_a_task_that_is_lost_can_be_run_again_elsewhere(hasty, tmp_path):
     until(lambda: hasty.strays() == [])
 
 
-def test_a_log_whose_agent_is_away_says_so(cluster):
+def test_logs_command_fails_with_an_error_when_the_agent_is_disconnected(cluster):
     agent = cluster.start_agent("away")
     cluster.cli("run", "--name", "said", "echo x")
     agent.kill()
@@ -112,7 +112,7 @@ def test_a_log_whose_agent_is_away_says_so(cluster):
     assert "away" in ended.err
 
 
-def test_a_run_that_is_interrupted_while_the_master_is_away_still_ends(cluster, tmp_path):
+def test_run_terminated_while_the_master_is_down_exits_and_kills_its_task(cluster, tmp_path):
     cluster.start_agent()
     run = start(cluster, "run", f"echo $$ > {tmp_path}/pid; echo one; sleep 600")
     assert first_line(run) == b"one\n"
@@ -124,7 +124,7 @@ def test_a_run_that_is_interrupted_while_the_master_is_away_still_ends(cluster, 
     until(lambda: gone(int((tmp_path / "pid").read_text())))
 
 
-def test_the_first_address_that_answers_is_enough(cluster):
+def test_run_skips_an_unreachable_address_in_the_master_list(cluster):
     cluster.start_agent()
     ended = cluster.cli("run", "--master", f"127.0.0.1:1,{cluster.address}", "echo x")
     assert (ended.code, ended.out, ended.err) == (0, b"x\n", "")

@@ -50,7 +50,7 @@ def cluster(idle_cluster: Cluster) -> Iterator[Cluster]:
         pytest.param("flow run", marks=pytest.mark.extended),
     ],
 )
-def test_command_gets_its_share_of_a_full_cluster(cluster, command):
+def test_run_commands_get_their_share_of_a_full_cluster(cluster, command):
     ended = cluster.cli(*command.split(), "--role", "late", "-n", "2", "echo", "started")
     assert (ended.code, ended.out.count(b"started")) == (0, 2), ended.err
 

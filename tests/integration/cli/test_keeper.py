@@ -1,4 +1,4 @@
-"""The keeper: whatever ends it, nothing that came from it goes on."""
+"""The Keeper supervisor, whose descendants all exit however it is terminated."""
 
 import functools
 import os
@@ -14,10 +14,10 @@ import pytest
 from mesos_py.cli.commands.local.supervisor import Child
 from tests.kit.waiting import gone, until
 
-# A child that says it is there, ignores SIGTERM if told to, and never ends by itself.
+# Children that write their pid and never exit by themselves. STUBBORN ignores SIGTERM.
 STUBBORN = "trap '' TERM; echo $$ > {file}; while :; do sleep 60 & wait $!; done"
 POLITE = "echo $$ > {file}; exec sleep 600"
-# One that leaves its parent and its session, as a daemon does.
+# A child that detaches from its parent and session, as a daemon does.
 DAEMON = "setsid sh -c 'setsid sleep 600 & echo $! > {file}' &\nwait; exec sleep 600"
 
 PROGRAM = """
@@ -40,7 +40,7 @@ sys.exit(kept(body))
 
 
 class Kept:
-    """A running program with a keeper, and the pids of what it keeps."""
+    """A running program with a Keeper, and the pids of its supervised children."""
 
     def __init__(self, directory: Path, scripts: list[str]) -> None:
         self.files = [directory / f"pid{number}" for number in range(len(scripts))]
@@ -79,7 +79,7 @@ def start(tmp_path) -> Iterator[Callable[..., Kept]]:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
-def test_a_signal_to_the_front_ends_everything_and_the_code_is_the_keepers(start, number):
+def test_signal_stops_all_children_and_returns_the_supervisors_exit_code(start, number):
     kept = start(POLITE, POLITE)
     kept.front.send_signal(number)
     assert kept.front.wait() == 40
@@ -93,14 +93,14 @@ def test_a_child_that_ignores_sigterm_is_killed_after_the_grace(start):
     kept.all_gone()
 
 
-def test_a_child_of_a_child_that_moved_away_is_found(start):
+def test_daemonized_grandchild_is_killed_on_shutdown(start):
     kept = start(DAEMON)
     kept.front.terminate()
     assert kept.front.wait() == 40
     kept.all_gone()
 
 
-def test_when_the_front_is_killed_outright_nothing_stays(start):
+def test_sigkill_of_the_foreground_process_leaves_no_descendants(start):
     kept = start(POLITE, STUBBORN, DAEMON)
     keeper = kept.keeper
     kept.front.kill()
@@ -109,14 +109,14 @@ def test_when_the_front_is_killed_outright_nothing_stays(start):
     until(lambda: gone(keeper))
 
 
-def test_when_the_keeper_is_killed_outright_its_children_are_told(start):
+def test_sigkill_of_the_supervisor_terminates_its_children(start):
     kept = start(POLITE)
     os.kill(kept.keeper, signal.SIGKILL)
     assert kept.front.wait() == 128 + signal.SIGKILL
     kept.all_gone()
 
 
-def test_a_child_that_has_ended_when_it_is_signalled_is_known_to_have_ended():
+def test_signalling_an_exited_child_records_its_exit_code():
     process = subprocess.Popen(["true"])
     os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
     child = Child("true", process)

@@ -1,4 +1,4 @@
-"""`mesos-py local`: ready when it says so, and everything gone when it ends."""
+"""Readiness and cleanup of `mesos-py local`."""
 
 import contextlib
 import http.client
@@ -23,7 +23,7 @@ ESCAPING = "setsid setsid sleep 600 & echo $! > {file}; sleep 600"
 
 
 def local(directory: Path, *args: str, **options) -> Ended:
-    """Run `local` to its end, in its own temporary directory."""
+    """Run `local` to completion in its own temporary directory."""
     process = subprocess.run(
         [*MESOS_PY, "local", *args],
         cwd=directory,
@@ -35,7 +35,7 @@ def local(directory: Path, *args: str, **options) -> Ended:
 
 
 def pids_below(pid: int) -> list[int]:
-    """All processes that come from `pid`; none if that is gone meanwhile."""
+    """Return all descendants of `pid`, or none if it has exited."""
     found: list[int] = []
     try:
         children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
@@ -53,11 +53,11 @@ def pids_below(pid: int) -> list[int]:
     ("script", "code"), [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill $$", 143)]
 )
 @pytest.mark.extended_except("exit 7")
-def test_it_ends_as_its_command_ends(tmp_path, script, code):
+def test_local_exits_with_the_exit_code_of_its_command(tmp_path, script, code):
     assert local(tmp_path, "--agents", "1", "--", "sh", "-c", script).code == code
 
 
-def test_its_command_finds_the_master_and_all_agents_and_has_stdout_for_itself(tmp_path):
+def test_wrapped_command_sees_all_agents_and_has_exclusive_stdout(tmp_path):
     command = [*MESOS_PY, "agents", "--json"]
     ended = local(tmp_path, "--agents", "3", "--attributes", "rack:a", "--", *command)
     assert ended.code == 0
@@ -68,7 +68,7 @@ def test_its_command_finds_the_master_and_all_agents_and_has_stdout_for_itself(t
     assert re.fullmatch(r"web console: http://127\.0\.0\.1:\d+/ui/", ended.err.splitlines()[1])
 
 
-def test_its_command_finds_the_http_of_the_master(tmp_path):
+def test_wrapped_command_gets_the_master_http_address_in_its_environment(tmp_path):
     script = (
         "import os, urllib.request;"
         "url = 'http://' + os.environ['MESOS_PY_MASTER_HTTP'] + '/health';"
@@ -78,7 +78,7 @@ def test_its_command_finds_the_http_of_the_master(tmp_path):
     assert (ended.code, ended.out) == (0, b"200\n")
 
 
-def test_its_command_reads_its_stdin(tmp_path):
+def test_wrapped_command_inherits_stdin(tmp_path):
     argv = [*MESOS_PY, "local", "--agents", "0", "--", "cat"]
     process = subprocess.run(
         argv, input=b"typed", capture_output=True, cwd=tmp_path, env=environment(), timeout=LIMIT_S
@@ -86,25 +86,25 @@ def test_its_command_reads_its_stdin(tmp_path):
     assert (process.returncode, process.stdout) == (0, b"typed")
 
 
-def test_its_temporary_directory_is_removed(tmp_path):
+def test_temporary_directory_is_removed_on_exit(tmp_path):
     local(tmp_path, "--agents", "1", "--", "true")
     assert list(tmp_path.iterdir()) == []
 
 
-def test_what_the_command_leaves_in_the_background_ends_too(tmp_path):
+def test_background_processes_of_the_command_are_killed_on_exit(tmp_path):
     script = f"setsid sleep 600 & echo $! > {tmp_path}/pid"
     assert local(tmp_path, "--agents", "0", "--", "sh", "-c", script).code == 0
     assert gone(int((tmp_path / "pid").read_text()))
 
 
-def test_a_command_that_does_not_exist_is_said_before_anything_starts(tmp_path):
+def test_missing_command_is_rejected_before_the_cluster_starts(tmp_path):
     ended = local(tmp_path, "--", "no-such-program")
     assert ended.code == 2
     assert ended.err == "mesos-py: error: COMMAND: 'no-such-program': no such program\n"
 
 
 @pytest.mark.extended
-def test_tasks_of_a_command_that_is_terminated_end_with_it(tmp_path):
+def test_sigterm_to_local_kills_the_tasks_of_its_command(tmp_path):
     command = [*MESOS_PY, "run", f"echo $$ > {tmp_path}/pid; sleep 600"]
     argv = [*MESOS_PY, "local", "--agents", "1", "--", *command]
     process = subprocess.Popen(argv, cwd=tmp_path, env=environment(), stderr=subprocess.DEVNULL)
@@ -114,8 +114,8 @@ def test_tasks_of_a_command_that_is_terminated_end_with_it(tmp_path):
     assert gone(int((tmp_path / "pid").read_text()))
 
 
-def test_ctrl_c_in_a_terminal_is_the_commands_to_act_on(tmp_path):
-    """The shell survives Ctrl-C by its trap, and so the cluster does."""
+def test_ctrl_c_in_a_terminal_is_handled_by_the_wrapped_command(tmp_path):
+    """Check that the cluster survives Ctrl-C when the shell traps it."""
     script = (
         "trap 'echo caught; got=1' INT; echo waiting;"
         ' while [ -z "$got" ]; do sleep 0.05; done; echo still here'
@@ -136,7 +136,7 @@ def test_ctrl_c_in_a_terminal_is_the_commands_to_act_on(tmp_path):
     [([], b"Ctrl-C to stop", 0), (["--", "sh", "-c", "echo up; exec sleep 600"], b"up", 129)],
 )
 @pytest.mark.extended
-def test_a_terminal_that_is_closed_ends_everything(tmp_path, command, sign, code):
+def test_closing_the_terminal_stops_all_cluster_processes(tmp_path, command, sign, code):
     pid, terminal = in_a_terminal(tmp_path, "--agents", "1", *command)
     try:
         read_until(terminal, sign)
@@ -151,7 +151,7 @@ def test_a_terminal_that_is_closed_ends_everything(tmp_path, command, sign, code
 
 
 def in_a_terminal(directory: Path, *args: str) -> tuple[int, int]:
-    """Start `local` as the leader of a session with a terminal: pid, the other end of it."""
+    """Start `local` as a session leader on a pty, and return its pid and the pty's master end."""
     pid, terminal = pty.fork()
     if pid == 0:
         os.chdir(directory)
@@ -173,7 +173,7 @@ def read_until(terminal: int, wanted: bytes) -> bytes:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
 @pytest.mark.extended_except("15")
-def test_a_signal_ends_it_in_peace_with_tasks_running(tmp_path, number):
+def test_signal_stops_the_cluster_and_its_running_tasks_with_exit_code_0(tmp_path, number):
     with Local(tmp_path, "--agents", "2") as cluster:
         file = tmp_path / "pid"
         run = cluster.start("run", ESCAPING.format(file=file), stderr=subprocess.DEVNULL)
@@ -187,7 +187,7 @@ def test_a_signal_ends_it_in_peace_with_tasks_running(tmp_path, number):
             assert gone(pid)
 
 
-def test_when_it_is_killed_outright_nothing_stays(tmp_path):
+def test_sigkill_of_local_leaves_no_processes_or_temporary_directory(tmp_path):
     env = {**environment(), "TMPDIR": str(tmp_path)}
     argv = [*MESOS_PY, "local", "--agents", "2"]
     process = subprocess.Popen(
@@ -215,7 +215,7 @@ def test_when_it_is_killed_outright_nothing_stays(tmp_path):
 
 @pytest.mark.parametrize("name", ["master", "agent-2"])
 @pytest.mark.extended_except("agent")
-def test_a_daemon_that_dies_ends_it_and_the_end_of_its_log_is_shown(tmp_path, name):
+def test_daemon_crash_stops_local_and_prints_the_daemons_log_tail(tmp_path, name):
     with Local(tmp_path, "--agents", "2") as cluster:
         (keeper,) = map(int, _children(cluster.process.pid))
         (victim,) = (
@@ -236,7 +236,7 @@ def _children(pid: int) -> list[str]:
 
 
 @pytest.mark.extended
-def test_a_given_work_directory_keeps_sandboxes_and_logs(tmp_path):
+def test_explicit_work_dir_keeps_sandboxes_and_logs_after_exit(tmp_path):
     with Local(tmp_path, "--agents", "1") as cluster:
         cluster.cli("run", "echo kept")
     logs = {path.name for path in cluster.work_dir.glob("*.log")}
@@ -256,7 +256,7 @@ def test_a_work_directory_can_be_used_again(tmp_path):
 
 
 @pytest.mark.extended
-def test_agents_of_one_machine_share_no_port(tmp_path):
+def test_local_agents_get_disjoint_port_ranges(tmp_path):
     command = [*MESOS_PY, "agents", "--json"]
     text = "cpus:1;mem:64;ports:[20100-20199]"
     ended = local(tmp_path, "--agents", "2", "--resources", text, "--", *command)
@@ -269,14 +269,14 @@ def test_agents_of_one_machine_share_no_port(tmp_path):
 
 
 @pytest.mark.parametrize("text", ["cpus", "cpus:-1", "cpus:nan", "mem:x", "ports:[5-1]"])
-def test_malformed_resources_are_bad_input(tmp_path, text):
+def test_malformed_resources_exit_2_with_a_one_line_error(tmp_path, text):
     ended = local(tmp_path, "--resources", text, "--", "true")
     assert ended.code == 2
     assert ended.err.startswith("mesos-py: error: resources")
     assert len(ended.err.splitlines()) == 1
 
 
-def test_a_port_in_use_is_named(tmp_path):
+def test_master_port_in_use_fails_with_an_error_naming_the_port(tmp_path):
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         taken.listen()
@@ -288,7 +288,7 @@ def test_a_port_in_use_is_named(tmp_path):
 
 
 @pytest.mark.extended
-def test_two_at_the_same_work_directory_do_not_disturb_each_other(tmp_path):
+def test_second_cluster_on_a_work_dir_fails_without_harming_the_first(tmp_path):
     with Local(tmp_path, "--agents", "1") as first:
         ended = local(tmp_path, "--work-dir", str(first.work_dir), "--", "true")
         assert ended.code == 1
@@ -297,7 +297,7 @@ def test_two_at_the_same_work_directory_do_not_disturb_each_other(tmp_path):
 
 
 @pytest.mark.parametrize("args", [["--agents", "-1"], ["--agents", "x"], ["--port", "70000"]])
-def test_impossible_numbers_are_bad_input(tmp_path, args):
+def test_invalid_agent_count_or_port_exits_2(tmp_path, args):
     assert local(tmp_path, *args, "--", "true").code == 2
 
 
@@ -305,7 +305,7 @@ def test_impossible_numbers_are_bad_input(tmp_path, args):
 
 
 @pytest.mark.extended
-def test_an_agent_answers_at_its_host_name_and_is_selected_by_its_alias(tmp_path):
+def test_agent_is_reachable_by_hostname_and_selectable_by_alias(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     with Local(tmp_path, f"--agent-http-port={port}", "--agent-flag=gc_delay=3mins") as cluster:
@@ -328,13 +328,13 @@ def test_warnings_about_flags_reach_the_terminal(tmp_path):
     assert "quiet" in ended.err
 
 
-def test_a_flag_that_local_sets_itself_is_rejected(tmp_path):
+def test_agent_flag_managed_by_the_local_command_is_rejected(tmp_path):
     ended = local(tmp_path, "--agent-flag", "http_port=1")
     assert ended.code == 2
     assert "use --agent-http-port" in ended.err
 
 
-def test_modules_of_the_user_are_not_executed(tmp_path):
+def test_user_modules_do_not_shadow_the_daemons_imports(tmp_path):
     library = tmp_path / "library"
     library.mkdir()
     for name in ("agent", "master", "click", "grpc", "library/agent", "library/master"):

@@ -1,6 +1,6 @@
-"""What runs on `mesos-py local` listens only on loopback, and keeps its logs private.
+"""Loopback-only listeners and private logs on `mesos-py local`.
 
-The tests of Spark and Torque check the same, because those are slow to start.
+Spark and Torque are slow to start, so their own tests check the same.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ def local(tmp_path_factory):
         yield cluster
 
 
-def test_only_their_owner_can_read_the_logs_of_the_daemons(local):
+def test_daemon_logs_are_readable_only_by_their_owner(local):
     modes = {path.name: stat.S_IMODE(path.stat().st_mode) for path in local.work_dir.glob("*.log")}
     assert modes == {"master.log": 0o600, "agent-1.log": 0o600}
 

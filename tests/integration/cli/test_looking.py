@@ -1,4 +1,4 @@
-"""Lists, logs, kill and explain on real daemons, and the demo as a whole."""
+"""The list, logs, kill and explain commands on real daemons, and the demo end to end."""
 
 import fcntl
 import os
@@ -32,11 +32,11 @@ def cluster(tmp_path_factory) -> Iterator[Local]:
 
 @pytest.fixture
 def go(tmp_path) -> str:
-    """What a command waits for until the test makes it."""
+    """Return a shell loop that waits until the test creates the file `go`."""
     return f"while ! [ -e {tmp_path}/go ]; do sleep 0.05; done"
 
 
-def test_a_running_task_and_the_same_one_ended(cluster, tmp_path, go):
+def test_tasks_command_lists_a_task_while_running_and_with_all_once_finished(cluster, tmp_path, go):
     before = time.time()
     run = cluster.start("run", "--name", "row", "--cpus", "0.5", f"echo $$ > {tmp_path}/pid; {go}")
     until(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text())
@@ -56,7 +56,7 @@ def test_a_running_task_and_the_same_one_ended(cluster, tmp_path, go):
     assert row["id"] not in [r["id"] for r in cluster.json("tasks")]
 
 
-def test_agents_show_what_is_used_while_it_is(cluster, tmp_path, go):
+def test_agents_command_shows_resources_as_allocated_while_a_task_runs(cluster, tmp_path, go):
     run = cluster.start("run", "--cpus", "1.5", f"touch {tmp_path}/up; {go}")
     until((tmp_path / "up").exists)
     agents = cluster.json("agents")
@@ -78,7 +78,7 @@ def test_the_log_of_an_ended_task_can_be_read(cluster):
     assert cluster.cli("logs", "said", "-f").out == b"one\ntwo\n"
 
 
-def test_following_goes_on_until_the_task_ends(cluster, tmp_path, go):
+def test_logs_follow_streams_until_the_task_ends(cluster, tmp_path, go):
     run = cluster.start("run", "--name", "slow", f"echo one; {go}; echo two")
     until(lambda: any(row["name"] == "slow" for row in cluster.json("tasks")))
     follow = cluster.start("logs", "-f", "slow")
@@ -90,7 +90,7 @@ def test_following_goes_on_until_the_task_ends(cluster, tmp_path, go):
     run.communicate(timeout=LIMIT_S)
 
 
-def test_an_interrupted_follower_has_code_130_and_says_nothing(cluster, tmp_path, go):
+def test_interrupted_logs_follow_exits_130_silently(cluster, tmp_path, go):
     run = cluster.start("run", "--name", "watched", f"echo one; {go}")
     until(lambda: any(row["name"] == "watched" for row in cluster.json("tasks")))
     follow = cluster.start("logs", "-f", "watched")
@@ -105,7 +105,7 @@ def test_an_interrupted_follower_has_code_130_and_says_nothing(cluster, tmp_path
 
 @pytest.mark.parametrize("path", ["../../x", "/etc/passwd", "none"])
 @pytest.mark.extended_except("../")
-def test_only_files_of_the_sandbox_can_be_read(cluster, path):
+def test_logs_rejects_missing_files_and_paths_outside_the_sandbox(cluster, path):
     cluster.cli("run", "--name", "boxed", "true")
     ended = cluster.cli("logs", "boxed-", "--file", path)
     assert ended.code in (1, 2)
@@ -118,7 +118,7 @@ def test_only_files_of_the_sandbox_can_be_read(cluster, path):
 
 @pytest.fixture
 def host(cluster, tmp_path, go) -> Iterator[str]:
-    """A task that runs."""
+    """Yield the name of a running task."""
     name = f"host-{tmp_path.name}"
     run = cluster.start("run", "--name", name, "--cpus", "0.1", go)
     try:
@@ -133,7 +133,7 @@ def states_of(cluster: Local, name: str) -> list[str]:
     return [row["state"] for row in cluster.json("tasks") if row["name"] == name]
 
 
-def test_a_command_within_a_task_has_our_input_and_we_its_output_and_code(cluster, host):
+def test_exec_forwards_stdin_output_and_exit_code(cluster, host):
     script = "cat; echo err >&2; exit 7"
     words = ["exec", "-i", "--timeout", "60s", host, "--", "sh", "-c", script]
     process = cluster.start(*words, stdin=subprocess.PIPE)
@@ -141,9 +141,7 @@ def test_a_command_within_a_task_has_our_input_and_we_its_output_and_code(cluste
     assert (process.returncode, out, err) == (7, b"typed\n", b"err\n")
 
 
-def test_a_command_within_a_task_has_the_variables_and_directory_that_are_asked_for(
-    cluster, host, tmp_path
-):
+def test_exec_applies_the_requested_environment_and_working_directory(cluster, host, tmp_path):
     options = ["exec", "--timeout", "60s", "-e", "A=x y", "-e", "B", "-w", str(tmp_path), host]
     ended = cluster.cli(*options, "echo $A-$B; pwd", env={"B": "ours"})
     assert (ended.code, ended.out) == (0, f"x y-ours\n{tmp_path}\n".encode())
@@ -152,7 +150,7 @@ def test_a_command_within_a_task_has_the_variables_and_directory_that_are_asked_
     assert "not-there" in ended.err
 
 
-def test_an_interrupted_exec_ends_its_command(cluster, host):
+def test_interrupting_exec_kills_its_command(cluster, host):
     process = cluster.start("exec", "--timeout", "60s", host, "echo $$; exec sleep 600")
     assert process.stdout is not None
     pid = int(process.stdout.readline())
@@ -162,7 +160,7 @@ def test_an_interrupted_exec_ends_its_command(cluster, host):
     until(lambda: gone(pid))
 
 
-def test_a_command_with_a_terminal_has_every_key_and_ours_is_as_before(cluster, host):
+def test_exec_with_a_tty_forwards_input_and_size_and_restores_the_terminal(cluster, host):
     ours, theirs = os.openpty()
     try:
         fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", 33, 99, 0, 0))
@@ -184,7 +182,7 @@ def test_a_command_with_a_terminal_has_every_key_and_ours_is_as_before(cluster, 
 # --- kill and explain ---------------------------------------------------------
 
 
-def test_kill_gives_the_grace_that_is_named(cluster, tmp_path):
+def test_kill_sends_sigkill_after_the_given_grace_period(cluster, tmp_path):
     command = f"trap '' TERM; echo $$ > {tmp_path}/pid; while :; do sleep 0.05; done"
     run = cluster.start("run", "--name", "hard", command)
     until(lambda: (tmp_path / "pid").exists() and (tmp_path / "pid").read_text())
@@ -195,7 +193,7 @@ def test_kill_gives_the_grace_that_is_named(cluster, tmp_path):
 
 
 @pytest.mark.extended
-def test_ids_by_their_beginning_and_names_that_are_shared(cluster, tmp_path, go):
+def test_kill_rejects_an_ambiguous_name_and_accepts_an_id_prefix(cluster, tmp_path, go):
     runs = [
         cluster.start("run", "--name", "twin", "--cpus", "0.1", f"touch {tmp_path}/{n}; {go}")
         for n in range(2)
@@ -207,7 +205,7 @@ def test_ids_by_their_beginning_and_names_that_are_shared(cluster, tmp_path, go)
     assert first in ended.err
     assert second in ended.err
     assert cluster.cli("kill", first[:-1]).out == f"killing task {first}\n".encode()
-    # The other one may end by itself, but not sooner.
+    # Let the other task finish only after the killed one has exited.
     until(lambda: any(run.poll() is not None for run in runs))
     (tmp_path / "go").touch()
     for run in runs:
@@ -215,7 +213,7 @@ def test_ids_by_their_beginning_and_names_that_are_shared(cluster, tmp_path, go)
     assert sorted(run.returncode for run in runs) == [0, 143]
 
 
-def test_a_task_that_waits_is_explained_by_its_name(cluster):
+def test_explain_finds_a_waiting_task_by_name_and_gives_the_reason(cluster):
     run = cluster.start("run", "--name", "giant", "--mem", "100000", "true")
     assert run.stderr is not None
     run.stderr.readline()
@@ -226,12 +224,12 @@ def test_a_task_that_waits_is_explained_by_its_name(cluster):
     run.communicate(timeout=LIMIT_S)
 
 
-def test_the_masters_version_is_ours(cluster):
+def test_remote_master_version_matches_the_client_version(cluster):
     mine, its = cluster.json("version", "--remote")
     assert mine["version"] == its["version"]
 
 
-def test_completion_in_a_real_bash_finds_a_task(cluster):
+def test_bash_completion_completes_a_task_id(cluster):
     cluster.cli("run", "--name", "findme", "true")
     script = (
         'eval "$(mesos-py completion bash)";'
@@ -246,7 +244,7 @@ def test_completion_in_a_real_bash_finds_a_task(cluster):
         ended = subprocess.run(argv, capture_output=True, env=env, timeout=LIMIT_S)
         return ended.stdout.startswith(b"findme-")
 
-    # Nobody wants to wait for it long, so on a busy machine it may come too late.
+    # Completion has a short timeout, so retry in case the machine is busy.
     until(completes)
 
 
@@ -258,7 +256,7 @@ def demo(*args: str, **options) -> subprocess.CompletedProcess[str]:
     return subprocess.run(argv, cwd=ROOT, capture_output=True, text=True, timeout=120, **options)
 
 
-def test_the_demo_counts_right_and_uses_every_agent(cluster):
+def test_demo_matches_a_local_count_and_uses_every_agent(cluster):
     ended = demo("--tasks", "16", env=environment(cluster.master))
     assert (ended.returncode, ended.stderr) == (0, "")
     assert "counting: 16 of 16 tasks have finished" in ended.stdout
@@ -267,13 +265,13 @@ def test_the_demo_counts_right_and_uses_every_agent(cluster):
         assert row["id"] in ended.stdout
 
 
-def test_the_demo_without_a_master_says_what_it_needs():
+def test_demo_without_a_master_address_exits_with_a_usage_error():
     ended = demo(env=environment())
     assert ended.returncode == 2
     assert "--master" in ended.stderr
 
 
-def test_the_demo_with_no_master_there_fails():
+def test_demo_with_an_unreachable_master_fails_without_a_traceback():
     ended = demo("--master", "127.0.0.1:1", env=environment())
     assert ended.returncode == 1
     assert "127.0.0.1:1" in ended.stderr
@@ -281,7 +279,7 @@ def test_the_demo_with_no_master_there_fails():
 
 
 @pytest.mark.extended
-def test_the_demo_on_a_cluster_that_is_too_small_says_why(tmp_path):
+def test_demo_on_a_too_small_cluster_fails_with_the_reason(tmp_path):
     argv = [*MESOS_PY, "local", "--resources", "cpus:0.1;mem:10", "--"]
     argv += [sys.executable, "-m", "examples.stdlib_census", "--patience", "3"]
     ended = subprocess.run(

@@ -1,4 +1,4 @@
-"""What operators reserve, from the command line, on real daemons."""
+"""Operator reservations and volumes through the CLI, on real daemons."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def done(cluster, *args):
     return ended.out.decode()
 
 
-def test_an_operator_reserves_a_part_of_an_agent_and_gives_it_back(cluster):
+def test_operator_can_create_and_remove_reservations_and_volumes(cluster):
     (agent,) = cluster.json("agents")
     host = agent["hostname"]
     given = ("--role", "db", "--principal", "olga", "--label", "for=orders")

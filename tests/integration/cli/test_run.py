@@ -23,7 +23,7 @@ def cluster(tmp_path_factory) -> Iterator[Local]:
     directory = tmp_path_factory.mktemp("run")
     with Local(directory, "--agents", "2", "--resources", RESOURCES) as cluster:
         yield cluster
-        # Whatever a test did, nothing of it may run on.
+        # No test may leave a task running.
         assert cluster.json("tasks") == []
 
 
@@ -44,7 +44,7 @@ def test_stdout_and_stderr_are_kept_apart_and_nothing_is_added(cluster):
     assert (ended.code, ended.out, ended.err) == (0, b"out", "err")
 
 
-def test_megabytes_of_any_bytes_arrive_whole(cluster):
+def test_large_binary_output_is_forwarded_intact(cluster):
     code = (
         "import hashlib, sys; data = bytes(range(256)) * 20000;"
         "sys.stdout.buffer.write(data); sys.stderr.buffer.write(data[::-1])"
@@ -56,7 +56,7 @@ def test_megabytes_of_any_bytes_arrive_whole(cluster):
     assert hashlib.sha256(err).digest() == hashlib.sha256(data[::-1]).digest()
 
 
-def test_output_comes_while_the_task_runs(cluster, tmp_path):
+def test_output_is_streamed_while_the_task_runs(cluster, tmp_path):
     process = cluster.start("run", f"echo early; while ! [ -e {tmp_path}/go ]; do sleep 0.05; done")
     assert process.stdout is not None
     assert process.stdout.readline() == b"early\n"
@@ -65,19 +65,19 @@ def test_output_comes_while_the_task_runs(cluster, tmp_path):
     process.communicate()
 
 
-def test_lines_of_several_begin_with_their_task(cluster):
+def test_output_lines_of_multiple_instances_are_prefixed_with_the_task_name(cluster):
     ended = cluster.cli("run", "-n", "3", "--name", "it", "--cpus", "0.1", "echo a; printf b")
     wanted = [f"it.{n} | {letter}" for n in range(3) for letter in "ab"]
     assert sorted(ended.out.decode().splitlines()) == wanted
 
 
-def test_without_prefix_lines_are_only_the_tasks_own(cluster):
+def test_no_prefix_flag_prints_output_lines_unchanged(cluster):
     command = "echo $MESOS_PY_INSTANCE of $MESOS_PY_INSTANCES"
     ended = cluster.cli("run", "-n", "3", "--cpus", "0.1", "--no-prefix", command)
     assert sorted(ended.out.splitlines()) == [b"0 of 3", b"1 of 3", b"2 of 3"]
 
 
-def test_a_reader_that_goes_away_ends_the_task(cluster, tmp_path):
+def test_closed_output_pipe_kills_the_task_and_exits_141(cluster, tmp_path):
     command = f"echo $$ > {tmp_path}/pid; exec yes"
     process = cluster.start("run", command)
     assert process.stdout is not None
@@ -98,36 +98,36 @@ def test_a_reader_that_goes_away_ends_the_task(cluster, tmp_path):
     [("true", 0), ("exit 7", 7), ("exit 255", 255), ("kill -9 $$", 137), ("kill $$", 143)],
 )
 @pytest.mark.extended_except("exit 7", "kill -9")
-def test_it_ends_as_its_command_ends(cluster, command, code):
+def test_run_exits_with_the_exit_code_of_its_command(cluster, command, code):
     assert cluster.cli("run", command).code == code
 
 
-def test_a_program_that_does_not_exist_ends_as_in_a_shell(cluster):
+def test_missing_program_exits_127(cluster):
     ended = cluster.cli("run", "--", "/no/such/program")
     assert ended.code == 127
     assert "/no/such/program" in ended.err
 
 
-def test_of_several_the_first_that_is_not_zero_counts(cluster):
+def test_exit_code_comes_from_the_lowest_numbered_failed_instance(cluster):
     command = "sleep 0.$((3 - MESOS_PY_INSTANCE)); exit $((MESOS_PY_INSTANCE * 3))"
     ended = cluster.cli("run", "-n", "3", "--cpus", "0.1", "--name", "it", command)
     assert ended.code == 3
     assert "mesos-py run: it.2: FAILED: Command exited with status 6" in ended.err
 
 
-def test_a_user_that_does_not_exist_is_a_task_that_never_ran(cluster):
+def test_unknown_user_exits_4_with_an_error_message(cluster):
     ended = cluster.cli("run", "--user", "no-such-user", "true")
     assert ended.code == 4
     assert "no-such-user" in ended.err
     assert ended.err.startswith("mesos-py run: true: ")
 
 
-def test_quiet_says_nothing(cluster):
+def test_quiet_flag_suppresses_status_messages(cluster):
     assert cluster.cli("run", "-q", "kill -9 $$").err == ""
 
 
 @pytest.mark.parametrize("option", [["--role", "-x"], ["--cpus", "-1"], ["--mem", "nan"]])
-def test_bad_input_starts_nothing(cluster, option):
+def test_invalid_option_exits_2_without_registering_a_framework(cluster, option):
     before = len(cluster.json("frameworks", "--all"))
     ended = cluster.cli("run", *option, "true")
     assert ended.code == 2
@@ -138,12 +138,12 @@ def test_bad_input_starts_nothing(cluster, option):
 # --- what the command is given ------------------------------------------------
 
 
-def test_variables_reach_the_command(cluster):
+def test_environment_variables_are_passed_to_the_command(cluster):
     ended = cluster.cli("run", "-e", "A=x y", "--env", "B", "echo $A-$B", env={"B": "from here"})
     assert ended.out == b"x y-from here\n"
 
 
-def test_ports_are_distinct_and_of_the_agent(cluster):
+def test_instances_get_distinct_ports_from_the_agents_range(cluster):
     command = "echo $PORT $PORT0 $PORT1 $PORTS"
     ended = cluster.cli("run", "-n", "2", "--ports", "2", "--cpus", "0.1", "--no-prefix", command)
     lines = [line.split() for line in ended.out.decode().splitlines()]
@@ -155,11 +155,11 @@ def test_ports_are_distinct_and_of_the_agent(cluster):
 
 
 @pytest.mark.needs("root")
-def test_the_command_runs_as_the_user_that_is_named(cluster):
+def test_command_runs_as_the_requested_user(cluster):
     assert cluster.cli("run", "--user", "nobody", "id -un").out == b"nobody\n"
 
 
-def test_a_failed_attempt_is_repeated(cluster):
+def test_failed_command_is_retried_until_it_succeeds(cluster):
     command = "echo attempt $MESOS_PY_ATTEMPT; [ $MESOS_PY_ATTEMPT = 2 ]"
     ended = cluster.cli("run", "--name", "it", "--retry", "5", command)
     assert ended.code == 0
@@ -167,7 +167,7 @@ def test_a_failed_attempt_is_repeated(cluster):
     assert ended.err.count("mesos-py run: it: FAILED") == 2
 
 
-def test_retries_run_out(cluster):
+def test_exhausted_retries_return_the_commands_exit_code(cluster):
     ended = cluster.cli("run", "--retry", "1", "echo x; exit 9")
     assert (ended.code, ended.out) == (9, b"x\nx\n")
 
@@ -175,7 +175,7 @@ def test_retries_run_out(cluster):
 # --- waiting ------------------------------------------------------------------
 
 
-def test_what_can_never_fit_is_explained_while_it_waits(cluster):
+def test_oversized_request_is_explained_while_run_waits(cluster):
     process = cluster.start("run", "--cpus", "100", "true")
     assert process.stderr is not None
     line = process.stderr.readline().decode()
@@ -189,13 +189,13 @@ def test_what_can_never_fit_is_explained_while_it_waits(cluster):
 
 
 @pytest.mark.extended
-def test_a_host_that_is_not_there_is_explained_too(cluster):
+def test_unknown_host_prints_a_waiting_message_and_times_out(cluster):
     ended = cluster.cli("run", "--host", "no-such-host", "--timeout", "8s", "true")
     assert ended.code == 124
     assert "mesos-py run: waiting: " in ended.err
 
 
-def test_what_waits_runs_as_soon_as_there_is_room(cluster, tmp_path):
+def test_waiting_task_starts_once_resources_are_freed(cluster, tmp_path):
     fill = f"touch {tmp_path}/full.$MESOS_PY_INSTANCE; "
     fill += f"while ! [ -e {tmp_path}/go ]; do sleep 0.05; done"
     filling = cluster.start("run", "-n", "2", "--cpus", "2", fill)
@@ -210,7 +210,7 @@ def test_what_waits_runs_as_soon_as_there_is_room(cluster, tmp_path):
     assert filling.returncode == 0
 
 
-def test_more_instances_than_room_all_run(cluster):
+def test_all_instances_run_even_if_they_exceed_cluster_capacity(cluster):
     ended = cluster.cli("run", "-n", "12", "--cpus", "1", "--no-prefix", "echo x")
     assert (ended.code, ended.out) == (0, b"x\n" * 12)
 
@@ -219,14 +219,14 @@ def test_more_instances_than_room_all_run(cluster):
 
 
 def running(cluster: Local, tmp_path: Path, *options: str) -> tuple[subprocess.Popen[bytes], int]:
-    """A run whose task is there, and the pid of a grandchild of the task's shell."""
+    """Start a run; return it and the pid of a grandchild of the task's shell."""
     command = f"sh -c 'sleep 600 & echo $! > {tmp_path}/pid; wait'"
     process = cluster.start("run", *options, command)
     return process, pid_in(tmp_path / "pid")
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143)])
-def test_an_interrupted_run_ends_its_tasks_before_it_ends(cluster, tmp_path, number, code):
+def test_interrupted_run_kills_its_tasks_before_exiting(cluster, tmp_path, number, code):
     process, pid = running(cluster, tmp_path)
     process.send_signal(number)
     _, err = process.communicate(timeout=LIMIT_S)
@@ -235,7 +235,7 @@ def test_an_interrupted_run_ends_its_tasks_before_it_ends(cluster, tmp_path, num
     assert b"interrupted; killing 1 task" in err
 
 
-def test_a_second_interrupt_does_not_wait(cluster, tmp_path):
+def test_second_interrupt_exits_without_waiting_for_the_tasks(cluster, tmp_path):
     command = f"trap '' TERM; echo $$ > {tmp_path}/pid; sleep 600"
     process = cluster.start("run", command)
     pid = pid_in(tmp_path / "pid")
@@ -251,7 +251,7 @@ def test_a_second_interrupt_does_not_wait(cluster, tmp_path):
     until(lambda: gone(pid))
 
 
-def test_a_run_that_takes_too_long_is_ended(cluster, tmp_path):
+def test_timeout_kills_the_task_and_exits_124(cluster, tmp_path):
     process, pid = running(cluster, tmp_path, "--timeout", "6s")
     _, err = process.communicate(timeout=LIMIT_S)
     assert process.returncode == 124
@@ -259,7 +259,7 @@ def test_a_run_that_takes_too_long_is_ended(cluster, tmp_path):
     assert gone(pid)
 
 
-def test_a_task_that_is_killed_by_an_operator_is_no_success(cluster, tmp_path):
+def test_run_exits_143_when_an_operator_kills_its_task(cluster, tmp_path):
     process, pid = running(cluster, tmp_path, "--name", "victim")
     assert cluster.cli("kill", "victim").code == 0
     _, err = process.communicate(timeout=LIMIT_S)
@@ -268,7 +268,7 @@ def test_a_task_that_is_killed_by_an_operator_is_no_success(cluster, tmp_path):
     assert gone(pid)
 
 
-def test_a_framework_that_is_torn_down_is_an_error(cluster, tmp_path):
+def test_run_exits_with_an_error_when_its_framework_is_torn_down(cluster, tmp_path):
     process, pid = running(cluster, tmp_path, "--name", "torn")
     assert cluster.cli("teardown", "torn").code == 0
     _, err = process.communicate(timeout=LIMIT_S)
@@ -278,7 +278,7 @@ def test_a_framework_that_is_torn_down_is_an_error(cluster, tmp_path):
 
 
 @pytest.mark.extended
-def test_tasks_of_a_run_that_is_killed_outright_end_soon(cluster, tmp_path):
+def test_tasks_are_killed_after_run_gets_sigkill(cluster, tmp_path):
     process, pid = running(cluster, tmp_path)
     process.kill()
     process.communicate()
@@ -297,6 +297,6 @@ def test_the_last_output_of_a_killed_task_is_shown(cluster, tmp_path):
     assert (process.returncode, out) == (130, b"last words\n")
 
 
-def test_nothing_is_left_of_the_frameworks(cluster):
+def test_finished_runs_leave_no_registered_frameworks(cluster):
     assert cluster.json("frameworks") == []
     assert os.getpid() not in [row["pid"] for row in cluster.json("tasks", "--all")]

@@ -50,7 +50,7 @@ def numbers(last):
     return b"".join(b"%d\n" % number for number in range(1, last + 1))
 
 
-def test_output_arrives_for_tasks_that_the_daemons_have_forgotten(cluster):
+def test_output_arrives_for_tasks_evicted_from_daemon_history(cluster):
     ended = cluster.cli("run", "-n", "300", "--cpus", "0.02", "--mem", "8MB", "echo hi")
     assert ended.code == 0
     assert sorted(ended.out.splitlines()) == sorted(b"echo.%d | hi" % n for n in range(300))
@@ -64,7 +64,7 @@ def test_rotation_keeps_output_for_a_slow_reader(cluster, tmp_path):
     assert out == numbers(900_000)
 
 
-def test_output_beyond_the_backlog_is_reported_even_when_quiet(cluster, tmp_path):
+def test_output_lost_to_log_rotation_is_reported_even_when_quiet(cluster, tmp_path):
     rotated = "until [ $(stat -c %s stdout) -lt 9000000 ]; do sleep 0.05; done"
     command = f"head -c 20000000 /dev/zero; {rotated}; echo; echo end; touch {tmp_path}/done"
     with run(cluster, "-q", "--name", "flood", command) as process:
@@ -83,20 +83,20 @@ def test_redirecting_to_dev_stdout_truncates_nothing(cluster):
     assert ended.out == numbers(50_000) + b"b\n"
 
 
-def test_a_full_disk_is_reported(cluster):
+def test_full_disk_on_stdout_exits_5_with_an_error_message(cluster):
     with Path("/dev/full").open("wb") as full, run(cluster, "echo hi", stdout=full) as process:
         _, err = process.communicate(timeout=LIMIT_S)
     assert process.returncode == 5
     assert err.endswith(b"cannot write to stdout: No space left on device\n")
 
 
-def test_the_http_port_as_master_gets_a_hint(cluster):
+def test_passing_the_http_port_as_master_suggests_the_grpc_port(cluster):
     port = (cluster.directory / "http-port").read_text().strip()
     ended = cluster.cli("run", "--master", f"127.0.0.1:{port}", "true")
     assert (ended.code, "use the gRPC port" in ended.err) == (3, True), ended
 
 
-def test_a_guarantee_is_reclaimed_from_another_role(cluster, tmp_path):
+def test_guaranteed_resources_are_reclaimed_from_another_role(cluster, tmp_path):
     command = f"echo; {wait_for(tmp_path / 'go')}"
     with run(cluster, "--role", "dev", "-n", "2", command) as dev:
         assert dev.stdout.readline() != dev.stdout.readline()

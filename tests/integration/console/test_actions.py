@@ -60,7 +60,7 @@ def test_actions_take_effect_only_after_confirmation(connect, tmp_path):
             assert "removed" in str(framework.failure())
 
 
-def test_a_plan_is_edited_tried_applied_and_rolled_back(connect, tmp_path):
+def test_plan_can_be_edited_dry_run_applied_and_rolled_back(connect, tmp_path):
     text = (
         plan_text({"web": "", "batch": 'reclaim_grace = "1h"'}, 'switch = "rebalance"')
         + "# A note.\n"
@@ -141,7 +141,7 @@ def test_the_console_uses_the_logins_acls_and_audit_log_of_the_api(connect, tmp_
 
 
 @pytest.mark.needs("java")
-def test_the_page_follows_a_new_leader(connect, tmp_path):
+def test_console_redirects_to_the_new_leader_after_failover(connect, tmp_path):
     with MastersWithPortFiles(tmp_path, count=2, hostname="127.0.0.1") as cluster:
         leader = cluster.leader()
         (standby,) = (each for each in cluster.masters if each is not leader)

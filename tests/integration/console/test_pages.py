@@ -51,7 +51,7 @@ def task_route(framework, **more):
     return "task?" + urlencode({"framework": framework.id, "id": "server", **more})
 
 
-def test_a_browser_at_the_root_gets_the_overview_from_the_master_alone(tab):
+def test_root_url_shows_the_overview_without_external_requests(tab):
     requested = []
     tab.page.on("request", lambda each: requested.append(each.url))
     tab.page.goto(tab.origin)
@@ -89,7 +89,7 @@ def test_every_page_shows_its_data_or_its_empty_state(tab, cluster, framework):
         expect(tab.main.locator("img, #injected")).to_have_count(0)
 
 
-def test_sandbox_files_are_text_and_logs_are_live(tab, cluster, framework):
+def test_sandbox_files_render_as_plain_text_and_logs_update_live(tab, cluster, framework):
     tab.open(task_route(framework, tab="sandbox"))
     tab.follow("d/")
     tab.follow(f"{MARKUP}.html")
@@ -104,7 +104,7 @@ def test_sandbox_files_are_text_and_logs_are_live(tab, cluster, framework):
     expect(tab.main.get_by_role("table")).to_have_count(0)
 
 
-def test_lists_update_and_waiting_work_is_explained(tab, cluster):
+def test_framework_list_updates_live_and_shows_pending_requests(tab, cluster):
     tab.open("frameworks").shows("shop")
     with Framework(cluster.address, "latecomer", roles=["batch"]) as late:
         late.driver.request_resources([("large", Resources.of(cpus=64), 1)])
@@ -112,7 +112,7 @@ def test_lists_update_and_waiting_work_is_explained(tab, cluster):
         tab.shows("cpus:64")
 
 
-def test_the_keyboard_reaches_a_linkable_search_result(tab):
+def test_keyboard_shortcuts_navigate_and_search_with_a_linkable_url(tab):
     tab.open().shows("Overview")
     tab.page.keyboard.type("ga")
     tab.shows("north")
@@ -126,7 +126,7 @@ def test_the_keyboard_reaches_a_linkable_search_result(tab):
     expect(tab.dialog).to_contain_text("Keyboard shortcuts")
 
 
-def test_the_theme_follows_the_system_until_it_is_chosen(connect, cluster):
+def test_theme_follows_the_system_until_the_user_picks_one(connect, cluster):
     tab = connect(cluster.http_port, color_scheme="dark").open()
     expect(tab.page.locator("html")).to_have_css("color-scheme", "dark")
     tab.page.get_by_role("button", name="Light theme").click()
@@ -134,7 +134,7 @@ def test_the_theme_follows_the_system_until_it_is_chosen(connect, cluster):
     expect(tab.page.locator("html")).to_have_css("color-scheme", "light")
 
 
-def test_requests_from_other_sites_are_refused_without_a_login(cluster, framework):
+def test_cross_site_requests_are_refused_even_with_authentication_off(cluster, framework):
     call = {"type": "TEARDOWN", "teardown": {"framework_id": {"value": framework.id}}}
 
     def status(path, body, headers):

@@ -42,7 +42,7 @@ def unrepeatable(client, name):
     return future, future.result(LIMIT_S)
 
 
-def test_workers_have_their_tasks_limits_and_follow_demand(tmp_path):
+def test_workers_use_their_task_resource_limits_and_scale_with_demand(tmp_path):
     with Cluster(tmp_path) as mesos, dask.config.set({"distributed.worker.memory.spill": 0.55}):
         mesos.start_agent()
         options = {"env": {"GREETING": "a b;c"}, "worker_options": {"resources": {"licence": 1}}}
@@ -101,7 +101,7 @@ def test_a_job_survives_a_killed_agent_and_a_restarted_master(tmp_path):
             assert names(cluster) == survivors
 
 
-def test_data_is_handed_over_on_drain_maintenance_and_scale_down(tmp_path):
+def test_worker_data_survives_drain_maintenance_and_scale_down(tmp_path):
     with Cluster(tmp_path) as mesos:
         mesos.start_agent("a", ONE_CPU)
         with dask_cluster(mesos, n_workers=1) as cluster, Client(cluster) as client:
@@ -194,7 +194,7 @@ def test_a_missing_package_on_the_agents_fails_with_advice(tmp_path):
             asyncio.run(compute(mesos))
 
 
-def test_a_teardown_closes_the_cluster(tmp_path):
+def test_framework_teardown_closes_the_dask_cluster(tmp_path):
     with Cluster(tmp_path) as mesos:
         cluster = dask_cluster(mesos, n_workers=1)
         mesos.operator.teardown(cluster.framework_id)

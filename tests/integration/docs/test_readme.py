@@ -23,7 +23,7 @@ def blocks(language: str, page: str = "docs/quickstart.md") -> list[str]:
 
 
 def session() -> tuple[str, str]:
-    """The console blocks as one script, and what it prints: `...` is anything at all."""
+    """Return the console blocks as one script, and its expected output with `...` wildcards."""
     script: list[str] = []
     wanted: list[str] = []
     skipped = False
@@ -42,7 +42,7 @@ def session() -> tuple[str, str]:
 
 
 def matches(wanted: str, got: str) -> bool:
-    """Whether `got` is as `wanted`, in which `...` is anything; blanks count as one."""
+    """Match `got` against `wanted`, treating `...` as a wildcard and collapsing whitespace."""
     first, *others = (" ".join(part.split()) for part in wanted.split("..."))
     got = " ".join(got.split())
     if not got.startswith(first) or not got.endswith(others[-1]):
@@ -68,7 +68,7 @@ def env(cluster) -> dict[str, str]:
     return {**environment(cluster.master), "PATH": path}
 
 
-def test_the_tour_prints_what_it_says(cluster, env, tmp_path):
+def test_quickstart_commands_print_the_documented_output(cluster, env, tmp_path):
     script, wanted = session()
     ended = subprocess.run(
         ["bash", "-c", script],
@@ -82,7 +82,7 @@ def test_the_tour_prints_what_it_says(cluster, env, tmp_path):
     assert matches(wanted, ended.stdout), ended.stdout
 
 
-def test_the_framework_runs(cluster, env, tmp_path):
+def test_quickstart_framework_example_runs_to_completion(cluster, env, tmp_path):
     (code,) = blocks("python")
     ended = subprocess.run(
         [sys.executable, "-c", code],
@@ -126,7 +126,7 @@ def test_the_first_command_of_the_readme_runs(env, tmp_path):
     assert sorted(re.findall(r"hello from task (\d)", output)) == ["0", "1", "2"]
 
 
-def test_the_tests_in_the_sdk_guides_pass(tmp_path):
+def test_example_tests_in_the_sdk_guides_pass(tmp_path):
     (tmp_path / "hello.py").write_text(blocks("python")[0])
     (tmp_path / "upper.py").write_text(blocks("python", "docs/sdk/executors.md")[0])
     tests = blocks("python", "docs/sdk/testing.md") + blocks("python", "docs/sdk/plugins.md")
@@ -140,14 +140,14 @@ def test_the_tests_in_the_sdk_guides_pass(tmp_path):
     )
 
 
-def test_what_it_links_to_is_there():
+def test_relative_links_in_the_docs_point_to_existing_files():
     patterns = ("*.md", "docs/**/*.md", "frameworks/*/README.md", "examples/*/README.md")
     for page in (path for pattern in patterns for path in ROOT.glob(pattern)):
         for target in re.findall(r"\]\(([^)#:]+)[)#]", page.read_text()):
             assert (page.parent / target).exists(), f"{page.name}: {target}"
 
 
-def test_its_make_targets_are_there():
+def test_make_targets_named_in_the_readme_exist():
     targets = set(re.findall(r"^make ([a-z-]+) ", README, re.MULTILINE))
     assert targets == {"demo", "test"}
     for target in targets:

@@ -59,7 +59,7 @@ def example(language):
     return re.search(rf"```{language}\n(.*?)```", MANUAL.read_text(), re.DOTALL)[1]
 
 
-def test_run_places_by_each_policy(cluster):
+def test_flow_run_places_tasks_according_to_each_policy(cluster):
     def run(*args):
         cluster.wait_until(lambda: not cluster.used())
         return hosts(cluster.cli("flow", "run", *args, WHERE))
@@ -69,7 +69,7 @@ def test_run_places_by_each_policy(cluster):
     assert run("--policy", "network", "-n", "2", "--bandwidth", "100") == ["node2", "node2"]
 
 
-def test_run_has_the_options_and_exit_codes_of_run(cluster):
+def test_flow_run_supports_the_options_and_exit_codes_of_plain_run(cluster):
     script = "echo $PORT $MESOS_PY_ATTEMPT; exit $((MESOS_PY_INSTANCE == 4 ? 7 : 0))"
     options = "-n 9 --ports 6 --host node3 --retry 1 --retry-delay 10ms --no-prefix -q"
     ended = cluster.cli("flow", "run", *options.split(), script)
@@ -88,13 +88,13 @@ def test_run_has_the_options_and_exit_codes_of_run(cluster):
         ("submit", "give a COMMAND or --file"),
     ],
 )
-def test_invalid_options_are_named(cluster, args, message):
+def test_invalid_option_exits_2_with_an_error_naming_it(cluster, args, message):
     ended = cluster.cli("flow", *args.split())
     assert ended.code == 2
     assert message in ended.err
 
 
-def test_the_manuals_policy_plugs_in_by_entry_point(cluster, tmp_path):
+def test_example_policy_from_the_manual_loads_by_entry_point(cluster, tmp_path):
     (tmp_path / "packing.py").write_text(example("python"))
     (info := tmp_path / "packing-1.dist-info").mkdir()
     (info / "METADATA").write_text("Name: packing\nVersion: 1\n")
@@ -104,14 +104,14 @@ def test_the_manuals_policy_plugs_in_by_entry_point(cluster, tmp_path):
     assert len(set(hosts(cluster.cli(*args, env={"PYTHONPATH": str(tmp_path)})))) == 1
 
 
-def test_a_missing_extra_is_explained():
+def test_missing_ortools_fails_with_an_install_hint():
     code = "import sys; sys.modules['ortools'] = None; from mesos_py.cli.main import main; main()"
     ended = subprocess.run([sys.executable, "-c", code, "flow", "serve"], capture_output=True)
     assert ended.returncode == 1
     assert b"needs ortools; run `pip install '.[flow]'`" in ended.stderr
 
 
-def test_the_queue_preempts_explains_and_refuses_bad_jobs(cluster, tmp_path):
+def test_queue_preempts_explains_waiting_tasks_and_rejects_invalid_jobs(cluster, tmp_path):
     with Service(cluster, tmp_path) as service:
         low = service.submit("-n", "6", "--restartable", "--name", "low", "sleep 1000")
         service.wait_for(low, *["running"] * 6)
@@ -149,7 +149,7 @@ def test_the_queue_preempts_explains_and_refuses_bad_jobs(cluster, tmp_path):
     assert not cluster.operator.frameworks().frameworks
 
 
-def test_jobs_survive_the_scheduler_its_solver_and_the_master(own_cluster, tmp_path):
+def test_jobs_survive_crashes_of_the_scheduler_solver_and_master(own_cluster, tmp_path):
     cluster, started = own_cluster, tmp_path / "started"
 
     def submit(name, count, then="true"):
@@ -180,7 +180,7 @@ def test_jobs_survive_the_scheduler_its_solver_and_the_master(own_cluster, tmp_p
     assert sorted(started.read_text().split()) == expected
 
 
-def test_the_queue_continues_after_a_teardown(cluster, tmp_path):
+def test_queue_resumes_its_jobs_after_a_framework_teardown(cluster, tmp_path):
     with Service(cluster, tmp_path, "--solver", "ortools") as service:
         job = service.submit("--restartable", gate(tmp_path / "go"))
         service.wait_for(job, "running")

@@ -1,4 +1,4 @@
-"""The agent's operator API and older endpoints, as a client of Apache Mesos uses them."""
+"""The agent's operator API and v0 endpoints, as an Apache Mesos client uses them."""
 
 from __future__ import annotations
 
@@ -54,12 +54,12 @@ async def client(master: FakeMaster, agent: AgentProcess) -> AsyncIterator[Clien
         yield Client(session, master.registrations[-1].agent_info.http_port)
 
 
-async def test_what_a_task_leaves_is_found_from_the_state_on(master, agent, client):
+async def test_sandbox_paths_from_state_work_with_the_files_endpoints(master, agent, client):
     master.run(command("t1", "echo hello; exec sleep 1000"), command("t2", "echo bye; exit 3"))
     await master.status("t1", pb.TASK_RUNNING)
     await master.status("t2", pb.TASK_FAILED)
     await eventually(lambda: agent.output("t1"))
-    # A task is over for the agent once it knows its end to be acknowledged.
+    # The agent completes a task once its terminal update is acknowledged.
     await master.wait_until_delivered()
     state = await client.get("/slave(1)/state")
     port = client.url.rpartition(":")[2]
@@ -85,7 +85,7 @@ async def test_what_a_task_leaves_is_found_from_the_state_on(master, agent, clie
     assert (await client.raw("/files/browse", path="/etc"))[0] == 404
 
 
-async def test_what_it_uses_and_how_it_does(master, agent, client):
+async def test_agent_endpoints_report_containers_usage_metrics_and_tasks(master, agent, client):
     master.run(command("t1", "exec sleep 1000"), command("t2", "true"))
     await master.status("t1", pb.TASK_RUNNING)
     await master.status("t2", pb.TASK_FINISHED)

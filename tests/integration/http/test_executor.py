@@ -1,4 +1,4 @@
-"""The Executor API of the agent, as executors written for Apache Mesos use it: over sockets."""
+"""The agent's HTTP Executor API over real sockets, as Apache Mesos executors use it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.kit.http.executor import JSON, PATH, PROTOBUF, HttpExecutor, uuid_tex
 from tests.kit.http.raw_http import connected
 
 MasterEvent = agent_pb2.Event
-# A process that is there; the test speaks for it.
+# A placeholder process. The test makes the executor's calls on its behalf.
 SILENT = executor_info(command=pb.CommandInfo(value="echo here; exec sleep 1000"))
 
 
@@ -48,15 +48,15 @@ def port_of(master: FakeMaster) -> int:
 
 
 async def run(master: FakeMaster, agent: AgentProcess, *task_ids: str, **more: Any) -> None:
-    """Until the executor's process is there: its agent expects it then."""
+    """Launch tasks and wait for the executor process, which the agent then expects to subscribe."""
     master.run(*(for_executor(task_id, SILENT, **more) for task_id in task_ids))
     await eventually(lambda: agent.output("ex"))
 
 
-async def test_a_conversation_in_json(master, agent, executor):
+async def test_full_executor_lifecycle_works_over_json(master, agent, executor):
     await run(master, agent, "a", data=b"\x00\xff")
     head = await executor.subscribe()
-    # Chunked also though the request says that the connection is to be closed.
+    # The response is chunked even though the request asks to close the connection.
     assert head.headers["transfer-encoding"] == "chunked"
     assert head.headers["content-type"] == JSON
     assert "mesos-stream-id" not in head.headers
@@ -71,7 +71,7 @@ async def test_a_conversation_in_json(master, agent, executor):
     task = (await executor.event("LAUNCH"))["task"]
     assert (task["task_id"], task["data"]) == ({"value": "a"}, "AP8=")
 
-    # With as little as an executor must say; the agent knows the rest.
+    # Send only the required fields; the agent fills in the rest.
     status = executor.status("a", "TASK_RUNNING")
     reply = await executor.call("UPDATE", update={"status": status})
     assert (reply.status, reply.headers["content-length"], reply.body) == (202, "0", b"")
@@ -112,7 +112,7 @@ async def test_a_conversation_in_json(master, agent, executor):
     assert (await executor.call("MESSAGE", message={"data": ""})).status == 400
 
 
-async def test_a_group_of_tasks_comes_in_one_event(master, agent, executor):
+async def test_task_group_is_delivered_in_one_launch_group_event(master, agent, executor):
     here = pb.AgentID(value="A1")
     master.run_group(*(for_executor(name, SILENT, agent_id=here) for name in ("a", "b")))
     await eventually(lambda: agent.output("ex"))
@@ -120,7 +120,7 @@ async def test_a_group_of_tasks_comes_in_one_event(master, agent, executor):
     await executor.event("SUBSCRIBED")
     group = (await executor.event("LAUNCH_GROUP"))["task_group"]
     assert [task["task_id"]["value"] for task in group["tasks"]] == ["a", "b"]
-    # As one that was started anew would be told again: nothing of it was heard of.
+    # On resubscription, tasks that the executor does not report are sent again.
     await executor.hang_up()
     await executor.subscribe(unacknowledged_tasks=group["tasks"][1:])
     await executor.event("SUBSCRIBED")
@@ -128,7 +128,7 @@ async def test_a_group_of_tasks_comes_in_one_event(master, agent, executor):
     assert task["task_id"] == {"value": "a"}
 
 
-async def test_a_conversation_in_protobuf(master, agent, executor):
+async def test_subscribe_launch_and_update_work_over_protobuf(master, agent, executor):
     await run(master, agent, "a", agent_id=pb.AgentID(value="A1"))
     call, event = executor_pb2.Call, executor_pb2.Event
     ids = {"framework_id": master.framework.id, "executor_id": pb.ExecutorID(value="ex")}
@@ -151,7 +151,7 @@ async def test_a_conversation_in_protobuf(master, agent, executor):
 
 
 def refusals(executor: HttpExecutor) -> list[tuple[str, dict[str, Any], int, str]]:
-    """Requests, as arguments of `ask`; what they are answered."""
+    """Return invalid requests, as arguments of `ask`, with their expected responses."""
     ids, fine = executor.ids, executor.status("a", "TASK_RUNNING")
     heartbeat = {**ids, "type": "HEARTBEAT"}
     subscribe = {**ids, "type": "SUBSCRIBE", "subscribe": {}}
@@ -213,7 +213,7 @@ def refusals(executor: HttpExecutor) -> list[tuple[str, dict[str, Any], int, str
     ]
 
 
-async def test_what_cannot_be_taken_is_refused_with_a_status_and_a_reason(master, agent, executor):
+async def test_invalid_requests_get_an_error_status_and_message(master, agent, executor):
     await run(master, agent, "a")
     master.run(command("c", "exec sleep 1000"))
     await master.status("c", pb.TASK_RUNNING)
@@ -226,14 +226,14 @@ async def test_what_cannot_be_taken_is_refused_with_a_status_and_a_reason(master
         assert words in reply.body.decode(), name
         assert status != 405 or reply.headers["allow"] == "POST"
         assert reply.headers["content-type"] == "text/plain; charset=utf-8", name
-    # Nothing of it was heard, and all over one connection, which is good still.
+    # None of the requests took effect, and the connection that they shared is still usable.
     assert master.updates("a") == []
     assert (await executor.update("a", "TASK_RUNNING")).status == 202
     await executor.event("ACKNOWLEDGED")
     await master.status("a", pb.TASK_RUNNING)
 
 
-async def test_who_has_not_subscribed_may_only_do_that_and_send_heartbeats(master, agent, executor):
+async def test_unsubscribed_executor_gets_403_except_for_heartbeats(master, agent, executor):
     await run(master, agent, "a")
     for reply in (
         await executor.update("a", "TASK_RUNNING"),
@@ -248,7 +248,7 @@ async def test_who_has_not_subscribed_may_only_do_that_and_send_heartbeats(maste
     assert master.updates("a") == []
 
 
-async def test_requests_that_mesos_takes_in_other_forms(master, agent, executor):
+async def test_path_and_json_variants_tolerated_by_mesos_are_accepted(master, agent, executor):
     await run(master, agent, "a")
     await executor.subscribe(accept=f"{PROTOBUF}, {JSON};q=0.1")
     await executor.event("SUBSCRIBED")
@@ -256,7 +256,7 @@ async def test_requests_that_mesos_takes_in_other_forms(master, agent, executor)
     heartbeat = {**executor.ids, "type": "HEARTBEAT"}
     for path in (f"/slave(1){PATH}", f"{PATH}/", f"{PATH}?x=1", f"/slave(1){PATH}/more"):
         assert (path, (await executor.ask(heartbeat, path=path)).status) == (path, 202)
-    # Accept matters to SUBSCRIBE only; a stream's id to nobody.
+    # Only SUBSCRIBE checks Accept, and no call checks the stream id.
     assert (await executor.ask(heartbeat, Accept="text/html", Mesos_Stream_Id="x")).status == 202
     loose: dict[str, Any] = {
         "timestamp": "12.5",
@@ -273,7 +273,7 @@ async def test_requests_that_mesos_takes_in_other_forms(master, agent, executor)
     assert not running.HasField("reason")
 
 
-async def test_a_body_may_come_in_chunks_and_be_large(master, agent, executor):
+async def test_large_chunked_request_body_is_accepted(master, agent, executor):
     await run(master, agent, "a")
     await executor.subscribe()
     await executor.event("SUBSCRIBED")
@@ -291,7 +291,9 @@ async def test_a_body_may_come_in_chunks_and_be_large(master, agent, executor):
     assert message.executor_message.data == b"x" * 600_000
 
 
-async def test_repeated_and_late_updates_are_acknowledged_and_count_once(master, agent, executor):
+async def test_duplicate_and_late_updates_are_acknowledged_but_not_forwarded(
+    master, agent, executor
+):
     await run(master, agent, "a")
     await executor.subscribe()
     await executor.event("SUBSCRIBED")
@@ -306,13 +308,15 @@ async def test_repeated_and_late_updates_are_acknowledged_and_count_once(master,
     assert master.updates("never") == []
 
 
-async def test_the_newest_stream_counts_and_none_is_needed_for_calls(master, agent, executor):
+async def test_resubscribing_replaces_the_stream_and_calls_work_without_one(
+    master, agent, executor
+):
     await run(master, agent, "a")
     await executor.subscribe()
     await executor.event("SUBSCRIBED")
     await executor.event("LAUNCH")
     first = executor.stream
-    # It has the task, and says so; what it has heard no acknowledgement of comes along.
+    # The executor reports its task and resends its unacknowledged update.
     unheard = executor.status("a", "TASK_STARTING")
     await executor.subscribe(
         unacknowledged_tasks=[
@@ -328,7 +332,7 @@ async def test_the_newest_stream_counts_and_none_is_needed_for_calls(master, age
     running = executor.status("a", "TASK_RUNNING")
     assert (await executor.call("UPDATE", update={"status": running})).status == 202
     await master.status("a", pb.TASK_RUNNING)
-    # Its acknowledgement had nowhere to go; the task is not launched twice.
+    # There was no stream for the acknowledgement. The task is not launched twice.
     await executor.subscribe(
         unacknowledged_tasks=[
             {"name": "a", "task_id": {"value": "a"}, "agent_id": {"value": "A1"}}
@@ -340,7 +344,7 @@ async def test_the_newest_stream_counts_and_none_is_needed_for_calls(master, age
     assert master.states("a") == ["STARTING", "RUNNING"]
 
 
-async def test_tasks_that_never_arrived_are_launched_on_the_next_stream(master, agent, executor):
+async def test_undelivered_tasks_are_launched_after_resubscribing(master, agent, executor):
     await run(master, agent, "a", "b")
     await executor.subscribe()
     await executor.event("SUBSCRIBED")
@@ -353,7 +357,7 @@ async def test_tasks_that_never_arrived_are_launched_on_the_next_stream(master, 
     assert (await executor.event("LAUNCH"))["task"]["task_id"] == {"value": "b"}
 
 
-async def test_heartbeats_come_by_the_flag(master, tmp_path):
+async def test_heartbeat_interval_flag_makes_the_agent_send_heartbeats(master, tmp_path):
     flags = ("--executor-heartbeat-interval", "20ms")
     async with running_agent(master, tmp_path / "agent", *flags) as agent:
         await run(master, agent, "a")
@@ -364,7 +368,7 @@ async def test_heartbeats_come_by_the_flag(master, tmp_path):
     assert {"type": "HEARTBEAT"} in kinds
 
 
-async def test_each_event_has_a_heartbeat_behind_it_by_a_flag(master, tmp_path):
+async def test_heartbeat_after_event_flag_sends_a_heartbeat_after_each_event(master, tmp_path):
     async with running_agent(master, tmp_path / "agent", "--http-heartbeat-after-event") as agent:
         await run(master, agent, "a")
         async with HttpExecutor(port_of(master)) as executor:
@@ -373,7 +377,7 @@ async def test_each_event_has_a_heartbeat_behind_it_by_a_flag(master, tmp_path):
                 await executor.event(kind)
 
 
-async def test_the_end_of_the_agent_ends_the_stream(master, agent, executor):
+async def test_agent_shutdown_closes_the_executor_event_stream(master, agent, executor):
     await run(master, agent, "a")
     await executor.subscribe()
     await executor.event("SUBSCRIBED")

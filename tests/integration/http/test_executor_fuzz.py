@@ -1,4 +1,4 @@
-"""Whatever an executor sends by HTTP: a status and a reason, and the agent is as before."""
+"""Fuzzing of the Executor API: every request gets a status and reason, and the agent survives."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ IDS: dict[str, Any] = {
     "executor_id": pb.ExecutorID(value="ex"),
 }
 ROUNDS = 150
-# Members that no message of ours has, values that no field takes.
+# Bodies with unknown members or with values that no field accepts.
 ODD = (
     b'{"type":"UPDATE","update":' + b'{"status":' * 200 + b"1" + b"}" * 202,
     b"[" * 100_000,
@@ -69,7 +69,7 @@ def valid() -> list[Call]:
 
 
 def bodies(rng: random.Random) -> Iterator[tuple[Media, bytes]]:
-    """Calls with a few things altered, then with a few bytes altered; and oddities."""
+    """Yield calls with mutated fields, then with mutated bytes, and finally the odd bodies."""
     fuzz = Fuzz(rng, ids=[FRAMEWORK, "ex", "a"])
     for _ in range(ROUNDS):
         for call in valid():
@@ -87,7 +87,7 @@ def bodies(rng: random.Random) -> Iterator[tuple[Media, bytes]]:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-async def test_anything_is_answered_and_nothing_breaks(master, agent, seed):
+async def test_fuzzed_calls_get_a_valid_status_and_the_agent_keeps_working(master, agent, seed):
     silent = executor_info(command=pb.CommandInfo(value="echo here; exec sleep 1000"))
     master.run(for_executor("a", silent), for_executor("b", silent))
     await eventually(lambda: agent.output("ex"))
@@ -98,7 +98,7 @@ async def test_anything_is_answered_and_nothing_breaks(master, agent, seed):
             await executor.record()
         for media, body in bodies(random.Random(seed)):
             if b"SUBSCRIBE" in body or b"\x18\x01" in body:
-                continue  # its answer might be a stream
+                continue  # it might open a stream
             reply = await executor.ask(body, media=media.value)
             seen.add(reply.status)
             assert reply.status in (202, 400, 403, 501), (media, body, reply)

@@ -1,4 +1,4 @@
-"""An executor of Apache Mesos as a process: how it is started, and what it lives through."""
+"""An Apache Mesos executor process: its environment and its recovery from agent restarts."""
 
 from __future__ import annotations
 
@@ -54,13 +54,13 @@ def run(master: FakeMaster, task_id: str, data: bytes = b"hold", **more: Any) ->
     master.run(for_executor(task_id, EXECUTOR, data=data, agent_id=agent_id, **more))
 
 
-async def test_it_finds_the_environment_that_mesos_gives(master, host):
+async def test_executor_gets_the_same_environment_variables_as_on_mesos(master, host):
     agent = await host.start()
     run(master, "a", b"finish")
     await master.status("a", pb.TASK_FINISHED)
     first, second = agent.output("ex").splitlines()[:2]
     found, sandbox = json.loads(first), str(agent.sandbox("ex"))
-    # Python's own; and ours, for tasks that know us.
+    # Ignore the variable that Python adds and those specific to mesos-py.
     for name in ("LC_CTYPE", "MESOS_PY_FILES_URL", "MESOS_PY_EXECUTOR_ENDPOINT"):
         found.pop(name, None)
     assert found == {
@@ -83,12 +83,12 @@ async def test_it_finds_the_environment_that_mesos_gives(master, host):
         "MESOS_SLAVE_PID": f"slave(1)@127.0.0.1:{port_of(master)}",
         "MESOS_SUBSCRIPTION_BACKOFF_MAX": "2secs",
     }
-    # In its sandbox, and in a session and group of its own.
+    # The executor runs in its sandbox, with its own session and process group.
     assert second.split() == [sandbox, "True", "True"]
 
 
 @pytest.mark.parametrize("how", ["kill", "leave"])
-async def test_it_comes_back_to_an_agent_that_is_started_again(master, host, how):
+async def test_executor_resubscribes_after_an_agent_restart(master, host, how):
     await host.start()
     run(master, "a")
     running = await master.status("a", pb.TASK_RUNNING)
@@ -106,8 +106,8 @@ async def test_it_comes_back_to_an_agent_that_is_started_again(master, host, how
     await master.status("a", pb.TASK_KILLED)
 
 
-async def test_after_a_restart_nobody_is_subscribed_until_he_has(master, host, tmp_path):
-    """The executor is stopped, so that it cannot be the one who comes back."""
+async def test_updates_get_403_after_an_agent_restart_until_resubscription(master, host, tmp_path):
+    """Use a placeholder executor process, so that only the test can resubscribe."""
     agent = await host.start()
     silent = executor_info(command=pb.CommandInfo(value="echo here; exec sleep 1000"))
     master.run(for_executor("a", silent, agent_id=pb.AgentID(value="A1")))
@@ -125,7 +125,7 @@ async def test_after_a_restart_nobody_is_subscribed_until_he_has(master, host, t
     async with HttpExecutor(port_of(master)) as executor:
         late = executor.status("a", "TASK_RUNNING", message="meanwhile")
         assert (await executor.call("UPDATE", update={"status": late})).status == 403
-        # Both may be unheard of; one of them the agent has written down.
+        # Both may be unacknowledged, but the agent has already checkpointed one.
         await executor.subscribe(
             unacknowledged_updates=[{"status": each} for each in (status, late)]
         )
@@ -138,7 +138,7 @@ async def test_after_a_restart_nobody_is_subscribed_until_he_has(master, host, t
     assert distinct_states(master, "a") == ["RUNNING", "RUNNING", "FINISHED"]
 
 
-async def test_one_that_does_not_come_back_in_time_is_ended(master, host):
+async def test_executor_that_does_not_resubscribe_in_time_is_killed(master, host):
     agent = await host.start()
     silent = executor_info(command=pb.CommandInfo(value="echo here; exec sleep 1000"))
     master.run(for_executor("a", silent, agent_id=pb.AgentID(value="A1")))
@@ -159,7 +159,7 @@ async def test_one_that_does_not_come_back_in_time_is_ended(master, host):
     assert not processes_of("ex")
 
 
-async def test_one_that_is_not_to_wait_ends_with_its_agent(master, host):
+async def test_executor_without_checkpointing_exits_when_the_agent_dies(master, host):
     master.framework.checkpoint = False
     agent = await host.start()
     run(master, "a")

@@ -1,5 +1,6 @@
-"""A framework of Apache Mesos, all of it over HTTP: its scheduler at the master, its executor,
-a process that knows nothing of ours, at a real agent."""
+"""An Apache Mesos framework that uses only HTTP: a scheduler on the master, and an executor process
+with no mesos-py code on a real agent.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +42,7 @@ async def master() -> AsyncIterator[HttpMaster]:
 
 @pytest.fixture
 def work_dir(tmp_path: Path) -> Iterator[Path]:
-    """Of an agent; what that leaves running ends with the test."""
+    """Yield an agent work directory, and kill the agent's leftover processes after the test."""
     made = tmp_path / "agent"
     yield made
     assert clean_up(made).returncode == 0
@@ -60,7 +61,7 @@ async def agent_of(master: HttpMaster, work_dir: Path, *flags: str) -> AsyncIter
 
 
 class Framework:
-    """A scheduler that acknowledges what it is told."""
+    """A scheduler that acknowledges the updates it receives."""
 
     def __init__(self, client: Client, stream: Stream) -> None:
         self._client, self._stream = client, stream
@@ -68,7 +69,7 @@ class Framework:
         self._uuids: set[str] = set()
 
     async def event(self, kind: str) -> dict[str, Any]:
-        """The part of the next event of that type; others wait."""
+        """Return the payload of the next event of this type, and queue other events."""
         while True:
             for event in self._waiting:
                 if event["type"] == kind:
@@ -84,7 +85,7 @@ class Framework:
         assert status == 202, body
 
     async def launch(self, task_id: str, data: bytes) -> dict[str, Any]:
-        """On the next offer, which is returned."""
+        """Launch a task on the next offer and return that offer."""
         offer: dict[str, Any] = (await self.event("OFFERS"))["offers"][0]
         task = {
             "name": task_id,
@@ -100,8 +101,10 @@ class Framework:
         return offer
 
     async def wait_for_update(self, task_id: str, state: str) -> dict[str, Any]:
-        """The next status, which must be this one; acknowledged.  One that comes again, as it
-        may when its acknowledgement was lost, is only that."""
+        """Acknowledge and return the next status, which must match the task and state.
+
+        A duplicate, resent because its acknowledgement was lost, is only acknowledged.
+        """
         status: dict[str, Any] = {}
         while status.get("uuid", "") in {"", *self._uuids}:
             status = (await self.event("UPDATE"))["status"]
@@ -115,7 +118,7 @@ class Framework:
         await self.call("ACKNOWLEDGE", acknowledge=acknowledge)
 
 
-async def test_tasks_messages_kills_and_the_end_of_an_executor(master, work_dir):
+async def test_launch_message_kill_and_shutdown_work_end_to_end_over_http(master, work_dir):
     async with (
         master.client() as client,
         client.subscribed(user=getpass.getuser()) as stream,
@@ -132,7 +135,7 @@ async def test_tasks_messages_kills_and_the_end_of_an_executor(master, work_dir)
         await framework.call("MESSAGE", message={**there, "data": "YWJj"})
         message = await framework.event("MESSAGE")
         assert (message["data"], message["executor_id"]) == ("Y2Jh", {"value": "ex"})
-        # A second task goes to the executor that is there.
+        # A second task goes to the running executor.
         await framework.launch("b", b"finish")
         await framework.wait_for_update("b", "TASK_RUNNING")
         await framework.wait_for_update("b", "TASK_FINISHED")
@@ -144,7 +147,7 @@ async def test_tasks_messages_kills_and_the_end_of_an_executor(master, work_dir)
         assert failure == {**there, "status": 0}
 
 
-async def test_an_executor_that_outlives_its_agent_goes_on_with_the_next(master, work_dir):
+async def test_http_executor_survives_an_agent_restart_and_handles_a_kill(master, work_dir):
     keep = ("--tasks-on-exit", "keep")
     async with (
         master.client() as client,
@@ -156,7 +159,7 @@ async def test_an_executor_that_outlives_its_agent_goes_on_with_the_next(master,
             await framework.wait_for_update("a", "TASK_RUNNING")
         pids = processes_of("ex")
         async with agent_of(master, work_dir):
-            # Whenever it comes: it reaches the executor through the agent that is there then.
+            # Whenever the kill arrives, the restarted agent delivers it to the executor.
             await framework.call("KILL", kill={"task_id": {"value": "a"}})
             await framework.wait_for_update("a", "TASK_KILLED")
             assert processes_of("ex") == pids

@@ -1,6 +1,6 @@
-"""Whatever is said over HTTP: an answer below 500 with a reason, and nothing half made.
+"""Fuzzing of the HTTP Scheduler API: a status below 500 with a reason, and no partial changes.
 
-Calls that are made up, in both forms, and bodies that are no calls at all.
+The inputs are random calls in both media types, and bodies that are not valid calls.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from tests.kit.master.http_app import http_master
 
 Call = sched.Call
 CALLS = 40
-# What a call may be answered with; 501 is for UNKNOWN alone.
+# The allowed statuses. 501 is only for UNKNOWN.
 ANSWERS = frozenset({200, 202, 400, 403, 406, 413, 415, 501})
 
 
 def known(master: HttpMaster) -> dict[str, bytes]:
-    """What there is of each framework."""
+    """Return the serialized info of each framework."""
     frameworks = master.term.shell.core.cluster.frameworks
     return {key: each.info.SerializeToString() for key, each in frameworks.items()}
 
@@ -36,7 +36,7 @@ def sound(master: HttpMaster) -> None:
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.parametrize("media", list(Media), ids=["json", "protobuf"])
-async def test_calls_that_are_made_up(media: Media, seed: int) -> None:
+async def test_random_scheduler_calls_cause_no_internal_errors(media: Media, seed: int) -> None:
     rng = random.Random(seed)
     async with serving() as master, master.client(media) as client:
         master.agent("a")
@@ -60,7 +60,7 @@ async def test_calls_that_are_made_up(media: Media, seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(2))
-async def test_requests_of_every_kind(seed: int) -> None:
+async def test_random_requests_without_a_stream_are_rejected_and_change_nothing(seed: int) -> None:
     rng = random.Random(seed)
     fuzz = Fuzz(rng)
 
@@ -79,14 +79,14 @@ async def test_requests_of_every_kind(seed: int) -> None:
                 for asked in requests(rng, PATH, scheduler, 2, [scheduler]):
                     head, body = await other.ask(asked)
                     check(asked, head, body)
-                    # It has no stream, so nobody is heard.
+                    # The client has no stream, so every call is rejected.
                     assert head.status >= 400, (asked, head, body)
                     assert known(master) == before, asked
             sound(master)
 
 
-async def test_a_running_master_has_the_endpoints_that_are_asked_all_kinds_of_things() -> None:
-    # In tests/unit/master/api/http/test_master_endpoints.py.
+async def test_running_master_has_the_same_routes_as_the_fuzzed_test_master() -> None:
+    # tests/unit/master/api/http/test_master_endpoints.py fuzzes these routes.
     async with serving() as running, http_master() as asked:
         assert running.daemon.http is not None
         assert running.daemon.http.routes.paths() == asked.routes.paths()
@@ -94,7 +94,7 @@ async def test_a_running_master_has_the_endpoints_that_are_asked_all_kinds_of_th
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("media", list(Media), ids=["json", "protobuf"])
-async def test_subscriptions_that_are_made_up(media: Media, seed: int) -> None:
+async def test_random_subscribe_calls_cause_no_internal_errors(media: Media, seed: int) -> None:
     fuzz = Fuzz(random.Random(seed))
     async with serving() as master:
         for _ in range(CALLS):
@@ -111,7 +111,7 @@ async def test_subscriptions_that_are_made_up(media: Media, seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("media", list(Media), ids=["json", "protobuf"])
-async def test_bodies_that_are_damaged(media: Media, seed: int) -> None:
+async def test_corrupted_request_bodies_cause_no_internal_errors(media: Media, seed: int) -> None:
     rng = random.Random(seed)
     fuzz = Fuzz(rng)
     async with serving() as master, master.client(media) as client:

@@ -1,7 +1,7 @@
-"""mesoshttp, a scheduler library written for Apache Mesos, unmodified, on a cluster of ours.
+"""The unmodified Apache Mesos scheduler library mesoshttp on a mesos-py cluster.
 
-Its way is another one than that of pymesos: calls go each over a connection of its own,
-redirects are followed by the HTTP library, and records are read line by line.
+Unlike pymesos, it opens a connection per call, lets the HTTP library follow redirects and reads
+records line by line.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ def scheduler_of(cluster: Cluster, directory: Path, framework_id: str = "") -> M
     return MesosHttpScheduler(directory, f"http://{master_of(cluster)}", framework_id)
 
 
-def test_command_tasks(cluster: Cluster, tmp_path: Path) -> None:
+def test_mesoshttp_launches_reconciles_and_kills_command_tasks(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     cluster.start_agent("a")
     with scheduler_of(cluster, tmp_path / "p") as scheduler:
         framework_id = scheduler.wait("registered")
@@ -41,7 +43,7 @@ def test_command_tasks(cluster: Cluster, tmp_path: Path) -> None:
         scheduler.wait("TASK_RUNNING", "long", count=2)
         scheduler.tell({"kill": "long"})
         scheduler.wait("TASK_KILLED", "long")
-        # It acknowledges by itself.
+        # The library acknowledges updates automatically.
         cluster.wait_for_history(framework_id, 3)
         scheduler.tell({"stop": None})
         assert scheduler.process.wait(60) == 0
@@ -49,7 +51,9 @@ def test_command_tasks(cluster: Cluster, tmp_path: Path) -> None:
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 
-def test_a_scheduler_that_was_killed_comes_back(cluster: Cluster, tmp_path: Path) -> None:
+def test_restarted_scheduler_resubscribes_and_keeps_its_tasks(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     cluster.start_agent("a")
     with scheduler_of(cluster, tmp_path / "p") as first:
         framework_id = first.wait("registered")

@@ -1,4 +1,4 @@
-"""Containers within those of tasks, launched by operators' calls, in a real agent."""
+"""Nested containers launched through the operator API of a real agent."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.kit.agent.fake_master import AgentProcess, FakeMaster, running_agent,
 from tests.kit.agent.host import Host
 from tests.kit.agent.nested_calls import NestedCalls
 
-# It has no end of its own, and knows by a file that it was started.
+# Creates a file when it starts and never exits by itself.
 FOREVER = "touch started; exec sleep 1000"
 
 
@@ -36,13 +36,15 @@ async def agent(master: FakeMaster, tmp_path: Path) -> AsyncIterator[AgentProces
 
 
 async def running(master: FakeMaster, calls: NestedCalls, task: pb.TaskInfo) -> str:
-    """Its container."""
+    """Run the task and return its container id."""
     master.run(task)
     await master.status(task.task_id.value, pb.TASK_RUNNING)
     return await calls.container_of(task.task_id.value)
 
 
-async def test_what_is_launched_within_a_task_has_files_of_its_own_and_an_end(master, agent, calls):
+async def test_nested_container_has_its_own_sandbox_environment_and_exit_status(
+    master, agent, calls
+):
     task = command("t1", FOREVER)
     task.command.environment.variables.add(name="TASKS", value="1")
     outermost = await running(master, calls, task)
@@ -59,7 +61,7 @@ async def test_what_is_launched_within_a_task_has_files_of_its_own_and_an_end(ma
     assert master.states("t1")[-1] == "RUNNING"
 
 
-async def test_the_end_of_the_task_is_the_end_of_all_within_it(master, agent, calls):
+async def test_killing_a_task_kills_all_its_nested_containers(master, agent, calls):
     outermost = await running(master, calls, command("t1", FOREVER))
     names = [(outermost, "m"), (outermost, "m", "z"), (outermost, "b")]
     for each in names:
@@ -75,7 +77,7 @@ async def test_the_end_of_the_task_is_the_end_of_all_within_it(master, agent, ca
     assert (await calls.call("WAIT_CONTAINER", (outermost, "b")))[0] == 404
 
 
-async def test_a_session_is_a_process_whose_input_and_output_are_the_clients(master, agent, calls):
+async def test_nested_session_streams_stdin_stdout_and_stderr(master, agent, calls):
     task = command("t1", FOREVER)
     task.command.environment.variables.add(name="TASKS", value="1")
     names = (await running(master, calls, task), "s")
@@ -90,11 +92,11 @@ async def test_a_session_is_a_process_whose_input_and_output_are_the_clients(mas
     assert await calls.wait(names) == 3 << 8
 
 
-async def test_a_session_may_have_a_terminal(master, agent, calls):
+async def test_nested_session_can_allocate_a_tty(master, agent, calls):
     names = (await running(master, calls, command("t1", FOREVER)), "s")
     size = {"window_size": {"rows": 33, "columns": 77}}
     terminal = {"type": "MESOS", "tty_info": size}
-    # /dev/tty is there only for who has the terminal for its own.
+    # /dev/tty exists only for a process with a controlling terminal.
     script = "stty -echo; stty size </dev/tty >&2; exec cat"
     async with calls.session(names, script, container=terminal) as output:
         await output.until(b"33 77\r\n")
@@ -104,23 +106,21 @@ async def test_a_session_may_have_a_terminal(master, agent, calls):
     assert await calls.wait(names) == 0
 
 
-async def test_a_session_ends_with_its_client_and_with_the_task(master, agent, calls):
+async def test_nested_session_ends_on_client_disconnect_or_task_kill(master, agent, calls):
     outermost = await running(master, calls, command("t1", FOREVER))
     async with calls.session((outermost, "s"), "echo 1; exec sleep 1000") as output:
         await output.until(b"1\n")
         pid = await calls.pid_of("s")
     assert await calls.wait((outermost, "s")) == 9
     await until_gone(pid)
-    # Nobody reads what it writes: that keeps nothing from its end.
+    # Unread output does not block the kill.
     async with calls.session((outermost, "b"), "exec yes") as output:
         await output.until(b"y\n")
         master.kill("t1")
         await master.status("t1", pb.TASK_KILLED)
 
 
-async def test_a_restart_of_the_agent_ends_what_was_launched_and_not_the_task(
-    master, calls, tmp_path
-):
+async def test_agent_restart_kills_nested_containers_but_not_the_task(master, calls, tmp_path):
     host = Host(master, tmp_path / "agent")
     try:
         await host.start()

@@ -1,4 +1,4 @@
-"""What operators and dashboards ask of a master's HTTP port, wired as the daemon wires it."""
+"""Operator and dashboard requests to the master's HTTP port, wired as in the daemon."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ PAGES = [
 
 
 @pytest.mark.parametrize("prefix", ["", "/master"])
-async def test_all_pages_are_there_on_the_port_of_the_daemon(prefix: str) -> None:
+async def test_v0_endpoints_are_served_on_the_master_http_port(prefix: str) -> None:
     async with serving(weights=("eng=2.5",)) as master, connected(master.port) as client:
         found = {}
         for path in PAGES:
@@ -38,7 +38,7 @@ async def test_all_pages_are_there_on_the_port_of_the_daemon(prefix: str) -> Non
         assert found["/metrics/snapshot"]["master/elected"] == 1.0
 
 
-async def test_an_operator_sees_what_a_scheduler_does_and_ends_it() -> None:
+async def test_operator_stream_reports_framework_subscription_and_teardown() -> None:
     async with serving() as master, connected(master.port) as watching:
         call = json.dumps({"type": "SUBSCRIBE"}).encode()
         await watching.send(request("POST", "/api/v1", JSON, call))
@@ -64,7 +64,7 @@ async def test_an_operator_sees_what_a_scheduler_does_and_ends_it() -> None:
         assert removed["type"] == "FRAMEWORK_REMOVED"
 
 
-async def test_a_change_is_stored_before_it_is_answered() -> None:
+async def test_quota_update_is_visible_as_soon_as_the_call_returns() -> None:
     config = {"role": "eng", "limits": {"cpus": {"value": 2}}}
     calls = [
         {"type": "UPDATE_QUOTA", "update_quota": {"quota_configs": [config]}},

@@ -1,4 +1,4 @@
-"""pymesos, a framework library written for Apache Mesos, unmodified, on a cluster of ours."""
+"""The unmodified Apache Mesos framework library pymesos on a mesos-py cluster."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def cluster(tmp_path: Path, lacking: Callable[[str], NoReturn]) -> Iterator[Clus
         yield made
 
 
-def test_command_tasks(cluster: Cluster, tmp_path: Path) -> None:
+def test_pymesos_launches_and_kills_command_tasks(cluster: Cluster, tmp_path: Path) -> None:
     cluster.start_agent("a")
     with Scheduler(tmp_path / "p", master_of(cluster)) as scheduler:
         framework_id = scheduler.wait("registered")
@@ -40,14 +40,14 @@ def test_command_tasks(cluster: Cluster, tmp_path: Path) -> None:
         scheduler.wait("TASK_RUNNING", "long")
         scheduler.tell({"kill": "long"})
         scheduler.wait("TASK_KILLED", "long")
-        # It acknowledges by itself.
+        # The library acknowledges updates automatically.
         cluster.wait_for_history(framework_id, 3)
         scheduler.tell({"stop": None})
         assert scheduler.process.wait(60) == 0
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 
-def test_a_group_of_tasks(cluster: Cluster, tmp_path: Path) -> None:
+def test_failed_task_kills_the_rest_of_its_task_group(cluster: Cluster, tmp_path: Path) -> None:
     cluster.start_agent("a", "cpus:4;mem:4096;disk:100")
     with Scheduler(tmp_path / "p", master_of(cluster)) as scheduler:
         scheduler.wait("registered")
@@ -59,7 +59,9 @@ def test_a_group_of_tasks(cluster: Cluster, tmp_path: Path) -> None:
         assert scheduler.process.wait(60) == 0
 
 
-def test_a_scheduler_that_was_killed_comes_back(cluster: Cluster, tmp_path: Path) -> None:
+def test_restarted_scheduler_reregisters_and_keeps_its_tasks(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     cluster.start_agent("a")
     with Scheduler(tmp_path / "p", master_of(cluster)) as first:
         framework_id = first.wait("registered")
@@ -78,9 +80,7 @@ def test_a_scheduler_that_was_killed_comes_back(cluster: Cluster, tmp_path: Path
         assert second.leave() == 0
 
 
-def test_its_executor_lives_through_a_restart_of_the_agent(
-    cluster: Cluster, tmp_path: Path
-) -> None:
+def test_pymesos_executor_survives_an_agent_restart(cluster: Cluster, tmp_path: Path) -> None:
     agent = cluster.start_agent("a", tasks_on_exit="keep", executor_reregistration_timeout="60s")
     with Scheduler(tmp_path / "p", master_of(cluster), executor=EXECUTOR) as scheduler:
         scheduler.wait("registered")
@@ -103,15 +103,17 @@ def test_its_executor_lives_through_a_restart_of_the_agent(
         assert scheduler.printed("TASK_LOST") == []
         scheduler.tell({"stop": None})
         assert scheduler.process.wait(60) == 0
-    # The executor ends itself when it is told.
+    # The executor exits by itself on SHUTDOWN.
     cluster.wait_until(lambda: "\nshutdown\n" in output.read_text())
     cluster.wait_until(lambda: not cluster.used())
 
 
-def test_its_operator_client(cluster: Cluster, tmp_path: Path) -> None:
+def test_pymesos_operator_client_receives_events_and_queries_state(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     with contextlib.ExitStack() as stack:
         master = stack.enter_context(Operator(tmp_path / "p", "master", master_of(cluster)))
-        # Before that, what happens is part of the state that it begins with.
+        # Earlier changes would be part of the initial state instead of events.
         master.wait("subscribed")
         scheduler = stack.enter_context(Scheduler(tmp_path / "p", master_of(cluster)))
         framework_id = scheduler.wait("registered")

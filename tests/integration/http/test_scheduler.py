@@ -1,6 +1,6 @@
-"""The Scheduler API by its statuses: each row of the reference is a test.
+"""HTTP statuses of the Scheduler API, with a test for each row of the reference.
 
-The master runs in this process, its clients speak raw HTTP.
+The master runs in this process, and its clients use raw HTTP.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ UUID = base64.b64encode(bytes(range(16))).decode()
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE", "PATCH", "OPTIONS"])
 @pytest.mark.parametrize("path", [PATH, PATH + "/", "/master" + PATH, PATH + "/more"])
-async def test_another_method_is_refused_whatever_comes_with_it(method: str, path: str) -> None:
+async def test_methods_other_than_post_get_405(method: str, path: str) -> None:
     async with serving() as master, connected(master.port) as connection:
         head, _ = await connection.ask(method, path, {"Content-Type": "text/plain"}, b"{")
     assert (head.status, head.headers["allow"]) == (405, "POST")
@@ -59,7 +59,7 @@ async def test_another_method_is_refused_whatever_comes_with_it(method: str, pat
         ),
     ],
 )
-async def test_the_first_fault_counts(
+async def test_invalid_request_is_rejected_with_the_first_error_found(
     headers: dict[str, str], body: bytes, status: int, says: str
 ) -> None:
     async with serving() as master, connected(master.port) as connection:
@@ -79,7 +79,7 @@ async def test_the_first_fault_counts(
         ({}, {"framework_id": F}, 400, "framework_id: 'nobody': differs"),
     ],
 )
-async def test_a_subscription_that_is_refused_as_a_request(
+async def test_subscribe_with_bad_headers_or_a_mismatched_id_gets_a_4xx_status(
     media: Media, headers: dict[str, str], more: dict[str, Any], status: int, says: str
 ) -> None:
     async with serving() as master, master.client(media) as client:
@@ -89,7 +89,7 @@ async def test_a_subscription_that_is_refused_as_a_request(
 
 
 @FORMS
-async def test_calls_of_who_is_not_subscribed(media: Media) -> None:
+async def test_calls_without_a_valid_subscription_are_rejected(media: Media) -> None:
     async with serving() as master, master.client(media) as client:
         head, body = await client.ask({"type": "TEARDOWN", "framework_id": F})
         assert (head.status, b"is not a known framework" in body) == (400, True)
@@ -100,7 +100,7 @@ async def test_calls_of_who_is_not_subscribed(media: Media) -> None:
             assert (head.status, body) == (400, b"Mesos-Stream-Id: '': is missing\n")
             head, body = await client.ask(call, Mesos_Stream_Id="other")
             assert (head.status, b"does not match the framework's stream" in body) == (400, True)
-            # Only what is answered in a form is asked for what it accepts.
+            # Accept is checked only for calls that may have a response body.
             head, _ = await client.ask(call, Mesos_Stream_Id=stream.id, Accept="text/html")
             assert head.status == 202
             asked = {**call, "type": "RECONCILE_OPERATIONS", "reconcile_operations": {}}
@@ -144,7 +144,7 @@ async def test_calls_of_who_is_not_subscribed(media: Media) -> None:
         ("TEARDOWN", {}),
     ],
 )
-async def test_calls_are_taken_with_202_and_nothing_else(
+async def test_valid_calls_return_202_with_an_empty_body(
     media: Media, kind: str, parts: dict[str, Any]
 ) -> None:
     async with serving() as master, master.client(media) as client, client.subscribed() as stream:
@@ -159,7 +159,7 @@ async def test_calls_are_taken_with_202_and_nothing_else(
 
 
 @FORMS
-async def test_update_framework_is_answered_with_its_outcome(media: Media) -> None:
+async def test_update_framework_returns_200_on_success_and_400_on_error(media: Media) -> None:
     async with serving() as master, master.client(media) as client, client.subscribed() as stream:
         await welcomed(stream)
         info = {**INFO, "id": {"value": stream.framework_id}}
@@ -178,7 +178,7 @@ async def test_update_framework_is_answered_with_its_outcome(media: Media) -> No
         assert framework.info.name == "other"
 
 
-async def test_who_knows_us_hears_of_a_refused_update_framework_on_its_stream() -> None:
+async def test_native_client_gets_a_refused_event_for_a_bad_update_framework() -> None:
     async with serving() as master, master.client() as client:
         subscribe = {"framework_info": INFO, "protocol_version": 1}
         asked = {"type": "SUBSCRIBE", "subscribe": subscribe}
@@ -195,7 +195,7 @@ async def test_who_knows_us_hears_of_a_refused_update_framework_on_its_stream() 
 # ---- What clients were seen to send ------------------------------------------------------
 
 
-async def test_a_body_of_several_hundred_kilobytes_in_chunks() -> None:
+async def test_large_chunked_request_body_is_accepted() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         call = {
@@ -218,13 +218,13 @@ async def test_a_body_of_several_hundred_kilobytes_in_chunks() -> None:
         assert (await client.connection.head()).status == 202
 
 
-async def test_a_body_over_the_bound_is_refused() -> None:
+async def test_body_over_the_size_limit_gets_413() -> None:
     async with serving(http_max_body=2000) as master, master.client() as client:
         head, body = await client.ask({**SUBSCRIBE, "padding": "x" * 2000})
     assert (head.status, body) == (413, b"body: exceeds the limit of 2000 bytes\n")
 
 
-async def test_json_is_the_default() -> None:
+async def test_response_media_type_defaults_to_json() -> None:
     async with serving() as master, master.client(Media.PROTOBUF) as client:
         async with client.subscribed({"Accept": None}) as stream:
             assert stream.head.headers["content-type"] == "application/json"
@@ -233,7 +233,7 @@ async def test_json_is_the_default() -> None:
             assert stream.head.headers["content-type"] == "application/json"
 
 
-async def test_a_call_in_one_form_an_answer_in_the_other() -> None:
+async def test_json_subscribe_can_request_a_protobuf_event_stream() -> None:
     async with serving() as master, master.client(Media.JSON) as client:
         async with client.subscribed({"Accept": Media.PROTOBUF.value}) as stream:
             assert stream.head.headers["content-type"] == "application/x-protobuf"
@@ -241,7 +241,7 @@ async def test_a_call_in_one_form_an_answer_in_the_other() -> None:
             assert (await client.call(stream, "REVIVE"))[0] == 202
 
 
-async def test_null_and_text_for_numbers_count_as_they_are_meant() -> None:
+async def test_json_nulls_and_quoted_numbers_and_booleans_are_accepted() -> None:
     async with serving() as master, master.client() as client:
         info = {"id": None, "failover_timeout": "1e3", "checkpoint": "true", "roles": None}
         async with client.subscribed_by(
@@ -259,18 +259,18 @@ async def test_null_and_text_for_numbers_count_as_they_are_meant() -> None:
             assert (framework.info.failover_timeout, framework.info.checkpoint) == (1000.0, True)
 
 
-async def test_calls_may_come_on_any_connection() -> None:
+async def test_calls_are_accepted_on_any_connection() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         for _ in range(3):
             async with master.client() as other:
                 assert (await other.call(stream, "REVIVE"))[0] == 202
-        # And the one that was idle meanwhile is still there.
+        # The connection that was idle in the meantime is still open.
         assert (await client.call(stream, "TEARDOWN"))[0] == 202
         assert await stream.next() is None
 
 
-async def test_a_call_waits_for_its_turn_when_there_is_more_to_do(
+async def test_call_waits_in_the_fair_queue_when_the_master_is_busy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
@@ -291,7 +291,7 @@ async def test_a_call_waits_for_its_turn_when_there_is_more_to_do(
         assert not shell.core.cluster.frameworks
 
 
-async def test_what_was_answered_is_among_the_numbers() -> None:
+async def test_http_responses_are_counted_in_metrics_by_status() -> None:
     async with serving() as master, connected(master.port) as connection:
         await connection.ask("GET", PATH)
         _, page = await connection.ask("GET", "/metrics")
@@ -313,7 +313,7 @@ def credentials(tmp_path: Path) -> Path:
     return path
 
 
-async def test_who_does_not_prove_who_he_is_stays_outside(credentials: Path) -> None:
+async def test_missing_or_wrong_credentials_get_401(credentials: Path) -> None:
     async with serving(credentials=credentials) as master, master.client() as client:
         for header in (None, basic("anna:b"), basic("carl:c"), "Bearer x"):
             head, _ = await client.ask(SUBSCRIBE, Authorization=header)
@@ -321,7 +321,9 @@ async def test_who_does_not_prove_who_he_is_stays_outside(credentials: Path) -> 
             assert head.headers["www-authenticate"] == 'Basic realm="mesos-master-scheduler"'
 
 
-async def test_a_principal_speaks_for_himself(credentials: Path) -> None:
+async def test_framework_principal_must_match_the_authenticated_principal(
+    credentials: Path,
+) -> None:
     async with (
         serving(credentials=credentials) as master,
         master.client(Authorization=basic("anna:a")) as client,
@@ -336,7 +338,7 @@ async def test_a_principal_speaks_for_himself(credentials: Path) -> None:
         async with client.subscribed() as stream:
             await welcomed(stream)
             (framework,) = master.term.shell.core.cluster.frameworks.values()
-            # Filled in, since nothing else was said.
+            # An omitted principal defaults to the authenticated one.
             assert framework.info.principal == "anna"
             status, body = await other.call(stream, "REVIVE")
             assert (
@@ -346,7 +348,7 @@ async def test_a_principal_speaks_for_himself(credentials: Path) -> None:
             assert (await client.call(stream, "REVIVE"))[0] == 202
 
 
-async def test_without_credentials_nobody_is_asked() -> None:
+async def test_authentication_is_skipped_when_no_credentials_are_configured() -> None:
     async with serving() as master, master.client(Authorization=basic("x:y")) as client:
         async with client.subscribed(principal="anyone") as stream:
             await welcomed(stream)

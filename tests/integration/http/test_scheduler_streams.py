@@ -1,6 +1,6 @@
-"""The event stream of the Scheduler API: how it begins, is replaced and ends.
+"""The Scheduler API's event stream: subscription, replacement and closing.
 
-The master runs in this process, its clients speak raw HTTP, agents are played by the test.
+The master runs in this process, its clients use raw HTTP, and the test simulates the agents.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ async def test_a_subscription_begins_with_subscribed_and_a_heartbeat(media: Medi
             assert await stream.next() == {"type": "HEARTBEAT"}
 
 
-async def test_it_is_chunked_also_if_the_client_wants_the_connection_closed() -> None:
+async def test_event_stream_is_chunked_even_with_connection_close() -> None:
     async with serving() as master, master.client(Connection="close") as client:
         async with client.subscribed() as stream:
             assert stream.head.headers["transfer-encoding"] == "chunked"
             await welcomed(stream)
 
 
-async def test_what_only_we_know_is_not_told_to_others() -> None:
+async def test_plain_mesos_client_receives_no_extension_fields_or_events() -> None:
     async with serving() as master, master.client() as client:
         async with client.subscribed() as stream:
             event = await stream.next()
@@ -58,7 +58,7 @@ async def test_what_only_we_know_is_not_told_to_others() -> None:
             }
             stream.framework_id = event["subscribed"]["framework_id"]["value"]
             await stream.next()
-            # Our own peers would be told REFUSED.
+            # A mesos-py client would receive REFUSED.
             assert (await client.call(stream, "SUPPRESS", suppress={"roles": ["x"]}))[0] == 202
             assert (await client.call(stream, "REQUEST", request={}))[0] == 202
             kill = {"task_id": {"value": "t"}}
@@ -68,7 +68,7 @@ async def test_what_only_we_know_is_not_told_to_others() -> None:
             assert event["type"] == "UPDATE"
 
 
-async def test_who_says_that_he_knows_us_is_told_all() -> None:
+async def test_client_with_a_protocol_version_receives_extension_fields_and_events() -> None:
     async with serving() as master, master.client() as client:
         call = {
             "type": "SUBSCRIBE",
@@ -84,7 +84,7 @@ async def test_who_says_that_he_knows_us_is_told_all() -> None:
 
 
 @FORMS
-async def test_heartbeats_come_at_the_interval(media: Media) -> None:
+async def test_heartbeats_are_sent_periodically(media: Media) -> None:
     async with serving(heartbeat_s=0.05) as master, master.client(media) as client:
         async with client.subscribed() as stream:
             await welcomed(stream)
@@ -92,7 +92,7 @@ async def test_heartbeats_come_at_the_interval(media: Media) -> None:
                 assert await stream.next() == {"type": "HEARTBEAT"}
 
 
-async def test_by_a_flag_a_heartbeat_follows_each_event() -> None:
+async def test_heartbeat_after_event_flag_sends_a_heartbeat_after_each_event() -> None:
     async with serving(http_heartbeat_after_event=True) as master, master.client() as client:
         async with client.subscribed() as stream:
             kinds = []
@@ -116,7 +116,7 @@ async def test_by_a_flag_a_heartbeat_follows_each_event() -> None:
         ({"failover_timeout": 1e12}, "framework_info.failover_timeout: 1000000000000.0"),
     ],
 )
-async def test_what_is_refused_for_its_sense_is_an_error_event_and_the_end(
+async def test_invalid_framework_info_gets_an_error_event_and_closes_the_stream(
     media: Media, info: dict[str, Any], says: str
 ) -> None:
     async with serving() as master, master.client(media) as client:
@@ -136,7 +136,9 @@ async def test_what_is_refused_for_its_sense_is_an_error_event_and_the_end(
         ({"offer_constraints": {"role_constraints": {"x": {}}}}, "offer_constraints"),
     ],
 )
-async def test_parts_that_name_roles_of_others_are_refused(part: dict[str, Any], says: str) -> None:
+async def test_suppressing_or_constraining_a_foreign_role_fails_the_subscription(
+    part: dict[str, Any], says: str
+) -> None:
     async with serving() as master, master.client() as client:
         call = {"type": "SUBSCRIBE", "subscribe": {"framework_info": INFO, **part}}
         async with client.subscribed_by(call) as stream:
@@ -150,7 +152,7 @@ async def test_parts_that_name_roles_of_others_are_refused(part: dict[str, Any],
 
 
 @FORMS
-async def test_the_newest_stream_of_a_framework_closes_the_older_one(media: Media) -> None:
+async def test_resubscribing_closes_the_frameworks_previous_stream(media: Media) -> None:
     async with serving() as master, master.client(media) as client:
         master.agent("a")
         async with client.subscribed(failover_timeout=1000) as first:
@@ -165,13 +167,13 @@ async def test_the_newest_stream_of_a_framework_closes_the_older_one(media: Medi
                 message = "Framework failed over"
                 assert error == {"type": "ERROR", "error": {"message": message}}
                 assert await first.next() is None
-                # It begins without offers, and gets what the old one had.
+                # The new stream starts with no offers and is offered what the old one held.
                 await offered(second)
                 assert (await client.call(first, "REVIVE"))[0] == 400
                 assert (await client.call(second, "REVIVE"))[0] == 202
 
 
-async def test_within_its_failover_timeout_it_may_come_back() -> None:
+async def test_framework_can_resubscribe_within_its_failover_timeout() -> None:
     async with serving() as master, master.client() as client:
         async with client.subscribed(failover_timeout=1000) as stream:
             framework_id = (await welcomed(stream)).framework_id
@@ -182,7 +184,7 @@ async def test_within_its_failover_timeout_it_may_come_back() -> None:
             assert (await welcomed(stream)).framework_id == framework_id
 
 
-async def test_without_a_failover_timeout_it_is_removed_at_once_and_for_good() -> None:
+async def test_framework_without_a_failover_timeout_is_removed_on_disconnect() -> None:
     async with serving() as master, master.client() as client:
         async with client.subscribed() as stream:
             framework_id = (await welcomed(stream)).framework_id
@@ -195,13 +197,13 @@ async def test_without_a_failover_timeout_it_is_removed_at_once_and_for_good() -
             assert await stream.next() is None
 
 
-async def test_an_id_that_nobody_knows_is_accepted() -> None:
+async def test_subscribing_with_an_unknown_framework_id_is_accepted() -> None:
     async with serving() as master, master.client() as client:
         async with client.subscribed(id={"value": "of-another-master"}) as stream:
             assert (await welcomed(stream)).framework_id == "of-another-master"
 
 
-async def test_another_principal_is_another_one() -> None:
+async def test_resubscribing_with_a_different_principal_is_refused() -> None:
     async with serving() as master, master.client() as client:
         async with client.subscribed(principal="anna") as stream:
             framework_id = (await welcomed(stream)).framework_id
@@ -212,7 +214,7 @@ async def test_another_principal_is_another_one() -> None:
             assert (await client.call(stream, "REVIVE"))[0] == 202
 
 
-async def test_user_and_checkpoint_stay_what_they_were_and_the_rest_is_taken_over() -> None:
+async def test_resubscribing_updates_framework_info_except_user_and_checkpoint() -> None:
     async with serving() as master, master.client() as client:
         async with client.subscribed(failover_timeout=1000) as stream:
             framework_id = (await welcomed(stream)).framework_id
@@ -227,7 +229,7 @@ async def test_user_and_checkpoint_stay_what_they_were_and_the_rest_is_taken_ove
                 info = master.term.shell.core.cluster.frameworks[framework_id].info
                 assert (info.user, info.checkpoint) == ("nobody", False)
                 assert (info.name, info.webui_url) == ("new", "http://w")
-                # Not said again, so it is what it is by default.
+                # An omitted field is reset to its default.
                 assert info.failover_timeout == 0
 
 
@@ -248,7 +250,7 @@ async def test_subscribing_again_replaces_the_suppressed_roles() -> None:
                 await offered(again)
 
 
-async def test_teardown_ends_the_stream_and_the_framework() -> None:
+async def test_teardown_closes_the_stream_and_removes_the_framework() -> None:
     async with serving() as master, master.client() as client:
         async with client.subscribed(failover_timeout=1000) as stream:
             await welcomed(stream)
@@ -258,18 +260,18 @@ async def test_teardown_ends_the_stream_and_the_framework() -> None:
         assert (status, b"is not a known framework" in body) == (400, True)
 
 
-async def test_a_client_that_reads_too_slowly_is_cut_off() -> None:
+async def test_slow_client_is_disconnected_when_its_queue_overflows() -> None:
     async with serving(max_peer_queue_bytes=20_000) as master, master.client() as client:
         async with client.subscribed(failover_timeout=1000) as stream:
             await welcomed(stream)
             tasks = [{"task_id": {"value": f"t{n}"}} for n in range(1000)]
-            # All answers at once are more than the bound.
+            # The responses together exceed the queue limit.
             await client.call(stream, "RECONCILE", reconcile={"tasks": tasks})
             await master.gone()
             assert master.term.links.overflows == 1
 
 
-async def test_at_the_end_of_the_master_its_streams_end() -> None:
+async def test_master_shutdown_closes_event_streams() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         stopping = asyncio.create_task(master.daemon.stop())

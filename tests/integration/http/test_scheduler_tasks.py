@@ -1,6 +1,6 @@
-"""Offers, tasks and their updates over the Scheduler API.
+"""Offers, tasks and status updates over the Scheduler API.
 
-The master runs in this process, its clients speak raw HTTP, agents are played by the test.
+The master runs in this process, its clients use raw HTTP, and the test simulates the agents.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def launch_group(
 
 
 @FORMS
-async def test_an_offer(media: Media) -> None:
+async def test_offer_carries_the_agent_id_hostname_and_resources(media: Media) -> None:
     async with serving() as master, master.client(media) as client, client.subscribed() as stream:
         await welcomed(stream)
         agent = master.agent("a", "cpus:2;mem:100;ports:[7-9]")
@@ -57,7 +57,7 @@ async def test_an_offer(media: Media) -> None:
         assert offer["agent_id"] == {"value": agent.id}
         assert offer["framework_id"] == {"value": stream.framework_id}
         assert offer["hostname"] == "a"
-        # Neither for who has not said that it knows them.
+        # Allocation info is omitted unless the framework declares the capability.
         assert "allocation_info" not in offer
         by_name = {each["name"]: each for each in offer["resources"]}
         assert by_name["cpus"] == scalar("cpus", 2.0)
@@ -66,7 +66,7 @@ async def test_an_offer(media: Media) -> None:
 
 
 @FORMS
-async def test_a_group_of_tasks_is_launched_or_refused_as_one(media: Media) -> None:
+async def test_task_group_is_launched_or_refused_atomically(media: Media) -> None:
     async with serving() as master, master.client(media) as client, client.subscribed() as stream:
         await welcomed(stream)
         agent = master.agent("a", "cpus:4;mem:4096;disk:100")
@@ -85,7 +85,7 @@ async def test_a_group_of_tasks_is_launched_or_refused_as_one(media: Media) -> N
             assert status["source"] == "SOURCE_MASTER"
             assert "'b': resources.cpus: 9 wanted" in status["message"]
         assert agent.take(agent_pb2.Event.RUN_TASKS) == []
-        # Nothing was taken of the offer: it waits out the filter of the call.
+        # The offer was not used, so the call's filter now withholds its resources.
         await client.call(stream, "REVIVE")
         fine = launch_group(await offered(stream), executor, task("a", agent.id))
         await client.call(stream, "ACCEPT", **fine)
@@ -94,7 +94,7 @@ async def test_a_group_of_tasks_is_launched_or_refused_as_one(media: Media) -> N
         assert order.run_tasks.tasks[0].executor.type == pb.ExecutorInfo.DEFAULT
 
 
-async def test_an_offer_for_who_has_several_roles() -> None:
+async def test_offer_to_a_multi_role_framework_has_allocation_info() -> None:
     async with serving() as master, master.client() as client:
         async with client.subscribed(roles=["r"], capabilities=MULTI) as stream:
             await welcomed(stream)
@@ -105,7 +105,9 @@ async def test_an_offer_for_who_has_several_roles() -> None:
 
 
 @FORMS
-async def test_a_task_from_its_launch_to_its_acknowledged_end(media: Media) -> None:
+async def test_launch_updates_and_acknowledgements_are_relayed_through_the_master(
+    media: Media,
+) -> None:
     async with serving() as master, master.client(media) as client, client.subscribed() as stream:
         await welcomed(stream)
         agent = master.agent("a")
@@ -129,7 +131,7 @@ async def test_a_task_from_its_launch_to_its_acknowledged_end(media: Media) -> N
         assert (await offered(stream))["agent_id"] == {"value": agent.id}
 
 
-async def test_updates_of_the_master_have_no_uuid_and_say_what_was_wrong() -> None:
+async def test_master_generated_task_error_has_a_reason_and_no_uuid() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         agent = master.agent("a")
@@ -149,7 +151,7 @@ async def test_updates_of_the_master_have_no_uuid_and_say_what_was_wrong() -> No
     ],
     ids=["not-aware", "partition-aware"],
 )
-async def test_lost_stands_for_what_only_the_partition_aware_know(
+async def test_task_lost_replaces_partition_aware_states_for_other_frameworks(
     capabilities: list[dict[str, str]], states: list[str]
 ) -> None:
     async with serving() as master, master.client() as client:
@@ -176,7 +178,7 @@ async def test_lost_stands_for_what_only_the_partition_aware_know(
 @pytest.mark.parametrize(
     ("capabilities", "state"), [([], "TASK_LOST"), (AWARE, "TASK_UNREACHABLE")]
 )
-async def test_an_agent_that_does_not_come_back(
+async def test_agent_timeout_marks_its_tasks_lost_or_unreachable(
     capabilities: list[dict[str, str]], state: str
 ) -> None:
     async with serving(agent_reregister_timeout_s=0.05) as master, master.client() as client:
@@ -194,7 +196,7 @@ async def test_an_agent_that_does_not_come_back(
             assert "unreachable_time" in status
 
 
-async def test_reconciliation_of_all_tasks() -> None:
+async def test_implicit_reconciliation_reports_the_state_of_every_task() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         agent = master.agent("a")
@@ -210,7 +212,7 @@ async def test_reconciliation_of_all_tasks() -> None:
         }
 
 
-async def test_operations_that_nobody_knows() -> None:
+async def test_reconciling_an_unknown_operation_reports_operation_unknown() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         asked = {"operation_id": {"value": "o"}, "agent_id": {"value": "a"}}
@@ -244,21 +246,21 @@ async def test_kill_and_messages_reach_the_agent() -> None:
         assert message.executor_message.data == b"hi"
 
 
-async def test_a_declined_offer_comes_again_after_its_filter() -> None:
+async def test_revive_clears_the_filter_of_a_declined_offer() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         master.agent("a")
         offer = await offered(stream)
         part = {"offer_ids": [offer["id"]], "filters": {"refuse_seconds": 31536000}}
         await client.call(stream, "DECLINE", decline=part)
-        # Only REVIVE brings it back before that.
+        # Only REVIVE brings the offer back before the filter expires.
         await client.call(stream, "REVIVE")
         again = await offered(stream)
         assert again["id"] != offer["id"]
         assert again["agent_id"] == offer["agent_id"]
 
 
-async def test_an_offer_of_an_agent_that_goes_is_rescinded() -> None:
+async def test_offer_is_rescinded_when_its_agent_disconnects() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         agent = master.agent("a")
@@ -267,7 +269,7 @@ async def test_an_offer_of_an_agent_that_goes_is_rescinded() -> None:
         assert (await stream.event("RESCIND"))["rescind"] == {"offer_id": offer["id"]}
 
 
-async def test_two_frameworks_over_both_forms_do_not_hear_of_each_other() -> None:
+async def test_json_and_protobuf_frameworks_have_isolated_streams() -> None:
     async with serving() as master:
         await _beside(master)
 
@@ -282,7 +284,7 @@ async def _beside(master: HttpMaster) -> None:
         await welcomed(first)
         await welcomed(second)
         assert first.framework_id != second.framework_id
-        # Nobody speaks on another one's stream.
+        # One framework's stream id is not valid for another framework.
         foreign = Stream(first.connection, first.head, first.media, second.framework_id)
         assert (await one.call(foreign, "TEARDOWN"))[0] == 400
         await two.call(second, "KILL", kill={"task_id": {"value": "t"}})

@@ -1,8 +1,8 @@
-"""Task Processing (Yelp), which ran batch work on Apache Mesos, unmodified, on a cluster of ours.
+"""Yelp's unmodified Task Processing, an Apache Mesos batch framework, on a mesos-py cluster.
 
-It is a framework and not a library for them: it writes whole tasks (a container, all kinds of
-resources, also those that it needs none of), chooses agents by attributes, suppresses and
-revives, and follows by HTTP what its tasks write, at the address that is in the offer.
+It is a framework, not a library: it builds complete tasks (a container and every kind of resource,
+even with a zero quantity), selects agents by attribute, suppresses and revives, and tails task
+output over HTTP at the address in the offer.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ def cluster(tmp_path: Path, lacking: Callable[[str], NoReturn]) -> Iterator[Clus
         yield made
 
 
-def test_agents_are_chosen_by_their_attributes(cluster: Cluster, tmp_path: Path) -> None:
+def test_task_constraints_select_agents_by_attribute(cluster: Cluster, tmp_path: Path) -> None:
     cluster.start_agent("a", SIZE, attributes="pool:batch;rack:r1")
     cluster.start_agent("b", SIZE, attributes="pool:batch;rack:r2")
     cluster.start_agent("c", SIZE, attributes="pool:web;rack:r2")
@@ -49,7 +49,7 @@ def test_agents_are_chosen_by_their_attributes(cluster: Cluster, tmp_path: Path)
         program.tell({"kill": "long.1"})
         program.wait_for_task_event("killed", "long.1")
         for state in ("staging", "starting"):
-            # More than once if an offer has gone before it was accepted: it tries again.
+            # These may repeat, because it retries when an offer is gone before it is accepted.
             assert {each[0] for each in program.printed(state)} == {"good.1", "long.1"}
         assert program.leave() == 0
         assert (
@@ -58,7 +58,9 @@ def test_agents_are_chosen_by_their_attributes(cluster: Cluster, tmp_path: Path)
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 
-def test_it_tries_again_and_follows_what_its_tasks_write(cluster: Cluster, tmp_path: Path) -> None:
+def test_task_processing_retries_failed_tasks_and_tails_task_output(
+    cluster: Cluster, tmp_path: Path
+) -> None:
     cluster.start_agent("a", SIZE)
     with TaskProcessing(tmp_path / "p", master_of(cluster), retries=1) as program:
         program.wait("control", "registered")
@@ -67,7 +69,7 @@ def test_it_tries_again_and_follows_what_its_tasks_write(cluster: Cluster, tmp_p
         assert program.wait_for_task_event("failed", "bad.1") == (cluster.agent_id("a"), "0/1")
         assert ["bad.1", cluster.agent_id("a"), "1/1"] in program.printed("running")
         assert [each[0] for each in program.printed("failed")] == ["bad.1"]
-        # It looks every ten seconds.
+        # It polls every ten seconds.
         program.wait("stdout", "more")
         program.wait("stderr", "wrong")
         assert program.printed("stdout") == ["some", "more"]

@@ -1,4 +1,4 @@
-"""Attempts as processes: started, killed, lost, and nothing of them left."""
+"""Attempt processes: launch, kill, loss and cleanup."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.kit.waiting import LIMIT_S, until
 
 JOB = "job_20261128141500_0001"
 ATTEMPT = "attempt_20261128141500_0001_m_000000_0"
-# A program of a session of its own, one that ignores signals, and a child of each.
+# Ignores signals and starts children in their own sessions, one of them orphaned.
 STUBBORN = (
     'bash -c \'trap "" TERM HUP INT; setsid sleep 1000 & (setsid setsid sleep 1000 &); '
     "echo started >&2; sleep 1000'"
@@ -61,7 +61,7 @@ class Attempts:
         self.host.start(Work(attempt=attempt, job_url=str(job), split=split, maps=1))
 
     def forget(self) -> None:
-        """The next attempt is of another job, with the same id."""
+        """Purge the job, so that the next attempt belongs to a new job with the same id."""
         self.host.forget(JOB)
 
     def until(self, kind):
@@ -87,7 +87,7 @@ class Attempts:
 
 
 def marked(mark: str) -> list[psutil.Process]:
-    """Those that have the mark of a test in their environment."""
+    """Return the processes that have the test's mark in their environment."""
     found = []
     for process in psutil.process_iter():
         with contextlib.suppress(psutil.Error):
@@ -103,7 +103,7 @@ def attempts(tmp_path):
     made.host.close()
 
 
-def test_a_map_leaves_its_output_and_its_log_and_nothing_else(attempts):
+def test_finished_map_keeps_only_its_output_and_log(attempts):
     attempts.start("sh -c 'cat; echo hello >&2'", text="b\na\n")
     outcome = attempts.until(Finished).outcome
     assert isinstance(outcome, MapDone)
@@ -130,13 +130,13 @@ def test_a_killed_attempt_leaves_no_process_and_no_file(attempts):
     assert attempts.host.poll(0) == []
 
 
-def test_what_a_program_has_left_ends_with_its_attempt(attempts):
+def test_background_processes_are_killed_when_the_attempt_finishes(attempts):
     attempts.start("bash -c 'cat; (setsid sleep 1000 </dev/null >/dev/null 2>&1 &)'")
     assert isinstance(attempts.until(Finished).outcome, MapDone)
     assert attempts.programs() == []
 
 
-def test_a_kill_at_once_is_a_kill_too(attempts):
+def test_attempt_killed_immediately_after_start_leaves_no_process(attempts):
     for number in range(5):
         name = f"{ATTEMPT[:-1]}{number}"
         attempts.start("sleep 1000", name)
@@ -145,7 +145,7 @@ def test_a_kill_at_once_is_a_kill_too(attempts):
     assert attempts.programs() == []
 
 
-def test_others_are_not_hurt_by_a_kill(attempts):
+def test_killing_one_attempt_does_not_affect_another(attempts):
     work = "case $mapreduce_task_attempt_id in *_0) (setsid sleep 1000 &); sleep 1000;; esac"
     both = f"bash -c 'echo started >&2; {work}; (sleep 0.3 &); cat'"
     attempts.start(both)
@@ -157,7 +157,7 @@ def test_others_are_not_hurt_by_a_kill(attempts):
     assert isinstance(ends[ATTEMPT[:-1] + "1"], MapDone)
 
 
-def test_an_attempt_that_is_killed_by_others_is_a_failure_of_the_place(attempts):
+def test_externally_killed_attempt_is_blamed_on_the_host(attempts):
     attempts.start(STUBBORN)
     attempts.until_log("started")
     (attempt,) = zygote().children()
@@ -171,11 +171,11 @@ def test_an_attempt_that_is_killed_by_others_is_a_failure_of_the_place(attempts)
     assert attempts.programs() == []
 
 
-def test_an_attempt_that_hangs_is_ended_in_the_end(tmp_path):
+def test_hung_attempt_is_killed_after_the_hang_timeout(tmp_path):
     (tmp_path / "patience").mkdir()
     impatient = Attempts(tmp_path / "patience", hang_timeout_s=5)
     try:
-        # The zygote may take its time to load all; this is not about that.
+        # Warm up first: the zygote's imports may be slow, and they are not under test.
         number = 0
         while not isinstance(impatient.until(Finished).outcome if number else None, MapDone):
             number += 1
@@ -202,7 +202,7 @@ def zygote() -> psutil.Process:
     return found
 
 
-def test_without_its_zygote_a_host_is_of_no_use(tmp_path):
+def test_supervisor_raises_unavailable_after_its_zygote_dies(tmp_path):
     (tmp_path / "orphaned").mkdir()
     orphaned = Attempts(tmp_path / "orphaned")
     try:
@@ -217,7 +217,7 @@ def test_without_its_zygote_a_host_is_of_no_use(tmp_path):
         orphaned.host.close()
 
 
-def test_what_had_happened_is_told_before_the_end_of_the_zygote(tmp_path):
+def test_pending_events_are_delivered_before_the_zygote_death_is_raised(tmp_path):
     (tmp_path / "orphaned").mkdir()
     orphaned = Attempts(tmp_path / "orphaned")
     try:
@@ -233,7 +233,7 @@ def test_what_had_happened_is_told_before_the_end_of_the_zygote(tmp_path):
         orphaned.host.close()
 
 
-def test_closing_ends_all(attempts):
+def test_closing_the_supervisor_kills_and_cleans_up_attempts(attempts):
     attempts.start(STUBBORN)
     attempts.until_log("started")
     attempts.host.close()
@@ -241,7 +241,7 @@ def test_closing_ends_all(attempts):
     assert not attempts.place.attempt(ATTEMPT).root.exists()
 
 
-def test_progress_is_said_while_it_runs(attempts):
+def test_running_attempt_reports_its_phase_and_progress(attempts):
     go = attempts.directory / "go"
     wait = f"cat; while [ ! -e {go} ]; do sleep 0.05; done"
     attempts.start(f"sh -c 'echo reporter:status:waiting >&2; {wait}'", text="a\n" * 10)
@@ -254,10 +254,8 @@ def test_progress_is_said_while_it_runs(attempts):
 
 
 @pytest.mark.parametrize(("count", "progress"), [(0, 0.0), (50_000, 0.45), (100_000, 0.9)])
-def test_progress_is_what_the_program_has_read_and_all_of_it_is_not_the_end(
-    attempts, count, progress
-):
-    """All of the input is handed over at once, and waits in the pipe."""
+def test_progress_tracks_input_read_by_the_program_up_to_90_percent(attempts, count, progress):
+    """Write all input at once, so that it waits in the pipe."""
     attempts.start(
         f"sh -c 'dd iflag=fullblock bs={count or 1} count={min(count, 1)} of=/dev/null "
         "&& echo reporter:status:read >&2; exec sleep 600'",
@@ -272,15 +270,15 @@ def test_progress_is_what_the_program_has_read_and_all_of_it_is_not_the_end(
     assert reported.progress == progress
 
 
-def test_the_zygote_has_one_thread_though_it_has_loaded_all(attempts):
-    """Else what is forked from it could hang on a lock that another thread has held."""
+def test_zygote_is_single_threaded_after_preloading_modules(attempts):
+    """Guard against forked children deadlocking on a lock held by another thread."""
     attempts.start("true")
     attempts.until(Finished)
     assert zygote().num_threads() == 1
     assert any("numpy" in one.path for one in zygote().memory_maps())
 
 
-def test_the_same_attempt_twice_runs_once(attempts):
+def test_duplicate_start_runs_the_attempt_once(attempts):
     attempts.start("sh -c 'echo started >&2; cat'")
     attempts.start("sh -c 'echo started >&2; cat'")
     attempts.until(Finished)
@@ -288,8 +286,8 @@ def test_the_same_attempt_twice_runs_once(attempts):
     assert attempts.host.running == set()
 
 
-def test_with_its_holder_killed_nothing_stays(tmp_path):
-    """kill -9 of whoever runs a local job."""
+def test_sigkill_of_the_job_runner_leaves_no_processes(tmp_path):
+    """Kill -9 the process that runs a local job."""
     mark = uuid.uuid4().hex
     program = (
         "import sys\n"

@@ -1,5 +1,6 @@
-"""Jobs on real daemons as their users start and see them: the command line, the Python API and
-mrjob, with a tracker of their own and with one that is served."""
+"""Jobs on real daemons through the CLI, the Python API and mrjob, with an embedded or a standalone
+tracker.
+"""
 
 import contextlib
 import json
@@ -67,12 +68,12 @@ def tracker(cluster, tmp_path_factory) -> Iterator[Served]:
 @pytest.fixture
 def served(cluster, tracker) -> Iterator[Served]:
     yield tracker
-    # Its workers have nothing to do, and end.
+    # Idle workers exit.
     until(lambda: workers(cluster) == [])
 
 
 def workers(cluster):
-    """Ids of processes in sandboxes."""
+    """Return the pids of processes in sandboxes."""
     found = []
     for process in psutil.process_iter():
         with contextlib.suppress(psutil.Error):
@@ -86,7 +87,7 @@ def run(cluster, *words, **options):
 
 
 def counted(output):
-    """What `uniq -c` has written, of all parts."""
+    """Parse the `uniq -c` output of all part files."""
     assert (output / "_SUCCESS").exists()
     lines = [
         line.split() for part in output.glob("part-*") for line in part.read_text().splitlines()
@@ -101,7 +102,7 @@ def hidden(directory):
 # ---- A tracker of one's own ----------------------------------------------------------------
 
 
-def test_a_job_runs_and_nothing_is_left_beside_its_output(cluster, tmp_path):
+def test_job_writes_its_output_and_leaves_no_temporary_files(cluster, tmp_path):
     done = run(cluster, "-input", "in", "-output", tmp_path / "out", *WORDS, "-numReduceTasks", 2)
     assert done.code == 0, done.err
     assert counted(tmp_path / "out") == COUNTS
@@ -115,7 +116,7 @@ def test_a_job_runs_and_nothing_is_left_beside_its_output(cluster, tmp_path):
     assert hidden(tmp_path) == []
 
 
-def test_a_failing_program_is_shown_first_and_the_output_is_gone(cluster, tmp_path):
+def test_failed_job_prints_the_traceback_first_and_removes_its_output(cluster, tmp_path):
     (tmp_path / "m.py").write_text(
         "import sys\nfor line in sys.stdin:\n    raise KeyError('spam')\n"
     )
@@ -133,7 +134,7 @@ def test_a_failing_program_is_shown_first_and_the_output_is_gone(cluster, tmp_pa
 
 
 @pytest.mark.extended
-def test_the_cause_comes_first_and_siblings_are_listed_as_stopped_because_of_it(cluster, tmp_path):
+def test_failure_report_shows_the_root_cause_and_lists_killed_attempts(cluster, tmp_path):
     (tmp_path / "in").mkdir()
     for number in range(8):
         (tmp_path / "in" / f"{number}").write_text("poison\n" if number == 0 else "good\n")
@@ -169,7 +170,7 @@ time.sleep(600)
 
 
 @pytest.mark.extended
-def test_a_syntax_error_is_said_once_before_any_retry(cluster, tmp_path):
+def test_syntax_error_fails_the_job_without_retries(cluster, tmp_path):
     (tmp_path / "m.py").write_text("def broken(:\n")
     words = ["-mapper", "python3 m.py", "-file", tmp_path / "m.py"]
     done = run(cluster, "-input", "in", "-output", tmp_path / "out", *words)
@@ -187,7 +188,7 @@ def test_a_syntax_error_is_said_once_before_any_retry(cluster, tmp_path):
     ],
 )
 @pytest.mark.extended
-def test_what_cannot_run_is_refused_in_one_line_and_leaves_nothing(cluster, tmp_path, words, text):
+def test_invalid_job_is_rejected_in_one_line_and_leaves_no_files(cluster, tmp_path, words, text):
     done = run(cluster, *words, "-output", tmp_path / "out")
     assert done.code in (1, 2)
     assert text in done.err
@@ -195,7 +196,7 @@ def test_what_cannot_run_is_refused_in_one_line_and_leaves_nothing(cluster, tmp_
     assert list(tmp_path.iterdir()) == []
 
 
-def test_without_a_master_nothing_is_begun(tmp_path):
+def test_unreachable_master_exits_3_and_creates_no_files(tmp_path):
     (tmp_path / "in").write_text(TEXT)
     argv = [*MESOS_PY, "mapreduce", "run", "--master", "127.0.0.1:1"]
     argv += ["-input", "in", "-output", "out", "-mapper", "cat"]
@@ -207,7 +208,7 @@ def test_without_a_master_nothing_is_begun(tmp_path):
 
 
 @pytest.mark.extended
-def test_an_output_that_is_there_is_refused(cluster, tmp_path):
+def test_existing_output_directory_is_refused(cluster, tmp_path):
     (tmp_path / "out").mkdir()
     done = run(cluster, "-input", "in", "-output", tmp_path / "out", "-mapper", "cat")
     assert done.code == 1
@@ -215,7 +216,7 @@ def test_an_output_that_is_there_is_refused(cluster, tmp_path):
     assert hidden(tmp_path) == []
 
 
-def test_control_c_kills_the_job_says_so_and_leaves_nothing(cluster, tmp_path):
+def test_ctrl_c_kills_the_job_and_removes_its_output(cluster, tmp_path):
     mark = tmp_path / "mark"
     words = ["-mapper", f"sh -c 'touch {mark}; sleep 600'", "-numReduceTasks", "0"]
     child = cluster.start(
@@ -233,7 +234,7 @@ def test_control_c_kills_the_job_says_so_and_leaves_nothing(cluster, tmp_path):
 
 
 @pytest.mark.extended
-def test_a_job_goes_on_after_kill_9_of_its_tracker(cluster, tmp_path):
+def test_job_can_be_resumed_after_its_tracker_is_killed(cluster, tmp_path):
     go, begun = tmp_path / "go", tmp_path / "begun"
     mapper = f"sh -c 'touch {begun}; while [ ! -e {go} ]; do sleep 0.1; done; cat'"
     state = ["--state", str(tmp_path / "state")]
@@ -258,7 +259,7 @@ def test_a_job_goes_on_after_kill_9_of_its_tracker(cluster, tmp_path):
 
 
 @pytest.mark.extended
-def test_jobs_of_a_tracker_that_is_served(cluster, served, tmp_path):
+def test_job_on_a_standalone_tracker_appears_in_status_and_history(cluster, served, tmp_path):
     env = {"MESOS_PY_MAPREDUCE_TRACKER": served.url}
     words = ["-input", "in", "-output", tmp_path / "out", *WORDS]
     done = run(cluster, *words, env=env)
@@ -281,7 +282,7 @@ def test_jobs_of_a_tracker_that_is_served(cluster, served, tmp_path):
 
 
 @pytest.mark.extended
-def test_a_job_in_the_background_is_listed_and_killed(cluster, served, tmp_path):
+def test_background_job_can_be_listed_and_killed(cluster, served, tmp_path):
     env = {"MESOS_PY_MAPREDUCE_TRACKER": served.url}
     words = ["-input", "in", "-output", tmp_path / "out", "-mapper", "sleep 600", "-background"]
     done = run(cluster, *words, env=env)
@@ -299,13 +300,13 @@ def test_a_job_in_the_background_is_listed_and_killed(cluster, served, tmp_path)
     assert cluster.cli("mapreduce", "jobs", env=env).err == "no jobs\n"
 
 
-def test_a_job_that_there_is_not(cluster, served):
+def test_status_of_an_unknown_job_fails_with_an_error(cluster, served):
     done = cluster.cli("mapreduce", "status", "--tracker", served.url, "job_1_0001")
     assert done.code == 1
     assert done.err == "mesos-py: error: job 'job_1_0001': unknown\n"
 
 
-def test_a_tracker_that_is_not_there(cluster):
+def test_unreachable_tracker_fails_with_an_error_naming_the_address(cluster):
     done = cluster.cli("mapreduce", "jobs", "--tracker", "http://127.0.0.1:1")
     assert done.code == 1
     assert "cannot reach the tracker at 127.0.0.1:1" in done.err
@@ -328,7 +329,7 @@ def broken(line):
     raise ZeroDivisionError(line)
 
 
-# Where they run there are no tests: they go along by value.
+# Workers cannot import the tests, so pickle these functions by value.
 words.__module__ = total.__module__ = broken.__module__ = "__main__"
 
 
@@ -346,7 +347,7 @@ def asked(tmp_path, **more):
 
 @pytest.fixture
 def here(tmp_path, monkeypatch):
-    # Logs of local jobs that have failed stay.
+    # Failed local jobs keep their logs in the temporary directory.
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     (tmp_path / "in").write_text(TEXT)
     return tmp_path
@@ -358,21 +359,21 @@ def tallied(output):
     return {word: int(count) for word, count in lines}
 
 
-def test_functions_run_without_a_cluster(here):
+def test_python_function_job_succeeds_locally(here):
     done = mapreduce.run(**asked(here), local=2)
     assert tallied(here / "out") == COUNTS
     assert done.counters["words"]["seen"] == 400
     assert done.state == "succeeded"
 
 
-def test_functions_run_on_a_cluster(cluster, here):
+def test_python_function_job_succeeds_on_a_cluster(cluster, here):
     done = mapreduce.run(**asked(here), master=cluster.master)
     assert tallied(here / "out") == COUNTS
     assert done.counters["words"]["seen"] == 400
     assert hidden(here) == []
 
 
-def test_a_handle_says_how_it_is_and_ends_the_job(served, here):
+def test_job_handle_reports_status_and_can_kill_the_job(served, here):
     mapper = f"sh -c 'touch {here}/mark; sleep 600'"
     with mapreduce.submit(**asked(here, mapper=mapper), tracker=served.url) as job:
         until((here / "mark").exists)
@@ -384,7 +385,7 @@ def test_a_handle_says_how_it_is_and_ends_the_job(served, here):
             job.wait(60)
 
 
-def test_the_error_of_a_function_is_the_users_own(here):
+def test_exception_in_a_mapper_raises_job_failed_with_the_user_error(here):
     with pytest.raises(mapreduce.JobFailed) as caught:
         mapreduce.run(**asked(here, mapper=broken), local=1)
     assert "ZeroDivisionError: the cat and the dog" in str(caught.value).splitlines()
@@ -392,7 +393,7 @@ def test_the_error_of_a_function_is_the_users_own(here):
     assert caught.value.failure.blame == "program"
 
 
-def test_what_is_wrong_with_a_job_is_raised_before_it_runs(here):
+def test_missing_input_or_existing_output_raises_before_the_job_runs(here):
     with pytest.raises(NotFound):
         mapreduce.run(**asked(here, inputs=str(here / "absent")), local=1)
     (here / "out").mkdir()
@@ -401,7 +402,7 @@ def test_what_is_wrong_with_a_job_is_raised_before_it_runs(here):
 
 
 @pytest.mark.parametrize("where", ["local", "cluster"])
-def test_a_program_that_is_interrupted_ends_its_job(cluster, here, where):
+def test_keyboard_interrupt_kills_the_job_and_removes_its_output(cluster, here, where):
     mark = here / "mark"
     place = {"local": 1} if where == "local" else {"master": cluster.master}
 
@@ -443,7 +444,7 @@ def test_a_failing_mrjob_program_shows_its_traceback_from_the_cluster(cluster, s
     assert "ValueError: cannot digest 'poison'" in cause
 
 
-def test_the_hadoop_command_is_installed():
+def test_installed_hadoop_command_reports_version_3():
     done = subprocess.run(
         [Path(sys.executable).parent / "mesos-py-hadoop", "version"],
         capture_output=True,

@@ -1,4 +1,4 @@
-"""MapReduce on a cluster where processes die, disks are full and agents are cut off."""
+"""MapReduce on a cluster with process crashes, full disks and partitioned agents."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from tests.kit.waiting import until
 
 TEXTS = ("a b c", "a b", "a", "d d d d")
 COUNTS = {"a": 3, "b": 2, "c": 1, "d": 4}
-# Attempts that wait for the test would get twins.
+# Attempts that wait for the test would otherwise trigger speculative attempts.
 NO_TWINS = {"mapreduce.map.speculative": "false", "mapreduce.reduce.speculative": "false"}
-# Seconds are long enough for an agent to be cut off; one that a busy machine lets wait is not.
+# Timeouts of a few seconds detect a partitioned agent but tolerate one on a busy machine.
 IMPATIENT = {
     "agent_ping_interval": "1s",
     "max_agent_ping_timeouts": "3",
@@ -36,7 +36,7 @@ def cluster(tmp_path: Path) -> Iterator[MapReduce]:
 
 @pytest.fixture
 def patient_cluster(tmp_path: Path) -> Iterator[MapReduce]:
-    """Tasks outlive agents that are killed."""
+    """Yield a cluster whose tasks outlive killed agents."""
     with MapReduce(tmp_path) as cluster:
         cluster.start_agents("a", "b", tasks_on_exit="keep")
         yield cluster
@@ -47,7 +47,7 @@ def attempts(cluster, tracker, kind, job=JOB):
 
 
 def all_run(cluster, tracker, kind, count, job=JOB):
-    """The attempts that run, once there are so many."""
+    """Wait until `count` attempts are running and return them."""
     cluster.wait_for(tracker, lambda view: getattr(view, f"{kind}s").running == count, job)
 
     def running():
@@ -58,7 +58,7 @@ def all_run(cluster, tracker, kind, count, job=JOB):
 
 
 def all_failed(cluster, tracker, kind, count=1):
-    """The attempts that have failed, once there are so many."""
+    """Wait until `count` attempts have failed and return them."""
 
     def failed():
         return [each for each in attempts(cluster, tracker, kind) if each.state == "failed"]
@@ -72,8 +72,8 @@ def all_failed(cluster, tracker, kind, count=1):
 
 @pytest.mark.parametrize("role", ["attempt", "zygote", "worker"])
 @pytest.mark.extended_except("worker")
-def test_what_is_killed_with_a_worker_is_done_again(cluster, role):
-    """Once while maps run, once while reduces do."""
+def test_attempts_are_retried_after_a_worker_process_is_killed(cluster, role):
+    """Kill once during the map phase and once during the reduce phase."""
     spec = cluster.wordcount(*TEXTS, gated="map reduce", conf=NO_TWINS)
     tracker = cluster.active(cluster.tracker())
     tracker.client.submit(spec)
@@ -86,7 +86,7 @@ def test_what_is_killed_with_a_worker_is_done_again(cluster, role):
             assert len(failed) == 1
             assert "killed by SIGKILL" in failed[0].failure.message
         else:
-            # All that it had, and only that; the tracker hears of one after the other.
+            # Exactly that worker's attempts fail. The tracker receives the failures one by one.
             there = [each for each in running if each.worker_id == failed[0].worker_id]
             failed = all_failed(cluster, tracker, phase, len(there))
             assert len({each.worker_id for each in failed}) == 1
@@ -98,17 +98,17 @@ def test_what_is_killed_with_a_worker_is_done_again(cluster, role):
             cluster.open(each.attempt)
     assert cluster.end_of(tracker).state == "succeeded"
     assert output(spec) == COUNTS
-    # Outputs of maps are still there when what made them is dead.
+    # Map outputs survive the process that produced them.
     maps = attempts(cluster, tracker, "map")
     assert sum(each.state == "done" for each in maps) == 4
-    # Nor of what the dead has left, that nobody had heard of.
+    # Nothing remains, not even unreported files that the killed process left.
     cluster.settled()
 
 
 @pytest.mark.parametrize("who", ["agent", "master"])
 @pytest.mark.extended
-def test_a_daemon_that_is_killed_and_comes_back_costs_no_attempt(patient_cluster, who):
-    """Once while maps run, once while reduces do; what ends meanwhile is told later."""
+def test_agent_or_master_restart_fails_no_attempts(patient_cluster, who):
+    """Restart once in each phase. Attempts that finish meanwhile are reported later."""
     cluster = patient_cluster
     spec = cluster.wordcount(*TEXTS, gated="map reduce", conf=NO_TWINS)
     tracker = cluster.active(cluster.tracker())
@@ -128,9 +128,12 @@ def test_a_daemon_that_is_killed_and_comes_back_costs_no_attempt(patient_cluster
 
 
 @pytest.mark.extended
-def test_a_tracker_that_is_killed_in_mid_commit_has_committed_each_part_once(tmp_path, monkeypatch):
-    """First when it has written down which attempt it is, and nothing is moved, while a twin
-    runs that cannot be told; its follower, when the part was moved and that is not written down."""
+def test_tracker_crash_during_commit_commits_each_part_once(tmp_path, monkeypatch):
+    """Kill the tracker at two points of a commit.
+
+    The first dies after it journals the chosen attempt and before the rename, while an unreachable
+    speculative attempt runs. Its successor dies after the rename and before it journals the commit.
+    """
     gates = Gates(tmp_path, monkeypatch)
     with MapReduce(tmp_path) as cluster:
         agents = cluster.start_agents("a", "b")
@@ -152,7 +155,7 @@ def test_a_tracker_that_is_killed_in_mid_commit_has_committed_each_part_once(tmp
         whole = directory / "_temporary" / first.attempt / "part-00003"
         assert (written(cluster, "CommitChosen", first), whole.exists()) == (True, True)
         assert not (directory / "part-00003").exists()
-        # The twin comes to its end, too, and that is what the followers hear of.
+        # The speculative attempt finishes too, and the successors receive its result.
         cluster.open(twin.attempt)
         until((directory / "_temporary" / twin.attempt / "part-00003").exists)
         gates.open("before")
@@ -174,7 +177,7 @@ def test_a_tracker_that_is_killed_in_mid_commit_has_committed_each_part_once(tmp
 
 
 def written(cluster, kind, attempt):
-    """Whether such a record of the attempt is in the journal."""
+    """Return whether the journal has a record of this kind for the attempt."""
     files = (cluster.directory / "state" / "journal").glob("*/*")
     lines = [line for file in files for line in file.read_text().splitlines()]
     return any(f'"{kind}"' in line and attempt.attempt in line for line in lines)
@@ -185,9 +188,9 @@ def written(cluster, kind, attempt):
 
 @pytest.mark.parametrize("reduces", [0, 2])
 @pytest.mark.extended
-def test_of_twin_maps_each_part_is_there_once(cluster, reduces):
-    """The last map reads nothing until it has a twin; then both go on at once."""
-    # More than fits into a pipe.
+def test_speculative_map_attempts_do_not_duplicate_output(cluster, reduces):
+    """Block the last map until it has a speculative attempt, then release both at once."""
+    # Larger than a pipe buffer.
     texts = (*TEXTS[:3], "d " * 300_000)
     spec = cluster.wordcount(*texts, gated="map", reduces=reduces)
     tracker = cluster.active(cluster.tracker())
@@ -217,8 +220,8 @@ def lines_of(spec, part):
 
 @pytest.mark.parametrize("reduces", [0, 2])
 @pytest.mark.extended
-def test_an_agent_that_was_cut_off_changes_nothing_when_it_is_back(tmp_path, reduces):
-    """What ran there is done elsewhere and committed; then its attempts go on."""
+def test_stale_attempts_of_a_partitioned_agent_do_not_alter_committed_output(tmp_path, reduces):
+    """Rerun and commit the partitioned agent's tasks elsewhere, then release its attempts."""
     phase = "reduce" if reduces else "map"
     with MapReduce(tmp_path, **IMPATIENT) as cluster, Proxy(cluster.address) as way:
         cut_off = cluster.start_agent("a", master=way.address)
@@ -236,9 +239,9 @@ def test_an_agent_that_was_cut_off_changes_nothing_when_it_is_back(tmp_path, red
             cluster.open(each.attempt)
         assert cluster.end_of(tracker).state == "succeeded"
         done = {path.name: path.read_bytes() for path in Path(spec.output).glob("part-*")}
-        # They are still there, and know of nothing.
+        # The stale attempts still run, unaware that they were replaced.
         assert len(found(cluster, "attempt", cut_off)) >= len(first)
-        # They write, or are ended, whichever comes first.
+        # They write their output or are killed, whichever comes first.
         for each in first:
             cluster.open(each.attempt)
         way.restore()
@@ -253,8 +256,8 @@ def test_an_agent_that_was_cut_off_changes_nothing_when_it_is_back(tmp_path, red
             assert output(spec) == COUNTS
 
 
-def test_outputs_of_an_agent_that_is_lost_are_made_again_and_no_others(tmp_path):
-    """All maps are done, and no reduce has found room, when it is lost."""
+def test_only_maps_whose_output_was_on_a_lost_agent_are_rerun(tmp_path):
+    """Lose the agent after all maps finish and before any reduce has capacity to start."""
     with MapReduce(tmp_path, **IMPATIENT) as cluster:
         small = "cpus:4;mem:900"
         cluster.start_agents("a", "b", resources=small)
@@ -280,8 +283,8 @@ def test_outputs_of_an_agent_that_is_lost_are_made_again_and_no_others(tmp_path)
 
 
 @pytest.mark.extended
-def test_where_the_disk_is_full_nothing_more_is_tried(cluster):
-    """Another job has left the workers there; then one disk is full."""
+def test_job_succeeds_on_other_agents_when_one_disk_is_full(cluster):
+    """Start the workers with an earlier job, then fill one agent's disk."""
     tracker = cluster.active(cluster.tracker())
     warm = cluster.wordcount(*TEXTS, gated="map")
     tracker.client.submit(warm)

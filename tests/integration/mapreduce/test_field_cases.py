@@ -1,4 +1,4 @@
-"""What other MapReduces were reported to do wrong (and Hadoop's users know), on a cluster."""
+"""Problems reported for Hadoop and other MapReduce systems, tested on a cluster."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.kit.mapreduce.processes import found
 from tests.kit.waiting import until
 
 PY = sys.executable
-# Attempts are that small, so that many run at once.
+# Small attempts, so that many run at once.
 SMALL = {
     "mapreduce.map.memory.mb": "64",
     "mapreduce.reduce.memory.mb": "64",
@@ -33,7 +33,7 @@ SMALL = {
 
 
 class Shared:
-    """A cluster with a tracker, for many jobs."""
+    """A cluster and tracker shared by many jobs."""
 
     def __init__(self, cluster: MapReduce, tracker: Tracker) -> None:
         self.cluster = cluster
@@ -42,14 +42,14 @@ class Shared:
         self._number = 0
 
     def directory(self) -> Path:
-        """Of a job's own."""
+        """Create a directory for one job."""
         self._number += 1
         made = self.cluster.directory / f"job-{self._number}"
         made.mkdir()
         return made
 
     def run(self, inputs: str | Path, output: Path, **asked):
-        """By the Python interface."""
+        """Run a job through the Python API."""
         asked.setdefault("reduces", 2)
         conf = SMALL | asked.pop("conf", {})
         return api.run(
@@ -74,7 +74,7 @@ class Shared:
 
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory) -> Iterator[Shared]:
-    """Four agents, each with a seed of Python's hashes of its own."""
+    """Yield a cluster of four agents, each with a different PYTHONHASHSEED."""
     with MapReduce(tmp_path_factory.mktemp("shared")) as cluster:
         before = os.environ.get("PYTHONHASHSEED")
         try:
@@ -93,7 +93,7 @@ def shared(tmp_path_factory) -> Iterator[Shared]:
 
 
 def start_workers(cluster: MapReduce, tracker: Tracker) -> None:
-    """On each agent: they stay, and are none that a test has left behind."""
+    """Start a long-lived worker on each agent, so that no test appears to leak one."""
     large = {"mapreduce.map.cpu.vcores": "3.5", "mapreduce.map.speculative": "false"}
     spec = cluster.wordcount(*"abcd", reduces=0, gated="map", conf=large)
     tracker.client.submit(spec)
@@ -116,13 +116,13 @@ def total(key, values):
 # ---- Data ---------------------------------------------------------------------------------------
 
 
-def test_one_key_with_nine_tenths_of_the_data(shared):
+def test_skewed_job_with_90_percent_on_one_key_counts_correctly(shared):
     here = shared.directory()
     (here / "in").mkdir()
     for number in range(4):
         block = "same\n" * 90 + "".join(f"other-{number}-{each}\n" for each in range(10))
         (here / "in" / str(number)).write_text(block * 1000)
-    # More than a map or a reduce may sort in memory.
+    # The data exceeds the sort buffer of both maps and reduces.
     conf = {"mapreduce.task.io.sort.mb": "1"}
     shared.run(here / "in", here / "out", mapper="cat", reducer="uniq -c", reduces=4, conf=conf)
     counts = {word: int(count) for count, word in map(str.split, lines_of(here / "out"))}
@@ -131,7 +131,7 @@ def test_one_key_with_nine_tenths_of_the_data(shared):
     assert set(counts.values()) == {1000}
 
 
-def test_a_reducer_that_never_reads(shared):
+def test_job_succeeds_when_the_reducer_never_reads_its_input(shared):
     here = shared.directory()
     (here / "in").write_text("some text\n" * 200_000)
     shared.run(here / "in", here / "out", mapper="cat", reducer="echo done")
@@ -139,7 +139,7 @@ def test_a_reducer_that_never_reads(shared):
 
 
 @pytest.mark.parametrize("reduces", [0, 3])
-def test_input_that_is_empty(shared, reduces):
+def test_empty_input_produces_empty_part_files(shared, reduces):
     here = shared.directory()
     (here / "in").write_text("")
     asked = {"reducer": "cat", "reduces": reduces} if reduces else {"reducer": None, "reduces": 0}
@@ -149,7 +149,7 @@ def test_input_that_is_empty(shared, reduces):
 
 
 @pytest.mark.extended
-def test_a_hundred_thousand_files(shared):
+def test_a_hundred_thousand_input_files_are_combined_into_few_maps(shared):
     here = shared.directory()
     for group in range(100):
         directory = here / "in" / f"{group:02}"
@@ -161,7 +161,7 @@ def test_a_hundred_thousand_files(shared):
     assert sorted(map(str.split, lines_of(here / "out"))) == sorted(
         ["1000", str(group)] for group in range(100)
     )
-    # Many of them share a map.
+    # Many files share one map.
     assert view.maps.total < 1000
 
 
@@ -169,15 +169,15 @@ def test_a_hundred_thousand_files(shared):
 
 
 def keys_and_seed(line):
-    """All kinds of keys; and what this process thinks of hashes."""
+    """Yield keys of every type, and one that reveals this process's hash seed."""
     yield ("seed", hash("a") % 1_000_003), 1
     for key in ("a", b"a", None, 1, 1.0, True, 0, False, 0.5, ("a", 1), ("a", True), ("b", ("c",))):
         yield key, 1
 
 
 @pytest.mark.extended
-def test_each_key_is_there_once_whatever_the_seeds_of_hashes(shared):
-    """Maps run on four agents, of which each has hashes of its own."""
+def test_each_key_is_reduced_once_despite_differing_hash_seeds(shared):
+    """Run the maps on four agents with different hash seeds."""
     here = shared.directory()
     (here / "in").mkdir()
     for number in range(32):
@@ -186,7 +186,7 @@ def test_each_key_is_there_once_whatever_the_seeds_of_hashes(shared):
     def shown(key, values):
         yield repr(key), sum(values)
 
-    # Only as many fit on one agent as are a quarter of all.
+    # Only a few maps fit on one agent, so they spread over all four.
     conf = {"mapreduce.map.cpu.vcores": "0.9"}
     shared.run(here / "in", here / "out", mapper=keys_and_seed, reducer=shown, conf=conf, reduces=4)
     counts = dict(line.rsplit("\t", 1) for line in lines_of(here / "out"))
@@ -207,7 +207,7 @@ def test_each_key_is_there_once_whatever_the_seeds_of_hashes(shared):
 
 
 @pytest.mark.parametrize("kind", ["frozenset", "object", "list", "nan"])
-def test_a_key_that_is_not_the_same_everywhere_is_refused(shared, kind):
+def test_key_without_a_portable_encoding_fails_the_job(shared, kind):
     here = shared.directory()
     (here / "in").write_text("x\n")
     keys = {"frozenset": frozenset("ab"), "object": object(), "list": [1], "nan": float("nan")}
@@ -229,7 +229,7 @@ def test_a_key_that_is_not_the_same_everywhere_is_refused(shared, kind):
 # ---- What users are told -------------------------------------------------------------------------
 
 
-def test_of_eight_maps_the_traceback_of_the_one_that_raised_comes_first(shared):
+def test_failure_report_starts_with_the_traceback_of_the_failing_map(shared):
     here = shared.directory()
     (here / "in").mkdir()
     for number in range(8):
@@ -237,7 +237,7 @@ def test_of_eight_maps_the_traceback_of_the_one_that_raised_comes_first(shared):
     gates = here / "gates"
     gates.mkdir()
     script = here / "words.py"
-    # Those that are well say so, and wait until they are stopped.
+    # The healthy maps signal that they have started, then wait to be killed.
     text = (
         "import os, sys, time\n"
         "gates = sys.argv[1]\n"
@@ -276,7 +276,7 @@ def test_of_eight_maps_the_traceback_of_the_one_that_raised_comes_first(shared):
     assert not (here / "out").exists()
 
 
-def test_a_syntax_error_is_said_once_and_nothing_is_tried_again(shared):
+def test_syntax_error_is_reported_once_and_not_retried(shared):
     here = shared.directory()
     (here / "in").write_text("a\n")
     script = here / "broken.py"
@@ -307,8 +307,8 @@ def test_a_syntax_error_is_said_once_and_nothing_is_tried_again(shared):
 
 
 @pytest.mark.extended
-def test_maps_of_one_job_do_not_keep_another_one_s_reduces_from_room(tmp_path):
-    """Two cpus; a job without reduces fills them, then one with maps and early reduces comes."""
+def test_two_jobs_with_early_reduces_both_finish_on_a_full_cluster(tmp_path):
+    """Fill both cpus with a map-only job, then submit a job with maps and early reduces."""
     with MapReduce(tmp_path) as cluster:
         cluster.start_agent("a", resources="cpus:2.1;mem:4096")
         tracker = cluster.active(cluster.tracker())
@@ -329,7 +329,7 @@ def test_maps_of_one_job_do_not_keep_another_one_s_reduces_from_room(tmp_path):
 
 
 @pytest.mark.extended
-def test_without_jobs_workers_are_released_and_nothing_is_launched(tmp_path):
+def test_idle_tracker_releases_its_workers_and_launches_nothing(tmp_path):
     with MapReduce(tmp_path) as cluster:
         cluster.start_agents("a", "b")
         tracker = cluster.active(cluster.tracker(idle="1s"))
@@ -339,7 +339,7 @@ def test_without_jobs_workers_are_released_and_nothing_is_launched(tmp_path):
         until(lambda: not cluster.used())
         until(lambda: not cluster.strays())
         launched = launches(cluster)
-        # Room that is new is offered to whoever may want it.
+        # A new agent's resources are offered to every framework that may want them.
         cluster.start_agent("c")
         until(lambda: not cluster.used())
         assert launches(cluster) == launched
@@ -358,8 +358,8 @@ STALL_S = 60.0
 
 
 @pytest.mark.extended
-def test_jobs_that_come_and_are_killed_all_come_to_an_end(shared):
-    """By several clients at once; half of them are killed at some moment."""
+def test_concurrently_submitted_and_randomly_killed_jobs_all_terminate(shared):
+    """Submit jobs from several clients at once, and kill half of them at random points."""
     seed = random.randrange(1 << 30)
     sys.stderr.write(f"seed {seed}\n")
     here = shared.directory()
@@ -418,7 +418,7 @@ def job_of(here: Path, number: int) -> JobSpec:
 
 
 def wait_a_while(shared: Shared, job_id: str, rng: random.Random) -> None:
-    """Not at all, or until it has come to some point."""
+    """Wait until the job reaches a randomly chosen stage, or not at all."""
     point = rng.choice(["now", "running", "maps", "reduces"])
 
     def reached() -> bool:
@@ -437,7 +437,7 @@ def wait_a_while(shared: Shared, job_id: str, rng: random.Random) -> None:
 
 
 def all_end(shared, specs, threads, errors):
-    """How they have ended; complains when nothing moves for long."""
+    """Wait for the jobs to end and return their views. Fail if progress stalls."""
     ids = {spec.job_id for spec in specs}
     seen: object = None
     moved_s = time.monotonic()

@@ -23,7 +23,7 @@ def jobs(tmp_path):
 
 
 def here(function):
-    """Packed by value, as a function of somebody's script is: a worker cannot import this."""
+    """Serialize a function by value, as for a user's script, since workers cannot import this."""
     function.__module__ = "__main__"
     return packed(function)
 
@@ -48,7 +48,7 @@ def expected_counts():
     return [f"{word}\t{counts[word]}" for word in sorted(counts, key=str.encode)]
 
 
-def test_word_count_of_functions(jobs):
+def test_word_count_with_python_functions_gives_correct_counts(jobs):
     split = {"mapreduce.input.fileinputformat.split.maxsize": "20000"}
     outcome = jobs.run(TEXT, words(), total(), combiner=total(), conf=split)
     assert outcome.failure is None
@@ -57,7 +57,7 @@ def test_word_count_of_functions(jobs):
     assert counter(outcome, "REDUCE_INPUT_RECORDS") < 1000
 
 
-def test_functions_and_commands_go_together(jobs):
+def test_python_functions_and_shell_commands_can_be_mixed_in_a_job(jobs):
     awk = "awk -F'\\t' '$1 != k {if (NR > 1) print k \"\\t\" n; k = $1; n = 0} {n += $2} "
     awk += 'END {if (NR) print k "\\t" n}\''
     outcome = jobs.run(TEXT, words(), awk)
@@ -73,7 +73,7 @@ def test_functions_and_commands_go_together(jobs):
     assert jobs.text.splitlines() == expected_counts()
 
 
-def test_separators_for_programs_do_not_change_what_functions_say_to_each_other(jobs):
+def test_streaming_separators_do_not_affect_python_function_jobs(jobs):
     conf = {
         "stream.map.output.field.separator": "w",
         "stream.num.map.output.key.fields": "2",
@@ -84,8 +84,8 @@ def test_separators_for_programs_do_not_change_what_functions_say_to_each_other(
 
 
 @pytest.mark.extended
-def test_keys_and_values_of_all_kinds_meet_whatever_the_seed_of_hashes(tmp_path):
-    """Each map has another one, as it would on machines of a cluster."""
+def test_keys_of_all_types_are_grouped_independently_of_the_hash_seed(tmp_path):
+    """Give each map a different hash seed, as on the machines of a cluster."""
     program = """
 import sys
 from pathlib import Path
@@ -135,7 +135,7 @@ print("".join(sorted(jobs.text.splitlines(keepends=True))), end="")
     }
 
 
-def test_lines_of_any_bytes_come_through(jobs):
+def test_lines_with_arbitrary_bytes_pass_through_unchanged(jobs):
     lines = [b"\xff\xfe\t\x00\\n", b"", b"\r", "é".encode(), b"a\tb\\"]
 
     def mapper(line):
@@ -151,7 +151,7 @@ def test_lines_of_any_bytes_come_through(jobs):
 
 
 @pytest.mark.extended
-def test_a_reducer_need_not_take_all_values(jobs):
+def test_reducer_may_leave_values_unconsumed(jobs):
     def mapper(line):
         return [(line[:1], line)]
 
@@ -168,7 +168,7 @@ def test_a_reducer_need_not_take_all_values(jobs):
     assert jobs.text == ""
 
 
-def test_functions_count_and_report_and_may_print(jobs):
+def test_function_can_update_counters_and_print_without_corrupting_output(jobs):
     def mapper(line):
         functions.count("my", "lines")
         functions.set_status(f"at {line}")
@@ -196,7 +196,7 @@ def test_a_function_keeps_its_state_within_an_attempt(jobs):
 # ---- How they fail ---------------------------------------------------------------------------
 
 
-def test_the_user_s_own_frames_come_first_with_the_record(jobs):
+def test_failure_traceback_shows_user_frames_and_the_input_record(jobs):
     def parse(text):
         return int(text)
 
@@ -230,7 +230,7 @@ def test_the_user_s_own_frames_come_first_with_the_record(jobs):
         ("ab", "must be a pair (tuple) of key and value"),
     ],
 )
-def test_records_that_are_none_are_said(jobs, record, expected):
+def test_invalid_mapper_record_fails_with_a_descriptive_message(jobs, record, expected):
     def mapper(line):
         yield record
 
@@ -238,7 +238,7 @@ def test_records_that_are_none_are_said(jobs, record, expected):
     assert expected in failure.message
 
 
-def test_a_reducer_s_error_is_that_of_the_job(jobs):
+def test_reducer_exception_fails_the_job_with_its_traceback(jobs):
     def reducer(key, values):
         yield key, 1 / 0
 
@@ -248,7 +248,7 @@ def test_a_reducer_s_error_is_that_of_the_job(jobs):
     assert failure.message.startswith("reducer: function")
 
 
-def test_a_function_that_ends_the_process_is_said(jobs):
+def test_function_exit_code_or_signal_appears_in_the_failure_message(jobs):
     def leave(line):
         sys.exit(7)
 
@@ -259,7 +259,7 @@ def test_a_function_that_ends_the_process_is_said(jobs):
     assert "SIGABRT" in jobs.run("x\n", here(crash), conf=ONCE).failure.message
 
 
-def test_a_function_of_a_module_that_workers_do_not_have_is_said(jobs):
+def test_missing_module_is_named_in_the_failure_message(jobs):
     def mapper(line):
         import no_such_module  # type: ignore[import-not-found]
 
@@ -270,8 +270,8 @@ def test_a_function_of_a_module_that_workers_do_not_have_is_said(jobs):
 
 
 @pytest.mark.parametrize("role", ["mapper", "combiner", "reducer"])
-def test_a_function_that_leaves_by_os_exit_has_not_done_its_work(jobs, role):
-    """With exit code 0, which says that all is well, and what it had yielded not yet written."""
+def test_function_calling_os_exit_0_fails_the_attempt(jobs, role):
+    """Exit with code 0, which suggests success, before the yielded records are written."""
 
     def leave(key, values):
         yield key, 1
@@ -295,7 +295,7 @@ def test_a_function_that_leaves_by_os_exit_has_not_done_its_work(jobs, role):
     )
 
 
-def test_a_function_that_leaves_by_sys_exit_has_written_what_it_has_yielded(jobs):
+def test_sys_exit_0_in_a_function_keeps_the_records_already_yielded(jobs):
     def mapper(line):
         yield line, 1
         if line == "y":
@@ -306,7 +306,7 @@ def test_a_function_that_leaves_by_sys_exit_has_written_what_it_has_yielded(jobs
     assert jobs.text == "x\t1\ny\t1\n"
 
 
-def test_keys_are_counted_where_functions_reduce(jobs):
+def test_reduce_input_groups_counts_distinct_keys_for_function_reducers(jobs):
     conf = {"mapreduce.input.fileinputformat.split.maxsize": "20000"}
     outcome = jobs.run(TEXT, words(), total(), combiner=total(), conf=conf, reduces=3)
     assert outcome.failure is None

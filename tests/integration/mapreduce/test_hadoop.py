@@ -1,4 +1,4 @@
-"""Whole jobs: Hadoop Streaming's record formats, and users' modules beside ours."""
+"""Whole jobs: Hadoop Streaming's record formats, and user modules named like built-in ones."""
 
 import importlib
 import shlex
@@ -62,17 +62,17 @@ def run(data, words):
     ids=["line ends", "map only", "aggregate", "offsets", "separators", "key-value", "combiner"],
 )
 @pytest.mark.extended_except("line ends", "aggregate", "combiner")
-def test_records(data, words, expected):
+def test_streaming_record_formats_produce_the_expected_output(data, words, expected):
     assert run(data, words) == expected
 
 
-def test_a_job_stored_without_a_record_format_keeps_its_bytes(tmp_path):
+def test_job_stored_without_a_record_format_passes_bytes_through_unchanged(tmp_path):
     jobs, data = Jobs(tmp_path), b"\xef\xbb\xbfa\t1\r\n"
     jobs.run(data, "cat", "cat", conf={"mapreduce.output.textoutputformat.separator": ","})
     assert jobs.parts == [data]
 
 
-def test_programs_get_the_users_variables_but_not_our_python_path(monkeypatch):
+def test_programs_get_user_variables_but_not_the_internal_pythonpath(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", f"{ROOT}:/users/own")
     words = "-D mapred.child.env=A=1,B=$A:2,C=3 -cmdenv C=4 -mapper 'printenv PYTHONPATH B C'"
     no_marker = "-D mapreduce.fileoutputcommitter.marksuccessfuljobs=false"
@@ -81,7 +81,7 @@ def test_programs_get_the_users_variables_but_not_our_python_path(monkeypatch):
 
 
 @pytest.mark.extended
-def test_the_hadoop_command_pads_keys_and_does_not_run_users_modules():
+def test_hadoop_command_adds_missing_tabs_and_ignores_shadowing_user_modules():
     for name in MODULES:
         Path(name).write_text("raise SystemExit('executed')")
     Path("in").write_text("a\n")
@@ -93,7 +93,7 @@ def test_the_hadoop_command_pads_keys_and_does_not_run_users_modules():
     assert Path("out/part-00000").read_bytes() == b"a^I$\t\n"
 
 
-def test_functions_import_shipped_modules_named_like_our_packages():
+def test_functions_import_shipped_modules_named_like_built_in_packages():
     def mapper(line):
         mapreduce.count("modules", line)
         yield line, importlib.import_module(line).OWNER

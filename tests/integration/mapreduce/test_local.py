@@ -1,4 +1,4 @@
-"""Rules of a job that runs without a cluster."""
+"""Behavior of jobs that run without a cluster."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SPLIT = {"mapreduce.input.fileinputformat.split.maxsize": "5"}
 TEXT = "d\nc\nb\na\n" * 4
 
 
-def test_map_output_that_is_lost_is_made_again_and_only_that(jobs):
+def test_only_the_map_whose_output_was_lost_is_rerun(jobs):
     lost: list[str] = []
 
     def lose(event):
@@ -43,11 +43,11 @@ def test_map_output_that_is_lost_is_made_again_and_only_that(jobs):
     maps = [event.attempt for event in jobs.ended if "_m_" in event.attempt]
     assert len(maps) == outcome.maps + 1
     assert [name[:-2] for name in maps].count(lost[0][:-2]) == 2
-    # What was made twice counts once.
+    # The rerun map is counted once.
     assert counter(outcome, "MAP_INPUT_RECORDS") == 16
 
 
-def test_no_more_attempts_run_at_once_than_asked_for(jobs):
+def test_concurrent_attempts_are_capped_by_the_parallel_setting(jobs):
     outcome = jobs.run(TEXT, "sh -c 'cat; sleep 0.1'", conf=SPLIT, parallel=3)
     assert outcome.failure is None
     running = most = 0
@@ -59,7 +59,7 @@ def test_no_more_attempts_run_at_once_than_asked_for(jobs):
     assert any(isinstance(event, Progressed) for event in jobs.events)
 
 
-def test_the_first_failure_is_the_job_s_and_others_are_ended(jobs):
+def test_first_task_failure_fails_the_job_and_kills_other_attempts(jobs):
     cases = "1) sleep 0.5; echo me >&2; exit 9;; *) sleep 100;;"
     mapper = f"sh -c 'case $mapreduce_task_partition in {cases} esac'"
     conf = {**SPLIT, "mapreduce.map.maxattempts": "1"}
@@ -75,8 +75,8 @@ def test_the_first_failure_is_the_job_s_and_others_are_ended(jobs):
     assert [path.name for path in root.iterdir()] == ["logs"]
 
 
-def test_so_many_percent_of_the_maps_may_fail(jobs):
-    """Three of four maps do their work; what the other one reads is missing."""
+def test_job_tolerates_map_failures_up_to_maxpercent(jobs):
+    """Let one of four maps fail, so that its input is missing from the output."""
     mapper = "sh -c 'cat; case $mapreduce_task_partition in 1) exit 1;; esac'"
     text = "a\nb\nc\nd\n"
     conf = {"mapreduce.input.fileinputformat.split.maxsize": "2", "mapreduce.map.maxattempts": "2"}
@@ -89,7 +89,7 @@ def test_so_many_percent_of_the_maps_may_fail(jobs):
     assert jobs.run(text, mapper, conf=refused).failure is not None
 
 
-def test_an_interrupted_job_leaves_nothing(jobs):
+def test_interrupted_job_leaves_no_output_threads_or_temporary_files(jobs):
     def interrupt(event):
         if isinstance(event, Progressed):
             raise KeyboardInterrupt
@@ -105,7 +105,7 @@ def test_an_interrupted_job_leaves_nothing(jobs):
 
 
 @pytest.mark.extended
-def test_many_files_are_many_maps(jobs):
+def test_each_input_file_gets_a_map_unless_inputs_are_combined(jobs):
     paths = [jobs.file(f"many/f{number:03}", f"{number}\n") for number in range(60)]
     outcome = jobs.run((str(Path(paths[0]).parent),), "cat", "cat", reduces=1)
     assert outcome.maps == 60

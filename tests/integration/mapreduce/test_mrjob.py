@@ -1,5 +1,6 @@
-"""Unmodified mrjob programs run through mrjob's hadoop runner on our `hadoop` command: without
-a cluster, with the same output as mrjob's inline runner."""
+"""Unmodified mrjob programs run by mrjob's hadoop runner on the mesos-py `hadoop` command, without
+a cluster. The output matches that of mrjob's inline runner.
+"""
 
 import re
 import signal
@@ -57,17 +58,17 @@ def here(tmp_path):
     ids=lambda value: value if isinstance(value, str) else "-".join(value[-2:]),
 )
 @pytest.mark.extended
-def test_the_output_is_that_of_the_inline_runner(home, here, program, args):
+def test_hadoop_runner_output_matches_the_inline_runner(home, here, program, args):
     found = run(program, "hadoop", *args, directory=here, home=home)
     inline = lines(run(program, "inline", *args, directory=here))
     # Unlike the inline runner, Hadoop appends a tab to a line that has none.
     assert lines(found) == [line if "\t" in line else f"{line}\t" for line in inline]
-    # mrjob has removed what it had put there, and so have we.
+    # Both mrjob and the `hadoop` command have removed their temporary files.
     assert [path for path in (home / "fs").rglob("*") if path.is_file()] == []
 
 
 @pytest.mark.extended
-def test_counters_come_back(home, here):
+def test_mrjob_prints_user_and_built_in_counters(home, here):
     done = run("word_count", "hadoop", "b.txt", directory=here, home=home)
     assert lines(done)
     counters = done.stderr.partition("Counters: ")[2]
@@ -88,7 +89,7 @@ def test_files_variables_and_setup_reach_the_tasks(home, here):
 
 
 @pytest.mark.extended
-def test_input_on_hdfs_and_output_kept_there(home, here):
+def test_job_reads_from_and_writes_to_hdfs_paths(home, here):
     (home / "fs" / "books").mkdir()
     for name in ("a.txt", "b.txt"):
         (home / "fs" / "books" / name).write_text(TEXT)
@@ -101,7 +102,7 @@ def test_input_on_hdfs_and_output_kept_there(home, here):
 
 
 @pytest.mark.extended
-def test_the_user_is_shown_the_traceback_of_the_program(home, here):
+def test_mrjob_shows_the_traceback_of_a_failing_program(home, here):
     (here / "c.txt").write_text("good\nsome poison INFO here: too\n")
     done = run("failing", "hadoop", "c.txt", directory=here, home=home)
     assert done.returncode != 0
@@ -113,11 +114,11 @@ def test_the_user_is_shown_the_traceback_of_the_program(home, here):
         cause,
     )
     assert "while reading input from" in cause
-    # As often as Hadoop: four times.
+    # Four attempts, as in Hadoop.
     assert done.stderr.count("Status : FAILED") == 4
 
 
-def test_a_job_ends_with_the_terminal_that_mrjob_gave_it(home, here):
+def test_sighup_kills_the_job_and_removes_its_output(home, here):
     mark = here / "mark"
     child = subprocess.Popen(
         [
@@ -137,7 +138,7 @@ def test_a_job_ends_with_the_terminal_that_mrjob_gave_it(home, here):
 
 
 @pytest.mark.extended
-def test_an_output_that_is_there_is_refused(home, here):
+def test_existing_output_directory_is_refused(home, here):
     (home / "fs" / "counted").mkdir()
     args = ["--output-dir", "hdfs:///counted", "b.txt"]
     done = run("word_count", "hadoop", *args, directory=here, home=home)

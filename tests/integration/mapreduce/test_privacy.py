@@ -41,7 +41,7 @@ def leaks(state, user=STRANGER):
     return {line.partition("/")[0] for line in done.stdout.split()}
 
 
-def test_only_the_tracker_reads_the_history_and_only_workers_read_jobs(shared):
+def test_other_users_cannot_read_job_secrets_in_the_state_directory(shared):
     state, port_file, gate = shared / "state", shared / "tracker.port", shared / "gate"
     (shared / "in").write_text("a\n")
     (shared / "mapper.sh").write_text(f"# {SECRET}\nuntil [ -e {gate} ]; do sleep 0.05; done; cat")
@@ -76,7 +76,7 @@ def write_old_state(state):
 
 
 @pytest.mark.parametrize("jobs_mode", [0o755, 0o1777], ids=oct)
-def test_the_state_of_an_earlier_release_stays_readable_only_to_the_workers(shared, jobs_mode):
+def test_state_from_an_earlier_release_is_hidden_from_other_users(shared, jobs_mode):
     write_old_state(shared)
     (shared / "jobs").chmod(jobs_mode)
     assert leaks(shared) == {"journal", "history", "trackers", "jobs"}

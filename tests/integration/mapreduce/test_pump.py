@@ -1,4 +1,4 @@
-"""Bytes through programs: one thread, three pipes."""
+"""The pump, which moves data through a program's three pipes on one thread."""
 
 from __future__ import annotations
 
@@ -31,8 +31,7 @@ class Watch:
 
 
 class Turns:
-    """A clock that goes on by a turn of the pump's when it is asked: one that only the pump
-    goes by, and not a machine that stands still for a while."""
+    """A clock that advances by one pump tick per read, so that machine stalls do not affect it."""
 
     def __init__(self):
         self.now_s = 0.0
@@ -72,7 +71,7 @@ def programs(tmp_path):
     made.assert_all_ended()
 
 
-def test_what_goes_in_comes_out_in_blocks_of_whole_lines(programs):
+def test_piped_data_is_returned_intact_in_blocks_of_whole_lines(programs):
     lines = [b"%d %s\n" % (number, b"x" * (number % 200)) for number in range(60_000)]
     made = programs.start("cat")
     blocks = list(made.run(iter([b"".join(lines[:1000]), b"", b"".join(lines[1000:])])))
@@ -83,11 +82,11 @@ def test_what_goes_in_comes_out_in_blocks_of_whole_lines(programs):
     assert programs.watch.moves > len(blocks)
 
 
-def test_nothing_in_nothing_out(programs):
+def test_empty_input_gives_empty_output(programs):
     assert programs.run("cat", []) == (b"", 0)
 
 
-def test_a_line_longer_than_a_chunk_stays_one(programs):
+def test_line_longer_than_a_chunk_is_not_split(programs):
     line = b"y" * (3 * pump.CHUNK) + b"\n"
     made = programs.start("cat")
     written = made.run(iter([line, b"z\n"]))
@@ -95,21 +94,21 @@ def test_a_line_longer_than_a_chunk_stays_one(programs):
     written.close()
 
 
-def test_a_line_without_end_is_the_program_s_fault(programs, monkeypatch):
+def test_overlong_output_line_fails_the_attempt_as_a_program_error(programs, monkeypatch):
     monkeypatch.setattr(pump, "MAX_LINE", 5_000_000)
     with pytest.raises(AttemptFailed, match="without a newline") as caught:
         programs.run("tr '\\n' ' '", itertools.repeat(b"yes\n" * 10_000))
     assert caught.value.blame == "program"
 
 
-def test_a_program_that_reads_no_more_gets_no_more(programs):
+def test_input_feeding_stops_when_the_program_stops_reading(programs):
     taken = itertools.count()
     blocks = (b"%d\n" % number * 1000 for number in taken)
     assert programs.run("head -n 1", blocks) == (b"0\n", 0)
     assert next(taken) < 10_000
 
 
-def test_a_program_that_closes_its_stdin_may_go_on_writing(programs):
+def test_output_is_still_read_after_the_program_closes_stdin(programs):
     out, code = programs.run("sh -c 'exec <&-; sleep 0.2; echo late'", itertools.repeat(b"x\n"))
     assert (out, code) == (b"late\n", 0)
 
@@ -118,7 +117,7 @@ def test_a_program_that_closes_its_stdout_is_waited_for(programs):
     assert programs.run("sh -c 'exec >&- 2>&-; sleep 0.3; exit 5'", [b"x\n"]) == (b"", 5)
 
 
-def test_who_goes_on_writing_for_a_program_that_has_ended_is_heard(programs, monkeypatch):
+def test_output_of_background_children_is_read_after_the_program_exits(programs, monkeypatch):
     monkeypatch.setattr(pump, "_ORPHAN_IDLE_S", 2.0)
     monkeypatch.setattr(pump, "time", Turns())
     late = "(for i in 1 2 3 4 5; do sleep 0.6; echo $i; done; sleep 1000) &"
@@ -126,7 +125,7 @@ def test_who_goes_on_writing_for_a_program_that_has_ended_is_heard(programs, mon
     assert (out, code) == (b"1\n2\n3\n4\n5\n", 0)
 
 
-def test_a_reader_that_goes_away_ends_the_program(programs):
+def test_closing_the_output_iterator_kills_the_program(programs):
     made = programs.start("sh -c 'cat; sleep 1000'")
     written = made.run(itertools.repeat(b"x\n" * 100_000))
     next(written)
@@ -136,7 +135,7 @@ def test_a_reader_that_goes_away_ends_the_program(programs):
     assert made.code == -9
 
 
-def test_an_error_of_what_feeds_it_ends_the_program(programs):
+def test_exception_in_the_input_iterator_propagates_and_kills_the_program(programs):
     def broken():
         yield b"x\n"
         raise KeyError("fed")
@@ -145,7 +144,7 @@ def test_an_error_of_what_feeds_it_ends_the_program(programs):
         programs.run("sh -c 'cat; sleep 1000'", broken())
 
 
-def test_a_function_runs_as_a_program_does(programs):
+def test_python_function_is_pumped_like_an_external_program(programs):
     def mapper(line):
         yield line.upper(), None
 
@@ -153,7 +152,7 @@ def test_a_function_runs_as_a_program_does(programs):
     assert programs.run(packed(mapper), [b"a\nb\n"]) == (b"A\nB\n", 0)
 
 
-def test_others_are_read_beside_it(programs):
+def test_extra_descriptors_are_read_while_the_program_runs(programs):
     read, write = os.pipe()
     os.write(write, b"told")
     os.close(write)
@@ -170,7 +169,7 @@ def test_others_are_read_beside_it(programs):
     assert received == [b"told", b""]
 
 
-def test_the_exit_code_counts_unless_it_is_not_to(programs):
+def test_nonzero_exit_fails_only_in_strict_mode_but_a_signal_always_fails(programs):
     made = programs.start("sh -c 'echo why >&2; exit 3'")
     assert list(made.run(iter([]))) == []
     with pytest.raises(AttemptFailed, match="exit code 3: why"):
@@ -183,7 +182,7 @@ def test_the_exit_code_counts_unless_it_is_not_to(programs):
 
 
 @pytest.mark.parametrize("command", ["", " ", "'", "no-such-program", "./no-such-script"])
-def test_what_cannot_be_started_leaves_nothing_open(programs, command, tmp_path):
+def test_unlaunchable_command_leaks_no_file_descriptors(programs, command, tmp_path):
     with no_descriptor_leak(os.getpid(), limit_s=0):
         with pytest.raises(AttemptFailed):
             programs.launcher.start(Program(command=command), "mapper", RecordFormat(False))

@@ -1,4 +1,4 @@
-"""Programs as the streaming contract has it, run by real attempts, without a cluster."""
+"""The Hadoop Streaming contract, with real attempts and no cluster."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def licence_text():
 # ---- Whole jobs, against pipelines ---------------------------------------------------------
 
 
-def test_word_count_is_what_a_pipeline_gives(jobs):
+def test_word_count_matches_the_equivalent_shell_pipeline(jobs):
     text = licence_text()
     outcome = jobs.run(
         text,
@@ -47,7 +47,7 @@ def test_word_count_is_what_a_pipeline_gives(jobs):
 
 
 @pytest.mark.extended
-def test_parts_of_many_reduces_are_together_what_one_gives(jobs):
+def test_parts_of_multiple_reducers_together_match_a_single_reducer(jobs):
     script = jobs.script(
         "sum.py",
         "#!/usr/bin/env python3\n"
@@ -80,7 +80,7 @@ def test_parts_of_many_reduces_are_together_what_one_gives(jobs):
     assert counter(combined, "REDUCE_INPUT_RECORDS") == counter(combined, "COMBINE_OUTPUT_RECORDS")
 
 
-def test_without_reduces_each_map_has_a_part(jobs):
+def test_map_only_job_writes_one_part_file_per_map(jobs):
     text = licence_text()
     outcome = jobs.run(text, "cat", conf={"mapreduce.input.fileinputformat.split.maxsize": "50000"})
     assert outcome.maps == len(jobs.parts) > 1
@@ -89,7 +89,7 @@ def test_without_reduces_each_map_has_a_part(jobs):
     assert counter(outcome, "MAP_OUTPUT_BYTES") == len(text)
 
 
-def test_keys_of_any_bytes_come_through_as_they_are(jobs):
+def test_keys_with_arbitrary_bytes_are_sorted_and_preserved(jobs):
     rng = random.Random(7)
     usual = bytes(byte for byte in range(256) if byte != 10)
     lines = [
@@ -102,7 +102,7 @@ def test_keys_of_any_bytes_come_through_as_they_are(jobs):
     assert jobs.parts == [b"".join(line + b"\n" for line in expected)]
 
 
-def test_one_key_may_have_nearly_all_of_the_data(jobs):
+def test_job_with_one_hot_key_produces_complete_sorted_output(jobs):
     text = "".join(f"{'hot' if n % 10 else f'cold{n}'}\t{n:06} {'x' * 60}\n" for n in range(60_000))
     outcome = jobs.run(
         text,
@@ -120,26 +120,26 @@ def test_one_key_may_have_nearly_all_of_the_data(jobs):
 
 
 @pytest.mark.parametrize("reduces", [0, 2])
-def test_no_input_gives_empty_parts(jobs, reduces):
+def test_empty_input_produces_empty_part_files(jobs, reduces):
     outcome = jobs.run("", "cat", "cat" if reduces else None, reduces=reduces)
     assert outcome.failure is None
     assert jobs.parts == [b""] * max(reduces, 1)
     assert (jobs.output / "_SUCCESS").exists()
 
 
-def test_a_directory_without_files_is_no_input_at_all(jobs):
+def test_empty_input_directory_runs_reducers_but_no_maps(jobs):
     empty = jobs.directory / "empty"
     empty.mkdir()
     outcome = jobs.run((str(empty),), "cat", "sh -c 'cat; echo end'", reduces=2)
     assert (outcome.maps, jobs.parts) == (0, [b"end\n"] * 2)
 
 
-def test_a_last_line_without_newline_is_a_line(jobs):
+def test_last_line_without_a_newline_is_still_a_record(jobs):
     assert jobs.run("b\na", "sh -c 'cat; printf c'", "sh -c 'cat; printf d'").failure is None
     assert jobs.text == "a\nb\nc\nd\n"
 
 
-def test_output_and_what_maps_leave_may_be_packed(jobs):
+def test_job_with_map_and_output_compression_writes_correct_gzip(jobs):
     outcome = jobs.run(
         licence_text(),
         "cat",
@@ -155,7 +155,7 @@ def test_output_and_what_maps_leave_may_be_packed(jobs):
     assert gzip.decompress(part.read_bytes()) == jobs.shell("sort -t$'\\t' -k1,1", "in-1.txt")
 
 
-def test_fields_of_the_key_and_the_separator_for_the_reducer_are_the_job_s(jobs):
+def test_key_field_count_and_separators_follow_the_job_configuration(jobs):
     outcome = jobs.run(
         "b.2.x\na.1.y\na.1.x\nalone\n",
         "cat",
@@ -170,14 +170,14 @@ def test_fields_of_the_key_and_the_separator_for_the_reducer_are_the_job_s(jobs)
     assert jobs.text == "a.1=x\na.1=y\nalone\nb.2=x\n"
 
 
-def test_an_output_that_is_there_is_refused_and_stays(jobs):
+def test_existing_output_directory_is_refused_and_left_unchanged(jobs):
     jobs.file("out-1/precious", "x")
     with pytest.raises(AlreadyExists, match="out-1"):
         jobs.run("a\n", "cat")
     assert [path.read_text() for path in jobs.output.iterdir()] == ["x"]
 
 
-def test_input_that_is_not_there_is_said_before_anything_is_made(jobs):
+def test_missing_input_raises_before_the_output_is_created(jobs):
     with pytest.raises(NotFound, match="nowhere"):
         jobs.run((str(jobs.directory / "nowhere"),), "cat")
     assert not jobs.output.exists()
@@ -186,7 +186,7 @@ def test_input_that_is_not_there_is_said_before_anything_is_made(jobs):
 # ---- What programs may do --------------------------------------------------------------------
 
 
-def test_counters_and_status_go_by_stderr_and_not_into_the_log(jobs):
+def test_reporter_lines_on_stderr_update_counters_and_are_not_logged(jobs):
     report = (
         "sh -c 'cat; echo reporter:counter:my group,lines,5 >&2; echo said >&2; "
         "echo reporter:status:half done >&2; echo reporter:counter:bad,x,y >&2; exit 3'"
@@ -201,19 +201,19 @@ def test_counters_and_status_go_by_stderr_and_not_into_the_log(jobs):
     assert failed.failure.counters["my group"] == {"lines": 5}
 
 
-def test_a_mapper_need_not_read_all(jobs):
+def test_mapper_may_exit_without_reading_all_input(jobs):
     outcome = jobs.run("first\n" + "x" * 70 + "\n" * 3_000_000, "head -n 1", "cat")
     assert outcome.failure is None
     assert jobs.text == "first\n"
 
 
-def test_a_reducer_need_not_read_at_all(jobs):
+def test_reducer_may_ignore_its_input(jobs):
     outcome = jobs.run(licence_text() * 20, "cat", "echo done")
     assert outcome.failure is None
     assert jobs.text == "done\n"
 
 
-def test_much_on_stderr_blocks_nobody_and_its_end_is_kept(jobs):
+def test_large_stderr_does_not_block_and_its_tail_is_reported(jobs):
     noisy = (
         'awk \'BEGIN {for (i = 0; i < 200000; i++) print "complaint", i > "/dev/stderr"; exit 4}\''
     )
@@ -224,13 +224,13 @@ def test_much_on_stderr_blocks_nobody_and_its_end_is_kept(jobs):
 
 
 @pytest.mark.extended
-def test_what_a_program_leaves_running_is_not_waited_for(jobs):
+def test_attempt_does_not_wait_for_background_processes(jobs):
     outcome = jobs.run("a\n", "sh -c 'cat; sleep 1000 & echo end'")
     assert outcome.failure is None
     assert jobs.text == "a\nend\n"
 
 
-def test_programs_find_the_properties_of_job_and_task(jobs):
+def test_job_and_task_properties_are_exported_to_the_environment(jobs):
     jobs.run(
         "a\n",
         "env",
@@ -271,7 +271,7 @@ def test_programs_find_the_properties_of_job_and_task(jobs):
     assert env["PATH"].split(":")[0] == env["PWD"]
 
 
-def test_shipped_files_and_archives_are_in_the_directory_of_the_program(jobs):
+def test_shipped_files_and_archives_appear_in_the_working_directory(jobs):
     packed = jobs.directory / "lib.zip"
     with zipfile.ZipFile(packed, "w") as archive:
         archive.writestr("deep/names.txt", "in the archive\n")
@@ -308,7 +308,7 @@ ONCE = {"mapreduce.map.maxattempts": "1", "mapreduce.reduce.maxattempts": "1"}
         ("sh -c 'sh -c \"kill -TERM \\$\\$\"; exit $?'", "exit code 143 (of a shell, for SIGTERM"),
     ],
 )
-def test_exit_codes_and_signals_are_put_into_words(jobs, mapper, words):
+def test_failure_message_describes_the_exit_code_or_signal(jobs, mapper, words):
     outcome = jobs.run("a\n", mapper, conf=ONCE)
     assert outcome.failure.blame == "program"
     assert words in outcome.failure.message
@@ -317,7 +317,7 @@ def test_exit_codes_and_signals_are_put_into_words(jobs, mapper, words):
     assert not jobs.output.exists()
 
 
-def test_a_failed_attempt_is_made_again_and_the_output_has_each_line_once(jobs):
+def test_failed_attempt_is_retried_without_duplicating_output(jobs):
     flaky = "sh -c 'cat; case $mapreduce_task_attempt_id in *_0) exit 1;; esac'"
     outcome = jobs.run("b\na\n", flaky, flaky)
     assert outcome.failure is None
@@ -331,23 +331,23 @@ def test_a_failed_attempt_is_made_again_and_the_output_has_each_line_once(jobs):
     assert counter(outcome, "MAP_INPUT_RECORDS") == 2
 
 
-def test_an_attempt_that_fails_as_often_as_allowed_fails_the_job(jobs):
+def test_job_fails_after_max_attempts(jobs):
     outcome = jobs.run("a\n", "false", conf={"mapreduce.map.maxattempts": "3"})
     assert outcome.failure.message == "mapper: false ended with exit code 1"
     assert outcome.attempt.endswith("_2")
     assert len(jobs.ended) == 3
 
 
-def test_a_program_that_is_nowhere_is_the_machine_s_fault(jobs):
+def test_missing_program_is_blamed_on_the_host(jobs):
     outcome = jobs.run("a\n", "no-such-program -x")
     assert outcome.failure.blame == "place"
     assert outcome.failure.missing == "no-such-program"
     assert "no-such-program" in outcome.failure.message
-    # And there is no other machine.
+    # There is no other host to retry on.
     assert len(jobs.ended) == 1
 
 
-def test_a_script_without_an_interpreter_is_the_job_s_fault(jobs):
+def test_missing_shebang_blames_the_job_and_missing_interpreter_the_host(jobs):
     outcome = jobs.run("a\n", "plain", shipped=(jobs.script("plain", "cat\n"),))
     assert outcome.failure.blame == "job"
     assert "plain is not a binary" in outcome.failure.message
@@ -358,7 +358,7 @@ def test_a_script_without_an_interpreter_is_the_job_s_fault(jobs):
 
 
 @pytest.mark.parametrize("broken", ["main.py", "helper.py"])
-def test_a_script_that_does_not_compile_is_told_once_and_not_tried_again(jobs, broken):
+def test_script_syntax_error_fails_the_job_without_retries(jobs, broken):
     texts = {"main.py": "import helper\n", "helper.py": "pass\n", broken: "def f(:\n    pass\n"}
     outcome = jobs.run(
         "a\n" * 10,
@@ -373,7 +373,7 @@ def test_a_script_that_does_not_compile_is_told_once_and_not_tried_again(jobs, b
     assert len(jobs.ended) == 1
 
 
-def test_the_program_s_own_traceback_comes_first(jobs):
+def test_failure_details_start_with_the_programs_traceback(jobs):
     script = jobs.script(
         "fail.py",
         "import sys\n"
@@ -393,13 +393,13 @@ def test_the_program_s_own_traceback_comes_first(jobs):
     assert jobs.log(outcome).startswith("at 1\n")
 
 
-def test_a_syntax_error_in_data_is_no_script_that_does_not_compile(jobs):
+def test_runtime_syntax_error_from_data_is_an_ordinary_program_failure(jobs):
     script = jobs.script("evil.py", "import sys, ast\nfor l in sys.stdin: ast.literal_eval(l)\n")
     outcome = jobs.run("(\n", f"{PY} evil.py", shipped=(script,), conf=ONCE)
     assert outcome.failure.blame == "program"
 
 
-def test_a_silent_program_is_ended(jobs):
+def test_inactive_program_is_killed_after_the_task_timeout(jobs):
     conf = {**ONCE, "mapreduce.task.timeout": "4000"}
     outcome = jobs.run("a\n", "sh -c 'echo stuck >&2; sleep 1000'", conf=conf)
     assert "for 4 s (mapreduce.task.timeout)" in outcome.failure.message
@@ -408,13 +408,13 @@ def test_a_silent_program_is_ended(jobs):
 
 
 @pytest.mark.extended
-def test_a_program_that_says_something_is_not_silent(jobs):
+def test_status_reports_reset_the_task_timeout(jobs):
     conf = {**ONCE, "mapreduce.task.timeout": "5000"}
     patient = "sh -c 'for i in 1 2 3 4 5 6; do sleep 1; echo reporter:status:$i >&2; done'"
     assert jobs.run("a\n", patient, conf=conf).failure is None
 
 
-def test_damaged_input_is_the_data_s_fault_though_the_program_is_content(jobs):
+def test_truncated_gzip_input_fails_the_job_as_a_data_error(jobs):
     whole = gzip.compress(licence_text().encode() * 20)
     damaged = jobs.file("in.gz", whole[: len(whole) // 2])
     outcome = jobs.run((damaged,), "cat", "cat", conf=ONCE)
@@ -424,8 +424,8 @@ def test_damaged_input_is_the_data_s_fault_though_the_program_is_content(jobs):
 
 
 @pytest.mark.parametrize("reduces", [0, 1])
-def test_a_full_disk_is_the_machine_s_fault(jobs, reduces, tmp_path):
-    """A process may write files of 300 kB, which is as good as a full disk."""
+def test_full_disk_is_blamed_on_the_host(jobs, reduces, tmp_path):
+    """Simulate a full disk with a file size limit of 300 kB."""
     program = (
         "import resource, sys\n"
         "from pathlib import Path\n"
@@ -451,7 +451,7 @@ def test_a_full_disk_is_the_machine_s_fault(jobs, reduces, tmp_path):
     ("names", "words"),
     [(("a", "a"), "a: duplicate name"), (("../../x",), "escapes the working directory")],
 )
-def test_names_of_shipped_files_that_cannot_be_are_the_job_s_fault(jobs, names, words):
+def test_duplicate_or_escaping_shipped_file_names_fail_the_job(jobs, names, words):
     data = jobs.file("data", "x")
     outcome = jobs.run("a\n", "cat", shipped=tuple(Shipped(data, name) for name in names))
     assert outcome.failure.blame == "job"
@@ -459,7 +459,7 @@ def test_names_of_shipped_files_that_cannot_be_are_the_job_s_fault(jobs, names, 
     assert len(jobs.ended) == 1
 
 
-def test_a_shipped_file_that_is_gone_fails_the_job_at_once(jobs):
+def test_missing_shipped_file_fails_the_job_without_retries(jobs):
     gone = Shipped(str(jobs.directory / "gone.py"), "gone.py")
     outcome = jobs.run("a\n", "cat", shipped=(gone,))
     assert outcome.failure.blame == "job"
@@ -477,7 +477,7 @@ def test_a_shipped_file_that_is_gone_fails_the_job_at_once(jobs):
         ),
     ],
 )
-def test_so_many_lines_a_map_with_where_each_begins(jobs, conf, wanted):
+def test_nline_input_gives_each_map_n_lines_keyed_by_offset(jobs, conf, wanted):
     outcome = jobs.run(
         "a b\n\xe9\n\n1234\nc",
         "awk 'NR == 1 {print} END {print NR \" lines\"}'",
@@ -489,14 +489,14 @@ def test_so_many_lines_a_map_with_where_each_begins(jobs, conf, wanted):
     assert jobs.parts == wanted
 
 
-def test_lazy_output_has_no_part_for_nothing(jobs):
+def test_lazy_output_creates_no_empty_part_files(jobs):
     outcome = jobs.run("x\nx\n", "cat", "uniq -c", reduces=3, lazy_output=True)
     assert outcome.failure is None
     names = sorted(path.name for path in jobs.output.iterdir())
     assert len(names) == 2
     assert names[0] == "_SUCCESS"
     assert jobs.text.split() == ["2", "x"]
-    # Nor where there is nothing at all; and a program that fails without a word has failed.
+    # No output at all gives no part either, and a program that fails silently still fails.
     assert jobs.run("x\n", "true", lazy_output=True).failure is None
     assert [path.name for path in jobs.output.iterdir()] == ["_SUCCESS"]
     assert jobs.run("x\n", "false", lazy_output=True, conf=ONCE).failure is not None

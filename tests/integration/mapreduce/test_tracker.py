@@ -1,4 +1,4 @@
-"""Jobs on a real cluster: what a tracker does when it, or what it relies on, is killed."""
+"""Jobs on a real cluster when the tracker or one of its dependencies is killed."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.kit.waiting import until
 
 TEXTS = ("a b c", "a b", "a", "d d d d")
 COUNTS = {"a": 3, "b": 2, "c": 1, "d": 4}
-# Attempts that wait for the test, or for a busy machine, get no twins.
+# Disable speculation, since attempts wait for the test or for a busy machine.
 ALONE = {"mapreduce.map.speculative": "false", "mapreduce.reduce.speculative": "false"}
 
 
@@ -29,7 +29,7 @@ def cluster(tmp_path: Path) -> Iterator[MapReduce]:
         yield cluster
 
 
-def test_words_are_counted(cluster):
+def test_word_count_job_succeeds_on_a_cluster(cluster):
     spec = cluster.wordcount(*TEXTS)
     tracker = cluster.active(cluster.tracker())
     tracker.client.submit(spec)
@@ -43,8 +43,8 @@ def test_words_are_counted(cluster):
 
 @pytest.mark.parametrize("phase", ["map", "reduce"])
 @pytest.mark.extended_except("reduce")
-def test_a_tracker_that_is_killed_is_followed_by_one_that_goes_on(cluster, phase):
-    """Attempts of this phase run meanwhile: they are taken over, and not run again."""
+def test_restarted_tracker_adopts_running_attempts_and_finishes_the_job(cluster, phase):
+    """Check that attempts of this phase keep running and are adopted, not rerun."""
     spec = cluster.wordcount(*TEXTS, gated=phase, conf=ALONE)
     tracker = cluster.active(cluster.tracker())
     tracker.client.submit(spec)
@@ -63,7 +63,7 @@ def test_a_tracker_that_is_killed_is_followed_by_one_that_goes_on(cluster, phase
 
 
 @pytest.mark.extended
-def test_attempts_that_end_while_there_is_no_tracker_count(cluster):
+def test_attempts_that_finish_while_the_tracker_is_down_are_not_rerun(cluster):
     spec = cluster.wordcount(*TEXTS, gated="map", conf=ALONE)
     tracker = cluster.active(cluster.tracker())
     tracker.client.submit(spec)
@@ -79,7 +79,7 @@ def test_attempts_that_end_while_there_is_no_tracker_count(cluster):
 
 
 @pytest.mark.extended
-def test_files_are_removed_although_the_tracker_was_killed_when_the_job_had_ended(cluster):
+def test_restarted_tracker_cleans_up_the_files_of_a_finished_job(cluster):
     spec = cluster.wordcount(*TEXTS)
     tracker = cluster.active(cluster.tracker())
     tracker.client.submit(spec)
@@ -110,7 +110,7 @@ def test_min_slots_revoke_resources_from_a_framework_that_fills_the_cluster(tmp_
         assert output(spec) == output(blocking) == COUNTS
 
 
-def test_a_standby_takes_over(cluster):
+def test_standby_tracker_finishes_the_job_when_the_active_one_dies(cluster):
     spec = cluster.wordcount(*TEXTS, gated="reduce")
     first = cluster.active(cluster.tracker("first", standby=""))
     second = cluster.tracker("second", standby="")
@@ -126,8 +126,8 @@ def test_a_standby_takes_over(cluster):
 
 
 @pytest.mark.extended
-def test_a_tracker_that_stood_still_changes_nothing_when_it_goes_on(cluster):
-    """SIGSTOP; its successor does the job; then it wakes up."""
+def test_superseded_tracker_exits_without_changes_after_sigcont(cluster):
+    """Stop the tracker with SIGSTOP, let its successor finish the job, then resume it."""
     spec = cluster.wordcount(*TEXTS, gated="reduce")
     first = cluster.active(cluster.tracker("first"))
     first.client.submit(spec)
@@ -144,7 +144,7 @@ def test_a_tracker_that_stood_still_changes_nothing_when_it_goes_on(cluster):
     assert second.client.view(JOB).state == "succeeded"
 
 
-def test_an_agent_that_is_lost_after_the_maps_costs_its_outputs_only(tmp_path):
+def test_losing_an_agent_reruns_only_the_maps_that_ran_on_it(tmp_path):
     with MapReduce(
         tmp_path,
         agent_ping_interval="1s",
@@ -174,8 +174,8 @@ def test_an_agent_that_is_lost_after_the_maps_costs_its_outputs_only(tmp_path):
 
 
 @pytest.mark.extended
-def test_of_twin_attempts_one_is_committed(cluster):
-    """A reduce that waits gets a twin; then both go on at once."""
+def test_only_one_of_two_speculative_reduce_attempts_is_committed(cluster):
+    """Block a reduce until it has a speculative attempt, then release both at once."""
     spec = cluster.wordcount(
         *TEXTS, gated="reduce", reduces=4, conf={"mapreduce.map.speculative": "false"}
     )
@@ -194,8 +194,8 @@ def test_of_twin_attempts_one_is_committed(cluster):
 
 
 @pytest.mark.extended
-def test_an_agent_that_was_cut_off_and_is_back_changes_nothing(tmp_path):
-    """Its attempts go on meanwhile, and have ended when it is heard of again."""
+def test_returning_unreachable_agent_does_not_alter_the_job_output(tmp_path):
+    """Let the agent's attempts keep running and finish before it reconnects."""
     with MapReduce(tmp_path, agent_ping_interval="1s", max_agent_ping_timeouts="2") as cluster:
         cluster.start_agents("a", "b", resources="cpus:2;mem:1024")
         spec = cluster.wordcount(*TEXTS, gated="reduce", reduces=3)
@@ -215,8 +215,8 @@ def test_an_agent_that_was_cut_off_and_is_back_changes_nothing(tmp_path):
 
 
 @pytest.mark.extended
-def test_a_framework_that_was_removed_is_followed_by_another_one(cluster):
-    """An operator has torn it down while no tracker was there: its tasks are gone."""
+def test_tracker_finishes_the_job_after_its_framework_was_torn_down(cluster):
+    """Tear down the framework, and thus its tasks, while the tracker is down."""
     spec = cluster.wordcount(*TEXTS, gated="reduce")
     tracker = cluster.active(cluster.tracker())
     tracker.client.submit(spec)
@@ -231,8 +231,8 @@ def test_a_framework_that_was_removed_is_followed_by_another_one(cluster):
     assert output(spec) == COUNTS
 
 
-def test_a_master_that_is_killed_costs_nothing(cluster):
-    """Attempts run on, and end, while there is no master."""
+def test_master_restart_fails_no_attempts(cluster):
+    """Let attempts run and finish while the master is down."""
     spec = cluster.wordcount(*TEXTS, gated="reduce", conf=ALONE)
     tracker = cluster.active(cluster.tracker())
     tracker.client.submit(spec)
@@ -248,8 +248,8 @@ def test_a_master_that_is_killed_costs_nothing(cluster):
 
 
 @pytest.mark.extended
-def test_three_hundred_jobs_of_ten_clients_all_end(tmp_path):
-    """Nothing waits for ever beside free agents; agents and workers are pretended."""
+def test_three_hundred_jobs_from_ten_clients_all_succeed(tmp_path):
+    """Check that no job waits forever while agents are free. Agents and workers are fakes."""
     specs = [
         workers.job(tmp_path, f"job_20261128141500_{number:04}", maps=1) for number in range(300)
     ]
@@ -264,7 +264,7 @@ def test_three_hundred_jobs_of_ten_clients_all_end(tmp_path):
         assert {view.state for view in tracker.views(1000)} == {"succeeded"}
         assert len(tracker.views(1000)) == 300
         tracker.stop(end=True)
-    # Each task, and twins where the machine was slow.
+    # Count tasks, not attempts, because a slow machine causes speculative attempts.
     tasks = {name.task_id for each in pretended.works if (name := parse_attempt(each))}
     assert len(tasks) == 600
     assert list((tmp_path / "state" / "jobs").iterdir()) == []

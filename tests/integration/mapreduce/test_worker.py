@@ -1,4 +1,4 @@
-"""The worker as an executor of a real agent; the test is its tracker."""
+"""The worker as an executor on a real agent, with the test acting as its tracker."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ WORKER = "worker-1"
 
 
 class Tracker:
-    """Launches attempts on one worker, by hand."""
+    """A minimal tracker that launches attempts on one worker."""
 
     def __init__(self, framework: Framework, directory: Path) -> None:
         self.framework = framework
@@ -97,7 +97,7 @@ class Tracker:
         self.framework.driver.send_framework_message(WORKER, self.agent_id, codec.encode(message))
 
     def wait_for_message(self, kind, where=lambda _: True):
-        """The first message of this kind."""
+        """Wait for the first message of this kind and return it."""
 
         def wanted(seen):
             message = codec.from_worker(seen[2])
@@ -129,7 +129,7 @@ def fetched(url: str) -> bytes:
         return bytes(answer.read())
 
 
-def test_maps_and_a_reduce_of_one_worker_over_http(tracker):
+def test_worker_runs_maps_and_a_reduce_that_fetches_over_http(tracker):
     job = tracker.job("tr ' ' '\\n'", "uniq -c")
     maps = [
         tracker.map(0, job, tracker.split("a.txt", "b a c\na\n")),
@@ -149,7 +149,7 @@ def test_maps_and_a_reduce_of_one_worker_over_http(tracker):
             reduce,
             0,
             tuple(
-                # No path: it has to be fetched from the agent.
+                # Without a path, the output must be fetched from the agent.
                 MapOutput(number, maps[number], "", one.url, "", one.segments[0])
                 for number, one in enumerate(done)
             ),
@@ -161,7 +161,7 @@ def test_maps_and_a_reduce_of_one_worker_over_http(tracker):
     assert tracker.framework.all("executor lost") == []
 
 
-def test_a_killed_attempt_is_told_as_killed_and_others_go_on(tracker):
+def test_killed_attempt_reports_task_killed_and_the_worker_keeps_running(tracker):
     job = tracker.job("sh -c 'cat; case $mapreduce_task_partition in 0) sleep 1000;; esac'")
     stuck = tracker.map(0, job, tracker.split("a.txt", "a\n"))
     tracker.framework.status(stuck, mesos_py.TASK_RUNNING)
@@ -171,7 +171,7 @@ def test_a_killed_attempt_is_told_as_killed_and_others_go_on(tracker):
     assert fetched(tracker.done(other).url) == b"b\n"
 
 
-def test_failures_come_with_their_record(tracker):
+def test_failed_attempt_reports_blame_message_input_split_and_log(tracker):
     job = tracker.job("sh -c 'echo so it is >&2; exit 3'")
     attempt = tracker.map(0, job, tracker.split("a.txt", "a\n"))
     failure = tracker.failed(attempt)
@@ -181,7 +181,7 @@ def test_failures_come_with_their_record(tracker):
     assert fetched(failure.log) == b"so it is\n"
 
 
-def test_work_that_is_none_fails_the_job(tracker):
+def test_invalid_work_description_fails_the_attempt(tracker):
     tracker.launch("attempt_20261128141500_0001_m_000000_0", b"{}")
     assert tracker.failed("attempt_20261128141500_0001_m_000000_0").blame == "job"
     other = codec.encode(Work(attempt="../../x", job_url="/nowhere"))
@@ -189,7 +189,7 @@ def test_work_that_is_none_fails_the_job(tracker):
     assert "../../x" in tracker.failed("attempt_20261128141500_0001_m_000001_0").message
 
 
-def test_progress_is_told_while_attempts_run(tracker):
+def test_worker_reports_the_progress_of_running_attempts(tracker):
     go = tracker.directory / "go"
     wait = f"while [ ! -e {go} ]; do sleep 0.05; done"
     job = tracker.job(f"sh -c 'cat; echo reporter:status:nearly there >&2; {wait}'")
@@ -203,7 +203,7 @@ def test_progress_is_told_while_attempts_run(tracker):
     tracker.done(attempt)
 
 
-def test_a_job_is_forgotten_with_all_its_files_also_while_it_runs(tracker):
+def test_purging_a_job_kills_its_attempts_and_deletes_its_files(tracker):
     job = tracker.job("sh -c 'cat; case $mapreduce_task_partition in 1) sleep 1000;; esac'")
     done = tracker.done(tracker.map(0, job, tracker.split("a.txt", "a\n")))
     stuck = tracker.map(1, job, tracker.split("b.txt", "b\n"))
@@ -233,7 +233,7 @@ def test_map_output_is_served_when_its_worker_has_been_killed(tracker):
     until(lambda: not workers(tracker.directory))
 
 
-def test_attempts_go_on_while_the_agent_is_down(tmp_path):
+def test_attempts_survive_an_agent_restart(tmp_path):
     with Cluster(tmp_path / "cluster") as cluster:
         agent = cluster.start_agent(tasks_on_exit="keep")
         with Framework(cluster.address, "mapreduce") as framework:
@@ -252,7 +252,7 @@ def test_attempts_go_on_while_the_agent_is_down(tmp_path):
 
 
 def workers(directory: Path) -> list[psutil.Process]:
-    """Those of this test, which are in sandboxes beneath its directory."""
+    """Return this test's worker processes, whose sandboxes are under `directory`."""
     found = []
     for process in psutil.process_iter():
         try:

@@ -1,4 +1,4 @@
-"""Agents of a real master: cut off, silent, back again, gone; and masters that come again."""
+"""Real agents: partitions, missed pings, re-registration, removal and master restarts."""
 
 import os
 import signal
@@ -31,7 +31,7 @@ BACK_SOON = {"registration_backoff": "50ms"}
 
 @contextmanager
 def behind_a_way(cluster: Cluster, name: str = "a", **flags: str) -> Iterator[Proxy]:
-    """An agent whose way to the master can be cut."""
+    """Start an agent behind a proxy that can cut its connection to the master."""
     with Proxy(cluster.address) as way:
         cluster.start_agent(name, master=way.address, **BACK_SOON, **flags)
         yield way
@@ -44,7 +44,7 @@ def back(status: TaskStatus) -> bool:
 # --- the link -----------------------------------------------------------------------
 
 
-def test_an_agent_whose_link_breaks_is_offered_no_more_and_comes_back_as_if_nothing_was(tmp_path):
+def test_agent_disconnect_rescinds_offers_and_reconnect_restores_them(tmp_path):
     with Cluster(tmp_path) as cluster, behind_a_way(cluster) as way:
         with Framework(cluster.address) as framework:
             running = framework.run("exec sleep 600")
@@ -62,7 +62,7 @@ def test_an_agent_whose_link_breaks_is_offered_no_more_and_comes_back_as_if_noth
 
 
 @pytest.mark.parametrize("aware", [True, False])
-def test_an_agent_that_stays_away_is_unreachable_and_its_tasks_come_back_with_it(tmp_path, aware):
+def test_agent_is_marked_unreachable_and_its_tasks_resume_on_reregistration(tmp_path, aware):
     with Cluster(tmp_path, agent_reregister_timeout="300ms") as cluster:
         with behind_a_way(cluster) as way:
             with Framework(cluster.address, partition_aware=aware) as framework:
@@ -86,7 +86,7 @@ def test_an_agent_that_stays_away_is_unreachable_and_its_tasks_come_back_with_it
                 framework.status(task_id, TASK_KILLED)
 
 
-def test_what_happened_while_the_agent_was_away_is_told_when_it_is_back(tmp_path):
+def test_updates_and_kills_are_delivered_after_the_agent_reconnects(tmp_path):
     with Cluster(tmp_path) as cluster, behind_a_way(cluster) as way:
         with Framework(cluster.address) as framework:
             ends = framework.run(f"while ! [ -e {tmp_path}/go ]; do sleep 0.02; done")
@@ -101,8 +101,8 @@ def test_what_happened_while_the_agent_was_away_is_told_when_it_is_back(tmp_path
             framework.status(dies.task_id.value, TASK_KILLED)
 
 
-def test_a_launch_that_was_lost_on_the_way_is_said_to_be(tmp_path):
-    """The order was sent, and never arrived; the agent is asked and does not know it."""
+def test_launch_lost_in_transit_is_reported_as_task_dropped(tmp_path):
+    """Drop the launch command, so that reconciliation finds the task unknown to the agent."""
     with Cluster(tmp_path) as cluster, behind_a_way(cluster) as way:
         with Framework(cluster.address) as framework:
             offer = framework.offer()
@@ -120,7 +120,7 @@ def test_a_launch_that_was_lost_on_the_way_is_said_to_be(tmp_path):
 # --- silence ------------------------------------------------------------------------
 
 
-def test_an_agent_that_stands_still_is_unreachable_until_it_goes_on(tmp_path):
+def test_paused_agent_is_unreachable_until_it_resumes(tmp_path):
     with Cluster(tmp_path, **PINGS) as cluster:
         agent = cluster.start_agent("a", **BACK_SOON)
         with Framework(cluster.address) as framework:
@@ -135,8 +135,8 @@ def test_an_agent_that_stands_still_is_unreachable_until_it_goes_on(tmp_path):
             assert cluster.agent_row("a").state == "connected"
 
 
-def test_a_way_that_swallows_everything_is_noticed_by_both_ends(tmp_path):
-    """No end of it is told anything: the master counts pings, the agent misses them."""
+def test_blackholed_connection_is_detected_by_both_master_and_agent(tmp_path):
+    """Notify neither side: the master counts unanswered pings, and the agent misses them."""
     with Cluster(tmp_path, **PINGS) as cluster, behind_a_way(cluster) as way:
         with Framework(cluster.address) as framework:
             running = framework.run("exec sleep 600")
@@ -152,7 +152,7 @@ def test_a_way_that_swallows_everything_is_noticed_by_both_ends(tmp_path):
 # --- the end ------------------------------------------------------------------------
 
 
-def test_an_agent_that_is_stopped_ends_its_tasks_and_takes_its_leave(tmp_path):
+def test_stopped_agent_kills_its_tasks_and_unregisters(tmp_path):
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent("a")
         with Framework(cluster.address) as framework:
@@ -165,8 +165,8 @@ def test_an_agent_that_is_stopped_ends_its_tasks_and_takes_its_leave(tmp_path):
             cluster.wait_until(lambda: not cluster.operator.agents())
 
 
-def test_an_agent_that_was_killed_leaves_no_process_and_its_successor_is_another(tmp_path):
-    """At the same address, so the master knows that the old one cannot come back."""
+def test_new_agent_at_the_same_address_replaces_the_killed_agent(tmp_path):
+    """Reuse the address, so that the master knows that the old agent cannot re-register."""
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent("a")
         agent.flags["port"] = str(agent.port)
@@ -186,8 +186,8 @@ def test_an_agent_that_was_killed_leaves_no_process_and_its_successor_is_another
             framework.run("exec sleep 600")
 
 
-def test_an_agent_that_was_killed_comes_back_with_its_tasks(tmp_path):
-    """The framework hears of nothing but how the task ends."""
+def test_killed_agent_reregisters_with_its_running_tasks(tmp_path):
+    """Check that the framework sees no extra updates before the task ends."""
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent("a", tasks_on_exit="keep")
         with Framework(cluster.address) as framework:
@@ -209,7 +209,7 @@ def test_an_agent_that_was_killed_comes_back_with_its_tasks(tmp_path):
         cluster.agents.remove(agent)
 
 
-def test_a_second_agent_with_the_same_work_directory_ends_and_the_first_does_not_notice(tmp_path):
+def test_second_agent_on_a_work_dir_exits_without_affecting_the_first(tmp_path):
     with Cluster(tmp_path) as cluster:
         first = cluster.start_agent("a")
         with Framework(cluster.address) as framework:
@@ -222,7 +222,7 @@ def test_a_second_agent_with_the_same_work_directory_ends_and_the_first_does_not
             assert not gone(pid_of(running))
 
 
-def test_agents_on_one_machine_leave_each_others_tasks_alone(tmp_path):
+def test_restarting_one_agent_does_not_kill_another_agents_tasks_on_the_host(tmp_path):
     with Cluster(tmp_path) as cluster:
         first, _ = cluster.start_agents("a", "b")
         with Framework(cluster.address) as framework:
@@ -240,7 +240,7 @@ def test_agents_on_one_machine_leave_each_others_tasks_alone(tmp_path):
 # --- another master -------------------------------------------------------------------
 
 
-def test_a_new_master_at_the_same_address_finds_everything_as_it_was(tmp_path):
+def test_restarted_master_recovers_agents_frameworks_and_tasks(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agents("a", "b", **BACK_SOON)
         with Framework(cluster.address) as framework:
@@ -265,10 +265,11 @@ def reconciled(status: TaskStatus) -> bool:
 
 
 def _still_running(cluster: Cluster, framework: Framework, running: list[TaskStatus]) -> None:
-    """The new master lists the tasks, says so when asked, and charges for them."""
+    """Assert that the new master lists, reconciles and accounts for the tasks."""
     for each in running:
         statuses = framework.statuses(each.task_id.value)
-        # An update whose acknowledgement went down with the old master may come after it.
+        # An update whose acknowledgement was lost with the old master may follow the
+        # reconciliation.
         latest = [status for status in statuses if reconciled(status)][-1]
         assert {status.state for status in statuses} <= {TASK_STARTING, TASK_RUNNING}
         assert (latest.state, pid_of(latest)) == (TASK_RUNNING, pid_of(each))
@@ -283,7 +284,7 @@ def _still_running(cluster: Cluster, framework: Framework, running: list[TaskSta
     assert allocated == {"a": ["cpus", "mem"], "b": ["cpus", "mem"]}
 
 
-def test_what_ended_while_there_was_no_master_is_told_to_the_next(tmp_path):
+def test_task_that_finishes_while_the_master_is_down_is_reported_later(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", **BACK_SOON)
         with Framework(cluster.address) as framework:
@@ -297,8 +298,8 @@ def test_what_ended_while_there_was_no_master_is_told_to_the_next(tmp_path):
             cluster.wait_for_history(framework.id)
 
 
-def test_a_framework_that_never_came_back_to_the_new_master_can_be_torn_down(tmp_path):
-    """The new master knows it from its agents only."""
+def test_recovered_framework_that_never_reregistered_can_be_torn_down(tmp_path):
+    """Tear down a framework that the new master knows only from its agents."""
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", **BACK_SOON)
         first = Framework(cluster.address)
@@ -315,8 +316,8 @@ def test_a_framework_that_never_came_back_to_the_new_master_can_be_torn_down(tmp
         until(lambda: gone(pid_of(running)))
 
 
-def test_a_master_that_stood_still_removes_nobody(tmp_path):
-    """It could not hear anybody meanwhile, so it may not judge them for their silence."""
+def test_paused_master_does_not_time_out_agents_or_frameworks(tmp_path):
+    """Check that heartbeats missed while the master could not receive are not counted."""
     impatient = {"agent_reregister_timeout": "5s", "heartbeat": "1s"}
     with Cluster(tmp_path, **PINGS, **impatient) as cluster:
         cluster.start_agents("a", "b")
@@ -325,9 +326,9 @@ def test_a_master_that_stood_still_removes_nobody(tmp_path):
             cluster.master.pause()
             _stand_still_beyond_all_time_outs()
             cluster.master.resume()
-            # Whom it left waiting has given up the link, and comes back.
+            # The agents have given up on the link and now re-register.
             cluster.wait_until(lambda: cluster.metrics().get("master/agents_reregistered", 0) >= 2)
-            # That its old offers are gone it may hear later than we do.
+            # The framework may not have learned yet that its old offers are gone.
             framework.give_back()
             framework.run("exec sleep 600", host="a")
             for name in ("a", "b"):
@@ -341,7 +342,7 @@ def test_a_master_that_stood_still_removes_nobody(tmp_path):
 
 
 def _stand_still_beyond_all_time_outs() -> None:
-    """The one place where time itself has to pass: 4 pings of 0.5 s, and half as much more."""
+    """Wait for 4 pings of 0.5 s plus a margin. Only here must real time pass."""
     signal.signal(signal.SIGALRM, lambda *_: None)
     signal.setitimer(signal.ITIMER_REAL, 3.5)
     signal.pause()
@@ -351,7 +352,7 @@ def _stand_still_beyond_all_time_outs() -> None:
 
 
 @pytest.mark.parametrize("kind", ["master", "agent"])
-def test_a_port_in_use_is_named_and_nothing_is_left_behind(tmp_path, kind):
+def test_daemon_exits_with_an_error_naming_the_port_in_use(tmp_path, kind):
     with Cluster(tmp_path) as cluster:
         if kind == "master":
             second = Daemon("master", "second", tmp_path, {"port": str(cluster.master.port)})
@@ -366,7 +367,7 @@ def test_a_port_in_use_is_named_and_nothing_is_left_behind(tmp_path, kind):
         assert cluster.operator.agents() == []
 
 
-def test_an_agent_without_a_master_keeps_looking(tmp_path):
+def test_agent_keeps_retrying_until_the_master_is_up(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.master.kill()
         agent = cluster.agent("a", PLENTY, **BACK_SOON).launch()

@@ -1,4 +1,4 @@
-"""The allocators in a real master: chosen by name, fed by what frameworks say."""
+"""The allocators in a real master, selected by name and driven by framework calls."""
 
 from collections import Counter
 from contextlib import ExitStack
@@ -9,7 +9,7 @@ from tests.kit.waiting import until
 
 
 def who_is_asked(frameworks: dict[str, Framework]) -> str:
-    """Which of them has been offered something."""
+    """Wait until one of the frameworks has an offer and return its name."""
     found: list[str] = []
 
     def look() -> list[str]:
@@ -20,8 +20,8 @@ def who_is_asked(frameworks: dict[str, Framework]) -> str:
     return found[0]
 
 
-def test_fair_shares_go_down_the_tree_of_roles(tmp_path):
-    """Twelve cpus, one by one: 8 to 4 for a and b, and of the 8 six to two."""
+def test_weighted_fair_shares_apply_at_each_level_of_the_role_tree(tmp_path):
+    """Allocate twelve cpus one by one: 8 to a and 4 to b, with a's share split 6 to 2."""
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(tmp_path, weights="a=2,a/x=3"))
         frameworks = {
@@ -40,7 +40,7 @@ def test_fair_shares_go_down_the_tree_of_roles(tmp_path):
         assert shares == {"a": 0.333, "a/x": 0.167, "a/y": 0.167}
 
 
-def test_the_framework_of_the_highest_priority_is_asked_first_whatever_it_holds(tmp_path):
+def test_priority_allocator_offers_to_the_highest_priority_regardless_of_share(tmp_path):
     with Cluster(tmp_path, allocator="priority") as cluster:
         with (
             Framework(cluster.address, "low", priority=-1) as low,
@@ -57,7 +57,7 @@ def test_the_framework_of_the_highest_priority_is_asked_first_whatever_it_holds(
             low.run("exec sleep 600", cpus=1)
 
 
-def test_by_lot_both_are_asked_again_and_again_by_weight(tmp_path):
+def test_lottery_allocator_distributes_offers_by_weight(tmp_path):
     flags = {"allocator": "lottery", "weights": "heavy=3", "allocator_seed": "1"}
     with Cluster(tmp_path, **flags) as cluster:
         with (
@@ -71,5 +71,5 @@ def test_by_lot_both_are_asked_again_and_again_by_weight(tmp_path):
                 name = who_is_asked(frameworks)
                 frameworks[name].give_back()
                 count[name] += 1
-            # Of 100 the light one has 25 in the mean; 5 to 45 with all but 4 in a million.
+            # The light role expects 25 of 100, and falls outside 5 to 45 in 4 runs per million.
             assert 5 <= count["light"] <= 45

@@ -1,6 +1,6 @@
-"""Bad calls to real daemons, past the SDK: of schedulers, agents, executors and operators.
+"""Invalid scheduler, agent, executor and operator calls to real daemons, bypassing the SDK.
 
-Each is answered with the field and the value at fault, and nothing is changed.
+Each error names the offending field and value, and no state changes.
 """
 
 import getpass
@@ -122,7 +122,7 @@ BAD_CALLS = {
 
 
 @pytest.mark.parametrize("case", BAD_CALLS)
-def test_a_call_that_cannot_be_is_refused_and_the_next_one_is_heard(raw, case):
+def test_invalid_scheduler_call_is_refused_and_the_stream_stays_usable(raw, case):
     text, at_fault = BAD_CALLS[case]
     raw.send(text_format.Parse(text, Call()))
     refused = raw.event(raw.Event.REFUSED).refused
@@ -136,7 +136,7 @@ def test_a_call_that_cannot_be_is_refused_and_the_next_one_is_heard(raw, case):
     raw.status("after")
 
 
-def test_a_kill_with_a_negative_grace(raw):
+def test_kill_with_a_negative_grace_period_is_refused(raw):
     offer = raw.offer()
     task = command_task("spared", "spared", offer, ["sleep", "600"], cpus=0.1)
     task.command.user = getpass.getuser()
@@ -185,7 +185,7 @@ BAD_SUBSCRIPTIONS = {
 
 
 @pytest.mark.parametrize("case", BAD_SUBSCRIPTIONS)
-def test_a_subscription_that_cannot_be_is_an_error_and_the_end_of_the_stream(cluster, case):
+def test_invalid_subscription_gets_an_error_and_closes_the_stream(cluster, case):
     text, expected = BAD_SUBSCRIPTIONS[case]
     call = text_format.Parse(f"type: SUBSCRIBE subscribe {{ {text} }}", Call())
     call.framework_id.CopyFrom(call.subscribe.framework_info.id)
@@ -198,7 +198,7 @@ def test_a_subscription_that_cannot_be_is_an_error_and_the_end_of_the_stream(clu
     assert not cluster.operator.frameworks().frameworks
 
 
-def test_a_call_before_the_subscription(cluster):
+def test_call_before_subscribe_gets_an_error_and_closes_the_stream(cluster):
     with RawScheduler(cluster.address) as raw:
         raw.call(Call.TEARDOWN)
         raw.ended()
@@ -206,7 +206,7 @@ def test_a_call_before_the_subscription(cluster):
         assert error.error.message.startswith("TEARDOWN before SUBSCRIBE")
 
 
-def test_a_message_over_the_limit_costs_its_sender_the_stream_and_nobody_else(cluster, framework):
+def test_oversized_message_closes_only_the_senders_stream(cluster, framework):
     with RawScheduler(cluster.address) as raw:
         raw.subscribe(framework_info(failover_timeout=0.0))
         large = Call.Message(data=b"x" * (rpc.MAX_MESSAGE_BYTES + 1))
@@ -218,12 +218,12 @@ def test_a_message_over_the_limit_costs_its_sender_the_stream_and_nobody_else(cl
     assert framework.all("disconnected") == []
 
 
-def test_what_is_no_message_at_all_costs_its_sender_the_stream(cluster):
+def test_unparsable_message_closes_the_stream(cluster):
     with grpc.insecure_channel(cluster.address) as channel:
         method = "/mesos_py.v1.scheduler.SchedulerService/Subscribe"
         call: Any = channel.stream_stream(method)
         stream = call(iter([b"\xff\xff\xff\xff garbage"]))
-        # Its end; whether as an error depends on who notices first.
+        # The stream ends. Whether with an error depends on which side notices first.
         try:
             assert list(stream) == []
         except grpc.RpcError:
@@ -261,7 +261,7 @@ BAD_AGENTS = {
 
 
 @pytest.mark.parametrize("case", BAD_AGENTS)
-def test_an_agent_that_cannot_be_is_refused_for_good(cluster, case):
+def test_invalid_agent_registration_is_refused_permanently(cluster, case):
     text, expected = BAD_AGENTS[case]
     with RawAgent(cluster.address) as raw:
         raw.send(text_format.Parse(f"type: REGISTER register {{ {text} }}", raw.Call()))
@@ -272,14 +272,14 @@ def test_an_agent_that_cannot_be_is_refused_for_good(cluster, case):
         assert refused.refused.message.startswith(expected)
 
 
-def test_an_agents_call_before_its_registration_ends_the_stream(cluster):
+def test_agent_call_before_registration_closes_the_stream(cluster):
     with RawAgent(cluster.address) as raw:
         raw.send(raw.Call(type=raw.Call.PONG))
         raw.ended()
         assert raw.events() == []
 
 
-def test_an_agents_id_does_not_move_to_another_host(cluster):
+def test_registering_an_existing_agent_id_from_another_host_is_refused(cluster):
     before = cluster.agent_row("a")
     info = agent(host="elsewhere", more=f'id {{ value: "{before.agent_info.id.value}" }}')
     with RawAgent(cluster.address) as raw:
@@ -300,8 +300,8 @@ def test_an_agents_id_does_not_move_to_another_host(cluster):
         (NEWER, f"protocol version {NEWER}"),
     ],
 )
-def test_an_executor_that_cannot_be_is_refused(cluster, version, expected):
-    """One that nobody has started, and one of a newer protocol."""
+def test_unexpected_or_newer_protocol_executor_is_refused(cluster, version, expected):
+    """Subscribe as an executor that was never launched, or with a newer protocol."""
     text = (
         'calls { type: SUBSCRIBE framework_id { value: "f" } executor_id { value: "e" } '
         f"subscribe {{ protocol_version: {version} }} }}"
@@ -376,7 +376,7 @@ BAD_QUESTIONS = {
 
 
 @pytest.mark.parametrize("case", BAD_QUESTIONS)
-def test_an_operators_call_that_cannot_be_is_an_error(cluster, case):
+def test_invalid_operator_call_raises_an_error_naming_the_cause(cluster, case):
     text, error, expected = BAD_QUESTIONS[case]
     with pytest.raises(error) as caught:
         cluster.operator.execute(text_format.Parse(text, operator_pb2.Call()))
@@ -384,14 +384,14 @@ def test_an_operators_call_that_cannot_be_is_an_error(cluster, case):
 
 
 @pytest.mark.parametrize("path", ["../secret", "/etc/passwd", "a/../../x", "", "a\0b", "x" * 5000])
-def test_no_path_leads_out_of_a_sandbox(cluster, framework, path):
+def test_read_log_rejects_paths_outside_the_sandbox(cluster, framework, path):
     task_id = framework.run("ln -s /etc/passwd link; exec sleep 600").task_id.value
     with pytest.raises((InvalidValue, NotFound)):
         list(cluster.operator.read_log(framework.id, task_id, path))
     assert list(cluster.operator.read_log(framework.id, task_id)) == []
 
 
-def test_a_link_does_not_lead_out_of_a_sandbox(cluster, framework):
+def test_read_log_refuses_to_follow_symlinks(cluster, framework):
     task_id = framework.launch("ln -s /etc/passwd link; echo; exec sleep 600")
     cluster.wait_until(
         lambda: (
@@ -404,7 +404,7 @@ def test_a_link_does_not_lead_out_of_a_sandbox(cluster, framework):
         list(cluster.operator.read_log(framework.id, task_id, "link"))
 
 
-def test_an_operators_garbage_is_an_error_of_its_own(cluster):
+def test_unparsable_operator_call_fails_without_affecting_later_calls(cluster):
     with grpc.insecure_channel(cluster.address) as channel:
         method: Any = channel.unary_unary("/mesos_py.v1.operator.OperatorService/Execute")
         with pytest.raises(grpc.RpcError):

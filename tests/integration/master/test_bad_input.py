@@ -1,9 +1,8 @@
-"""Bad input to real daemons: an error that names field and value, and nothing is changed.
+"""Invalid input to real daemons: the error names the field and value, and no state changes.
 
-First what the SDK refuses by itself, then tasks and offers past it, as raw messages.
-Further cases: all other calls (test_bad_calls.py), flags (test_bad_flags.py), a user or
-program that does not exist (test_launch.py), a port in use and a work directory that is
-taken (test_agents.py), options of commands (test_cli_*.py).
+SDK validation comes first, then tasks and offers sent as raw messages that bypass it. See also
+test_bad_calls.py (all other calls), test_bad_flags.py (flags), test_launch.py (unknown user or
+program), test_agents.py (port or work directory in use) and test_cli_*.py (command options).
 """
 
 import math
@@ -61,7 +60,7 @@ def raw(cluster) -> Iterator[RawScheduler]:
 
 
 @pytest.mark.parametrize("amount", [-1, NAN, INFINITY, -INFINITY, 0, 0.0001, 1e18, "two", None])
-def test_an_amount_that_cannot_be_is_refused_before_anything_is_sent(framework, amount):
+def test_sdk_rejects_an_invalid_resource_quantity_before_sending(framework, amount):
     offer = framework.offer("a")
     with pytest.raises(InvalidValue) as caught:
         command_task("bad", "bad", offer, "true", cpus=amount)
@@ -94,7 +93,7 @@ def test_an_amount_that_cannot_be_is_refused_before_anything_is_sent(framework, 
         (lambda f, o: f.task("true", o, env={"A": 1}), "env.A"),
     ],
 )
-def test_a_call_that_cannot_be_is_refused_by_the_driver(framework, wrong, field):
+def test_driver_rejects_invalid_arguments_and_names_the_field(framework, wrong, field):
     offer = framework.offer("a")
     with pytest.raises(InvalidValue) as caught:
         wrong(framework, offer)
@@ -103,7 +102,7 @@ def test_a_call_that_cannot_be_is_refused_by_the_driver(framework, wrong, field)
     framework.offer("a")
 
 
-def test_an_offer_is_used_once(framework):
+def test_driver_rejects_reuse_of_an_accepted_offer(framework):
     offer = framework.offer("a")
     framework.driver.launch_tasks(offer, framework.task("exec sleep 600", offer, task_id="good"))
     for again in (framework.driver.decline_offers, lambda o: framework.driver.launch_tasks(o, [])):
@@ -112,13 +111,13 @@ def test_an_offer_is_used_once(framework):
     framework.status("good", TASK_RUNNING)
 
 
-def test_offers_of_two_agents_are_not_merged(framework):
+def test_driver_rejects_a_launch_on_offers_from_two_agents(framework):
     offers = [framework.offer("a"), framework.offer("b")]
     with pytest.raises(InvalidValue, match="offer_ids"):
         framework.driver.launch_tasks(offers, framework.task("true", offers[0]))
 
 
-def test_a_call_over_the_limit_of_a_message_is_refused_and_the_link_stays(framework):
+def test_oversized_call_is_rejected_without_dropping_the_connection(framework):
     offer = framework.offer("a")
     task = framework.task("true", offer, labels={"large": "x" * rpc.MAX_MESSAGE_BYTES})
     with pytest.raises(TooLarge, match="the message limit is"):
@@ -136,7 +135,7 @@ def test_a_call_over_the_limit_of_a_message_is_refused_and_the_link_stays(framew
         ({"name": "x", "failover_timeout": NAN}, "framework.failover_timeout"),
     ],
 )
-def test_a_framework_that_cannot_be_is_refused_by_the_driver(cluster, fields, field):
+def test_driver_rejects_invalid_framework_info(cluster, fields, field):
     with pytest.raises(InvalidValue) as caught:
         SchedulerDriver(Framework(cluster.address), FrameworkInfo(**fields), cluster.address)
     assert caught.value.field == field
@@ -164,7 +163,7 @@ def ports(*spans: tuple[int, int]) -> Callable[[TaskInfo], object]:
 
 
 def nothing(task: TaskInfo) -> None:
-    """What is zero is left out, and then there is nothing."""
+    """Zero every quantity. Zero resources are dropped, which leaves the task with none."""
     for resource in task.resources:
         resource.scalar.value = 0
 
@@ -284,7 +283,7 @@ def of(host: str) -> Callable[[Offer], bool]:
 
 
 @pytest.mark.parametrize("case", BAD_TASKS)
-def test_a_task_that_cannot_be_is_an_error_and_all_of_its_offer_comes_back(raw, case):
+def test_invalid_task_gets_task_error_and_its_resources_are_reoffered(raw, case):
     change, field, value = BAD_TASKS[case]
     offer = raw.offer(of("a"))
     task = small_task(offer)
@@ -304,7 +303,7 @@ def test_a_task_that_cannot_be_is_an_error_and_all_of_its_offer_comes_back(raw, 
 @pytest.mark.parametrize(
     "operation", [Offer.Operation.CREATE_DISK, Offer.Operation.DESTROY_DISK, 999]
 )
-def test_an_operation_that_is_not_there_is_refused_by_name(raw, operation):
+def test_unsupported_operation_is_refused_with_its_name(raw, operation):
     offer = raw.offer(of("a"))
     call = Call.Accept(offer_ids=[offer.id], operations=[Offer.Operation(type=operation)])
     raw.call(Call.ACCEPT, accept=call)
@@ -314,20 +313,20 @@ def test_an_operation_that_is_not_there_is_refused_by_name(raw, operation):
     assert name in refused.value
 
 
-def test_two_tasks_with_one_id_in_one_call(raw):
+def test_duplicate_task_id_in_one_accept_gets_task_error(raw):
     offer = raw.offer(of("a"))
     task = small_task(offer, "twice")
     raw.call(Call.ACCEPT, accept=accept(offer, tasks=[task, task]))
     error = raw.event(raw.Event.UPDATE, lambda e: e.update.status.state == TASK_ERROR)
     assert error.update.status.message == "task_id: 'twice': is in this call twice"
-    # The first of them is as good as any.
+    # The first of the two tasks launches normally.
     raw.event(raw.Event.UPDATE, lambda e: bool(e.update.status.uuid))
 
 
 # --- offers, past the SDK ---------------------------------------------------------------------
 
 
-def test_an_offer_used_twice_starts_nothing_the_second_time(raw):
+def test_accepting_an_offer_twice_drops_the_second_launch(raw):
     offer = raw.offer(of("a"))
     raw.call(Call.ACCEPT, accept=accept(offer, tasks=[]))
     raw.call(Call.ACCEPT, accept=accept(offer, tasks=[small_task(offer, "late")]))
@@ -341,7 +340,7 @@ def test_an_offer_that_was_declined_cannot_be_accepted(raw):
     assert_void(raw, offer.id.value, "offer gone: declined by the framework", "late")
 
 
-def test_an_offer_that_never_was(raw):
+def test_accepting_an_unknown_offer_is_refused_and_drops_the_task(raw):
     offer = raw.offer(of("a"))
     live = OfferID(value=offer.id.value)
     offer.id.value = "no-such-offer"
@@ -349,11 +348,11 @@ def test_an_offer_that_never_was(raw):
     call.offer_ids.append(live)
     raw.call(Call.ACCEPT, accept=call)
     assert_void(raw, "no-such-offer", "offer gone: unknown", "late")
-    # The live one of the call is back, as a new offer.
+    # The valid offer in the call is offered again under a new id.
     raw.offer(lambda o: o.hostname == "a" and o.id != live)
 
 
-def test_offers_of_two_agents(raw):
+def test_accepting_offers_from_two_agents_is_refused(raw):
     first, second = raw.offer(of("a")), raw.offer(of("b"))
     raw.call(Call.ACCEPT, accept=accept(first, second, tasks=[small_task(first, "both")]))
     assert_void(raw, second.id.value, "belong to several agents", "both")
@@ -361,20 +360,20 @@ def test_offers_of_two_agents(raw):
         raw.offer(lambda o, offer=offer: o.hostname == offer.hostname and o.id != offer.id)
 
 
-def test_the_same_offer_twice_in_one_call(raw):
+def test_accept_listing_the_same_offer_twice_is_refused(raw):
     offer = raw.offer(of("a"))
     raw.call(Call.ACCEPT, accept=accept(offer, offer, tasks=[small_task(offer, "double")]))
     assert_void(raw, offer.id.value, "is in the call twice", "double")
     raw.offer(lambda o: o.hostname == "a" and o.id != offer.id)
 
 
-def test_no_offer_at_all(raw):
+def test_accept_without_offers_is_refused(raw):
     offer = raw.offer(of("a"))
     raw.call(Call.ACCEPT, accept=accept(tasks=[small_task(offer, "nowhere")]))
     assert_void(raw, "[]", "must name at least one offer", "nowhere")
 
 
-def test_another_frameworks_offer(cluster, raw):
+def test_accepting_another_frameworks_offer_is_refused(cluster, raw):
     offer = raw.offer(of("a"))
     with RawScheduler(cluster.address) as thief:
         thief.subscribe(suppressed_roles=["*"])
@@ -387,7 +386,7 @@ def test_another_frameworks_offer(cluster, raw):
 
 
 def assert_void(raw: RawScheduler, value: str, why: str, task_id: str) -> None:
-    """The ACCEPT was refused for this offer, and its task never starts."""
+    """Assert that ACCEPT was refused for this offer and that its task was dropped."""
     refused = raw.refused(Call.ACCEPT)
     assert (refused.field, refused.value) == ("offer_ids", value)
     assert why in refused.message

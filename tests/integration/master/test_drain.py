@@ -1,4 +1,4 @@
-"""Real agents taken out of service: drained, deactivated, marked as gone, and back again."""
+"""Draining, deactivating, marking gone and reactivating real agents."""
 
 import subprocess
 import sys
@@ -24,7 +24,7 @@ from tests.kit.local import LIMIT_S, MESOS_PY, environment
 from tests.kit.proxy import Proxy
 from tests.kit.waiting import gone, until
 
-# Does not listen, and says so.
+# Ignores SIGTERM, and creates a file once the trap is set.
 STUBBORN = "trap '' TERM; touch {ready}; while ! [ -e {go} ]; do sleep 0.05; done"
 BY_DRAIN = TaskStatus.REASON_AGENT_DRAINING
 
@@ -42,7 +42,7 @@ def framework(cluster) -> Iterator[Framework]:
 
 
 def run_stubborn(framework: Framework, directory: Path) -> TaskStatus:
-    """A task that ignores SIGTERM until there is a file "go"."""
+    """Run a task that ignores SIGTERM and exits once the file `go` exists."""
     ready = directory / "ready"
     running = framework.run(STUBBORN.format(ready=ready, go=directory / "go"))
     until(ready.exists)
@@ -56,7 +56,7 @@ def drained(cluster: Cluster, name: str = "a") -> bool:
 # --- drain --------------------------------------------------------------------------
 
 
-def test_a_drain_ends_a_task_that_does_not_want_to_and_the_agent_can_be_taken_back(
+def test_drain_kills_a_task_ignoring_sigterm_and_the_agent_can_be_reactivated(
     cluster, framework, tmp_path
 ):
     cluster.start_agent("a")
@@ -78,7 +78,7 @@ def test_a_drain_ends_a_task_that_does_not_want_to_and_the_agent_can_be_taken_ba
     assert again.agent_id.value == agent_id
 
 
-def test_an_executor_is_ended_with_its_tasks(cluster, framework):
+def test_drain_shuts_down_a_custom_executor_and_its_tasks(cluster, framework):
     cluster.start_agent("a")
     command, env = [sys.executable, echo_executor.__file__], transports.of_executors()
     executor = custom_executor("echo", command, cpus=0.5, mem=64, env=env)
@@ -92,7 +92,7 @@ def test_an_executor_is_ended_with_its_tasks(cluster, framework):
     assert cluster.used() == {}
 
 
-def test_an_agent_that_is_away_is_drained_when_it_is_back(cluster, framework):
+def test_unreachable_agent_is_drained_once_it_reregisters(cluster, framework):
     with Proxy(cluster.address) as way:
         cluster.start_agent("a", master=way.address, registration_backoff="50ms")
         running = framework.run("exec sleep 600")
@@ -109,11 +109,11 @@ def test_an_agent_that_is_away_is_drained_when_it_is_back(cluster, framework):
         assert gone(pid_of(running))
 
 
-def test_an_agent_that_is_killed_in_the_middle_goes_on_draining(cluster, framework, tmp_path):
+def test_drain_continues_after_an_agent_restart(cluster, framework, tmp_path):
     agent = cluster.start_agent("a", tasks_on_exit="keep", registration_backoff="50ms")
     stubborn = run_stubborn(framework, tmp_path)
     task_id = stubborn.task_id.value
-    # It is to die before that is over, also on a machine that stands still for a while.
+    # Long enough to kill the agent within the grace period, even on a stalling machine.
     cluster.operator.drain_agent(cluster.agent_id("a"), max_grace_s=4)
     framework.status(task_id, TASK_KILLING)
     agent.kill()
@@ -125,7 +125,7 @@ def test_an_agent_that_is_killed_in_the_middle_goes_on_draining(cluster, framewo
     agent.flags["tasks_on_exit"] = "end"
 
 
-def test_a_master_that_is_killed_in_the_middle_goes_on_with_it(cluster, framework, tmp_path):
+def test_drain_continues_after_a_master_restart(cluster, framework, tmp_path):
     cluster.start_agent("a", registration_backoff="50ms")
     stubborn = run_stubborn(framework, tmp_path)
     task_id = stubborn.task_id.value
@@ -143,7 +143,7 @@ def test_a_master_that_is_killed_in_the_middle_goes_on_with_it(cluster, framewor
     framework.run("exec sleep 600")
 
 
-def test_the_command_waits_until_the_agent_is_drained(cluster, framework, tmp_path):
+def test_drain_command_with_wait_blocks_until_the_agent_is_drained(cluster, framework, tmp_path):
     cluster.start_agent("a")
     run_stubborn(framework, tmp_path)
     argv = [*MESOS_PY, "drain", "a", "--grace", "1h", "--wait"]
@@ -168,7 +168,7 @@ def test_the_command_waits_until_the_agent_is_drained(cluster, framework, tmp_pa
 # --- deactivate ---------------------------------------------------------------------
 
 
-def test_nothing_is_offered_of_a_deactivated_agent_also_when_it_comes_again(cluster, framework):
+def test_deactivated_agent_stays_deactivated_after_reregistering(cluster, framework):
     with Proxy(cluster.address) as way:
         cluster.start_agent("a", master=way.address, registration_backoff="50ms")
         running = framework.run("exec sleep 600")
@@ -191,9 +191,7 @@ def test_nothing_is_offered_of_a_deactivated_agent_also_when_it_comes_again(clus
 # --- gone ---------------------------------------------------------------------------
 
 
-def test_an_agent_that_is_marked_as_gone_ends_and_is_refused_until_it_is_a_new_one(
-    cluster, framework
-):
+def test_agent_marked_gone_exits_and_is_refused_until_it_is_cleaned_up(cluster, framework):
     agent = cluster.start_agent("a", tasks_on_exit="keep")
     running = framework.run("exec sleep 600")
     old_id = cluster.agent_id("a")
@@ -205,7 +203,7 @@ def test_an_agent_that_is_marked_as_gone_ends_and_is_refused_until_it_is_a_new_o
     assert gone(pid_of(running))
     assert f"agent {old_id} was marked as gone by an operator" in agent.log
     assert "--recover cleanup" in agent.log
-    # A supervisor starts it again: it is refused, by a later master as well, and says why.
+    # If a supervisor restarts the agent, even a new master refuses it, and it logs the reason.
     cluster.restart_master()
     assert cluster.agent_row("a").state == "gone"
     assert agent.launch().wait() == 1
@@ -218,9 +216,7 @@ def test_an_agent_that_is_marked_as_gone_ends_and_is_refused_until_it_is_a_new_o
     assert framework.run("exec sleep 600").agent_id.value != old_id
 
 
-def test_an_agent_that_is_marked_as_gone_while_it_is_away_ends_its_tasks_on_return(
-    cluster, framework
-):
+def test_unreachable_agent_marked_gone_kills_its_tasks_on_reconnect(cluster, framework):
     with Proxy(cluster.address) as way:
         agent = cluster.start_agent("a", master=way.address, registration_backoff="50ms")
         running = framework.run("exec sleep 600")
@@ -235,7 +231,7 @@ def test_an_agent_that_is_marked_as_gone_while_it_is_away_ends_its_tasks_on_retu
         until(lambda: gone(pid_of(running)))
 
 
-def test_a_drained_agent_leaves_if_that_was_wanted(cluster, framework):
+def test_drain_with_mark_gone_removes_the_agent(cluster, framework):
     agent = cluster.start_agent("a")
     running = framework.run("exec sleep 600")
     cluster.operator.drain_agent(cluster.agent_id("a"), mark_gone=True)

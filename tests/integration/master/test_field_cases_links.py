@@ -1,4 +1,4 @@
-"""Field cases about links: half-open ones, slow readers, failovers one after the other."""
+"""Field cases about links: half-open connections, slow readers and consecutive failovers."""
 
 import random
 from functools import partial
@@ -22,8 +22,8 @@ MIB = 1 << 20
 # --- half-open ------------------------------------------------------------------------------
 
 
-def test_a_first_connect_into_silence_is_given_up_and_tried_again(tmp_path):
-    """The port answers, and then nothing more ever comes."""
+def test_initial_connect_to_an_unresponsive_master_times_out_and_retries(tmp_path):
+    """Connect to a port that accepts connections but never sends anything."""
     with Cluster(tmp_path) as cluster, Proxy(cluster.address) as way:
         way.block()
         framework = Framework(way.address, driver=QUICK)
@@ -34,15 +34,15 @@ def test_a_first_connect_into_silence_is_given_up_and_tried_again(tmp_path):
         framework.end()
 
 
-def test_of_several_masters_one_that_is_silent_does_not_stop_the_search(tmp_path):
+def test_driver_skips_an_unresponsive_master_in_the_address_list(tmp_path):
     with Cluster(tmp_path) as cluster, Proxy(cluster.address) as way:
         way.block()
         with Framework(f"{way.address},{cluster.address}", driver=QUICK) as framework:
             assert framework.driver.connected
 
 
-def test_work_goes_on_after_a_silence_in_the_middle_of_it(tmp_path):
-    """Of both links at once: no task is lost, and the next one starts."""
+def test_tasks_survive_a_network_blackhole_and_new_ones_launch(tmp_path):
+    """Block the scheduler's and the agent's links at once, then restore both."""
     flags = {"heartbeat": "500ms", "agent_ping_interval": "500ms", "max_agent_ping_timeouts": "4"}
     with Cluster(tmp_path, **flags) as cluster, Proxy(cluster.address) as way:
         cluster.start_agent("a", master=way.address, registration_backoff="50ms")
@@ -66,7 +66,7 @@ def reconciled(status: TaskStatus) -> bool:
 # --- slow readers -----------------------------------------------------------------------------
 
 
-def test_who_does_not_read_is_cut_off_and_costs_nobody_memory_or_time(tmp_path):
+def test_slow_reader_is_disconnected_without_harming_the_master_or_others(tmp_path):
     with Cluster(tmp_path, max_peer_queue="4MB") as cluster:
         cluster.start_agent("a")
         slow = RawScheduler(cluster.address)
@@ -85,7 +85,7 @@ def test_who_does_not_read_is_cut_off_and_costs_nobody_memory_or_time(tmp_path):
 
 
 def _ask_much_and_read_nothing(slow: RawScheduler) -> None:
-    """A hundred times two thousand answers: some 40 MB, of which none is fetched."""
+    """Request 100 times 2,000 status updates, about 40 MB, and read none of them."""
     subscribe = Call(type=Call.SUBSCRIBE)
     subscribe.subscribe.framework_info.name = "slow"
     slow.send(subscribe)
@@ -98,8 +98,8 @@ def _ask_much_and_read_nothing(slow: RawScheduler) -> None:
 # --- failovers ----------------------------------------------------------------------------------
 
 
-def test_failovers_of_master_and_scheduler_in_any_order_kill_nothing(tmp_path):
-    """Long tasks keep their processes, and whoever comes next knows them all."""
+def test_tasks_survive_master_and_scheduler_failovers_in_random_order(tmp_path):
+    """Check that tasks keep their processes and that each new scheduler reconciles them all."""
     rng = random.Random(7)
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", registration_backoff="50ms")

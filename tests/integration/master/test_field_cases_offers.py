@@ -1,4 +1,4 @@
-"""Field cases about offers: silence, idle company, waits that must not be forgotten."""
+"""Field cases about offers: unresponsive and idle frameworks, and lost wake-ups."""
 
 import sys
 from collections.abc import Iterator
@@ -43,8 +43,8 @@ def framework(cluster) -> Iterator[Framework]:
 # --- silence ------------------------------------------------------------------------------
 
 
-def test_a_silent_frameworks_offer_goes_to_the_one_that_waits(tmp_path):
-    """And what the silent one does with it later starts nothing and is no failed task."""
+def test_unanswered_offer_is_rescinded_and_goes_to_a_waiting_framework(tmp_path):
+    """Check also that a late accept launches nothing and does not count as a task failure."""
     with Cluster(tmp_path, offer_timeout="1s") as cluster:
         cluster.start_agent("a", SIZE)
         with RawScheduler(cluster.address) as silent:
@@ -52,7 +52,7 @@ def test_a_silent_frameworks_offer_goes_to_the_one_that_waits(tmp_path):
             offer = silent.offer()
             with Framework(cluster.address, "waiting") as waiting:
                 taken = waiting.offer("a")
-                # At once: it, too, is there for a second only.
+                # Launch at once, because this offer also expires after a second.
                 task = waiting.task("true", taken)
                 waiting.driver.launch_tasks(taken, task)
                 assert offer_resources(taken) == Resources.from_proto("offer", offer.resources)
@@ -72,8 +72,8 @@ def test_a_silent_frameworks_offer_goes_to_the_one_that_waits(tmp_path):
         assert not (tmp_path / "ran").exists()
 
 
-def test_a_launch_on_an_offer_that_lapsed_is_told_from_a_task_that_failed(tmp_path):
-    """Through the SDK: nothing was tried, so nothing counts as an attempt."""
+def test_launch_on_an_expired_offer_is_dropped_and_can_be_retried(tmp_path):
+    """Check through the SDK that a launch that never started does not count as an attempt."""
     with Cluster(tmp_path, offer_timeout="300ms") as cluster:
         cluster.start_agent("a", SIZE)
         with Framework(cluster.address) as framework:
@@ -83,7 +83,7 @@ def test_a_launch_on_an_offer_that_lapsed_is_told_from_a_task_that_failed(tmp_pa
             dropped = framework.wait_for("update")
             assert dropped.reason == TaskStatus.REASON_INVALID_OFFERS
             assert dropped.state == TASK_DROPPED
-            # The id has not been used: the same task may be tried again.
+            # The task id is still unused, so the same task can be retried.
             while not framework.statuses("late")[-1].uuid:
                 reported = len(framework.all("update"))
                 framework.launch("true", task_id="late")
@@ -94,8 +94,8 @@ def test_a_launch_on_an_offer_that_lapsed_is_told_from_a_task_that_failed(tmp_pa
 # --- idle company ---------------------------------------------------------------------------
 
 
-def test_ten_idle_frameworks_do_not_keep_the_busy_one_waiting(cluster):
-    """They hand everything back for the usual five seconds, again and again."""
+def test_ten_idle_frameworks_do_not_starve_a_busy_one(cluster):
+    """Let the idle frameworks keep declining with the default five-second filter."""
     with ExitStack() as stack:
         idle = [stack.enter_context(Idle(cluster.address, f"idle-{n}")) for n in range(10)]
         jobs = stack.enter_context(Jobs(cluster.address, ["true"] * 30, cpus=1))
@@ -105,7 +105,7 @@ def test_ten_idle_frameworks_do_not_keep_the_busy_one_waiting(cluster):
 
 
 class Idle(Framework):
-    """Has nothing to run, and never says so."""
+    """A framework with nothing to run that never suppresses offers."""
 
     def resource_offers(self, driver, offers):
         driver.decline_offers(offers)
@@ -116,7 +116,7 @@ class Idle(Framework):
 
 
 def filled(framework: Framework, text: str, task_id: str) -> TaskStatus:
-    """A task that holds just these resources."""
+    """Run a task that holds exactly these resources."""
     offer = framework.gather(text)
     task = framework.task(
         "exec sleep 600",
@@ -131,14 +131,14 @@ def filled(framework: Framework, text: str, task_id: str) -> TaskStatus:
 
 
 @pytest.mark.parametrize("what_is_scarce", ["cpus:2", "mem:1024", "ports:[21600-21600]"])
-def test_what_waits_for_a_resource_gets_it_when_it_is_free(framework, what_is_scarce):
+def test_waiting_task_launches_once_the_scarce_resource_is_freed(framework, what_is_scarce):
     filled(framework, what_is_scarce, "holder")
     framework.driver.kill_task("holder", grace_s=0)
     framework.status("holder", TASK_KILLED)
     filled(framework, what_is_scarce, "waiter")
 
 
-def test_what_waits_for_two_things_gets_them_when_the_second_is_free(cluster, framework):
+def test_task_waiting_for_two_resources_launches_once_both_are_free(cluster, framework):
     filled(framework, "cpus:2", "cpus")
     filled(framework, "ports:[21600-21600]", "port")
     with Framework(cluster.address, "other") as other:
@@ -151,7 +151,7 @@ def test_what_waits_for_two_things_gets_them_when_the_second_is_free(cluster, fr
         filled(other, "cpus:2;ports:[21600-21600]", "waiter")
 
 
-def test_what_waits_for_an_attribute_gets_the_agent_that_has_it(cluster, framework):
+def test_attribute_constraint_is_met_when_a_matching_agent_registers(cluster, framework):
     constraint = AttributeConstraint()
     constraint.selector.attribute_name = "gpu"
     constraint.predicate.exists.SetInParent()
@@ -165,8 +165,8 @@ def test_what_waits_for_an_attribute_gets_the_agent_that_has_it(cluster, framewo
     cluster.agents.remove(guest)
 
 
-def test_the_rest_of_a_batch_and_replacements_start_without_being_asked_twice(cluster, tmp_path):
-    """30 jobs, room for 20, 5 of them fail and are replaced."""
+def test_batch_overflow_and_replacement_tasks_all_run(cluster, tmp_path):
+    """Run 30 jobs with capacity for 20, and replace the 5 that fail."""
     commands = ["exit 1" if n < 5 else f"touch {tmp_path}/{n}" for n in range(30)]
     with Jobs(cluster.address, commands) as jobs:
         jobs.wait_for_all()
@@ -176,7 +176,7 @@ def test_the_rest_of_a_batch_and_replacements_start_without_being_asked_twice(cl
     assert len(list(tmp_path.iterdir())) == 30
 
 
-def test_three_hundred_jobs_of_ten_clients_at_once_all_end_once(cluster, tmp_path):
+def test_three_hundred_jobs_from_ten_frameworks_each_run_exactly_once(cluster, tmp_path):
     with ExitStack() as stack:
         clients = [
             stack.enter_context(
@@ -212,8 +212,8 @@ while True:
 """
 
 
-def test_a_port_is_in_no_offer_until_the_task_that_holds_it_is_gone(framework, tmp_path):
-    """It ignores SIGTERM for the whole grace; its successor can bind the port at once."""
+def test_port_is_not_offered_until_the_task_holding_it_has_exited(framework, tmp_path):
+    """Let the holder ignore SIGTERM for the whole grace period; its successor must bind at once."""
 
     def hold(name: str) -> str:
         offer = framework.offer(has="ports:[21600-21600]")
@@ -240,7 +240,7 @@ def ports(offer) -> list[tuple[int, int]]:
     return [(begin, end) for begin, end in offer_resources(offer).ranges.get("ports", ())]
 
 
-def test_ports_that_an_agent_finds_by_itself_are_not_those_that_the_kernel_gives_away(tmp_path):
+def test_default_agent_ports_exclude_the_ephemeral_range(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", "cpus:1;mem:64;disk:0")
         with Framework(cluster.address) as framework:
@@ -257,13 +257,13 @@ def explained(cluster: Cluster, framework: Framework) -> str:
     return "\n".join(entry.findings)
 
 
-def test_too_large_a_wish_is_explained_by_the_largest_agent(cluster, framework):
+def test_explain_compares_an_oversized_request_with_the_largest_agent(cluster, framework):
     framework.driver.state_waiting([("huge", Resources.of(cpus=100), 1)])
     expected = "'huge' needs 100 cpus, largest agent has 2"
     cluster.wait_until(lambda: expected in explained(cluster, framework))
 
 
-def test_an_attribute_that_no_agent_has_is_named(cluster, framework):
+def test_explain_names_an_attribute_that_no_agent_has(cluster, framework):
     constraint = AttributeConstraint()
     constraint.selector.attribute_name = "gpu"
     constraint.predicate.exists.SetInParent()
@@ -275,7 +275,7 @@ def test_an_attribute_that_no_agent_has_is_named(cluster, framework):
     cluster.wait_until(lambda: expected in explained(cluster, framework))
 
 
-def test_hosts_that_are_all_excluded_are_named(cluster, framework):
+def test_explain_names_a_host_filter_that_matches_no_agent(cluster, framework):
     framework.driver.set_filters(hosts=["elsewhere", "nowhere"])
     framework.driver.state_waiting([("picky", Resources.of(cpus=1), 1)])
     cluster.wait_until(lambda: "'picky' needs an agent with" in explained(cluster, framework))
@@ -284,7 +284,7 @@ def test_hosts_that_are_all_excluded_are_named(cluster, framework):
     assert "nowhere" in expected
 
 
-def test_what_is_only_taken_at_the_moment_is_told_from_what_is_not_there(cluster, framework):
+def test_explain_distinguishes_busy_resources_from_missing_capacity(cluster, framework):
     filled(framework, "cpus:1.5", "holder")
     with Framework(cluster.address, "other") as other:
         other.driver.state_waiting([("waits", Resources.of(cpus=1), 1)])

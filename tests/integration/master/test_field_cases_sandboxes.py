@@ -1,6 +1,6 @@
-"""Field cases of sandboxes: logs of whatever became of a task, and what is removed when.
+"""Field cases about sandboxes: logs of tasks in any state, and garbage collection.
 
-The client reaches the master only.
+The client connects only to the master.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ def log(cluster: Cluster, framework: Framework, task_id: str, **options) -> byte
 
 
 def sandbox(cluster: Cluster, framework: Framework, task_id: str) -> Path | None:
-    """Its newest sandbox, wherever it is."""
+    """Return the task's newest sandbox on any agent."""
     pattern = f"*/agents/*/frameworks/{framework.id}/executors/{task_id}/runs/*"
     while True:
         try:
             found = list(cluster.directory.glob(pattern))
         except FileNotFoundError:
-            continue  # a directory on the way went while it was looked into
+            continue  # a directory was removed during the search
         return next((each for each in found if not each.is_symlink()), None)
 
 
@@ -49,7 +49,7 @@ def until_removed(cluster: Cluster, framework: Framework, task_id: str) -> None:
     until(lambda: sandbox(cluster, framework, task_id) is None, TIMEOUT_S)
 
 
-def test_the_logs_of_a_task_whose_fetch_failed_are_there_and_say_so(cluster):
+def test_fetch_failure_is_written_to_the_tasks_stderr_log(cluster):
     cluster.start_agent()
     with Framework(cluster.address) as framework:
         task_id = framework.launch("true", uris=["file:///no/such/file"])
@@ -61,7 +61,7 @@ def test_the_logs_of_a_task_whose_fetch_failed_are_there_and_say_so(cluster):
             assert log(cluster, framework, task_id, path="stderr", follow=follow) == text
 
 
-def test_a_sandbox_goes_after_its_task_and_its_readers_are_told_when(cluster, tmp_path):
+def test_gc_removes_finished_sandboxes_and_readers_get_the_removal_time(cluster, tmp_path):
     agent = cluster.start_agent(**GC)
     with Framework(cluster.address) as framework:
         running = framework.run("echo alive; exec sleep 600").task_id.value
@@ -76,14 +76,14 @@ def test_a_sandbox_goes_after_its_task_and_its_readers_are_told_when(cluster, tm
                     log(cluster, framework, task_id, path=path)
             with pytest.raises(NotFound, match="its sandbox was removed at"):
                 log(cluster, framework, task_id, follow=True)
-        # However old and however full: what runs stays.
+        # The sandbox of a running task is kept regardless of its age and of disk usage.
         assert log(cluster, framework, running) == b"alive\n"
         framework.driver.kill_task(running)
         until_removed(cluster, framework, running)
     assert "Traceback" not in agent.log
 
 
-def test_what_an_earlier_run_of_the_agent_left_is_found_and_removed(cluster):
+def test_restarted_agent_garbage_collects_sandboxes_of_its_previous_run(cluster):
     agent = cluster.start_agent()
     with Framework(cluster.address) as framework:
         task_id = framework.launch("echo x")
@@ -98,7 +98,7 @@ def test_what_an_earlier_run_of_the_agent_left_is_found_and_removed(cluster):
         assert framework.run("exec sleep 600").state == TASK_RUNNING
 
 
-def test_run_takes_what_it_needs_along(cluster, tmp_path):
+def test_run_command_fetches_its_uris_into_the_sandbox(cluster, tmp_path):
     cluster.start_agent()
     tool = tmp_path / "tool.sh"
     tool.write_text("#!/bin/sh\necho ran with $1\n")

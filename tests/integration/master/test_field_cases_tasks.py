@@ -1,4 +1,4 @@
-"""Field cases about tasks: ends that are lost or told twice, leftovers, logs."""
+"""Field cases about tasks: lost or duplicate terminal updates, leftover processes and logs."""
 
 import shutil
 import signal
@@ -53,8 +53,8 @@ def framework(cluster) -> Iterator[Framework]:
 # --- ends -----------------------------------------------------------------------------------
 
 
-def test_no_end_is_lost_though_the_agent_is_cut_off_in_between(tmp_path):
-    """Short tasks, while their agent's link breaks again and again: each end counts once."""
+def test_no_terminal_update_is_lost_across_agent_disconnects(tmp_path):
+    """Run short tasks while the agent's link keeps breaking, and count each exit once."""
     with Cluster(tmp_path) as cluster, Proxy(cluster.address) as way:
         cluster.start_agent("a", SIZE, master=way.address, registration_backoff="20ms")
         with Jobs(cluster.address, ["true"] * 300) as jobs:
@@ -64,13 +64,13 @@ def test_no_end_is_lost_though_the_agent_is_cut_off_in_between(tmp_path):
                 way.restore()
             jobs.wait_for_all()
             cluster.wait_for_history(jobs.id, 300 - jobs.late)
-            # Those whose launch was on the way when the link broke have run nowhere.
+            # Tasks whose launch was in flight when the link broke never ran.
             assert set(jobs.states_at_end) <= {"FINISHED", "DROPPED"}
             assert set(jobs.ends.values()) == {1}
 
 
-def test_an_end_that_is_told_three_times_counts_once(cluster):
-    """By an agent that takes no acknowledgement for one."""
+def test_duplicate_terminal_updates_are_delivered_once(cluster):
+    """Send the update from an agent that ignores acknowledgements."""
     with RawAgent(cluster.address) as agent, Framework(cluster.address) as framework:
         agent.register("raw")
         task_id = framework.launch("true", host="raw")
@@ -86,8 +86,8 @@ def test_an_end_that_is_told_three_times_counts_once(cluster):
         leave(agent)
 
 
-def test_no_state_goes_back_after_the_end(cluster):
-    """RUNNING after FINISHED, as a new update: acknowledged, and not believed."""
+def test_running_update_after_finished_does_not_change_the_task_state(cluster):
+    """Check that a new RUNNING update after FINISHED is acknowledged but not applied."""
     with RawAgent(cluster.address) as agent, Framework(cluster.address) as framework:
         agent.register("raw")
         task_id = framework.launch("true", host="raw")
@@ -101,8 +101,8 @@ def test_no_state_goes_back_after_the_end(cluster):
         leave(agent)
 
 
-def test_an_update_of_a_task_that_nobody_knows_is_acknowledged(cluster):
-    """So that the agent stops repeating it."""
+def test_update_for_an_unknown_task_is_forwarded_and_acknowledged(cluster):
+    """Check that the agent gets an acknowledgement, so that it stops resending."""
     with RawAgent(cluster.address) as agent, Framework(cluster.address) as framework:
         agent.register("raw")
         end = uuid.uuid4().bytes
@@ -120,14 +120,14 @@ def leave(agent: RawAgent) -> None:
     agent.ended()
 
 
-def test_acknowledgements_that_are_wrong_or_come_twice_do_no_harm(cluster):
-    """Each update comes once all the same, and in order."""
+def test_wrong_or_duplicate_acknowledgements_are_ignored(cluster):
+    """Check that each update still arrives once and in order."""
     explicit = {"implicit_acknowledgements": False}
     with Framework(cluster.address, driver=explicit) as framework:
         task_id = framework.launch("true")
         for count, state in enumerate((TASK_STARTING, TASK_RUNNING, TASK_FINISHED), 1):
             status = framework.status(task_id, state)
-            # The next one comes when this one is acknowledged, and not before.
+            # The next update is sent only after this one is acknowledged.
             assert len(framework.statuses(task_id)) == count
             wrong = type(status)()
             wrong.CopyFrom(status)
@@ -151,8 +151,8 @@ while True:
 """
 
 
-def test_the_grace_reaches_the_real_program_and_then_everything_is_killed(framework, tmp_path):
-    """A shell in front of it, and more to do after it."""
+def test_kill_sends_sigterm_to_the_shells_child_then_kills_all_processes(framework, tmp_path):
+    """Run the program under a shell that has another command after it."""
     (tmp_path / "srv.py").write_text(SERVER)
     marker, ready = tmp_path / "told", tmp_path / "ready"
     program = f"{sys.executable} {tmp_path}/srv.py {marker} {ready}"
@@ -175,7 +175,7 @@ def child_of(pid: int) -> int:
 
 
 def processes_below(pid: int) -> dict[int, str]:
-    """Pid and state of all that come from this process."""
+    """Map the pid of each descendant of `pid` to its state."""
     found: dict[int, str] = {}
     for children in Path(f"/proc/{pid}/task").glob("*/children"):
         for child in map(int, children.read_text().split()):
@@ -183,13 +183,13 @@ def processes_below(pid: int) -> dict[int, str]:
                 found[child] = Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()[0]
                 found.update(processes_below(child))
             except OSError:
-                continue  # it has ended meanwhile
+                continue  # it has already exited
     return found
 
 
 @pytest.mark.extended
-def test_two_thousand_short_tasks_leave_nothing_though_half_of_them_fork_away(tmp_path):
-    """Neither processes nor zombies nor open files, at the agent and its warden."""
+def test_two_thousand_short_tasks_leak_nothing_even_if_half_daemonize(tmp_path):
+    """Check the agent and its warden for leaked processes, zombies and open files."""
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent("a", "cpus:10;mem:4096;disk:0")
         fork_away = f"setsid sh -c 'setsid sleep 600 & echo $! >> {tmp_path}/pids' &"
@@ -220,7 +220,7 @@ def log(cluster: Cluster, framework: Framework, task_id: str, **options) -> byte
     return b"".join(part.data for part in parts)
 
 
-def test_logs_are_read_through_the_master_also_of_ended_tasks_and_frameworks(cluster, framework):
+def test_master_serves_logs_of_finished_tasks_and_removed_frameworks(cluster, framework):
     task_id = framework.launch("echo out; echo err >&2")
     framework.status(task_id, TASK_FINISHED)
     cluster.wait_for_history(framework.id)
@@ -242,7 +242,7 @@ def test_a_log_is_followed_until_the_task_ends(cluster, framework, tmp_path):
     assert output == b"one\ntwo\n"
 
 
-def test_a_part_of_a_large_log(cluster, framework):
+def test_large_log_can_be_read_whole_by_range_or_from_the_end(cluster, framework):
     task_id = framework.launch("seq 1 200000")
     framework.status(task_id, TASK_FINISHED)
     whole = b"".join(b"%d\n" % n for n in range(1, 200001))
@@ -252,14 +252,14 @@ def test_a_part_of_a_large_log(cluster, framework):
     assert log(cluster, framework, task_id, offset=10**9) == b""
 
 
-def test_the_log_of_a_task_that_never_started_says_why(cluster, framework):
+def test_reading_the_log_of_a_rejected_task_reports_the_launch_error(cluster, framework):
     too_large = framework.launch("true", cpus=100)
     framework.status(too_large, TASK_ERROR)
     with pytest.raises(NotFound, match=r"never started: resources\.cpus: 100 wanted"):
         log(cluster, framework, too_large)
 
 
-def test_a_sandbox_that_was_removed_is_said_to_be(cluster, framework):
+def test_reading_the_log_of_a_removed_sandbox_reports_the_removal(cluster, framework):
     task_id = framework.launch("echo x")
     framework.status(task_id, TASK_FINISHED)
     (out,) = {path.resolve() for path in cluster.directory.glob(f"a/**/{framework.id}/**/stdout")}
@@ -269,14 +269,14 @@ def test_a_sandbox_that_was_removed_is_said_to_be(cluster, framework):
     framework.status(framework.launch("true"), TASK_FINISHED)
 
 
-def test_a_file_that_is_not_there_is_named(cluster, framework):
+def test_reading_a_missing_file_raises_not_found_with_its_name(cluster, framework):
     task_id = framework.launch("true")
     framework.status(task_id, TASK_FINISHED)
     with pytest.raises(NotFound, match="no-such-file"):
         log(cluster, framework, task_id, path="no-such-file")
 
 
-def test_the_log_of_a_task_whose_agent_is_away_says_which(tmp_path):
+def test_reading_a_log_on_a_disconnected_agent_raises_unavailable(tmp_path):
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent("far-away")
         with Framework(cluster.address) as framework:

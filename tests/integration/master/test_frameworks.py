@@ -1,4 +1,4 @@
-"""Frameworks of a real master: how they come, are lost, come back and end."""
+"""Frameworks on a real master: subscription, disconnection, failover and teardown."""
 
 from collections.abc import Iterator
 
@@ -51,7 +51,7 @@ def ended(cluster: Cluster, framework_id: str) -> bool:
 # --- lost and found -----------------------------------------------------------------
 
 
-def test_a_framework_whose_link_breaks_finds_back_and_its_tasks_do_not_notice(cluster):
+def test_framework_reregisters_after_a_disconnect_and_keeps_its_tasks(cluster):
     with Proxy(cluster.address) as way, Framework(way.address) as framework:
         running = framework.run("exec sleep 600")
         offer = framework.offer()
@@ -72,8 +72,8 @@ def test_a_framework_whose_link_breaks_finds_back_and_its_tasks_do_not_notice(cl
         assert not gone(pid_of(running))
 
 
-def test_calls_made_without_a_link_are_made_up_for(cluster):
-    """A kill is sent later, a launch is answered at once: its offer is dead."""
+def test_while_disconnected_kills_are_queued_and_launches_are_dropped(cluster):
+    """Check that a kill is sent later, and that a launch fails at once on its dead offer."""
     with Proxy(cluster.address) as way, Framework(way.address) as framework:
         running = framework.run("exec sleep 600")
         offer = framework.offer()
@@ -89,8 +89,8 @@ def test_calls_made_without_a_link_are_made_up_for(cluster):
         framework.status(running.task_id.value, TASK_KILLED)
 
 
-def test_a_link_that_died_silently_is_noticed_by_the_heartbeats(tmp_path):
-    """Nothing is refused and nothing is closed: packets just vanish."""
+def test_missed_heartbeats_reveal_a_blackholed_connection(tmp_path):
+    """Drop packets without refusing or closing the connection."""
     with Cluster(tmp_path, heartbeat="500ms") as cluster, Proxy(cluster.address) as way:
         with Framework(way.address) as framework:
             way.block()
@@ -99,8 +99,8 @@ def test_a_link_that_died_silently_is_noticed_by_the_heartbeats(tmp_path):
             framework.wait_for("reregistered")
 
 
-def test_an_update_from_before_the_link_broke_comes_once_more_until_it_is_acknowledged(cluster):
-    """The scheduler is lost between the update and its acknowledgement."""
+def test_unacknowledged_update_is_redelivered_after_scheduler_failover(cluster):
+    """Abort the scheduler between the update and its acknowledgement."""
     careless = {"implicit_acknowledgements": False}
     first = Framework(cluster.address, driver=careless)
     with first:
@@ -113,8 +113,8 @@ def test_an_update_from_before_the_link_broke_comes_once_more_until_it_is_acknow
         assert second.states(task_id) == ["STARTING", "RUNNING", "FINISHED"]
 
 
-def test_each_successor_is_told_at_once_what_its_predecessors_have_not_acknowledged(cluster):
-    """By the agent's own intervals, which double, the last of them would wait for too long."""
+def test_each_new_scheduler_gets_unacknowledged_updates_immediately(cluster):
+    """Fail over so often that the agent's doubling retry interval alone would be too slow."""
     careless = {"implicit_acknowledgements": False}
     with Framework(cluster.address, driver=careless) as framework:
         task_id = framework.launch("true")
@@ -133,7 +133,7 @@ def test_each_successor_is_told_at_once_what_its_predecessors_have_not_acknowled
 
 
 @pytest.mark.parametrize("end", ["abort", "failover"])
-def test_a_successor_takes_over_the_tasks(cluster, end):
+def test_new_scheduler_instance_takes_over_running_tasks(cluster, end):
     first = Framework(cluster.address)
     with first:
         running = first.run("exec sleep 600")
@@ -152,7 +152,7 @@ def test_a_successor_takes_over_the_tasks(cluster, end):
         second.status(running.task_id.value, TASK_KILLED)
 
 
-def test_a_second_instance_displaces_the_first(cluster, framework):
+def test_second_scheduler_with_the_same_id_displaces_the_first(cluster, framework):
     running = framework.run("exec sleep 600")
     held = framework.offer()
     with Framework(cluster.address, framework_id=framework.id) as second:
@@ -168,7 +168,7 @@ def test_a_second_instance_displaces_the_first(cluster, framework):
         second.status(running.task_id.value, TASK_RUNNING)
 
 
-def test_what_a_displaced_instance_still_says_changes_nothing(cluster):
+def test_calls_from_a_displaced_scheduler_are_ignored(cluster):
     with RawScheduler(cluster.address) as first, RawScheduler(cluster.address) as second:
         framework_id = first.subscribe()
         second.subscribe(framework_info(id=framework_id))
@@ -179,7 +179,7 @@ def test_what_a_displaced_instance_still_says_changes_nothing(cluster):
         second.teardown()
 
 
-def test_a_scheduler_that_raises_ends_but_its_tasks_wait_for_a_better_one(cluster):
+def test_scheduler_exception_stops_the_driver_but_tasks_keep_running(cluster):
     class Clumsy(Framework):
         def status_update(self, driver, status):
             super().status_update(driver, status)
@@ -200,7 +200,7 @@ def test_a_scheduler_that_raises_ends_but_its_tasks_wait_for_a_better_one(cluste
 # --- for good -------------------------------------------------------------------------
 
 
-def test_a_framework_that_does_not_come_back_in_time_ends_with_its_tasks(cluster):
+def test_failover_timeout_removes_the_framework_and_kills_its_tasks(cluster):
     first = Framework(cluster.address, failover_s=0.5)
     with first:
         running = first.run("exec sleep 600")
@@ -212,7 +212,7 @@ def test_a_framework_that_does_not_come_back_in_time_ends_with_its_tasks(cluster
     assert task.statuses[-1].message == "the framework did not come back within 0.5 s"
 
 
-def test_a_framework_without_a_failover_time_out_ends_with_its_link(cluster):
+def test_zero_failover_timeout_removes_the_framework_on_disconnect(cluster):
     first = Framework(cluster.address, failover_s=0)
     with first:
         running = first.run("exec sleep 600")
@@ -222,7 +222,7 @@ def test_a_framework_without_a_failover_time_out_ends_with_its_link(cluster):
 
 
 @pytest.mark.parametrize("end", ["teardown", "time-out"])
-def test_the_id_of_a_framework_that_has_ended_is_never_taken_again(cluster, end):
+def test_id_of_a_removed_framework_cannot_be_reused(cluster, end):
     first = Framework(cluster.address, failover_s=0)
     with first:
         if end == "time-out":
@@ -244,7 +244,7 @@ def test_the_history_of_ended_frameworks_is_bounded(cluster):
     assert known == ids[1:]
 
 
-def test_the_end_of_a_framework_ends_its_tasks_and_frees_their_room(cluster, framework):
+def test_framework_teardown_kills_its_tasks_and_frees_their_resources(cluster, framework):
     pids = [pid_of(framework.run("exec sleep 600")) for _ in range(3)]
     framework.end()
     until(lambda: all(gone(pid) for pid in pids))
@@ -253,8 +253,10 @@ def test_the_end_of_a_framework_ends_its_tasks_and_frees_their_room(cluster, fra
     assert states == {TASK_KILLED}
 
 
-def test_room_of_tasks_that_are_still_ending_is_offered_to_nobody(cluster, framework, tmp_path):
-    """The framework is gone at once, its stubborn task only after the grace."""
+def test_resources_of_terminating_tasks_are_not_offered_until_they_exit(
+    cluster, framework, tmp_path
+):
+    """Remove the framework at once, while its task ignores SIGTERM for the grace period."""
     command = f"trap '' TERM; touch {tmp_path}/ready; while :; do sleep 0.02; done"
     running = framework.run(command, cpus=4)
     until((tmp_path / "ready").exists)
@@ -264,7 +266,7 @@ def test_room_of_tasks_that_are_still_ending_is_offered_to_nobody(cluster, frame
         assert gone(pid_of(running))
 
 
-def test_an_operators_teardown_ends_a_framework_and_tells_it(cluster, framework):
+def test_operator_teardown_notifies_the_scheduler_and_kills_its_tasks(cluster, framework):
     running = framework.run("exec sleep 600")
     cluster.operator.teardown(framework.id)
     error = framework.failure()
@@ -280,14 +282,14 @@ def test_an_operators_teardown_ends_a_framework_and_tells_it(cluster, framework)
 # --- what a framework says of itself ----------------------------------------------------
 
 
-def test_an_id_that_the_master_has_never_heard_of_is_taken(cluster):
-    """A new master knows nobody: so a framework's own word counts."""
+def test_subscribing_with_an_unknown_framework_id_is_accepted(cluster):
+    """Trust the framework's id, because a new master knows no frameworks."""
     with Framework(cluster.address, framework_id="mine-from-before") as framework:
         assert framework.id == "mine-from-before"
         assert listed(cluster, "mine-from-before").connected
 
 
-def test_a_framework_may_change_its_description(cluster, framework):
+def test_update_framework_changes_the_name_and_labels(cluster, framework):
     framework.info.name = "renamed"
     framework.info.labels.labels.add(key="colour", value="blue")
     framework.driver.update_framework(framework.info)
@@ -296,7 +298,7 @@ def test_a_framework_may_change_its_description(cluster, framework):
     assert info.labels == framework.info.labels
 
 
-def test_a_framework_cannot_become_another_users(cluster):
+def test_update_framework_cannot_change_the_user(cluster):
     with RawScheduler(cluster.address) as raw:
         raw.subscribe()
         info = framework_info("renamed", user="somebody")
@@ -311,7 +313,7 @@ def test_a_framework_cannot_become_another_users(cluster):
         raw.teardown()
 
 
-def test_who_subscribes_twice_on_one_stream_is_told_and_stays_subscribed(cluster):
+def test_second_subscribe_on_one_stream_is_refused(cluster):
     with RawScheduler(cluster.address) as raw:
         raw.subscribe()
         again = raw.Call.Subscribe(framework_info=framework_info(id=raw.framework_id))
@@ -320,7 +322,7 @@ def test_who_subscribes_twice_on_one_stream_is_told_and_stays_subscribed(cluster
         raw.teardown()
 
 
-def test_heartbeats_come_as_often_as_was_promised(tmp_path):
+def test_master_announces_its_heartbeat_interval_and_sends_heartbeats(tmp_path):
     with Cluster(tmp_path, heartbeat="200ms") as cluster, RawScheduler(cluster.address) as raw:
         raw.subscribe()
         subscribed = raw.event(raw.Event.SUBSCRIBED).subscribed
@@ -329,8 +331,8 @@ def test_heartbeats_come_as_often_as_was_promised(tmp_path):
         raw.teardown()
 
 
-def test_ended_frameworks_get_no_more_updates(cluster, framework):
-    """A task's last update may come when nobody wants it: the agent forgets it."""
+def test_removed_framework_receives_no_further_updates(cluster, framework):
+    """Check that the agent discards a terminal update whose framework is gone."""
     framework.run("exec sleep 600")
     framework.end()
     cluster.wait_until(lambda: not cluster.used())

@@ -5,7 +5,7 @@ from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework
 
 
-def test_a_task_survives_switching_the_front_in_both_directions(tmp_path):
+def test_task_survives_switching_between_the_grpcio_and_built_in_servers(tmp_path):
     with Cluster(tmp_path, front="grpc") as cluster:
         cluster.start_agent("a")
         with Framework(cluster.address) as framework:

@@ -1,8 +1,8 @@
-"""Whatever is said to the daemons: never an internal error, and nothing half made.
+"""Fuzzing of the daemons: no internal errors and no partial changes.
 
-Calls that are valid but for a few fields, and calls that are made up altogether, to
-every service.  Afterwards the daemons live, have logged no traceback, count no failed
-step, hold nothing for anybody, and run the next task.
+Every service gets valid calls with a few mutated fields, and entirely random calls. Afterwards the
+daemons are alive, have logged no traceback, count no failed step, hold no resources and run the
+next task.
 """
 
 import random
@@ -95,7 +95,7 @@ SUBSCRIBE = text_format.Parse(
 
 @FUZZED
 @given(rng=RNGS)
-def test_subscriptions(cluster, rng):
+def test_fuzzed_subscriptions_cause_no_internal_errors(cluster, rng):
     fuzz = Fuzz(rng)
     with RawScheduler(cluster.address) as raw:
         raw.send(fuzz.mutate(SUBSCRIBE) if rng.random() < 0.8 else fuzz.generate(Call))
@@ -105,7 +105,7 @@ def test_subscriptions(cluster, rng):
 
 @FUZZED
 @given(rng=RNGS)
-def test_calls_of_schedulers(cluster, rng):
+def test_fuzzed_scheduler_calls_cause_no_internal_errors(cluster, rng):
     with RawScheduler(cluster.address) as raw:
         raw.subscribe(framework_info(failover_timeout=0.0))
         ids = [raw.framework_id, cluster.agent_id("a")]
@@ -121,7 +121,7 @@ def test_calls_of_schedulers(cluster, rng):
 
 @FUZZED
 @given(rng=RNGS)
-def test_launches(cluster, rng):
+def test_fuzzed_task_launches_cause_no_internal_errors(cluster, rng):
     with RawScheduler(cluster.address) as raw:
         raw.subscribe(framework_info(failover_timeout=0.0))
         offer = raw.offer()
@@ -139,7 +139,7 @@ def test_launches(cluster, rng):
 
 
 def answered(raw: RawScheduler | RawAgent) -> None:
-    """All that was said is dealt with; the stream has ended in a way that is foreseen."""
+    """Assert that all calls were handled and that the stream ended with an expected status."""
     code, details = raw.ended()
     assert code not in BROKEN, details
 
@@ -179,15 +179,15 @@ VALID_AGENT_CALLS = parsed(
 
 @FUZZED
 @given(rng=RNGS)
-def test_registrations_and_calls_of_agents(cluster, rng):
-    """Also in the name of frameworks and of an agent that there are."""
+def test_fuzzed_agent_registrations_and_calls_cause_no_internal_errors(cluster, rng):
+    """Fuzz with the ids of existing frameworks and of an existing agent too."""
     ids = ["f", "t", "e"]
     if rng.random() < 0.3:
         ids.append(cluster.operator.agents()[-1].agent_info.id.value)
     fuzz = Fuzz(rng, ids)
     with RawAgent(cluster.address) as raw:
         register = fuzz.mutate(REGISTER) if rng.random() < 0.8 else REGISTER
-        # The real agent's id is its own: it would be displaced, and rightly end.
+        # Do not pose as the real agent, which would be displaced and correctly exit.
         if register.register.agent_info.hostname == "a":
             return
         raw.send(register)
@@ -219,8 +219,8 @@ VALID_EXECUTOR_CALLS = parsed(
 
 @FUZZED
 @given(rng=RNGS)
-def test_calls_of_executors(cluster, rng):
-    """In the name of an executor that is expected, and of others."""
+def test_fuzzed_executor_calls_cause_no_internal_errors(cluster, rng):
+    """Fuzz as an expected executor and as unknown ones."""
     with Framework(cluster.address) as framework:
         offer = framework.offer()
         executor = custom_executor("x", "exec sleep 600")
@@ -246,14 +246,14 @@ def test_calls_of_executors(cluster, rng):
 
 @FUZZED
 @given(rng=RNGS)
-def test_calls_of_operators(cluster, rng):
+def test_fuzzed_operator_calls_cause_no_internal_errors(cluster, rng):
     fuzz = Fuzz(rng, [cluster.agent_id("a"), "x"])
     kinds = operator_pb2.Call.Type.values()
     with asking(cluster.address) as channel:
         for _ in range(10):
             call = fuzz.generate(operator_pb2.Call, density=0.6)
             call.type = rng.choice([*kinds, 4711])
-            # From there it could not come back.
+            # An agent that is marked gone cannot be restored.
             call.drain_agent.mark_gone = False
             call.mark_agent_gone.agent_id.value = "x"
             assert_foreseen(lambda c=call: OperatorServiceStub(channel).Execute(c, timeout=60))
@@ -261,8 +261,7 @@ def test_calls_of_operators(cluster, rng):
 
 
 def _put_back(cluster: Cluster) -> None:
-    """Into service, if one of the calls has happened to take the agent out of it; and what
-    they have happened to say of roles."""
+    """Reactivate the agent and reset role policies, in case fuzzed calls changed them."""
     cluster.wait_until(lambda: cluster.agent_row("a").drain_info.state != DRAINING)
     agent = cluster.agent_row("a")
     if agent.deactivated:
@@ -274,8 +273,8 @@ def _put_back(cluster: Cluster) -> None:
 
 @FUZZED
 @given(rng=RNGS)
-def test_questions_for_logs(cluster, rng):
-    """Through the master, and to the agent itself."""
+def test_fuzzed_log_requests_cause_no_internal_errors(cluster, rng):
+    """Send the requests through the master and directly to the agent."""
     with Framework(cluster.address) as framework:
         task_id = framework.launch("echo x; mkdir d")
         framework.status(task_id, TASK_FINISHED)
@@ -297,15 +296,15 @@ def asking(address: str) -> Iterator[grpc.Channel]:
 
 
 def assert_foreseen(ask: Any) -> None:
-    """An answer, or an error that somebody has thought of."""
+    """Assert that the call returns or fails with an expected status code."""
     try:
         ask()
     except grpc.RpcError as error:
         assert error.code() not in BROKEN, error  # noqa: PT017
 
 
-def test_resources_of_any_kind_leave_the_ledger_exact(cluster):
-    """Ten thousandths and their sums: what is free in the end is what there was at first."""
+def test_fractional_resources_are_fully_recovered_without_rounding_drift(cluster):
+    """Launch tasks with tiny fractions, and check that the free total returns to its start."""
     with Framework(cluster.address) as framework:
         all_of_it = "cpus:4;mem:4096;ports:[21000-21099]"
         rng = random.Random(3)

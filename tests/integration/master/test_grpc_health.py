@@ -1,4 +1,4 @@
-"""The gRPC health service on the master's two fronts and on the agent."""
+"""The gRPC health service on the master's two server implementations and on the agent."""
 
 import json
 
@@ -35,7 +35,7 @@ def failure_of(call, *args, **options):
 
 
 @pytest.mark.parametrize("front", ["lean", "grpc"])
-def test_daemons_serve_until_they_stop(tmp_path, front):
+def test_health_service_reports_serving_until_the_daemon_stops(tmp_path, front):
     with Cluster(tmp_path, front=front) as cluster:
         agent = cluster.start_agent("a")
         for daemon, service in (
@@ -84,7 +84,7 @@ def test_anonymous_checks_are_answered_without_reading_a_large_request(tmp_path,
                 assert code == grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-def test_the_builtin_front_fails_bad_calls_without_ending_others(tmp_path):
+def test_built_in_server_rejects_bad_calls_without_affecting_others(tmp_path):
     with Cluster(tmp_path, front="lean") as cluster, connect(cluster.master.port) as channel:
         check = channel.unary_unary(CHECK)
         bystander = channel.unary_stream(WATCH)(b"", LIMIT_S)

@@ -1,4 +1,4 @@
-"""Killing tasks on a real agent: gently, then by force, always as a whole."""
+"""Killing tasks on a real agent: SIGTERM, then SIGKILL, always for all processes."""
 
 import signal
 from collections.abc import Iterator
@@ -20,7 +20,7 @@ from tests.kit.cluster import Cluster
 from tests.kit.framework import Framework, offer_resources, pid_of
 from tests.kit.waiting import gone, until
 
-# Says that it has got SIGTERM, and goes on.
+# Records that it received SIGTERM and keeps running.
 STUBBORN = "trap 'touch {told}' TERM; touch {ready}; while :; do sleep 0.02; done"
 
 
@@ -60,7 +60,7 @@ class Stubborn:
 # --- gently -------------------------------------------------------------------
 
 
-def test_a_killed_task_gets_sigterm_and_is_killed_whatever_its_exit_status(framework, tmp_path):
+def test_killed_task_reports_task_killed_regardless_of_its_exit_code(framework, tmp_path):
     ready = tmp_path / "ready"
     task_id = framework.launch(
         f"trap 'exit 3' TERM; touch {ready}; while :; do sleep 0.02; done", kill_grace_s=60
@@ -73,7 +73,7 @@ def test_a_killed_task_gets_sigterm_and_is_killed_whatever_its_exit_status(frame
     assert killed.exit_status.exit_code == 3
 
 
-def test_killing_is_said_only_to_those_who_know_it(cluster, tmp_path):
+def test_task_killing_is_not_sent_to_frameworks_without_the_capability(cluster, tmp_path):
     with Framework(cluster.address, reports_killing=False) as framework:
         task = Stubborn(framework, tmp_path)
         framework.driver.kill_task(task.task_id, grace_s=0)
@@ -81,8 +81,8 @@ def test_killing_is_said_only_to_those_who_know_it(cluster, tmp_path):
         assert framework.states(task.task_id) == ["STARTING", "RUNNING", "KILLED"]
 
 
-def test_the_program_behind_a_shell_gets_sigterm_too(framework, tmp_path):
-    """A shell that waits for its child keeps the signal to itself: the group is told."""
+def test_sigterm_reaches_a_program_started_by_a_shell(framework, tmp_path):
+    """Check that the whole group is signalled, since a waiting shell forwards nothing."""
     ready, marker = tmp_path / "ready", tmp_path / "told"
     program = f"trap 'touch {marker}; exit' TERM; touch {ready}; while :; do sleep 0.02; done"
     task_id = framework.launch(f'sh -c "{program}"; echo after', kill_grace_s=60)
@@ -95,8 +95,8 @@ def test_the_program_behind_a_shell_gets_sigterm_too(framework, tmp_path):
 # --- by force -----------------------------------------------------------------
 
 
-def test_at_the_end_of_the_grace_it_is_killed_by_force(framework, tmp_path):
-    # Of which it needs little, unless the machine stands still.
+def test_task_gets_sigkill_after_the_grace_period(framework, tmp_path):
+    # The task needs little of this grace period unless the machine stalls.
     task = Stubborn(framework, tmp_path, kill_grace_s=2.5)
     framework.driver.kill_task(task.task_id)
     framework.status(task.task_id, TASK_KILLING)
@@ -106,13 +106,13 @@ def test_at_the_end_of_the_grace_it_is_killed_by_force(framework, tmp_path):
     assert gone(task.pid)
 
 
-def test_the_grace_of_the_kill_counts_before_that_of_the_task(framework, tmp_path):
+def test_grace_period_of_the_kill_call_overrides_that_of_the_task(framework, tmp_path):
     task = Stubborn(framework, tmp_path, kill_grace_s=3600)
     framework.driver.kill_task(task.task_id, grace_s=0)
     framework.status(task.task_id, TASK_KILLED)
 
 
-def test_a_second_kill_may_shorten_the_grace(framework, tmp_path):
+def test_second_kill_can_shorten_the_grace_period(framework, tmp_path):
     task = Stubborn(framework, tmp_path)
     framework.driver.kill_task(task.task_id, grace_s=3600)
     until(task.told.exists)
@@ -120,15 +120,15 @@ def test_a_second_kill_may_shorten_the_grace(framework, tmp_path):
     framework.status(task.task_id, TASK_KILLED)
 
 
-def test_a_second_kill_does_not_lengthen_the_grace(framework, tmp_path):
+def test_second_kill_cannot_extend_the_grace_period(framework, tmp_path):
     task = Stubborn(framework, tmp_path)
     framework.driver.kill_task(task.task_id, grace_s=0.5)
     framework.driver.kill_task(task.task_id, grace_s=3600)
     framework.status(task.task_id, TASK_KILLED)
 
 
-def test_children_that_left_the_session_die_with_the_task(framework, tmp_path):
-    """Neither a new session nor a double fork lets a process get away."""
+def test_daemonized_children_are_killed_with_the_task(framework, tmp_path):
+    """Check that neither a new session nor a double fork escapes the kill."""
     escape = f"setsid sh -c 'setsid sh -c \"echo \\$\\$ > {tmp_path}/pid; exec sleep 600\" &'"
     task_id = framework.launch(f"{escape}; exec sleep 600")
     framework.status(task_id, TASK_RUNNING)
@@ -138,7 +138,7 @@ def test_children_that_left_the_session_die_with_the_task(framework, tmp_path):
     assert gone(int((tmp_path / "pid").read_text()))
 
 
-def test_its_resources_are_nobodys_before_it_is_gone(framework, tmp_path):
+def test_resources_of_a_killed_task_are_not_offered_until_it_exits(framework, tmp_path):
     task = Stubborn(framework, tmp_path, cpus=4)
     framework.driver.kill_task(task.task_id, grace_s=3600)
     until(task.told.exists)
@@ -151,8 +151,8 @@ def test_its_resources_are_nobodys_before_it_is_gone(framework, tmp_path):
 # --- early, late, twice, in vain ---------------------------------------------------
 
 
-def test_a_kill_right_behind_the_launch_ends_the_task(framework):
-    """In whichever state it meets the task: nothing of it goes on."""
+def test_kill_immediately_after_launch_terminates_the_task(framework):
+    """Check that the kill works in whichever state it finds the task."""
     for number in range(10):
         offer = framework.offer()
         task = framework.task("exec sleep 600", offer, task_id=f"early-{number}")
@@ -161,7 +161,7 @@ def test_a_kill_right_behind_the_launch_ends_the_task(framework):
         framework.status(task.task_id.value, TASK_KILLED)
 
 
-def test_a_task_that_is_killed_twice_ends_once(cluster, framework, tmp_path):
+def test_repeated_kills_produce_one_task_killed_update(cluster, framework, tmp_path):
     task = Stubborn(framework, tmp_path)
     for _ in range(5):
         framework.driver.kill_task(task.task_id, grace_s=0)
@@ -170,7 +170,7 @@ def test_a_task_that_is_killed_twice_ends_once(cluster, framework, tmp_path):
     assert framework.states(task.task_id).count("KILLED") == 1
 
 
-def test_a_kill_of_a_task_that_has_ended_is_answered_and_changes_nothing(cluster, framework):
+def test_killing_a_finished_task_returns_task_gone_and_changes_nothing(cluster, framework):
     task_id = framework.launch("true")
     status = framework.status(task_id, TASK_FINISHED)
     cluster.wait_for_history(framework.id)
@@ -181,13 +181,13 @@ def test_a_kill_of_a_task_that_has_ended_is_answered_and_changes_nothing(cluster
     assert cluster.task(framework.id, task_id).state == TASK_FINISHED
 
 
-def test_a_kill_of_an_unknown_task_is_answered(framework):
+def test_killing_an_unknown_task_returns_task_unknown(framework):
     framework.driver.kill_task("never-launched")
     answer = framework.status("never-launched", TASK_UNKNOWN)
     assert (answer.source, answer.uuid) == (TaskStatus.SOURCE_MASTER, b"")
 
 
-def test_a_kill_that_names_another_agent_is_refused_and_the_task_goes_on(framework, tmp_path):
+def test_kill_with_the_wrong_agent_id_is_refused(framework, tmp_path):
     task = Stubborn(framework, tmp_path)
     framework.driver.kill_task(task.task_id, "another-agent")
     refused = framework.wait_for("refused")
@@ -204,7 +204,7 @@ def test_an_operator_can_kill_a_task(cluster, framework, tmp_path):
     framework.status(task.task_id, TASK_KILLED)
 
 
-def test_an_operators_kill_of_what_is_not_there_is_an_error(cluster, framework, tmp_path):
+def test_operator_kill_of_an_unknown_or_finished_task_raises_an_error(cluster, framework, tmp_path):
     task = Stubborn(framework, tmp_path)
     with pytest.raises(NotFound, match="task 'nothing'"):
         cluster.operator.kill_task(framework.id, "nothing")

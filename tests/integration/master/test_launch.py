@@ -1,4 +1,4 @@
-"""Command tasks on a real agent: states, what they are given, what is left of them."""
+"""Command tasks on a real agent: states, environment and cleanup."""
 
 import json
 import os
@@ -24,7 +24,7 @@ def running(tmp_path_factory) -> Iterator[Cluster]:
     directory = tmp_path_factory.mktemp("launch")
     with Cluster(directory, max_completed_tasks_per_framework="5") as cluster:
         cluster.start_agent("a", RESOURCES)
-        cluster.operator.version()  # its connection is there before any test begins
+        cluster.operator.version()  # connect before any test begins
         yield cluster
 
 
@@ -48,7 +48,7 @@ def log(cluster: Cluster, framework: Framework, task_id: str, path: str = "stdou
 # --- states -------------------------------------------------------------------
 
 
-def test_a_task_starts_runs_and_finishes_and_each_state_says_who_says_it(cluster, framework):
+def test_successful_task_reports_starting_running_and_finished(cluster, framework):
     task_id = framework.launch(["sleep", "0.1"])
     finished = framework.status(task_id, TASK_FINISHED)
     assert framework.states(task_id) == ["STARTING", "RUNNING", "FINISHED"]
@@ -61,9 +61,9 @@ def test_a_task_starts_runs_and_finishes_and_each_state_says_who_says_it(cluster
         assert status.timestamp > 0
 
 
-def test_running_comes_with_the_pid_of_the_commands_own_process(framework):
+def test_running_update_carries_the_pid_of_the_command(framework):
     pid = pid_of(framework.run(["sleep", "600"]))
-    # Empty in the middle of the exec, and then that of the program.
+    # The command line is empty during the exec.
     until(Path(f"/proc/{pid}/cmdline").read_bytes)
     assert Path(f"/proc/{pid}/cmdline").read_bytes() == b"sleep\x00600\x00"
     assert os.getsid(pid) == os.getpgid(pid) == pid
@@ -78,7 +78,7 @@ def test_running_comes_with_the_pid_of_the_commands_own_process(framework):
         ("kill -SEGV $$", None, 11, "Command terminated with signal SIGSEGV"),
     ],
 )
-def test_a_task_that_does_not_end_well_has_failed_and_says_how(
+def test_failed_task_reports_its_exit_code_or_signal(
     framework, command, exit_code, signal, message
 ):
     failed = framework.status(framework.launch(command), TASK_FAILED)
@@ -88,20 +88,20 @@ def test_a_task_that_does_not_end_well_has_failed_and_says_how(
     assert failed.message == message
 
 
-def test_a_program_that_does_not_exist_is_a_failed_launch_that_names_it(framework):
+def test_missing_program_fails_the_launch_with_its_path(framework):
     failed = framework.status(framework.launch(["/no/such/program"]), TASK_FAILED)
     assert failed.reason == TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
     assert "/no/such/program" in failed.message
     assert "No such file or directory" in failed.message
 
 
-def test_a_user_that_does_not_exist_is_a_failed_launch_that_names_him(framework):
+def test_unknown_user_fails_the_launch_with_the_user_name(framework):
     failed = framework.status(framework.launch("true", user="no-such-user"), TASK_FAILED)
     assert failed.reason == TaskStatus.REASON_CONTAINER_LAUNCH_FAILED
     assert "no-such-user" in failed.message
 
 
-def test_a_task_that_runs_too_long_fails_with_that_reason(framework):
+def test_task_exceeding_max_completion_time_fails_with_that_reason(framework):
     offer = framework.offer()
     task = framework.task("exec sleep 600", offer)
     task.max_completion_time.nanoseconds = int(0.2e9)
@@ -114,7 +114,7 @@ def test_a_task_that_runs_too_long_fails_with_that_reason(framework):
 # --- what a task is given -----------------------------------------------------
 
 
-def test_a_command_finds_its_variables_and_its_sandbox(cluster, framework):
+def test_command_gets_its_environment_and_runs_in_its_sandbox(cluster, framework):
     task_id = framework.launch("echo $A; pwd; echo $MESOS_SANDBOX", env={"A": "x  y"})
     framework.status(task_id, TASK_FINISHED)
     first, where, sandbox = log(cluster, framework, task_id).splitlines()
@@ -123,14 +123,14 @@ def test_a_command_finds_its_variables_and_its_sandbox(cluster, framework):
     assert Path(where).is_relative_to(cluster.directory / "a")
 
 
-def test_the_agents_own_variables_are_not_passed_on(cluster, framework):
+def test_agent_environment_is_not_inherited_by_tasks(cluster, framework):
     task_id = framework.launch("env")
     framework.status(task_id, TASK_FINISHED)
     names = {line.partition("=")[0] for line in log(cluster, framework, task_id).splitlines()}
     assert names & set(os.environ) <= {"PATH", "PWD", "SHLVL", "_", "OLDPWD", "HOME", "USER"}
 
 
-def test_a_list_is_executed_as_it_is(cluster, framework):
+def test_argv_list_is_executed_without_shell_expansion(cluster, framework):
     code = "import sys; print(sys.argv[1:])"
     task_id = framework.launch([sys.executable, "-c", code, "a b", "$HOME", "", "'"])
     framework.status(task_id, TASK_FINISHED)
@@ -146,13 +146,13 @@ def test_stdout_and_stderr_are_in_the_sandbox(cluster, framework):
 
 
 @pytest.mark.needs("root")
-def test_a_command_runs_as_the_user_that_is_named(cluster, framework):
+def test_command_runs_as_the_requested_user(cluster, framework):
     task_id = framework.launch("id -un; touch mine", user="nobody")
     framework.status(task_id, TASK_FINISHED)
     assert log(cluster, framework, task_id) == "nobody\n"
 
 
-def test_no_file_of_the_agent_is_open_in_a_task(cluster, framework):
+def test_task_inherits_no_file_descriptors_from_the_agent(cluster, framework):
     task_id = framework.launch("for fd in /proc/$$/fd/*; do readlink $fd; done; true")
     framework.status(task_id, TASK_FINISHED)
     files = log(cluster, framework, task_id).splitlines()
@@ -166,14 +166,14 @@ def test_a_task_starts_with_no_signal_ignored_or_blocked(cluster, framework):
     framework.status(task_id, TASK_FINISHED)
     masks = [int(line.split()[1], 16) for line in log(cluster, framework, task_id).splitlines()]
     assert len(masks) == 2
-    of_glibc = 0b11 << 31  # its posix_spawn leaves two signals of its own ignored
+    of_glibc = 0b11 << 31  # its posix_spawn leaves two internal signals ignored
     assert [mask & ~of_glibc for mask in masks] == [0, 0]
 
 
 # --- several tasks ------------------------------------------------------------
 
 
-def test_several_tasks_of_one_accept_share_the_offer_and_the_rest_comes_back(framework):
+def test_tasks_of_one_accept_share_the_offer_and_the_rest_is_reoffered(framework):
     offer = framework.offer()
     tasks = [framework.task("exec sleep 600", offer, cpus=1, mem=100) for _ in range(3)]
     framework.driver.launch_tasks(offer, tasks, filters=0)
@@ -183,7 +183,7 @@ def test_several_tasks_of_one_accept_share_the_offer_and_the_rest_comes_back(fra
     assert rest == offer_resources(offer) - Resources.parse("cpus:3;mem:300")
 
 
-def test_of_several_tasks_only_the_one_that_is_wrong_is_not_launched(framework):
+def test_invalid_task_in_an_accept_does_not_block_the_valid_ones(framework):
     offer = framework.offer()
     tasks = [framework.task("true", offer, cpus=cpus) for cpus in (1, 100, 1)]
     framework.driver.launch_tasks(offer, tasks, filters=0)
@@ -206,7 +206,7 @@ def test_two_tasks_of_one_accept_cannot_have_the_same_port(framework):
     assert error.message.startswith("resources.ports: ")
 
 
-def test_six_ports_are_six_tasks_room_and_a_seventh_is_refused(framework):
+def test_tasks_can_use_all_offered_ports_but_no_port_outside_the_offer(framework):
     offer = framework.offer()
     ports = ["[21200-21203]", "[21204-21205]", "[21206-21206]"]
     tasks = [
@@ -221,8 +221,8 @@ def test_six_ports_are_six_tasks_room_and_a_seventh_is_refused(framework):
     assert "ports" not in offer_resources(framework.offer()).ranges
 
 
-def test_ten_tenths_of_a_cpu_fit_on_one(framework):
-    """Amounts are exact: no hair of a core is missing or left over."""
+def test_forty_tasks_of_a_tenth_cpu_exactly_fill_four_cpus(framework):
+    """Check that quantities are exact, with no fraction of a core missing or left over."""
     offer = framework.offer()
     tasks = [framework.task("exec sleep 600", offer, cpus=0.1, mem=1) for _ in range(39)]
     tasks.append(framework.task("exec sleep 600", offer, cpus=4.1 - 4.0, mem=1))
@@ -235,7 +235,7 @@ def test_ten_tenths_of_a_cpu_fit_on_one(framework):
 # --- afterwards ---------------------------------------------------------------
 
 
-def test_what_a_task_had_is_offered_again_when_it_has_ended(framework, tmp_path):
+def test_resources_of_a_finished_task_are_offered_again(framework, tmp_path):
     until_told = f"while ! [ -e {tmp_path}/go ]; do sleep 0.02; done"
     task_id = framework.launch(until_told, cpus=4)
     framework.status(task_id, TASK_RUNNING)
@@ -244,7 +244,7 @@ def test_what_a_task_had_is_offered_again_when_it_has_ended(framework, tmp_path)
     assert offer_resources(framework.offer(has="cpus:4")).scalar("cpus") == 4
 
 
-def test_the_id_of_a_task_that_has_ended_may_be_used_again(cluster, framework):
+def test_id_of_a_terminated_task_can_be_reused(cluster, framework):
     for count in (1, 2):
         framework.launch("exit 3", task_id="again")
         framework.wait_for("update", lambda s: s.state == TASK_FAILED, count=count)
@@ -252,7 +252,7 @@ def test_the_id_of_a_task_that_has_ended_may_be_used_again(cluster, framework):
     assert framework.states("again") == ["STARTING", "RUNNING", "FAILED"] * 2
 
 
-def test_the_id_of_a_task_that_has_not_ended_cannot_be_used_again(framework):
+def test_id_of_a_running_task_cannot_be_reused(framework):
     pid = pid_of(framework.run("exec sleep 600", task_id="twice"))
     framework.launch("true", task_id="twice")
     error = framework.wait_for("update", lambda s: s.state == TASK_ERROR)
@@ -269,7 +269,7 @@ def test_the_history_of_ended_tasks_is_bounded(cluster, framework):
     assert known <= set(ids)
 
 
-def test_a_task_is_listed_with_what_it_was_launched_with(cluster, framework):
+def test_task_listing_shows_name_labels_resources_and_exit_status(cluster, framework):
     offer = framework.offer()
     task = framework.task("exit 4", offer, name="a name", labels={"colour": "blue"}, cpus=0.25)
     framework.driver.launch_tasks(offer, task)
@@ -295,7 +295,7 @@ def launch_in(framework: Framework, command, **container) -> str:
     return task.task_id.value
 
 
-def test_a_terminal_has_its_size_and_all_output_reaches_stdout(cluster, framework):
+def test_tty_task_gets_its_window_size_and_all_output_reaches_stdout(cluster, framework):
     command = "stty size; echo err >&2; echo tty > /dev/tty; seq 20000; exit 7"
     task_id = launch_in(framework, command, tty_info={"window_size": {"rows": 30, "columns": 90}})
     assert framework.status(task_id, TASK_FAILED).exit_status.exit_code == 7
@@ -313,14 +313,14 @@ def test_a_task_on_a_terminal_gets_its_grace_period_and_reports_its_signal(clust
     assert log(cluster, framework, task_id).endswith("bye\r\n")
 
 
-def test_launch_failures_on_a_terminal_are_explained(framework):
+def test_tty_task_launch_failure_reports_the_cause(framework):
     missing = launch_in(framework, ["no-such-program"], tty_info={})
     assert "cannot run 'no-such-program'" in framework.status(missing, TASK_FAILED).message
     huge = launch_in(framework, "true", tty_info={"window_size": {"rows": 70000, "columns": 1}})
     assert "window_size.rows: 70000" in framework.status(huge, TASK_FAILED).message
 
 
-def test_a_named_volume_outlives_its_task_and_an_absolute_path_is_reported(cluster, framework):
+def test_named_volume_outlives_its_task_and_an_absolute_path_logs_a_warning(cluster, framework):
     def volumes(path):
         source = {"type": "DOCKER_VOLUME", "docker_volume": {"driver": "local", "name": "dags"}}
         return [{"container_path": path, "mode": "RW", "source": source}]

@@ -1,4 +1,4 @@
-"""Planned absence of real machines: told to frameworks, begun and ended by an operator."""
+"""Maintenance of real machines, announced to frameworks and started and stopped by an operator."""
 
 import json
 from collections.abc import Iterator
@@ -32,18 +32,18 @@ def framework(cluster) -> Iterator[Framework]:
 
 
 def answers(cluster: Cluster) -> list[str]:
-    """What frameworks have answered about the first machine that is to go."""
+    """Return the frameworks' inverse offer responses for the first draining machine."""
     [first] = cluster.operator.maintenance_status().draining_machines
     return [InverseOfferStatus.Status.Name(each.status) for each in first.statuses]
 
 
 def shown(cluster: Cluster) -> list[dict[str, Any]]:
-    """The rows of `mesos-py maintenance status`."""
+    """Return the rows of `mesos-py maintenance status`."""
     rows: list[dict[str, Any]] = json.loads(cluster.cli("maintenance", "status", "--json").out)
     return rows
 
 
-def test_a_framework_is_told_answers_and_leaves(cluster, framework):
+def test_scheduled_maintenance_sends_an_inverse_offer_and_records_the_reply(cluster, framework):
     cluster.start_agents("a", "b", registration_backoff="50ms")
     running = framework.run("exec sleep 600", host="a")
     rest = framework.offer("a")
@@ -65,7 +65,7 @@ def test_a_framework_is_told_answers_and_leaves(cluster, framework):
     framework.status(running.task_id.value, TASK_KILLED)
 
 
-def test_a_later_master_asks_again(cluster, framework):
+def test_restarted_master_resends_inverse_offers(cluster, framework):
     cluster.start_agent("a", registration_backoff="50ms")
     framework.run("exec sleep 600")
     cluster.operator.update_maintenance_schedule(Schedule(windows=[window("a", start_s=AT)]))
@@ -77,13 +77,13 @@ def test_a_later_master_asks_again(cluster, framework):
     cluster.wait_until(lambda: answers(cluster) == ["DECLINE"])
     assert len(cluster.operator.maintenance_schedule().windows) == 1
     cluster.operator.update_maintenance_schedule(Schedule())
-    # The offer of before is taken back, which the framework hears a moment later.
+    # The earlier offer is rescinded, which the framework learns a moment later.
     cluster.wait_until(
         lambda: [o.HasField("unavailability") for o in framework.live_offers()] == [False]
     )
 
 
-def test_a_machine_is_taken_away_and_back(cluster, framework):
+def test_agent_is_shut_down_and_refused_until_maintenance_stops(cluster, framework):
     agent = cluster.start_agent("a", registration_backoff="50ms")
     cluster.start_agent("b")
     running = framework.run("exec sleep 600", host="a")
@@ -97,7 +97,7 @@ def test_a_machine_is_taken_away_and_back(cluster, framework):
     assert agent.wait() == 1
     assert gone(pid_of(running))
     assert "shut down: its machine is down for maintenance" in agent.log
-    # It is started again, as by a supervisor, and waits, also for a later master.
+    # Restarted as by a supervisor, the agent waits, even across a master restart.
     agent.launch()
     cluster.wait_until(lambda: "machine a is down for maintenance" in agent.log)
     cluster.restart_master()

@@ -1,4 +1,4 @@
-"""Needs, guarantees and giving back, with real masters, agents and frameworks."""
+"""Needs, guarantees and revocation with real masters, agents and frameworks."""
 
 import sys
 from collections.abc import Iterator
@@ -32,14 +32,14 @@ def cluster(tmp_path) -> Iterator[Cluster]:
 
 @pytest.fixture
 def patient_cluster(tmp_path) -> Iterator[Cluster]:
-    """Whoever is asked has all the time of the test for an answer."""
+    """Yield a cluster whose revocation grace period outlasts the test."""
     with Cluster(tmp_path, revocation_grace="1h", **SOON) as cluster:
         cluster.start_agent("a", SIZE)
         yield cluster
 
 
 def fill(framework: Framework, count: int = 4) -> list[str]:
-    """Tasks that run for ever, on all there is."""
+    """Fill the agent with tasks that never exit."""
     offer = framework.offer(has="cpus:4")
     tasks = [framework.task("sleep 3600", offer, cpus=1, mem=64) for _ in range(count)]
     framework.driver.launch_tasks(offer, tasks, filters=3600)
@@ -49,20 +49,20 @@ def fill(framework: Framework, count: int = 4) -> list[str]:
 
 
 def need(framework: Framework, count: int = 1) -> None:
-    """Offers of less than one cpu are of no use to it, and would not be answered."""
+    """Declare a need, and filter out offers below one cpu, which would go unanswered."""
     framework.driver.set_filters(min_free=ONE)
     framework.driver.request_resources([Need("work", ONE, count)])
 
 
 def asked(framework: Framework):
-    """What the framework is asked to give back, the first time that it is."""
+    """Wait for the framework's first revocation request and return it."""
     (offer, *_) = framework.wait_for("inverse offers", bool)
     found = asked_back(offer)
     assert found is not None
     return found
 
 
-def test_who_states_needs_gets_room_from_one_that_holds_more_than_its_own(cluster):
+def test_declared_need_preempts_tasks_of_a_framework_above_its_share(cluster):
     with Framework(cluster.address, "greedy") as greedy, Framework(cluster.address, "f") as needy:
         fill(greedy)
         need(needy, 2)
@@ -76,14 +76,14 @@ def test_who_states_needs_gets_room_from_one_that_holds_more_than_its_own(cluste
             status = greedy.status(task_id, TASK_KILLED)
             assert is_preempted(status)
             assert status.message.startswith("Preempted: ")
-        # What they had may come in one piece, or in two: they need not end at once.
+        # The tasks may exit at different times, so their resources may come in one offer or two.
         for _ in range(2):
             needy.run("sleep 3600", has="cpus:1", cpus=1, mem=64)
-        # The other two are its own: nothing more is asked of it.
+        # The other two tasks are within its share, so nothing more is revoked.
         assert len(greedy.all("inverse offers")) == 1
 
 
-def test_a_framework_gives_up_what_it_chooses_itself(patient_cluster):
+def test_framework_can_choose_which_task_to_give_up_for_a_revocation(patient_cluster):
     cluster = patient_cluster
     with Framework(cluster.address, "greedy") as greedy, Framework(cluster.address, "f") as needy:
         tasks = fill(greedy)
@@ -97,8 +97,8 @@ def test_a_framework_gives_up_what_it_chooses_itself(patient_cluster):
         assert greedy.states(question.task_ids[0])[-1] == "RUNNING"
 
 
-def test_the_reason_of_a_preemption_outlives_a_restart_of_the_agent(tmp_path):
-    """The task ignores TERM, so that its agent ends and comes back in the middle."""
+def test_preemption_reason_survives_an_agent_restart(tmp_path):
+    """Restart the agent during the grace period of a task that ignores SIGTERM."""
     with Cluster(tmp_path, revocation_grace="100ms", revocation_patience="0s") as cluster:
         agent = cluster.start_agent("a", SIZE, tasks_on_exit="keep")
         with Framework(cluster.address, "g") as greedy, Framework(cluster.address, "f") as needy:
@@ -117,13 +117,13 @@ def test_the_reason_of_a_preemption_outlives_a_restart_of_the_agent(tmp_path):
             agent.flags["tasks_on_exit"] = "end"
             agent.start()
             assert is_preempted(greedy.status(chosen, TASK_KILLED))
-            # The agent's end would wait for it for as long.
+            # Otherwise the agent's shutdown would wait out this task's grace period.
             (other,) = {task.task_id.value for task in tasks} - {chosen}
             greedy.driver.kill_task(other, grace_s=0.1)
             greedy.status(other, TASK_KILLED)
 
 
-def test_a_task_of_a_custom_executor_says_that_it_was_preempted(cluster):
+def test_preempted_custom_executor_task_reports_the_preemption_reason(cluster):
     with Framework(cluster.address, "greedy") as greedy, Framework(cluster.address, "f") as needy:
         offer = greedy.offer(has="cpus:4")
         command = [sys.executable, echo_executor.__file__]
@@ -145,7 +145,7 @@ def guaranteed_cpus(framework: Framework) -> int:
     return framework.driver.guaranteed_share().scalars.get("cpus", 0)
 
 
-def test_the_guaranteed_share_is_known_again_after_the_link_was_lost(cluster):
+def test_driver_knows_its_guaranteed_share_after_a_master_restart(cluster):
     with Framework(cluster.address, "one") as one:
         until(lambda: guaranteed_cpus(one) == 4000)
         with Framework(cluster.address, "two"):

@@ -1,4 +1,4 @@
-"""Offer time-outs of a real master: they grow with silence, and silence costs a wait."""
+"""Offer timeouts on a real master: they grow with each unanswered offer, which pauses offers."""
 
 import contextlib
 from collections.abc import Iterator
@@ -22,8 +22,7 @@ def rival(cluster: Cluster) -> Iterator[None]:
 
 
 def accept_late(cluster: Cluster, silent: RawScheduler, number: int) -> str:
-    """Let the offer of this number expire, then use it all the same: what is said of the
-    task."""
+    """Let the numbered offer expire, accept it anyway and return the task's status message."""
     (offer,) = silent.event(silent.Event.OFFERS, count=number).offers.offers
     with rival(cluster):
         silent.event(silent.Event.RESCIND, lambda event: event.rescind.offer_id == offer.id)
@@ -36,7 +35,7 @@ def accept_late(cluster: Cluster, silent: RawScheduler, number: int) -> str:
     return status.message
 
 
-def test_the_time_grows_with_each_offer_that_expires_and_a_late_answer_brings_the_next(tmp_path):
+def test_offer_timeout_doubles_after_each_expired_offer(tmp_path):
     with Cluster(tmp_path, first_offer_timeout="200ms") as cluster:
         cluster.start_agent("a", SIZE)
         with RawScheduler(cluster.address) as silent:
@@ -47,7 +46,7 @@ def test_the_time_grows_with_each_offer_that_expires_and_a_late_answer_brings_th
             silent.teardown()
 
 
-def test_explain_says_that_a_silent_framework_is_left_alone(tmp_path):
+def test_explain_reports_unanswered_offers_and_a_late_reply_resumes_offers(tmp_path):
     with Cluster(tmp_path, first_offer_timeout="300ms") as cluster:
         cluster.start_agent("a", SIZE)
         with Framework(cluster.address, "silent") as silent:
@@ -56,7 +55,7 @@ def test_explain_says_that_a_silent_framework_is_left_alone(tmp_path):
                 silent.wait_for("rescinded", lambda offer_id: offer_id == offer.id.value)
             (reported,) = cluster.operator.explain(silent.id)
             assert any("left offers unanswered" in line for line in reported.findings)
-            # A late answer: the driver passes on that somebody is there.
+            # The driver forwards the late reply, which shows that the scheduler is alive.
             silent.driver.decline_offers(offer)
             again = silent.wait_for("offers", count=2)
             assert again

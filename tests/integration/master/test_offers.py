@@ -1,4 +1,4 @@
-"""Offers of a real master and agents: made, answered, withdrawn, filtered."""
+"""Offers from a real master and agents: creation, responses, rescinding and filters."""
 
 from collections.abc import Iterator
 
@@ -42,7 +42,7 @@ def framework(cluster) -> Iterator[Framework]:
 
 @pytest.fixture
 def other(cluster, framework) -> Iterator[Framework]:
-    """A second framework, which wants nothing at first."""
+    """Yield a second framework, with offers suppressed at first."""
     other = Framework(cluster.address, "other")
     other.driver.set_needs_offers(False)
     with other:
@@ -50,7 +50,7 @@ def other(cluster, framework) -> Iterator[Framework]:
 
 
 def both(framework: Framework) -> list[Offer]:
-    """One offer of each agent."""
+    """Return one offer from each agent."""
     return [framework.offer("a"), framework.offer("b")]
 
 
@@ -67,7 +67,7 @@ def test_each_agent_is_offered_whole_with_its_host_and_attributes(cluster, frame
     assert set(attributes) in ({"rack", "disk"}, {"rack", "level"})
 
 
-def test_what_is_on_offer_is_listed_with_its_framework_and_its_agent(cluster, framework):
+def test_outstanding_offers_are_listed_under_their_framework_and_agent(cluster, framework):
     both(framework)
     (listed,) = cluster.operator.frameworks().frameworks
     assert {offer.hostname for offer in listed.offers} == {"a", "b"}
@@ -77,7 +77,7 @@ def test_what_is_on_offer_is_listed_with_its_framework_and_its_agent(cluster, fr
         assert not row.allocated_resources
 
 
-def test_what_one_framework_is_offered_the_other_is_not(framework, other):
+def test_resources_are_offered_to_one_framework_at_a_time(framework, other):
     both(framework)
     other.driver.set_needs_offers(True)
     framework.driver.decline_offers(framework.all("offers")[0][0], filters=HOUR)
@@ -85,8 +85,8 @@ def test_what_one_framework_is_offered_the_other_is_not(framework, other):
     assert len(other.all("offers")) == 1
 
 
-def test_frameworks_of_two_roles_are_served_by_their_weights(tmp_path):
-    """A single agent of eight cpus, given out one by one: six to two with weights 3 and 1."""
+def test_two_roles_receive_resources_in_proportion_to_their_weights(tmp_path):
+    """Allocate one agent's eight cpus one by one: six to two for weights 3 and 1."""
     with Cluster(tmp_path, weights="prod=3,dev=1") as cluster:
         with (
             Framework(cluster.address, "p", roles=["prod"]) as prod,
@@ -103,7 +103,7 @@ def test_frameworks_of_two_roles_are_served_by_their_weights(tmp_path):
 
 
 def _offered_role(frameworks: dict[str, Framework]) -> str:
-    """Which of them has been offered something."""
+    """Wait until one of the frameworks has an offer and return its role."""
     found: list[str] = []
 
     def look() -> list[str]:
@@ -117,7 +117,7 @@ def _offered_role(frameworks: dict[str, Framework]) -> str:
 # --- declining ----------------------------------------------------------------------
 
 
-def test_what_is_declined_goes_to_another_framework(framework, other):
+def test_declined_resources_are_offered_to_another_framework(framework, other):
     offers = both(framework)
     other.driver.set_needs_offers(True)
     framework.driver.decline_offers(offers, filters=HOUR)
@@ -126,20 +126,20 @@ def test_what_is_declined_goes_to_another_framework(framework, other):
     }
 
 
-def test_a_refusal_lasts_as_long_as_it_says(framework):
+def test_declined_resources_are_reoffered_after_the_filter_expires(framework):
     offer = framework.offer("a")
     framework.driver.decline_offers(offer, filters=0.5)
     again = framework.offer("a")
     assert again.id != offer.id
 
 
-def test_a_refusal_of_no_time_brings_the_offer_back_at_once(framework):
+def test_decline_with_a_zero_filter_reoffers_immediately(framework):
     for _ in range(20):
         framework.driver.decline_offers(framework.offer("a"), filters=0)
     framework.offer("a")
 
 
-def test_a_refused_agent_is_offered_when_it_has_more_than_was_refused(framework):
+def test_filtered_agent_is_reoffered_when_more_resources_become_free(framework):
     task_id = framework.launch("exec sleep 600", host="a", cpus=1)
     framework.status(task_id, TASK_RUNNING)
     framework.driver.decline_offers(framework.offer("a"), filters=HOUR)
@@ -147,23 +147,23 @@ def test_a_refused_agent_is_offered_when_it_has_more_than_was_refused(framework)
     assert offer_resources(framework.offer("a")).scalar("cpus") == 2
 
 
-def test_reviving_forgets_refusals_every_time(framework):
-    """Also one that is on its way with the offer: no wake-up is lost."""
+def test_revive_always_clears_decline_filters(framework):
+    """Check that no wake-up is lost, even when the decline is still in flight."""
     for _ in range(50):
         framework.driver.decline_offers(both(framework), filters=HOUR)
         framework.driver.set_needs_offers(True)
     both(framework)
 
 
-def test_declining_what_is_gone_does_nothing(cluster, framework):
-    """The driver knows which offers there are, so this is said past it."""
+def test_declining_a_stale_or_unknown_offer_is_ignored(cluster, framework):
+    """Bypass the driver, which tracks the valid offers."""
     framework.driver.decline_offers(both(framework), filters=HOUR)
     with RawScheduler(cluster.address) as raw:
         raw.subscribe()
         offer = raw.offer()
         for ids in ([offer.id], [offer.id], [OfferID(value="no-such-offer")]):
             raw.call(raw.Call.DECLINE, decline=raw.Call.Decline(offer_ids=ids))
-        # Each call is dealt with before the next.
+        # Calls are handled in order.
         raw.call(raw.Call.REVIVE)
         raw.offer(lambda again: again.hostname == offer.hostname and again.id != offer.id)
         assert not [event for event in raw.events() if event.type == raw.Event.REFUSED]
@@ -173,7 +173,7 @@ def test_declining_what_is_gone_does_nothing(cluster, framework):
 # --- wanting ------------------------------------------------------------------------
 
 
-def test_who_needs_no_offers_gets_none_until_he_needs_some(framework, other):
+def test_suppressed_framework_gets_no_offers_until_it_revives(framework, other):
     first, _ = both(framework)
     framework.driver.set_needs_offers(False)
     framework.driver.decline_offers(first, filters=0)
@@ -188,7 +188,7 @@ def test_who_needs_no_offers_gets_none_until_he_needs_some(framework, other):
     framework.offer("a")
 
 
-def test_an_offer_that_was_made_before_stays_valid(framework):
+def test_outstanding_offer_stays_valid_after_suppress(framework):
     offer = framework.offer()
     framework.driver.set_needs_offers(False)
     task = framework.task("true", offer)
@@ -197,7 +197,7 @@ def test_an_offer_that_was_made_before_stays_valid(framework):
 
 
 @pytest.mark.parametrize("host", ["a", "b"])
-def test_only_these_hosts(framework, host):
+def test_host_filter_limits_offers_to_the_listed_hosts(framework, host):
     offers = both(framework)
     framework.driver.set_filters(hosts=[host])
     framework.driver.decline_offers(offers, filters=0)
@@ -207,8 +207,8 @@ def test_only_these_hosts(framework, host):
         framework.driver.decline_offers(offer, filters=0)
 
 
-def test_at_least_so_much_free(framework):
-    """What is too little is not offered; it waits for more, and is offered then."""
+def test_min_free_filter_withholds_offers_until_enough_is_free(framework):
+    """Check that an agent below the minimum is offered only once more is freed."""
     task_id = framework.launch("exec sleep 600", host="a", cpus=1)
     framework.status(task_id, TASK_RUNNING)
     offers = both(framework)
@@ -232,7 +232,9 @@ def test_at_least_so_much_free(framework):
         ("level", Predicate(not_exists=Predicate.NotExists()), {"a"}),
     ],
 )
-def test_only_agents_with_such_attributes(framework, attribute, predicate, hosts):
+def test_attribute_constraints_limit_offers_to_matching_agents(
+    framework, attribute, predicate, hosts
+):
     constraint = AttributeConstraint(predicate=predicate)
     constraint.selector.attribute_name = attribute
     rule = RoleConstraints(groups=[RoleConstraints.Group(attribute_constraints=[constraint])])
@@ -243,7 +245,7 @@ def test_only_agents_with_such_attributes(framework, attribute, predicate, hosts
     assert {offer.hostname for offer in framework.live_offers()} <= hosts
 
 
-def test_filters_that_are_cleared_let_all_pass_again(framework):
+def test_clearing_filters_restores_offers_from_all_agents(framework):
     offers = both(framework)
     framework.driver.set_filters(hosts=["nowhere"])
     framework.driver.decline_offers(offers, filters=0)
@@ -255,7 +257,7 @@ def test_filters_that_are_cleared_let_all_pass_again(framework):
 
 
 def test_several_offers_of_one_agent_are_merged(framework):
-    """A task that fits on neither of them alone."""
+    """Launch a task that fits in neither offer alone."""
     task_id = framework.launch("exec sleep 600", host="a", cpus=1, mem=512)
     framework.status(task_id, TASK_RUNNING)
     first = framework.offer("a")
@@ -272,7 +274,7 @@ def test_several_offers_of_one_agent_are_merged(framework):
     )
 
 
-def test_what_tasks_leave_is_offered_again_unless_it_is_refused(framework, other):
+def test_unused_resources_of_an_accept_are_reoffered_unless_filtered(framework, other):
     framework.launch("exec sleep 600", host="a", cpus=0.5)
     assert offer_resources(framework.offer("a")).scalar("cpus") == 1.5
     offer = framework.offer("b")
@@ -281,7 +283,7 @@ def test_what_tasks_leave_is_offered_again_unless_it_is_refused(framework, other
     assert offer_resources(other.offer("b")).scalar("cpus") == 1.9
 
 
-def test_what_a_task_had_goes_to_whoever_waits(framework, other):
+def test_resources_of_a_killed_task_go_to_a_waiting_framework(framework, other):
     task_id = framework.launch("exec sleep 600", host="a", cpus=2, mem=1024)
     framework.status(task_id, TASK_RUNNING)
     framework.driver.set_needs_offers(False)
@@ -293,7 +295,7 @@ def test_what_a_task_had_goes_to_whoever_waits(framework, other):
 # --- withdrawn ------------------------------------------------------------------------
 
 
-def test_offers_of_an_agent_that_goes_are_rescinded(cluster, framework):
+def test_offers_are_rescinded_when_their_agent_stops(cluster, framework):
     guest = cluster.start_agent("guest", "cpus:1;mem:64;disk:0")
     offer = framework.offer("guest")
     assert guest.stop() == 0
@@ -301,14 +303,14 @@ def test_offers_of_an_agent_that_goes_are_rescinded(cluster, framework):
     cluster.agents.remove(guest)
 
 
-def test_offers_of_a_framework_that_goes_are_offered_to_others(cluster, framework, other):
+def test_offers_of_a_removed_framework_go_to_other_frameworks(cluster, framework, other):
     both(framework)
     other.driver.set_needs_offers(True)
     framework.end()
     both(other)
 
 
-def test_offers_of_a_role_that_is_left_are_rescinded(cluster):
+def test_offers_are_rescinded_when_the_framework_leaves_their_role(cluster):
     with Framework(cluster.address, roles=["one", "two"]) as framework:
         offers = both(framework)
         roles = {offer.allocation_info.role for offer in offers}

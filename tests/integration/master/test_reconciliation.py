@@ -1,4 +1,4 @@
-"""RECONCILE on a real master: an answer about each task, whatever has become of it."""
+"""RECONCILE on a real master, which answers for every task in any state."""
 
 from collections.abc import Iterator
 
@@ -44,12 +44,12 @@ def framework(cluster) -> Iterator[Framework]:
 
 
 def answers(framework: Framework, count: int) -> dict[str, TaskStatus]:
-    """The first `count` statuses that the master itself has made, by task."""
+    """Return the first `count` master-generated statuses, by task id."""
     framework.wait_for("update", lambda s: not s.uuid, count=count)
     return {s.task_id.value: s for s in framework.all("update") if not s.uuid}
 
 
-def test_without_names_all_living_tasks_are_reported_and_none_that_has_ended(cluster, framework):
+def test_implicit_reconciliation_reports_only_active_tasks(cluster, framework):
     living = {framework.run("exec sleep 600").task_id.value: None for _ in range(3)}
     framework.status(framework.launch("true"), TASK_FINISHED)
     cluster.wait_for_history(framework.id)
@@ -64,7 +64,7 @@ def test_without_names_all_living_tasks_are_reported_and_none_that_has_ended(clu
         assert status.agent_id.value == cluster.agent_id("a")
 
 
-def test_the_answer_says_where_the_task_runs(framework):
+def test_reconciliation_update_includes_the_executor_pid(framework):
     running = framework.run("exec sleep 600")
     framework.driver.reconcile_tasks([running])
     (answer,) = answers(framework, 1).values()
@@ -72,7 +72,7 @@ def test_the_answer_says_where_the_task_runs(framework):
 
 
 @pytest.mark.parametrize("aware", [True, False])
-def test_each_named_task_is_answered_by_what_is_known_of_it(cluster, aware):
+def test_explicit_reconciliation_reports_a_state_for_each_named_task(cluster, aware):
     with Framework(cluster.address, partition_aware=aware) as framework:
         running = framework.run("exec sleep 600")
         ended = framework.status(framework.launch("true"), TASK_FINISHED)
@@ -91,8 +91,8 @@ def test_each_named_task_is_answered_by_what_is_known_of_it(cluster, aware):
     }
 
 
-def test_an_answer_does_not_run_ahead_of_what_was_told(cluster):
-    """The task has ended, but the framework has not yet acknowledged that it starts."""
+def test_reconciliation_does_not_run_ahead_of_unacknowledged_updates(cluster):
+    """Reconcile a task that has exited while its STARTING update is unacknowledged."""
     with Framework(cluster.address, driver=EXPLICIT_ACKS) as framework:
         task_id = framework.launch("exit 3")
         starting = framework.wait_for("update")
@@ -106,13 +106,13 @@ def test_an_answer_does_not_run_ahead_of_what_was_told(cluster):
         cluster.wait_for_history(framework.id)
 
 
-def test_a_thousand_names_get_a_thousand_answers(framework):
+def test_reconciling_a_thousand_unknown_tasks_returns_an_update_for_each(framework):
     framework.driver.reconcile_tasks([f"unknown-{n}" for n in range(1000)])
     found = answers(framework, 1000)
     assert {status.state for status in found.values()} == {TASK_UNKNOWN}
 
 
-def test_tasks_of_another_framework_are_unknown(cluster, framework):
+def test_tasks_of_another_framework_reconcile_as_unknown(cluster, framework):
     running = framework.run("exec sleep 600")
     with Framework(cluster.address) as other:
         other.driver.reconcile_tasks([running.task_id])
@@ -123,7 +123,7 @@ def test_tasks_of_another_framework_are_unknown(cluster, framework):
     assert answers(framework, 1)[running.task_id.value].state == TASK_RUNNING
 
 
-def test_a_successor_learns_of_all_tasks_before_it_launches_any(cluster):
+def test_new_scheduler_learns_all_running_tasks_by_reconciliation(cluster):
     first = Framework(cluster.address)
     with first:
         running = {first.run("exec sleep 600").task_id.value for _ in range(3)}
@@ -133,7 +133,7 @@ def test_a_successor_learns_of_all_tasks_before_it_launches_any(cluster):
         assert answers(second, 3).keys() == running
 
 
-def test_a_task_on_an_agent_that_is_cut_off_is_unreachable(tmp_path):
+def test_tasks_on_a_partitioned_agent_reconcile_as_unreachable(tmp_path):
     with Cluster(tmp_path, agent_reregister_timeout="200ms") as cluster:
         with Proxy(cluster.address) as way:
             cluster.start_agent("a", master=way.address, registration_backoff="50ms")

@@ -1,4 +1,4 @@
-"""A master's registry file and kill -9: before each statement, and at any moment."""
+"""The SQLite registry under kill -9, before each statement and at an arbitrary time."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from tests.kit.waiting import until
 
 ROOT = Path(__file__).parents[3]
 
-# Says the number of each write that is confirmed.  With a number as its second argument
-# it kills itself before the statement with that number, counted from its claim on.
+# Prints the number of each confirmed write. A nonzero second argument makes it kill itself before
+# the statement with that number, counted from its claim.
 WRITER = """
 import asyncio, os, signal, sys
 from pathlib import Path
@@ -53,7 +53,7 @@ asyncio.run(main())
 
 
 def operations(count: int) -> list[dict[str, bytes | None]]:
-    """Those of the first writes of the above."""
+    """Return the operations of WRITER's first `count` writes."""
     asked: list[dict[str, bytes | None]] = []
     for number in range(count):
         text = b"%d" % number
@@ -63,7 +63,7 @@ def operations(count: int) -> list[dict[str, bytes | None]]:
 
 
 def records(count: int) -> dict[str, bytes]:
-    """After so many operations."""
+    """Return the expected records after `count` operations."""
     folded = coalesce(operations(count // 2 + 1)[:count])
     return {key: value for key, value in folded.items() if value is not None}
 
@@ -85,9 +85,9 @@ def writer(work_dir: Path, kill_at: int) -> subprocess.Popen[bytes]:
     return subprocess.Popen(argv, cwd=ROOT, stdout=subprocess.PIPE)
 
 
-# A write is BEGIN, SELECT, three changes of records, COMMIT: two writes, and into a third.
+# A write is BEGIN, SELECT, three changes and COMMIT. This covers two writes and part of a third.
 @pytest.mark.parametrize("kill_at", range(1, 15))
-def test_killed_before_a_statement(tmp_path, kill_at):
+def test_crash_before_any_statement_keeps_exactly_the_confirmed_writes(tmp_path, kill_at):
     process = writer(tmp_path, kill_at)
     out, _ = process.communicate(timeout=60)
     assert process.returncode == -signal.SIGKILL
@@ -96,7 +96,7 @@ def test_killed_before_a_statement(tmp_path, kill_at):
     assert read(tmp_path) == (2, records(2 * confirmed))
 
 
-def test_killed_at_any_moment(tmp_path):
+def test_crash_at_an_arbitrary_time_keeps_confirmed_writes_atomically(tmp_path):
     process = writer(tmp_path, 0)
     assert process.stdout is not None
     received: list[bytes] = []
@@ -107,13 +107,13 @@ def test_killed_at_any_moment(tmp_path):
     process.stdout.close()
     process.wait()
     confirmed = len(received)
-    # The next write may have been done, or not; of each, both operations or none.
+    # The next write may or may not have committed, but never only one of its two operations.
     epoch, found = read(tmp_path)
     assert epoch == 2
     assert found in (records(2 * confirmed), records(2 * confirmed + 2))
 
 
-async def test_a_master_that_cannot_have_its_registry_yet_still_ends_when_told(tmp_path):
+async def test_master_blocked_on_a_locked_registry_still_exits_on_sigterm(tmp_path):
     daemon = Daemon("master", "m", tmp_path, {})
     daemon.work_dir.mkdir()
     await SqliteStorage(daemon.work_dir).close()

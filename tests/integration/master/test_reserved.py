@@ -1,5 +1,4 @@
-"""A part of an agent is reserved for a role, by its operator or by a framework of the role, and
-tasks run on that."""
+"""Agent resources reserved for a role by the operator or a framework, and tasks that use them."""
 
 from pathlib import Path
 
@@ -15,7 +14,7 @@ RESOURCES = "cpus:1;mem:64;disk:10;cpus(ads):2;mem(ads):128;ports(ads):[21300-21
 MINE = Resources.parse_reserved("cpus(ads):1;mem(ads):64;ports(ads):[21300-21301]")
 
 
-def test_a_task_on_reserved_amounts_runs_and_is_known_again_when_its_agent_is_back(
+def test_static_reservation_and_its_task_survive_an_agent_restart(
     tmp_path: Path,
 ) -> None:
     with Cluster(tmp_path) as cluster:
@@ -38,7 +37,7 @@ def test_a_task_on_reserved_amounts_runs_and_is_known_again_when_its_agent_is_ba
             framework.status("t1", TASK_KILLED)
 
 
-def test_what_a_framework_reserves_outlives_agent_and_master_until_it_is_given_back(
+def test_dynamic_reservation_survives_restarts_until_it_is_unreserved(
     tmp_path: Path,
 ) -> None:
     plain = Resources.parse("cpus:3;mem:256;disk:10;ports:[21310-21319]")
@@ -72,7 +71,7 @@ def test_what_a_framework_reserves_outlives_agent_and_master_until_it_is_given_b
             framework.driver.accept_offers(back, [unreserve(mine, operation_id="back")])
             assert framework.outcome("back").state == OPERATION_FINISHED
             assert total() == plain
-            # What is on offer is taken back for an operator.
+            # An operator reservation rescinds outstanding offers.
             other = reserved_for(part, "web", principal="olga")
             cluster.operator.reserve_resources(cluster.agent_id("a"), other)
             assert total() == plain - part + other

@@ -1,4 +1,4 @@
-"""What operators say of roles, through a real master: it holds, it lasts, and it is shown."""
+"""Role policies on a real master: enforcement, persistence and display."""
 
 import json
 from collections.abc import Iterator
@@ -29,7 +29,7 @@ def rows(cluster: Cluster) -> dict[str, dict]:
     return {row["name"]: row for row in json.loads(cluster.cli("roles", "--json").out)}
 
 
-def test_what_was_said_is_shown_and_outlives_the_master(cluster):
+def test_role_policy_is_listed_and_survives_a_master_restart(cluster):
     output = cluster.cli(
         *("roles", "set", "eng/web", "--weight", "2", "--priority", "-3", "--limit", "cpus:3"),
         *("--guarantee", "cpus:1.5;mem:64", "--need-limit", "cpus:1", "--agents", "a,later"),
@@ -54,7 +54,7 @@ def test_what_was_said_is_shown_and_outlives_the_master(cluster):
     assert b"  limit:       cpus:0\n" in cluster.cli("roles", "show", "ops").out
 
 
-def test_what_cannot_be_is_refused_word_by_word(cluster):
+def test_invalid_role_policy_is_refused_with_a_precise_message(cluster):
     def refusal(*args: str) -> str:
         ended = cluster.cli("roles", "set", *args)
         assert ended.code in (1, 2)
@@ -88,7 +88,7 @@ def test_what_cannot_be_is_refused_word_by_word(cluster):
     assert forced.code == 0
 
 
-def test_errors_keep_their_kind_over_the_wire(cluster):
+def test_role_errors_keep_their_exception_type_over_grpc(cluster):
     change = cluster.operator.update_role
     with pytest.raises(InvalidValue) as caught:
         change("web", pb.RolePolicy(limits=amounts(cpus=-1)))
@@ -100,7 +100,7 @@ def test_errors_keep_their_kind_over_the_wire(cluster):
         change("a/b", pb.RolePolicy(limits=amounts(cpus=2)))
 
 
-def test_a_lower_limit_takes_an_offer_back_and_no_task(cluster):
+def test_lowering_a_limit_rescinds_offers_but_kills_no_task(cluster):
     with Framework(cluster.address, roles=["web"]) as framework:
         framework.run("exec sleep 600", cpus=2)
         offer = framework.offer()
@@ -115,9 +115,12 @@ def what_of(messages) -> Resources:
     return Resources.from_proto("allocated", messages)
 
 
-def test_a_limit_holds_between_two_frameworks_that_want_everything(tmp_path):
-    """Of five agents with a core each the role with a limit of two gets two, and the other
-    the rest, whoever asks first; a higher limit counts at once."""
+def test_role_limit_caps_allocation_and_a_raise_applies_immediately(tmp_path):
+    """Check a limit of two cpus on five one-cpu agents.
+
+    The limited role gets two and the other role the rest, whichever asks first. A higher limit
+    applies at once.
+    """
     with Cluster(tmp_path, offer_timeout="0s") as cluster:
         assert cluster.cli("roles", "set", "web", "--limit", "cpus:2;mem:256").code == 0
         with Framework(cluster.address, "w", roles=["web"]) as web:
@@ -143,5 +146,5 @@ def test_a_limit_holds_between_two_frameworks_that_want_everything(tmp_path):
 
 
 def cores_held(cluster: Cluster) -> dict[str, float]:
-    """By role, offers included."""
+    """Return the cpus held by each role, including offers."""
     return {name: row["resources"].get("cpus", 0.0) for name, row in rows(cluster).items()}

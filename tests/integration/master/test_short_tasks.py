@@ -1,4 +1,4 @@
-"""Room for short tasks through real daemons: offered apart, and taken back in time."""
+"""Capacity for short tasks on real daemons: offered separately and reclaimed on time."""
 
 from collections.abc import Iterator
 
@@ -24,12 +24,12 @@ def cluster(tmp_path) -> Iterator[Cluster]:
 
 
 def offers_of(cluster: Cluster, framework: Framework) -> list[Offer]:
-    """The one for any task, and the one for short ones."""
+    """Return the regular offer and the offer for short tasks."""
     cluster.wait_until(lambda: len(framework.live_offers()) == 2)
     return sorted(framework.live_offers(), key=lambda offer: offer.HasField("max_task_duration"))
 
 
-def test_half_of_an_agent_is_for_tasks_that_end_in_time(cluster):
+def test_short_task_share_is_offered_separately_and_its_time_limit_enforced(cluster):
     with Framework(cluster.address) as framework:
         long, short = offers_of(cluster, framework)
         assert (offer_resources(long).scalar("cpus"), offer_resources(short).scalar("cpus")) == (
@@ -48,7 +48,7 @@ def test_half_of_an_agent_is_for_tasks_that_end_in_time(cluster):
         assert framework.states("long")[-1] == "RUNNING"
 
 
-def test_a_command_that_does_not_know_how_long_it_takes_stays_away_from_there(cluster):
+def test_run_avoids_short_task_offers_for_a_command_of_unknown_duration(cluster):
     ended = cluster.cli("run", "-n", "2", "--cpus", "1", "--timeout", "40s", "sleep 2; echo done")
     assert ended.code == 0
     assert ended.out.count(b"done") == 2

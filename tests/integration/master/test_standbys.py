@@ -1,4 +1,4 @@
-"""Several instances of one scheduler at a real master: who is active, and what goes on."""
+"""Instances of one scheduler on a real master: promotion of standbys and task continuity."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def framework_id() -> str:
 
 
 def instance_of(framework_id: str, address: str) -> Framework:
-    """An instance in this process, not started yet."""
+    """Return an in-process instance that has not been started."""
     return Framework(address, framework_id=framework_id, driver={"standby": True})
 
 
@@ -54,7 +54,7 @@ def process(directory: Path, name: str, cluster: Cluster, framework_id: str) -> 
 
 
 def standby(stack: ExitStack, framework_id: str, cluster: Cluster) -> RawScheduler:
-    """A raw instance that waits."""
+    """Subscribe a raw scheduler as a standby."""
     raw = stack.enter_context(RawScheduler(cluster.address))
     raw.framework_id = framework_id
     subscribe = Call.Subscribe(framework_info=framework_info(id=framework_id), standby=True)
@@ -67,7 +67,7 @@ def is_active(instance: Instance) -> bool:
 
 
 def listed(cluster: Cluster, framework_id: str) -> list[str]:
-    """The standbys as the master lists them."""
+    """Return the standbys that the master lists."""
     frameworks = cluster.operator.frameworks().frameworks
     (found,) = [f for f in frameworks if f.framework_info.id.value == framework_id]
     return list(found.standbys)
@@ -77,7 +77,7 @@ def teardown(cluster: Cluster, framework_id: str) -> None:
     cluster.operator.teardown(framework_id)
 
 
-def test_three_instances_of_which_the_active_one_is_killed_each_time(
+def test_standby_is_promoted_each_time_the_active_instance_is_killed(
     cluster: Cluster, framework_id: str, tmp_path: Path
 ) -> None:
     with ExitStack() as stack:
@@ -99,10 +99,10 @@ def test_three_instances_of_which_the_active_one_is_killed_each_time(
 
 @pytest.mark.only_over_grpc
 @pytest.mark.extended
-def test_an_active_instance_that_stands_still_is_replaced_and_stands_by_when_it_wakes(
+def test_paused_active_instance_is_replaced_and_resumes_as_a_standby(
     cluster: Cluster, framework_id: str, tmp_path: Path
 ) -> None:
-    """Nothing is closed: it is the keepalive of its link that is not answered any more."""
+    """Keep the connection open, so that only its keepalive goes unanswered."""
     with (
         process(tmp_path, "one", cluster, framework_id) as one,
         process(tmp_path, "two", cluster, framework_id) as two,
@@ -122,9 +122,7 @@ def test_an_active_instance_that_stands_still_is_replaced_and_stands_by_when_it_
         waiting.wait_for("Framework has been removed")
 
 
-def test_tasks_do_not_notice_and_the_successor_is_told_of_them(
-    cluster: Cluster, framework_id: str
-) -> None:
+def test_promoted_standby_takes_over_running_tasks(cluster: Cluster, framework_id: str) -> None:
     one, two = (instance_of(framework_id, cluster.address) for _ in range(2))
     with one:
         running = one.run("exec sleep 600")
@@ -141,7 +139,7 @@ def test_tasks_do_not_notice_and_the_successor_is_told_of_them(
     assert gone(pid_of(running))
 
 
-def test_what_a_standby_says_changes_nothing(cluster: Cluster, framework_id: str) -> None:
+def test_calls_from_a_standby_are_refused(cluster: Cluster, framework_id: str) -> None:
     with ExitStack() as stack:
         one = stack.enter_context(instance_of(framework_id, cluster.address))
         running = one.run("exec sleep 600")
@@ -155,7 +153,9 @@ def test_what_a_standby_says_changes_nothing(cluster: Cluster, framework_id: str
         assert not gone(pid_of(running))
 
 
-def test_a_standby_that_stops_ends_nothing(cluster: Cluster, framework_id: str) -> None:
+def test_stopping_a_standby_does_not_kill_the_frameworks_tasks(
+    cluster: Cluster, framework_id: str
+) -> None:
     with instance_of(framework_id, cluster.address) as one:
         running = one.run("exec sleep 600")
         two = instance_of(framework_id, cluster.address)
@@ -166,7 +166,9 @@ def test_a_standby_that_stops_ends_nothing(cluster: Cluster, framework_id: str) 
         assert not gone(pid_of(running))
 
 
-def test_too_many_standbys_are_refused_in_words(cluster: Cluster, framework_id: str) -> None:
+def test_standby_over_the_limit_is_refused_with_an_error_message(
+    cluster: Cluster, framework_id: str
+) -> None:
     with ExitStack() as stack:
         stack.enter_context(instance_of(framework_id, cluster.address))
         for ahead in range(3):
@@ -177,7 +179,7 @@ def test_too_many_standbys_are_refused_in_words(cluster: Cluster, framework_id: 
         fourth.ended()
 
 
-def test_they_are_shown(cluster: Cluster, framework_id: str) -> None:
+def test_standbys_appear_in_the_cli_and_metrics(cluster: Cluster, framework_id: str) -> None:
     with ExitStack() as stack:
         stack.enter_context(instance_of(framework_id, cluster.address))
         assert "STANDBYS" not in cluster.cli("frameworks").out.decode()
@@ -190,10 +192,10 @@ def test_they_are_shown(cluster: Cluster, framework_id: str) -> None:
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)])
 @pytest.mark.extended_except("order1")
-def test_after_a_change_of_the_master_the_active_instance_leads_on(
+def test_active_instance_stays_active_after_a_master_restart(
     tmp_path: Path, framework_id: str, order: tuple[int, int]
 ) -> None:
-    """Whoever finds the new master first: standbys wait for the one that was active."""
+    """Check that standbys wait for the active instance, whichever reconnects first."""
     with ExitStack() as stack:
         cluster = stack.enter_context(Cluster(tmp_path, standby_hold="10s"))
         ways = [stack.enter_context(Proxy(cluster.address)) for _ in range(2)]
@@ -205,7 +207,7 @@ def test_after_a_change_of_the_master_the_active_instance_leads_on(
         two.driver.start()
         stack.callback(two.end)
         two.wait_for("standby")
-        # The standby's first: it would be promoted in the moment between.
+        # Cut the standby's link first, or it would be promoted in between.
         for way in reversed(ways):
             way.cut()
         cluster.restart_master()

@@ -49,7 +49,7 @@ def waiting_for(gate):
     return f"echo started; until [ -e {gate} ]; do sleep 0.1; done"
 
 
-def test_run_launches_in_waves_without_offers(cluster):
+def test_shared_state_run_launches_all_instances_without_offers(cluster):
     offers = cluster.metrics().get("master/offers_sent", 0)
     args = "--scheduling", "shared", "-n", "6", "--ports", "1", "--host", "b", "--no-prefix"
     ended = cluster.cli("run", *args, "echo $MESOS_PY_INSTANCE")
@@ -57,7 +57,7 @@ def test_run_launches_in_waves_without_offers(cluster):
     assert cluster.metrics().get("master/offers_sent", 0) == offers
 
 
-def test_gang_holds_nothing_until_all_of_it_fits(cluster, tmp_path):
+def test_gang_waits_until_all_its_instances_fit(cluster, tmp_path):
     first, gang, gate = tmp_path / "first", tmp_path / "gang", tmp_path / "gate"
     with background(cluster, first, waiting_for(gate)):
         until(lambda: "started" in first.read_text())
@@ -69,7 +69,7 @@ def test_gang_holds_nothing_until_all_of_it_fits(cluster, tmp_path):
     assert gang.read_text().count("ran") == 4
 
 
-def test_precedence_preempts_and_the_victim_runs_again(cluster, tmp_path):
+def test_higher_precedence_preempts_a_task_that_then_reruns(cluster, tmp_path):
     low, gate = tmp_path / "low", tmp_path / "gate"
     with background(cluster, low, "-n", "4", waiting_for(gate)) as process:
         until(lambda: low.read_text().count("started") == 4)

@@ -1,5 +1,6 @@
-"""Persistent volumes on a real cluster: what one task has written another reads, whatever has
-become of the agent meanwhile, until the volume is destroyed."""
+"""Persistent volumes on a real cluster, whose data survives tasks and agent restarts until the
+volume is destroyed.
+"""
 
 import sys
 from collections.abc import Iterator
@@ -25,7 +26,7 @@ PART = Resources.parse("cpus:0.5;mem:32")
 
 
 class World:
-    """A cluster of one agent, and a framework that has a volume there, with a file in it."""
+    """A one-agent cluster and a framework whose volume there holds a file."""
 
     def __init__(self, cluster: Cluster, framework: Framework, agent: Daemon) -> None:
         self.cluster = cluster
@@ -49,9 +50,9 @@ def world(tmp_path: Path) -> Iterator[World]:
             yield World(cluster, framework, agent)
 
 
-def test_what_was_written_outlives_the_agent_and_goes_when_it_is_destroyed(world: World) -> None:
+def test_volume_data_survives_an_agent_restart_until_the_volume_is_destroyed(world: World) -> None:
     framework = world.framework
-    # It goes with the agent, and what comes afterwards is another one.
+    # Wait for this offer. The restart rescinds it, so the next one is new.
     framework.gather(VOLUME + PART)
     world.agent.kill()
     world.cluster.wait_for_agent("a", "disconnected")
@@ -76,7 +77,7 @@ def test_what_was_written_outlives_the_agent_and_goes_when_it_is_destroyed(world
     until(lambda: trash.is_dir() and not list(trash.iterdir()))
 
 
-def test_a_task_keeps_its_volume_while_the_agent_is_killed_and_comes_back(world: World) -> None:
+def test_task_keeps_its_volume_across_agent_restarts(world: World) -> None:
     framework = world.framework
     offer = framework.gather(VOLUME + PART)
     program = "while [ ! -e data/go ]; do sleep 0.1; done; echo after >> data/file"
@@ -87,7 +88,7 @@ def test_a_task_keeps_its_volume_while_the_agent_is_killed_and_comes_back(world:
         world.agent.kill()
         world.cluster.wait_for_agent("a", "disconnected")
         world.agent.start()
-    # It is in no offer, old or new.
+    # A volume in use is in no offer, old or new.
     gone = destroy_volume(VOLUME, operation_id="gone")
     framework.driver.accept_offers(framework.offer(), [gone])
     assert framework.outcome("gone").state == OPERATION_ERROR
@@ -97,7 +98,7 @@ def test_a_task_keeps_its_volume_while_the_agent_is_killed_and_comes_back(world:
     framework.gather(VOLUME + PART)
 
 
-def test_a_task_of_an_executor_has_its_volume_for_as_long_as_it_runs(world: World) -> None:
+def test_volume_is_linked_into_the_executor_sandbox_only_while_its_task_runs(world: World) -> None:
     framework = world.framework
     offer = framework.gather(VOLUME + PART + PART)
     echo = custom_executor("echo", [sys.executable, echo_executor.__file__], cpus=0.5, mem=32)
@@ -112,8 +113,8 @@ def test_a_task_of_an_executor_has_its_volume_for_as_long_as_it_runs(world: Worl
     assert (world.place / "file").read_text() == "hello\n"
 
 
-def test_a_task_fails_whose_volume_cannot_be_where_it_says(world: World) -> None:
-    """Its own file is there already."""
+def test_task_fails_when_its_volume_path_collides_with_a_file(world: World) -> None:
+    """Fetch a file to the path that the volume needs as a directory."""
     framework = world.framework
     offer = framework.gather(VOLUME + PART)
     (source := world.work_dir.parent / "fetched").write_text("x")

@@ -1,4 +1,4 @@
-"""MPI jobs while daemons of the cluster end, and where there is no room."""
+"""MPI jobs under daemon failures and insufficient capacity."""
 
 import os
 import shutil
@@ -28,7 +28,7 @@ def cluster(tmp_path) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_a_job_outlives_a_change_of_the_master_and_ends_with_an_agent(cluster, program, tmp_path):
+def test_job_survives_a_master_restart_but_fails_when_an_agent_dies(cluster, program, tmp_path):
     with closing(RunningJob(cluster, MPICH, program, tmp_path)) as parts:
         cluster.restart_master()
         cluster.wait_until(lambda: cluster.operator.frameworks().frameworks)
@@ -45,13 +45,13 @@ def test_a_job_outlives_a_change_of_the_master_and_ends_with_an_agent(cluster, p
         assert (code, "agent b" in err) == (4, True), err
 
 
-# MPI_GANGS=50 for the whole of it.
+# Set MPI_GANGS=50 for the full run.
 ROUNDS = int(os.environ.get("MPI_GANGS", "2"))
 
 
 @pytest.mark.extended
-def test_of_two_jobs_on_room_for_one_each_runs_in_turn(cluster, program):
-    """One round more or less, each of them guaranteed half of what it needs while both wait."""
+def test_two_jobs_that_each_need_the_whole_cluster_run_in_turn(cluster, program):
+    """Repeat the race, in which each waiting job is guaranteed only half of what it needs."""
     for _ in range(ROUNDS):
         for ended in end(*(run(cluster, MPICH, "-n", "8", program) for _ in range(2))):
             assert ended.code == 0, ended.err
@@ -59,10 +59,8 @@ def test_of_two_jobs_on_room_for_one_each_runs_in_turn(cluster, program):
 
 
 @pytest.mark.extended
-def test_offers_that_do_not_last_until_the_launcher_has_answered_are_gathered_again(
-    cluster, program, tmp_path
-):
-    """As on a machine that is starved.  The launcher is not asked again for the same agents."""
+def test_job_regathers_offers_that_expire_while_the_launcher_is_slow(cluster, program, tmp_path):
+    """Mimic a starved machine, and check that the launcher runs once for the same agents."""
     slow = tmp_path / "bin" / MPICH.launcher
     slow.parent.mkdir()
     asked = tmp_path / "asked"

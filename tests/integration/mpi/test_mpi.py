@@ -28,7 +28,7 @@ from tests.kit.waiting import until
 
 pytestmark = pytest.mark.needs("mpiexec.hydra", "mpicc.mpich", "mpirun.openmpi", "mpicc.openmpi")
 
-# Enough ranks at a time for jobs beside each other.
+# Enough capacity for the ranks of concurrent jobs.
 AGENT = "cpus:4;mem:2048"
 SMALL = ("--cpus", "0.2", "--mem", "32")
 APART = ("--placement", "one-per-agent")
@@ -38,7 +38,7 @@ APART = ("--placement", "one-per-agent")
 def cluster(tmp_path_factory) -> Iterator[Cluster]:
     with Cluster(tmp_path_factory.mktemp("mpi"), first_offer_timeout="2s") as cluster:
         cluster.start_agents("a", "b", resources=AGENT)
-        # Opened now, its connection is nothing that a test leaves behind.
+        # Connect now, so that the connection does not count as a test's leak.
         cluster.operator.agents()
         yield cluster
 
@@ -56,7 +56,7 @@ def program(mpi, tmp_path_factory) -> str:
 
 @pytest.fixture(autouse=True)
 def nothing_left(cluster) -> Iterator[None]:
-    """Whatever a test did: no task, nothing held, no process, no shared memory."""
+    """Check that a test leaves no tasks, allocations, processes or shared memory."""
     before = set(Path("/dev/shm").iterdir())
     yield
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
@@ -80,7 +80,7 @@ def ring(size: int) -> list[str]:
 
 @pytest.mark.parametrize("size", [1, 7])
 @pytest.mark.extended_except("7")
-def test_a_ring_goes_round_at_several_sizes(cluster, mpi, program, size):
+def test_ring_program_gives_correct_output_at_several_job_sizes(cluster, mpi, program, size):
     options = ("-n", str(size), "--placement", "spread")
     ended = end_of(lambda: end(run(cluster, mpi, *options, program))[0])
     assert (ended.code, sorted(ended.out.decode().splitlines())) == (0, ring(size)), ended.err
@@ -104,7 +104,7 @@ def test_stdin_goes_to_rank_0_and_stdout_and_stderr_are_kept_apart(cluster, mpi)
     assert sorted(ended.err.splitlines()) == ["[0] err 0", "[1] err 1"]
 
 
-def test_without_prefixes_bytes_are_the_programs_own(cluster, mpi):
+def test_no_prefix_flag_passes_output_bytes_through_unchanged(cluster, mpi):
     script = r"""printf 'a\n%s\n%s\377' "$HERE" "${MINE-none}"; [ "$PWD" = "$MESOS_SANDBOX" ]"""
     options = ("-n", "1", "--no-prefix", "-e", "HERE=there")
     argv = ("mpi", "run", "--backend", mpi.name, *options, "sh", "-c", script)
@@ -125,9 +125,8 @@ ENDS = {
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_a_rank_that_ends_ends_the_job_and_is_named(cluster, mpi, program, tmp_path):
-    """Jobs beside each other, from the same host; one of them may go on, long after one of its
-    ranks has left MPI."""
+def test_rank_failure_ends_its_job_with_an_error_naming_the_rank(cluster, mpi, program, tmp_path):
+    """Run concurrent jobs from one host. One keeps running long after a rank has finalized MPI."""
     tmp_path.chmod(0o777)
 
     def start(how: str) -> subprocess.Popen[bytes]:
@@ -148,7 +147,7 @@ def test_a_rank_that_ends_ends_the_job_and_is_named(cluster, mpi, program, tmp_p
 
 
 @pytest.mark.extended
-def test_a_program_that_is_not_there_is_told(cluster, mpi):
+def test_missing_program_exits_127_with_an_error_message(cluster, mpi):
     ended = end_of(lambda: end(run(cluster, mpi, "-n", "2", "/no/such/program"))[0])
     assert ended.code == 127
     assert "could not be started: no such program (exit code 127)" in ended.err
@@ -158,39 +157,39 @@ def test_a_program_that_is_not_there_is_told(cluster, mpi):
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_the_death_of_a_rank_ends_all(parts):
+def test_killing_a_rank_terminates_the_job(parts):
     parts.ranks[1].kill()
     code, err = parts.end()
     assert (code, "rank 1 on b was terminated by SIGKILL" in err) == (137, True), err
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_the_death_of_a_ranks_keeper_ends_all(parts, mpi):
+def test_killing_a_ranks_wrapper_shell_terminates_the_job(parts, mpi):
     parts.keepers[1].kill()
     code, err = parts.end()
     expected = {4: "b: a rank's wrapper shell was killed"}
     if mpi is OPENMPI:
-        # Its launcher tells too, of the keeper as if it were the rank.
+        # Open MPI's launcher also reports the wrapper shell, as if it were the rank.
         expected[137] = "rank 1 on b was terminated by SIGKILL"
     assert expected.get(code, "no such code") in err, err
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_the_death_of_a_proxy_ends_all(parts):
+def test_killing_a_proxy_terminates_the_job(parts):
     parts.proxies[1].kill()
     code, err = parts.end()
     assert (code, "the proxy on b" in err) == (4, True), err
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_the_death_of_the_launcher_ends_all(parts):
+def test_killing_the_launcher_terminates_the_job(parts):
     parts.launcher.kill()
     code, err = parts.end()
     assert (code, "the launcher was terminated by SIGKILL" in err) == (137, True), err
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_the_death_of_the_wrapper_ends_all(parts):
+def test_sigkill_of_mpi_run_terminates_the_job(parts):
     sockets = [
         Path(str(each.laddr)) for each in psutil.Process(parts.wrapper.pid).net_connections("unix")
     ]
@@ -201,21 +200,21 @@ def test_the_death_of_the_wrapper_ends_all(parts):
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_an_interrupt_ends_all(parts):
+def test_sigint_terminates_the_job_with_exit_code_130(parts):
     parts.wrapper.send_signal(signal.SIGINT)
     code, err = parts.end()
     assert (code, "interrupted by SIGINT" in err) == (130, True), err
 
 
 @pytest.mark.parametrize("mpi", [MPICH], indirect=True, ids=["mpich"])
-def test_a_hangup_ends_all(parts):
+def test_sighup_terminates_the_job_with_exit_code_129(parts):
     parts.wrapper.send_signal(signal.SIGHUP)
     code, err = parts.end()
     assert (code, "interrupted by SIGHUP" in err) == (129, True), err
 
 
 @pytest.mark.extended_except("openmpi")
-def test_a_program_built_with_the_other_mpi_fails_and_names_its_backend(cluster, mpi, tmp_path):
+def test_program_built_for_the_other_mpi_fails_with_a_backend_hint(cluster, mpi, tmp_path):
     other = OPENMPI if mpi is MPICH else MPICH
     program = str(build(tmp_path, other.compiler))
     ended = end_of(lambda: end(run(cluster, mpi, "-n", "2", *SMALL, "env", program))[0])

@@ -32,8 +32,8 @@ def job(cluster: Cluster, *args: str) -> Ended:
     return cluster.cli("mpi", "run", *args)
 
 
-def test_a_program_and_its_files_are_sent_along(cluster, program, tmp_path):
-    """They are in the sandbox of each agent, where no more than --ppn ranks are."""
+def test_file_option_ships_files_to_each_agents_sandbox(cluster, program, tmp_path):
+    """Check that the files reach each agent's sandbox, with at most --ppn ranks per agent."""
     (tmp_path / "input of it.tar").write_text("as it is\n")
     files = ("--file", program, "--file", str(tmp_path / "input of it.tar"))
     script = '[ -x ./parts ] && pwd && cat "input of it.tar"'
@@ -45,7 +45,7 @@ def test_a_program_and_its_files_are_sent_along(cluster, program, tmp_path):
     assert sorted(map(sandboxes.count, set(sandboxes))) == [2, 2]
 
 
-def test_the_example_finds_pi(cluster, tmp_path):
+def test_pi_example_computes_pi_on_three_ranks(cluster, tmp_path):
     program = build(tmp_path, MPICH.compiler, ROOT / "examples/mpi_pi.c")
     ended = job(cluster, "-n", "3", "--file", str(program), "./mpi_pi", "3000")
     assert ended.code == 0, ended.err
@@ -53,14 +53,14 @@ def test_the_example_finds_pi(cluster, tmp_path):
     assert ended.out.count(b": 1000 strips") == 3
 
 
-def test_one_per_agent_is_one_per_agent(cluster):
+def test_one_per_agent_placement_rejects_more_ranks_than_agents(cluster):
     ended = job(cluster, "-n", "3", "--placement", "one-per-agent", "true")
     assert (ended.code, "at most 1 on an agent; 2 agents have room for 2" in ended.err) == (5, True)
 
 
 @pytest.mark.extended
-def test_a_job_that_does_not_get_done_is_ended(cluster, program):
-    """For its time is over; or for a rank, with a descriptor of two digits, that left early."""
+def test_job_is_terminated_on_timeout_or_when_a_rank_exits_early(cluster, program):
+    """Cover a job timeout, and an early exit of a rank with a two-digit descriptor."""
     late, early = end(
         run(cluster, MPICH, "-n", "2", "--timeout", "5s", program, "*:mid:s"),
         run(cluster, MPICH, "-n", "4", "--start-timeout", "10s", program, "3:pre:0"),
@@ -70,7 +70,7 @@ def test_a_job_that_does_not_get_done_is_ended(cluster, program):
     assert re.search(r"rank 3 on [ab] exited with code 0 without", early.err), early.err
 
 
-def test_a_job_is_within_the_limit_and_the_guarantee_of_its_role(cluster):
+def test_job_above_its_roles_limit_or_guarantee_is_refused(cluster):
     ended = job(cluster, "-n", "2", "--role", "limited", "true")
     assert (ended.code, "role 'limited' is limited to 1" in ended.err) == (5, True), ended.err
     ended = job(cluster, "-n", "2", "--role", "promised", "true")

@@ -1,4 +1,4 @@
-"""RDD programs on a cluster of real daemons: each part is ended in turn."""
+"""RDD programs on real daemons, with each component killed in turn."""
 
 import os
 import signal
@@ -52,10 +52,10 @@ def executors(cluster):
 
 
 def parents(cluster, agent):
-    """The executors' own processes, whose children are workers."""
+    """Return the executors' main processes, whose children are the workers."""
     found = []
     for each in psutil.Process(agent.process.pid).children(recursive=True):
-        with suppress(psutil.Error):  # it has ended meanwhile
+        with suppress(psutil.Error):  # it has already exited
             words = each.cmdline()
             if "frameworks.rdd.executor" in words and Path(words[0]).name.startswith("python"):
                 found.append(each)
@@ -67,7 +67,7 @@ def parents(cluster, agent):
 
 
 class Gate:
-    """Tasks of a job wait in it until the test lets them go on."""
+    """A barrier that blocks a job's tasks until the test opens it."""
 
     def __init__(self, directory):
         self.path = directory / "gate"
@@ -102,7 +102,7 @@ def gate(tmp_path):
 
 
 class Later(threading.Thread):
-    """A job beside the test; `result` waits for what it has found."""
+    """A job on a background thread, whose `result` waits for its value."""
 
     def __init__(self, action):
         super().__init__(daemon=True)
@@ -130,17 +130,17 @@ def counted(sc, wait=None):
     return sums if wait is None else sums.mapPartitionsWithIndex(wait)
 
 
-def test_a_job_runs_in_executors_that_come_with_work_and_go_without(cluster):
+def test_executors_start_on_demand_and_exit_when_idle(cluster):
     with context(cluster, **{"spark.dynamicAllocation.executorIdleTimeout": "1s"}) as sc:
         assert executors(cluster) == []
         assert sorted(counted(sc).collect()) == COUNTS
         assert os.getpid() not in sc.parallelize(range(4), 4).map(lambda _: os.getpid()).collect()
         until(lambda: executors(cluster) == [], LIMIT_S)
-        # What they had written can still be read, by its agents; and others come.
+        # The agents still serve the executors' output, and new executors start.
         assert sorted(counted(sc).collect()) == COUNTS
 
 
-def test_executors_and_agents_that_end_cost_what_they_had_and_no_result(cluster, gate):
+def test_results_stay_correct_after_losing_an_executor_or_an_agent(cluster, gate):
     first, second = cluster.agents
     with context(cluster, **{"spark.locality.wait": "0s"}) as sc:
         kept = sc.parallelize(range(8), 4).map(lambda n: n * n).cache()
@@ -148,7 +148,7 @@ def test_executors_and_agents_that_end_cost_what_they_had_and_no_result(cluster,
         until(lambda: len(executors(cluster)) >= 2)
         job = Later(lambda: sorted(counted(sc, gate.waits()).collect()))
         gate.until_came(2)
-        # An executor in the midst of a reduce: its cache is lost, its outputs are not.
+        # Kill an executor during a reduce: its cache is lost, but not its shuffle output.
         (parents(cluster, first) + parents(cluster, second))[0].kill()
         until(lambda: len(executors(cluster)) >= 2)
         gate.until_came(3)
@@ -156,7 +156,7 @@ def test_executors_and_agents_that_end_cost_what_they_had_and_no_result(cluster,
         assert job.result() == COUNTS
         assert kept.sum() == 140
 
-        # An agent with all that it has: its maps are made again elsewhere.
+        # Kill an agent and its executors: its maps are recomputed elsewhere.
         sums = counted(sc)
         assert sums.count() == 7
         for each in parents(cluster, first):
@@ -167,7 +167,7 @@ def test_executors_and_agents_that_end_cost_what_they_had_and_no_result(cluster,
         assert kept.sum() == 140
 
 
-def test_a_job_goes_on_while_there_is_no_master(cluster, gate):
+def test_jobs_keep_running_while_the_master_is_down(cluster, gate):
     with context(cluster) as sc:
         job = Later(lambda: sorted(counted(sc, gate.waits()).collect()))
         gate.until_came(2)
@@ -208,7 +208,7 @@ def submit(cluster, *words):
 
 
 @pytest.mark.extended
-def test_programs_end_as_they_say_and_leave_nothing_however_they_end(cluster):
+def test_submit_returns_the_programs_exit_code_and_leaves_no_executors(cluster):
     with submit(cluster, "x") as program:
         out, err = program.communicate(timeout=LIMIT_S)
     assert (out, program.returncode) == ("90 ['x']\n", 0), err
@@ -229,7 +229,7 @@ def test_programs_end_as_they_say_and_leave_nothing_however_they_end(cluster):
         until(lambda: executors(cluster) == [], LIMIT_S)
 
 
-def test_what_cannot_be_had_is_said(cluster):
+def test_oversized_or_unstartable_executors_are_reported(cluster):
     conf = {"spark.executor.memory": "2g", "spark.ui.enabled": "false"}
     with context(cluster, **conf) as sc:
         job = Later(lambda: sc.parallelize([1], 1).count())

@@ -1,5 +1,7 @@
-"""The documented behaviour of every operator, on real executors: `local[2]`, one context for
-all; the same is tested on a plain runner in tests/unit/frameworks/rdd/test_conformance.py."""
+"""The documented behavior of every operator on real executors, in one `local[2]` context.
+
+tests/unit/frameworks/rdd/test_conformance.py runs the same tests on a plain runner.
+"""
 
 import os
 import subprocess
@@ -22,7 +24,7 @@ from tests.kit.waiting import until
 @pytest.fixture(scope="module")
 def sc() -> Iterator[SparkContext]:
     with SparkContext("local[2]", "tests") as context:
-        # Now all is open that stays so: the first test's look at what it leaves is a fair one.
+        # Open all long-lived connections now, so that the first test's leak check is fair.
         context.range(2).count()
         yield context
 
@@ -59,7 +61,7 @@ class TestSharing(SharingContract):
     pass
 
 
-def test_jobs_with_a_tag_are_cancelled(sc, tmp_path):
+def test_cancel_jobs_with_tag_cancels_the_tagged_job(sc, tmp_path):
     errors = []
 
     def endless(split, elements):
@@ -103,7 +105,7 @@ print([portable_hash(each) for each in {KEYS}])
 
 
 def test_hashes_are_the_same_in_every_process():
-    """Python's own for texts, None and much else are not: each process has its own seed."""
+    """Guard against Python's hashes of strings, None and more, which differ per process."""
     found = {
         subprocess.run(
             [sys.executable, "-c", HASHES],
@@ -118,7 +120,7 @@ def test_hashes_are_the_same_in_every_process():
     assert found.pop().count(",") == 24
 
 
-def test_texts_have_the_same_hashes_in_all_executors(sc):
-    """Or sets of them come in another order where a partition is made again."""
+def test_all_executors_use_the_same_python_hash_seed(sc):
+    """Guard against sets of strings changing order when a partition is recomputed."""
     seeds = sc.range(2, numSlices=2).map(lambda _: os.environ["PYTHONHASHSEED"]).collect()
     assert seeds == [os.environ.get("PYTHONHASHSEED", "0")] * 2

@@ -9,7 +9,7 @@ from tests.kit.local import environment
 from tests.kit.rdd.differential import cases
 
 RAW_LINES = [b"caf\xe9", b"\xff\xfe", b"\xe2\x82", b"\xf0\x9f\x98x", b"\xc0\x80"]
-# Our answers where they differ; docs/frameworks/rdd.md lists each difference.
+# This engine's answers where they differ; docs/frameworks/rdd.md lists each difference.
 DIFFERENT = {
     # Bytes are not altered.
     'sc.textFile("invalid", use_unicode=False)': ascii(RAW_LINES),
@@ -32,7 +32,7 @@ DIFFERENT = {
     "parts(numbers.repartition(2))": "[[3, 8, 3, 2], [5, 1, 9]]",
     "P(range(500), 2).sortBy(lambda x: -x).glom().map(len)": "[251, 249]",
     'P(["ab", "cd"], 1).partitionBy(2)': "[('a', 'b'), ('c', 'd')]",
-    # Another estimate.
+    # A different estimate.
     "P(range(5000), 2).countApproxDistinct()": "4985",
     # PySpark fails on long rows.
     "rows.sampleByKey(False, {1: 0.9, 2: 0.5, 3: 0.1}, 3)": "[(1, 'a', 'y')]",
@@ -42,7 +42,7 @@ DIFFERENT = {
 }
 
 
-def test_answers_match_pyspark(tmp_path):
+def test_results_match_pyspark_except_for_documented_differences(tmp_path):
     recorded = json.loads(Path(cases.__file__).with_name("answers.json").read_text())
     assert list(recorded) == cases.cases(), "the cases changed: record the answers again"
     assert all(recorded[case] != ours for case, ours in DIFFERENT.items())

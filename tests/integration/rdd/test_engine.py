@@ -1,4 +1,4 @@
-"""The engine with real executors: what dies, what is cancelled, what is looked at meanwhile."""
+"""The engine with real executors: crashes, cancellation and live status."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ LIMIT_S = 120
 
 
 def executor() -> psutil.Process:
-    """The one of this process's context."""
+    """Return the executor process of this process's context."""
     found = []
     for child in psutil.Process().children():
-        with suppress(psutil.Error):  # one that has just ended, or is a zombie
+        with suppress(psutil.Error):  # it has just exited or is a zombie
             if "frameworks.rdd.executor" in child.cmdline():
                 found.append(child)
     (one,) = found
@@ -44,8 +44,8 @@ def sc(tmp_path: Path) -> Iterator[SparkContext]:
         yield made
 
 
-def test_what_dies_costs_only_what_it_had(sc, tmp_path):
-    """One program, in which a worker dies and then, twice, the executor with all it keeps."""
+def test_results_stay_correct_after_worker_and_executor_crashes(sc, tmp_path):
+    """Kill a worker, then twice the executor with its cached data, within one program."""
     marks = tmp_path / "marks"
     marks.mkdir()
     seen = sc.accumulator(0)
@@ -66,15 +66,15 @@ def test_what_dies_costs_only_what_it_had(sc, tmp_path):
     sums = sc.parallelize(range(70), 8).map(fragile).reduceByKey(int.__add__, 3)
     kept = sums.mapValues(lambda value: value).cache()
     assert dict(kept.collect()) == expected
-    # Large enough that tasks which find it kept are not sent it.
+    # Large enough that the data is not sent to tasks that find it cached.
     blocks = sc.parallelize([bytes(10_000)] * 4, 2).cache()
     assert [blocks.map(len).sum() for _ in range(2)] == [40_000, 40_000]
     for _ in range(2):
         killed = executor()
         killed.kill()
-        # A machine that is busy takes a moment to kill it, in which its workers run on.
+        # On a busy machine the kill takes a moment, during which the workers keep running.
         until(partial(gone, killed.pid))
-        # Perhaps before the driver knows of it.
+        # The driver may not have noticed the loss yet.
         assert dict(kept.collect()) == expected
         assert [blocks.map(len).sum() for _ in range(2)] == [40_000, 40_000]
     sc.parallelize(range(5), 3).foreach(seen.add)
@@ -88,7 +88,7 @@ def test_what_dies_costs_only_what_it_had(sc, tmp_path):
     assert sc.parallelize([1, 2]).sum() == 3
 
 
-def test_a_program_is_watched_cancelled_and_told_what_it_did_wrong(sc, tmp_path):
+def test_jobs_can_be_monitored_and_cancelled_and_report_user_errors(sc, tmp_path):
     chain = sc.parallelize(range(4), 2)
     for _ in range(2000):
         chain = chain.map(lambda each: each + 1)
@@ -152,7 +152,7 @@ with SparkContext("local[2]", "interrupted") as sc:
 """
 
 
-def test_an_interrupt_at_the_terminal_ends_the_job_and_not_the_program(tmp_path):
+def test_ctrl_c_cancels_the_job_but_the_context_stays_usable(tmp_path):
     program = subprocess.Popen(
         [sys.executable, "-c", SCRIPT],
         cwd=tmp_path,
@@ -165,13 +165,13 @@ def test_an_interrupt_at_the_terminal_ends_the_job_and_not_the_program(tmp_path)
     with program, program.stdout:
         try:
             until(lambda: len(list(tmp_path.glob("worker-*"))) == 2)
-            # As a terminal does it: everybody there gets it.
+            # Signal the whole process group, as a terminal does.
             os.killpg(program.pid, signal.SIGINT)
             assert program.stdout.read() == "interrupted 45\n"
             assert program.wait(LIMIT_S) == 0
         finally:
             if program.poll() is None:
                 os.killpg(program.pid, signal.SIGKILL)
-    # Those that are killed by the signal of the end take a moment on a busy machine.
+    # Workers that are killed at shutdown take a moment to exit on a busy machine.
     for path in tmp_path.glob("worker-*"):
         until(partial(gone, int(path.name.removeprefix("worker-"))))

@@ -1,4 +1,4 @@
-"""The programs of examples/rdd, each next to the same without a cluster."""
+"""The programs in examples/rdd, each compared with a version that uses no cluster."""
 
 import re
 from collections import Counter
@@ -20,13 +20,13 @@ def random():
 @pytest.fixture(scope="module")
 def sc():
     with SparkContext("local[2]", "examples") as made:
-        # All connections that there will be are made now, and are no leak of a test's.
+        # Open all connections now, so that they do not count as a test's leak.
         made.parallelize([bytes(4 << 20)], 1).count()
         made.parallelize([bytes(4 << 20)], 1).collect()
         yield made
 
 
-def test_logistic_regression_has_the_weights_of_plain_numpy(sc):
+def test_logistic_regression_weights_match_plain_numpy(sc):
     blocks = [logistic_regression.block(index, 500, 4) for index in range(3)]
     plain = np.zeros(4)
     for _ in range(10):
@@ -37,9 +37,9 @@ def test_logistic_regression_has_the_weights_of_plain_numpy(sc):
     assert (np.sign(x @ found) == y).mean() > 0.8
 
 
-def test_pagerank_has_the_ranks_of_the_power_method(sc, random):
+def test_pagerank_matches_the_power_method(sc, random):
     count = 30
-    edges = {(a, b) for a, b in random.integers(0, count, (90, 2)).tolist() if a != 7}  # 7 is stuck
+    edges = {(a, b) for a, b in random.integers(0, count, (90, 2)).tolist() if a != 7}  # 7: a sink
     pages = sorted({page for edge in edges for page in edge})
     index = {page: number for number, page in enumerate(pages)}
     size = len(pages)
@@ -58,7 +58,7 @@ def test_pagerank_has_the_ranks_of_the_power_method(sc, random):
     np.testing.assert_allclose([found[str(page)] for page in pages], plain, rtol=1e-9)
 
 
-def test_kmeans_ends_where_plain_lloyd_ends(sc, random):
+def test_kmeans_centers_match_plain_lloyds_algorithm(sc, random):
     points = np.concatenate([random.normal(at, 1, (60, 2)) for at in (0, 6, 12)])
     random.shuffle(points)
     plain = points[:3]
@@ -74,7 +74,7 @@ def test_kmeans_ends_where_plain_lloyd_ends(sc, random):
     np.testing.assert_allclose(found, plain, rtol=1e-9)
 
 
-def test_triangles_are_those_of_the_adjacency_matrix(sc, random):
+def test_triangle_count_matches_the_adjacency_matrix_result(sc, random):
     size = 25
     edges = random.integers(0, size, (140, 2)).tolist()
     matrix = np.zeros((size, size), dtype=int)
@@ -87,7 +87,7 @@ def test_triangles_are_those_of_the_adjacency_matrix(sc, random):
     assert found == plain
 
 
-def test_als_has_the_factors_of_the_same_without_a_cluster(sc, random):
+def test_als_factors_match_a_single_process_computation(sc, random):
     users, items, rank = 12, 9, 3
     truth = random.random((users, rank)) @ random.random((rank, items))
     ratings = [
@@ -121,7 +121,7 @@ def _solved(ratings, members, theirs, others, rank):
     }
 
 
-def test_text_is_searched_as_by_a_plain_loop(sc, tmp_path):
+def test_word_search_matches_a_plain_python_loop(sc, tmp_path):
     texts = ["an error\nall is well\nERROR here: error\n", "no newline at the end: error 7"]
     for number, text in enumerate(texts):
         (tmp_path / f"log-{number}.txt").write_text(text)

@@ -1,4 +1,4 @@
-"""Executors of the RDD engine, with a driver that has no engine: tests/kit/rdd/executors.py."""
+"""RDD executors under the engine-less test driver in tests/kit/rdd/executors.py."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ from tests.kit.rdd.drivers import Driver, dependency, mapped, payloads, slices
 @pytest.fixture(scope="module")
 def driver():
     with Driver() as made:
-        # Opens the connection for blocks, which is kept.
+        # Open the long-lived connection for blocks.
         made.call(lambda: bytes(3 << 20))
         yield made
 
 
-def test_the_partitions_of_a_stage_are_computed(driver):
+def test_executor_computes_every_partition_of_a_stage(driver):
     node = mapped(slices([[1, 2, 3], [4], []]), 2, lambda split, xs: ((split, x) for x in xs))
     assert driver.collect(node) == [[(0, 1), (0, 2), (0, 3)], [(1, 4)], []]
 
 
-def test_a_big_result_is_left_as_a_block_until_it_is_forgotten(driver):
+def test_large_task_result_is_returned_intact(driver):
     assert driver.call(lambda: bytes(3 << 20)) == bytes(3 << 20)
 
 
-def test_what_a_task_raises_is_told_with_the_frames_of_the_user_only(driver):
+def test_task_exception_is_reported_with_user_frames_only(driver):
     def divides(_split, elements):
         return [1 // x for x in elements]
 
@@ -52,5 +52,5 @@ def test_pairs_are_combined_on_both_sides_of_a_shuffle_and_sorted(driver):
     assert sorted(itertools.chain(*found)) == [("a", 7), ("b", 4), ("c", 4)]
 
 
-def test_workers_are_not_the_driver(driver):
+def test_tasks_run_outside_the_driver_process(driver):
     assert driver.call(os.getpid) != os.getpid()

@@ -1,4 +1,4 @@
-"""What executors of the RDD engine keep: data sets, broadcasts, files; and give to others."""
+"""Datasets, broadcasts and files that RDD executors store and serve to others."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from frameworks.rdd.storage import StorageLevel
 from tests.kit.rdd.drivers import TIMEOUT_S, Driver, dependency, mapped, payloads, slices
 
 MB = 1_000_000
-# Of which half is for blocks: room for eight arrays.
+# A quarter of the memory is for blocks, which is enough for eight arrays.
 CONF = {"spark.executor.memory": "64m", "spark.memory.fraction": "0.25"}
 ARRAY = 250_000  # numbers: 2 MB
 
@@ -25,13 +25,13 @@ ARRAY = 250_000  # numbers: 2 MB
 @pytest.fixture(scope="module")
 def driver():
     with Driver(2, CONF) as made:
-        # Opens the connection for blocks, which is kept.
+        # Open the long-lived connection for blocks.
         made.call(lambda: bytes(3 << 20))
         yield made
 
 
 class Arrays:
-    """A data set of `partitions` with `each` arrays of 2 MB."""
+    """A dataset of two partitions with `each` arrays of 2 MB."""
 
     def __init__(self, driver: Driver, number: int, each: int, level: StorageLevel) -> None:
         self.driver = driver
@@ -42,7 +42,7 @@ class Arrays:
             lambda split, _: (numpy.full(ARRAY, 10.0 * split + n) for n in range(each)),
         )
         self.node.storage = level
-        # What is computed comes with its own memory, what was kept does not.
+        # Freshly computed arrays own their memory; cached ones do not.
         self.key = driver.define(
             StageWork(
                 self.node,
@@ -61,7 +61,7 @@ class Arrays:
         return [self.driver.kept.get(("rdd", self.node.id, split)) for split in (0, 1)]
 
 
-def test_blocks_are_kept_pushed_out_and_moved_to_disk(driver):
+def test_blocks_are_cached_evicted_and_spilled_by_storage_level(driver):
     asked = len(driver.asked)
     first = Arrays(driver, 2, 3, StorageLevel.MEMORY_ONLY)
     for _ in range(2):
@@ -69,7 +69,7 @@ def test_blocks_are_kept_pushed_out_and_moved_to_disk(driver):
     size = 3 * 8 * ARRAY
     assert [in_memory for _, in_memory in first.kept()] == [True, True]
     assert all(size <= taken < size + 10_000 for taken, _ in first.kept())
-    # Asked for the first time only.
+    # The executor queries the driver only on first use.
     assert len(driver.asked) == asked + 2
 
     second = Arrays(driver, 3, 3, StorageLevel.MEMORY_AND_DISK)
@@ -77,7 +77,7 @@ def test_blocks_are_kept_pushed_out_and_moved_to_disk(driver):
     assert [in_memory for _, in_memory in second.kept()] == [True, True]
     assert None in first.kept()
 
-    # More than there is room for, at last: some of it is not kept, and all of it comes.
+    # This exceeds the capacity: some blocks are not cached, but all data is returned.
     third = Arrays(driver, 4, 6, StorageLevel.MEMORY_ONLY)
     found = third.use()
     assert [[x for x, _, _ in part] for part in found] == [
@@ -101,7 +101,7 @@ def test_blocks_are_kept_pushed_out_and_moved_to_disk(driver):
     driver.kept.clear()
 
 
-def test_what_one_task_does_with_elements_the_next_does_not_see(driver):
+def test_mutating_a_cached_element_does_not_affect_later_tasks(driver):
     node = mapped(slices([[1]]), 8, lambda _, xs: ({"number": x} for x in xs))
     node.storage = StorageLevel.MEMORY_ONLY
 
@@ -116,20 +116,20 @@ def test_what_one_task_does_with_elements_the_next_does_not_see(driver):
         assert driver.value(driver.run(key, 0, payloads(node, 0))) == {"number": 1}
 
 
-def test_what_cannot_be_fetched_from_others_is_computed(driver):
+def test_block_that_cannot_be_fetched_from_a_peer_is_recomputed(driver):
     with Driver(1, CONF) as other:
         assert driver.hello is not None
         kept = Arrays(driver, 6, 1, StorageLevel.MEMORY_ONLY)
         kept.use()
         there = Arrays(other, 6, 1, StorageLevel.MEMORY_ONLY)
-        # Two drivers have two secrets: what others have cannot be had, and is computed.
+        # The drivers have different secrets, so the fetch fails and the block is recomputed.
         for split in (0, 1):
             other.where["rdd", 6, split] = (driver.hello.block_address,)
         assert there.use() == there.expected(1)
         assert [in_memory for _, in_memory in there.kept()] == [True, True]
 
 
-def test_a_broadcast_is_fetched_once_and_seen_by_all_workers_without_a_copy(driver):
+def test_broadcast_is_fetched_for_tasks_and_served_to_peers_until_removed(driver):
     array = numpy.arange(1_500_000)
     value = {"array": array, "text": "x"}
     chunks = list(split_broadcast(frames.encode_value(value)))
@@ -145,7 +145,7 @@ def test_a_broadcast_is_fetched_once_and_seen_by_all_workers_without_a_copy(driv
 
     expected = (int(array.sum()), True, "x")
     assert [driver.call(uses) for _ in range(4)] == [expected] * 4
-    # In the end it has told of all that it can give to others.
+    # By now the executor has reported every chunk that it can serve.
     has = {block for asked in driver.asked for block in asked.has if block[0] == "broadcast"}
     assert has == {("broadcast", 7, number) for number in range(4)}
     address = driver.hello.block_address
@@ -158,7 +158,7 @@ def test_a_broadcast_is_fetched_once_and_seen_by_all_workers_without_a_copy(driv
     assert "broadcast 7" in outcome.message
 
 
-def test_nothing_is_left_of_blocks_that_were_not_finished(driver):
+def test_failed_task_leaves_no_partial_block_files(driver):
     def exits(_split, _elements):
         yield 1
         os._exit(1)
@@ -176,7 +176,7 @@ def test_nothing_is_left_of_blocks_that_were_not_finished(driver):
     assert not list(place.glob("rdd_9_*"))
 
 
-def test_workers_are_not_used_again_if_that_is_asked_for():
+def test_each_task_gets_a_new_worker_when_reuse_is_disabled():
     conf = {"spark.python.worker.reuse": "false", "spark.python.worker.memory": "1b"}
     with Driver(1, conf) as driver:
         assert len({driver.call(os.getpid) for _ in range(5)}) == 5
@@ -187,7 +187,7 @@ def test_workers_are_not_used_again_if_that_is_asked_for():
         assert outcome.metrics.records == 100
 
 
-def test_a_stranger_gets_no_blocks(driver):
+def test_block_fetch_with_the_wrong_secret_is_refused(driver):
     Arrays(driver, 7, 1, StorageLevel.MEMORY_ONLY).use()
     assert driver.hello is not None
     address = driver.hello.block_address
@@ -210,7 +210,7 @@ def fresh():
         yield made
 
 
-def test_files_are_there_before_the_tasks_that_come_after_them(fresh, tmp_path):
+def test_added_files_are_available_to_subsequent_tasks(fresh, tmp_path):
     driver = fresh
     driver.backend.blocks.put(("file", 1, 0), b"def answer():\n    ")
     driver.backend.blocks.put(("file", 1, 1), b"return 42\n")
@@ -224,7 +224,7 @@ def test_files_are_there_before_the_tasks_that_come_after_them(fresh, tmp_path):
 
     assert [driver.call(uses) for _ in range(3)] == [(42, "def")] * 3
 
-    # What cannot be had fails tasks as long as that is so.
+    # Tasks fail for as long as an added file cannot be fetched.
     driver.send(AddFiles({"other": (("file", 2, 0),)}))
     outcome = driver.outcome(driver.start(uses))
     assert isinstance(outcome, Raised)

@@ -1,4 +1,4 @@
-"""What can befall executors of the RDD engine: tasks that kill, hang and leave things behind."""
+"""Faults in RDD executors: tasks that crash, hang or leave processes behind."""
 
 from __future__ import annotations
 
@@ -35,13 +35,13 @@ ROOT = Path(__file__).parents[3]
 @pytest.fixture(scope="module")
 def driver():
     with Driver() as made:
-        # Opens the connection for blocks, which is kept.
+        # Open the long-lived connection for blocks.
         made.call(lambda: bytes(3 << 20))
         yield made
 
 
 def gone(*pids: int) -> bool:
-    """Whether they have ended, after a while."""
+    """Return whether the processes exit within the timeout."""
     end_s = time.monotonic() + TIMEOUT_S
     while time.monotonic() < end_s:
         if not any(_runs(pid) for pid in pids):
@@ -66,7 +66,7 @@ class Unpicklable(Exception):
 
 
 class Needs(Exception):
-    """Cannot be made again of its args."""
+    """An exception that cannot be rebuilt from its args."""
 
     def __init__(self, one, two):
         super().__init__(f"{one} and {two}")
@@ -82,7 +82,7 @@ class Needs(Exception):
         (lambda: os.closerange(3, 256), "close file descriptors that it does not own"),
     ],
 )
-def test_a_worker_that_dies_is_told_of_and_replaced(driver, act, expected):
+def test_dead_worker_is_reported_and_replaced(driver, act, expected):
     outcome = driver.outcome(driver.start(act))
     assert isinstance(outcome, Died)
     assert expected in outcome.message
@@ -98,7 +98,7 @@ def test_a_worker_that_dies_is_told_of_and_replaced(driver, act, expected):
         (lambda: (each for each in [1]), "TypeError", "cannot pickle 'generator'"),
     ],
 )
-def test_what_ends_no_process_is_raised(driver, act, kind, text):
+def test_system_exit_and_similar_errors_are_reported_as_task_exceptions(driver, act, kind, text):
     outcome = driver.outcome(driver.start(act))
     assert isinstance(outcome, Raised)
     assert outcome.kind == kind
@@ -112,7 +112,7 @@ def raising(error):
     return raises
 
 
-def test_exceptions_that_cannot_be_sent_are_told_in_words(driver):
+def test_unpicklable_exception_is_reported_as_message_and_traceback(driver):
     def unpicklable():
         raise Unpicklable("a text")
 
@@ -131,7 +131,7 @@ def test_exceptions_that_cannot_be_sent_are_told_in_words(driver):
     assert pickle.loads(outcome.exception).args == ("x", 1)
 
 
-def test_what_generators_raise_and_hide_is_told(driver):
+def test_chained_exception_from_a_generator_is_reported_with_its_cause(driver):
     def breaks(_split, elements):
         for each in elements:
             yield each
@@ -150,7 +150,7 @@ def test_what_generators_raise_and_hide_is_told(driver):
     assert "frameworks/rdd" not in outcome.traceback
 
 
-def test_code_that_cannot_be_loaded_is_no_use_to_try_again(driver):
+def test_unloadable_task_code_is_a_fatal_error(driver):
     class Missing:
         def __reduce__(self):
             return __import__, ("no_such_module",)
@@ -161,7 +161,7 @@ def test_code_that_cannot_be_loaded_is_no_use_to_try_again(driver):
     assert (outcome.kind, outcome.fatal) == ("ModuleNotFoundError", True)
 
 
-def test_tasks_are_cancelled_whether_they_mind_or_not(driver, tmp_path):
+def test_cancel_stops_a_task_even_if_it_suppresses_the_interrupt(driver, tmp_path):
     def sleeps():
         try:
             (tmp_path / "asleep").touch()
@@ -188,7 +188,7 @@ def appears(path: Path) -> None:
     until(path.exists)
 
 
-def test_a_task_that_waits_for_a_worker_is_cancelled_at_once(driver, tmp_path):
+def test_queued_task_is_cancelled_immediately(driver, tmp_path):
     def waits():
         while not (tmp_path / "go").exists():
             time.sleep(0.01)
@@ -199,13 +199,13 @@ def test_a_task_that_waits_for_a_worker_is_cancelled_at_once(driver, tmp_path):
     assert driver.outcome(waiting) == Killed("not wanted")
     (tmp_path / "go").touch()
     assert all(isinstance(driver.outcome(task), Succeeded) for task in running)
-    # Of what has ended, or never was, nothing is heard.
+    # Cancelling a finished or unknown task has no effect.
     driver.send(CancelTask(running[0], "too late"))
     driver.send(CancelTask(10**9, "unknown"))
     assert driver.call(lambda: 1) == 1
 
 
-def test_what_a_task_leaves_running_ends_with_its_worker(driver):
+def test_child_processes_of_a_task_die_with_its_worker(driver):
     def leaves():
         return os.getpid(), subprocess.Popen(["sleep", "1000"]).pid
 
@@ -215,7 +215,7 @@ def test_what_a_task_leaves_running_ends_with_its_worker(driver):
     assert gone(left)
 
 
-def test_a_task_that_forks_ends_once(driver):
+def test_task_that_forks_returns_only_the_parents_result(driver):
     def forks():
         return os.fork()
 
@@ -223,13 +223,13 @@ def test_a_task_that_forks_ends_once(driver):
     assert driver.call(lambda: 1) == 1
 
 
-def test_a_stage_that_was_forgotten_runs_no_more(driver):
+def test_task_of_an_undefined_stage_is_reported_as_killed(driver):
     task_id = 10**6
     driver.send(RunTask(task_id, "never-defined", 1, 0, 0, b""))
     assert isinstance(driver.outcome(task_id), Killed)
 
 
-def test_outputs_that_are_lost_are_told_also_if_user_code_hides_it(driver):
+def test_lost_shuffle_output_is_reported_even_if_user_code_catches_it(driver):
     needs = dependency(slices([[("a", 1)], [("b", 2)]]), number=77)
     outputs = driver.shuffle(needs)
     for output in outputs:
@@ -264,7 +264,7 @@ with Driver() as driver:
 """
 
 
-def test_nothing_is_left_of_a_driver_that_was_killed(tmp_path):
+def test_killed_driver_leaves_no_processes_or_directories(tmp_path):
     driver = subprocess.Popen(
         [sys.executable, "-c", SCRIPT],
         cwd=tmp_path,
@@ -276,7 +276,7 @@ def test_nothing_is_left_of_a_driver_that_was_killed(tmp_path):
     with driver, driver.stderr:
         expected: dict[str, str] = {}
         while not {"executor", "pids"} <= expected.keys():
-            # Beside it others may have something to say.
+            # Other processes may write to stderr too.
             word, _, rest = driver.stderr.readline().partition(" ")
             assert word, "it has ended"
             expected[word] = rest
@@ -293,7 +293,7 @@ def test_an_executor_that_is_killed_leaves_no_process_and_is_replaced(tmp_path):
     with Driver(conf={"spark.local.dir": str(tmp_path)}) as driver:
         assert driver.backend._process is not None
         executor = psutil.Process(driver.backend._process.pid)
-        # Both workers have begun.
+        # Wait until both workers have started.
         until(lambda: len(executor.children(recursive=True)) >= 3)
         pids = [each.pid for each in executor.children(recursive=True)]
         executor.kill()

@@ -1,4 +1,4 @@
-"""Two executors of one driver, and strangers that want to be executors."""
+"""Two executors of one driver, and unauthorized peers that try to join."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Ends:
         self.gone.put((executor_id, reason))
 
     def result(self, executor_id: str, work: StageWork):
-        """Of its partition 0, on this executor."""
+        """Run partition 0 of `work` on this executor and return its result."""
         key = f"{executor_id} {id(work)}"
         self.link.send(executor_id, DefineStage(key, cloudpickle.dumps(work), {}))
         task = RunTask(1, key, 1, 0, 0, pickle.dumps(payloads(work.node, 0)))
@@ -114,7 +114,7 @@ def two(ends, tmp_path):
     assert {ends.gone.get(timeout=TIMEOUT_S)[0] for _ in started} == {"one", "two"}
 
 
-def test_executors_give_one_another_what_they_have(two):
+def test_executors_fetch_broadcasts_and_cached_blocks_from_each_other(two):
     value = numpy.arange(1_000_000)
     head, *chunks = split_broadcast(frames.encode_value(value))
     for number, chunk in enumerate((head, *chunks)):
@@ -122,7 +122,7 @@ def test_executors_give_one_another_what_they_have(two):
     broadcast = _restore(7)
     sums = StageWork(slices([[]]), function=lambda _split, _xs: int(broadcast.value.sum()))
     assert two.result("one", sums) == value.sum()
-    # From now on the driver has but the head.
+    # From now on the driver has only the first chunk.
     two.link.remove([("broadcast", 7, number) for number in range(1, len(chunks) + 1)])
     assert two.result("two", sums) == value.sum()
 
@@ -134,9 +134,9 @@ def test_executors_give_one_another_what_they_have(two):
     two.has["rdd", 2, 0] = [two.addresses["one"]]
     ((also_by, worker),) = two.result("two", first)
     assert also_by == made_by != worker
-    # It is gone there meanwhile: computed again.
+    # Once the peer has dropped the block, it is recomputed.
     two.link.send("one", Forget(rdds=(2,)))
-    # What comes after it has been answered, and so has that.
+    # Messages are handled in order, so this reply proves that Forget was handled.
     assert two.result("one", StageWork(slices([[]]), function=lambda _split, _xs: 1)) == 1
     ((made_by, worker),) = two.result("two", first)
     assert made_by == worker != also_by
@@ -149,7 +149,7 @@ def test_executors_give_one_another_what_they_have(two):
         pytest.param(SECRET, [Shutdown("no Hello")], "PERMISSION_DENIED", id="no-hello"),
     ],
 )
-async def test_strangers_are_refused(ends, secret, first, code):
+async def test_connection_with_a_wrong_secret_or_no_hello_is_refused(ends, secret, first, code):
     async with grpc.aio.insecure_channel(ends.link.address) as channel:
         method: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
         call = method(metadata=wire.call_metadata(secret))
@@ -162,7 +162,7 @@ async def test_strangers_are_refused(ends, secret, first, code):
     assert ends.hellos.empty()
 
 
-async def test_an_id_is_taken_as_long_as_its_executor_is_there(ends):
+async def test_duplicate_executor_id_is_refused_while_the_first_is_connected(ends):
     hello = Hello("a", "here", 1, "127.0.0.1:1", (3, 11, 0))
     async with grpc.aio.insecure_channel(ends.link.address) as channel:
         method: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
@@ -173,7 +173,7 @@ async def test_an_id_is_taken_as_long_as_its_executor_is_there(ends):
         await calls[1].write(piece)
         with pytest.raises(grpc.aio.AioRpcError, match="is already connected"):
             await calls[1].read()
-        # Much that is sent at once arrives whole and in order.
+        # Large messages sent in a burst arrive intact and in order.
         for number in range(3):
             ends.link.send("a", DefineStage(str(number), bytes([number]) * (3 << 20), {}))
         joiner = wire.FrameDecoder()
@@ -188,10 +188,10 @@ async def test_an_id_is_taken_as_long_as_its_executor_is_there(ends):
     assert await asyncio.to_thread(ends.gone.get, timeout=TIMEOUT_S) == ("a", "it is not wanted")
 
 
-async def test_no_connection_is_kept_to_an_executor_that_has_left(ends):
+async def test_channel_to_an_executor_is_dropped_when_it_disconnects(ends):
     link = ends.link
     link.put(("broadcast", 1, 0), b"content")
-    # Its block service is the driver's own.
+    # The driver's own block service stands in for the executor's.
     hello = Hello("a", "here", 1, link.address, (3, 11, 0))
     async with grpc.aio.insecure_channel(link.address) as channel:
         method: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
@@ -208,12 +208,12 @@ async def test_no_connection_is_kept_to_an_executor_that_has_left(ends):
     async def kept() -> list[str]:
         return list(link._channels._entries)
 
-    # In a later step of the link's own.
+    # Check in a later iteration of the link's event loop.
     found = asyncio.run_coroutine_threadsafe(kept(), link._loop)
     assert await asyncio.wrap_future(found) == []
 
 
-def test_whoever_waits_for_a_block_is_woken_however_the_link_ends(ends):
+def test_pending_block_fetches_fail_when_the_link_shuts_down(ends):
     link, block = ends.link, ("broadcast", 1, 0)
     loop = link._loop
     late = []
@@ -228,6 +228,6 @@ def test_whoever_waits_for_a_block_is_woken_however_the_link_ends(ends):
     for future in (early, *late, link.fetch("127.0.0.1:1", block)):
         with pytest.raises(Unavailable):
             future.result(TIMEOUT_S)
-    # And whoever has something to say is not hurt.
+    # Sending after shutdown is harmless.
     link.send("a", Shutdown("too late"))
     link.disconnect("a", "too late")

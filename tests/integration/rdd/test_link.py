@@ -23,7 +23,7 @@ link.stop()
 """
 
 
-def test_a_completion_for_a_closed_loop_prints_no_traceback():
+def test_grpc_completion_on_a_closed_event_loop_prints_no_traceback():
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], capture_output=True, text=True, timeout=LIMIT_S
     )

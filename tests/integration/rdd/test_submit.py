@@ -72,7 +72,7 @@ def test_user_modules_and_pyspark_resolve_in_driver_and_executors(tmp_path, mast
     assert (done.returncode, done.stdout) == (0, "real\n"), done.stderr
 
 
-def test_the_shell_has_a_session_and_runs_no_local_file(tmp_path):
+def test_shell_provides_a_spark_session_and_imports_no_files_from_the_cwd(tmp_path):
     for name in ("agent", "master", "frameworks", "mesos_py"):
         (tmp_path / f"{name}.py").write_text(TRAP)
     lines = "import pyspark\nprint(spark.sparkContext.range(1).map(pyspark.Row('n')).first())\n"

@@ -1,4 +1,4 @@
-"""A session of ZooKeeper's against a server that is not one."""
+"""A ZooKeeper session against a server that never responds."""
 
 import asyncio
 import contextlib
@@ -6,11 +6,11 @@ import contextlib
 from mesos_py.election.zookeeper.session import Session
 from mesos_py.election.zookeeper.url import parse_url
 
-# A part of it is two of its three.
+# One connection attempt uses only part of this, so two fit within it.
 SESSION_S = 12.0
 
 
-async def test_a_server_that_takes_a_connection_and_never_answers_costs_a_part_of_the_session():
+async def test_unresponsive_server_is_retried_within_the_session_timeout():
     came: asyncio.Queue[None] = asyncio.Queue()
     over = asyncio.Event()
 

@@ -234,7 +234,7 @@ def world():
                 yield World(cluster, agent, port, alice, tasks)
 
 
-def test_every_route(world):
+def test_every_route_enforces_its_access_rule(world):
     listed = json.loads(world.get("admin", "/help?format=json")[1])["processes"]
     routes = [each["text"].strip() for group in listed for each in group["endpoints"]]
     env = world.env("web")
@@ -252,7 +252,7 @@ def test_every_route(world):
     assert sorted(routes) == sorted(ROUTES)
 
 
-def test_every_operator_call_over_http(world):
+def test_every_operator_call_over_http_enforces_its_access_rule(world):
     callers = world.callers()
     found = {
         name: tuple(world.post(who, world.call(name))[0] for who in callers)
@@ -261,7 +261,7 @@ def test_every_operator_call_over_http(world):
     assert found == CALLS
 
 
-def test_every_operator_call_over_grpc(world):
+def test_every_operator_call_over_grpc_enforces_its_access_rule(world):
     execute, callers = all_methods()["AgentOperatorService/Execute"], world.callers()
     found, expected = {}, {}
     for name in Call.Type.keys():  # noqa: SIM118
@@ -271,7 +271,7 @@ def test_every_operator_call_over_grpc(world):
     assert found == expected
 
 
-def test_every_rpc(world):
+def test_every_rpc_enforces_its_access_rule(world):
     methods, admin = all_methods(), world.cluster.identity("admin")
     framework_id, task_id = pb.FrameworkID(value=world.alice.id), pb.TaskID(value="web")
     messages = {
@@ -303,7 +303,7 @@ def executor_call(world: World, name: str, executor: str) -> executor_pb2.Call:
     return call
 
 
-def test_every_executor_call(world):
+def test_every_executor_call_requires_the_executors_own_token(world):
     # SUBSCRIBE replaces the executor's stream, so it gets an executor of its own and goes last.
     status = run_executor(world.alice, "e3")
     own, other = (world.bearer(env[TOKEN]) for env in (environment_of(status), world.env("e1")))
@@ -372,7 +372,7 @@ def test_listings_show_only_what_the_caller_may_view(world):
         assert ("flags" in json.loads(state)) == (name == "admin")
 
 
-def test_users_reach_only_their_own_tasks(world):
+def test_users_can_access_only_their_own_sandboxes_and_containers(world):
     for principal, task, allowed in (("alice", "web", True), ("bob", "web", False)):
         who, url = world.cluster.identity(principal), world.env(task)["MESOS_PY_FILES_URL"]
         assert url.startswith("https://")
@@ -383,7 +383,7 @@ def test_users_reach_only_their_own_tasks(world):
     assert world.get("alice", "/files/read?path=/slave/log")[0] == 403
 
 
-def test_exec_and_logs_use_the_identity(world):
+def test_exec_and_logs_are_authorized_as_the_calling_principal(world):
     cli = world.cluster.cli
     assert cli("exec", "web", "id -un", principal="alice").out == b"nobody\n"
     world.cluster.audit("a", action="launch_nested_container_session", principal="alice")
@@ -394,7 +394,7 @@ def test_exec_and_logs_use_the_identity(world):
     assert b"failed_logins" in world.get("admin", "/metrics")[1]
 
 
-async def test_exec_explains_why_it_was_rejected(world):
+async def test_rejected_exec_reports_the_tls_login_or_permission_cause(world):
     launch = world.call("LAUNCH_NESTED_CONTAINER").launch_nested_container
     for who, kind, message in (
         (Identity(use_tls=True), Unavailable, "not issued by a trusted authority"),
@@ -406,7 +406,7 @@ async def test_exec_explains_why_it_was_rejected(world):
                 await agent.run(Asked(launch.container_id, launch.command), Input(None), print)
 
 
-def test_only_users_restricts_even_an_admin(world):
+def test_only_users_field_restricts_file_access_even_for_an_admin(world):
     admin, methods = world.cluster.identity("admin"), all_methods()
     for users, expected in ((["daemon"], 403), (["daemon", "nobody"], 200)):
         common = {"framework_id": {"value": world.alice.id}, "only_users": users}
@@ -437,7 +437,7 @@ def test_a_sandbox_can_be_shared_with_a_token(world):
         assert world.get(who, other)[0] == 401
 
 
-def test_revocation_ends_open_sessions_and_followed_logs(world):
+def test_revoking_a_principal_ends_its_exec_sessions_and_log_streams(world):
     cluster = world.cluster
     cluster.authority.issue_certificate("carol")
     cluster.authority.grant("carol", grants.user_grants("carol", ["*"], ["nobody"]))

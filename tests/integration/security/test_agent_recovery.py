@@ -29,7 +29,7 @@ pytestmark = pytest.mark.needs("root")
 TOKEN = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN"
 
 
-def test_executors_survive_new_authentication_and_a_rejected_login():
+def test_executors_survive_enabling_authentication_and_a_rejected_agent_login():
     with reachable_directory() as directory, SecureCluster(directory) as cluster:
         agent = cluster.start_agent(
             "localhost", tasks_on_exit="keep", no_authenticate_http_executors=ON
@@ -83,7 +83,7 @@ def test_executors_survive_new_authentication_and_a_rejected_login():
                 assert alice.status(name, pb.TASK_KILLED).source == pb.TaskStatus.SOURCE_EXECUTOR
 
 
-async def test_the_masters_token_allows_only_what_the_master_needs(tmp_path):
+async def test_masters_token_allows_get_containers_but_not_get_state_on_the_agent(tmp_path):
     (tmp_path / "logins").write_text('{"credentials": [{"principal": "p", "secret": "s"}]}')
     flags = [f"--http_credentials=file://{tmp_path}/logins", "--authenticate_http_readwrite"]
     async with FakeMaster() as master, running_agent(master, tmp_path / "agent", *flags) as agent:

@@ -102,7 +102,7 @@ def test_tasks_and_framework_owners_survive_a_failover(cluster):
     assert "check the configuration" not in cluster.standby.log
 
 
-def test_a_secure_master_warns_about_a_missing_password(tmp_path):
+def test_secure_master_warns_when_the_zookeeper_url_has_no_password(tmp_path):
     cluster = SecureCluster(tmp_path)
     with Ensemble(tmp_path / "zookeeper") as zookeeper:
         cluster.master.flags["zk"] = zookeeper.url("/mesos")

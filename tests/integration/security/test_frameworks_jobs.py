@@ -42,7 +42,7 @@ def cluster():
         del allowed[Action.WATCH_CELL_STATE]
         cluster.authority.issue_certificate("carol")
         cluster.authority.grant("carol", allowed)
-        # Only the default in her identity leads a framework to alice's role.
+        # Only the default role in alice's identity makes her frameworks use her role.
         with cluster.authority.editing_acls() as acls:
             rights.remove_rights(acls, "alice")
         cluster.authority.grant("alice", grants.user_grants("alice", ["eng"], ["nobody"]))
@@ -148,7 +148,7 @@ with SparkContext() as sc:
 """
 
 
-def test_rdd(cluster, alice):
+def test_rdd_job_runs_on_a_secure_cluster_without_leaking_secrets(cluster, alice):
     (alice.home / "job.py").write_text(RDD)
     options = ("--executor-cores", "1", "--executor-memory", "256m", "--conf", "spark.ui.port=0")
     out = alice.output("rdd", "submit", "--master", cluster.address, *options, "job.py", alice.meet)
@@ -175,11 +175,11 @@ def count_words(user, *target):
     return (user.home / "env").read_text()
 
 
-def test_mapreduce_with_an_embedded_tracker(alice):
+def test_mapreduce_with_an_embedded_tracker_runs_and_hides_its_shuffle_token(alice):
     assert "MESOS_PY_SHUFFLE" not in count_words(alice)
 
 
-def test_mapreduce_with_a_standalone_tracker(cluster):
+def test_standalone_mapreduce_tracker_enforces_logins_and_hides_its_token(cluster):
     cluster.authority.issue_certificate("alice", [LOOPBACK])
     alice = User(cluster)
     port_file, audit = alice.home / "port", alice.home / "audit"
@@ -209,7 +209,7 @@ def test_mapreduce_with_a_standalone_tracker(cluster):
 
 
 @pytest.mark.extended
-def test_opportunistic_mapreduce_runs_without_the_cell_state(cluster):
+def test_opportunistic_mapreduce_runs_without_the_cell_state_permission(cluster):
     carol = User(cluster, "carol")
     (carol.home / "in").write_text("a\n")
     policy = ("-D", "mesos.slots=1", "-D", "mesos.opportunistic.policy=global-cap")
@@ -227,7 +227,7 @@ def test_opportunistic_mapreduce_runs_without_the_cell_state(cluster):
         pytest.param("openmpi", marks=[pytest.mark.needs("mpicc.openmpi"), pytest.mark.extended]),
     ],
 )
-def test_mpi(alice, backend):
+def test_mpi_job_runs_on_a_secure_cluster_without_leaking_secrets(alice, backend):
     program = build(alice.home, f"mpicc.{backend}", ROOT / "examples/mpi_pi.c")
     options = ("--backend", backend, "-n", "2", "--beyond-guarantee", "--file", program)
     out = alice.output("mpi", "run", *options, "sh", "-c", "env; id -un; ./mpi_pi")
@@ -237,11 +237,11 @@ def test_mpi(alice, backend):
     assert "MESOS_PY_IDENTITY" not in out
 
 
-def test_flow_run(alice):
+def test_flow_run_on_a_secure_cluster_runs_as_the_tenants_user(alice):
     assert "nobody" in alice.output("flow", "run", "--cpus", "0.1", "--", "id", "-un")
 
 
-def test_flow_queue(alice):
+def test_flow_queue_has_a_private_socket_and_runs_jobs_as_the_tenants_user(alice):
     queue = alice.home / "flow/queue.sock"
     state = ("--state-dir", queue.parent)
     with alice.serving("flow", "serve", *state, "--solver", "ortools", ready=queue.exists):
@@ -254,7 +254,7 @@ def test_flow_queue(alice):
 @pytest.mark.parametrize(
     "command", ["flow serve", "flow run true", "mpi run --scheduling shared -n 1 true"]
 )
-def test_shared_state_without_permission_is_an_error(cluster, command):
+def test_shared_state_scheduling_without_permission_fails_with_an_error(cluster, command):
     ended = User(cluster, "carol").run(*command.split())
     assert ended.code != 0
     assert "not authorized for watch_cell_state" in ended.err
@@ -270,7 +270,7 @@ def test_shared_state_without_permission_is_an_error(cluster, command):
         "flow run true",
     ],
 )
-def test_a_forbidden_user_is_an_error(cluster, command):
+def test_running_tasks_as_a_forbidden_unix_user_fails_with_an_error(cluster, command):
     bob = User(cluster, "bob")
     (bob.home / "job.py").write_text("import pyspark\npyspark.SparkContext().range(1).count()")
     ended = bob.run(*command.replace("MASTER", cluster.address).split())
@@ -280,7 +280,9 @@ def test_a_forbidden_user_is_an_error(cluster, command):
 
 @pytest.mark.needs("haproxy", "apache2")
 @pytest.mark.parametrize(("principal", "unix_user"), [("alice", "nobody"), ("admin", "root")])
-def test_web_farm(cluster, principal, unix_user):
+def test_web_farm_serves_on_a_secure_cluster_with_a_private_haproxy_socket(
+    cluster, principal, unix_user
+):
     user = User(cluster, principal, unix_user)
     with socket.create_server((LOOPBACK, 0)) as free:
         port = free.getsockname()[1]
@@ -303,7 +305,7 @@ def test_web_farm(cluster, principal, unix_user):
 
 
 @pytest.mark.needs("slurmctld", "slurmd", "munged", "qsub")
-def test_torque(cluster):
+def test_torque_runs_a_job_on_a_secure_cluster_with_a_private_munge_key(cluster):
     admin = User(cluster, "admin", "root")
     home, result = admin.home / "pbs", admin.home / "met/ran"
     result.parent.chmod(0o777)

@@ -81,7 +81,7 @@ class Marker:
 
 @pytest.fixture(scope="module")
 def application(tmp_path_factory):
-    """A driver's link and a real executor, with their certificate and addresses."""
+    """Yield the certificate and addresses of a driver's link and a real executor."""
     tls, handler = JobCertificate.create(transport.TLS_NAME), Mock()
     handler.joined.return_value = ""
     link = Link(SECRET, handler, tls)
@@ -104,7 +104,9 @@ def application(tmp_path_factory):
 @pytest.mark.parametrize(
     ("port", "method"), [("driver", wire.CONNECT), ("driver", wire.FETCH), ("executor", wire.FETCH)]
 )
-def test_rdd_unpickles_only_for_its_own_processes(application, tmp_path, port, method):
+def test_rdd_ports_unpickle_only_with_the_right_certificate_and_secret(
+    application, tmp_path, port, method
+):
     tls, addresses = application
     marker = tmp_path / "unpickled"
     data = (b"\0" if method == wire.CONNECT else b"") + pickle.dumps([Marker(marker)])
@@ -186,7 +188,7 @@ def test_a_private_status_page_needs_its_token():
 
 @pytest.fixture
 def tracker(authority):
-    """A mock tracker behind a real secure port."""
+    """Yield a mock tracker behind a real secure port."""
     tracker = Mock()
     tracker.views.return_value, tracker.metrics.return_value = [], b""
     _, access = configure(SecurityFlags(security_dir=authority.directory / "tracker"), "alice", {})
@@ -215,7 +217,7 @@ def test_every_tracker_route_needs_an_allowed_principal(authority, tracker):
     assert request(identity(authority, "admin"), port, "/v1/jobs")[0] == 403
 
 
-def test_tracker_clients_explain_refusals(authority, tracker):
+def test_tracker_client_errors_explain_tls_and_permission_failures(authority, tracker):
     address, alice = f"{LOOPBACK}:{tracker[1]}", identity(authority, "alice")
     assert RemoteClient(f"https://{address}", alice).views() == []
     assert RemoteClient(address, alice).views() == []
@@ -229,7 +231,7 @@ def test_tracker_clients_explain_refusals(authority, tracker):
         RemoteClient(f"https://{address}", Identity()).views()
 
 
-def test_a_tracker_is_as_protected_as_its_cluster(authority):
+def test_tracker_on_a_secure_cluster_requires_tls_and_logins(authority):
     def check(name, flags):
         own, access = configure(flags, "", {"MESOS_PY_IDENTITY": str(authority.directory / name)})
         access.check(own)
@@ -251,7 +253,7 @@ def test_a_tracker_is_as_protected_as_its_cluster(authority):
     assert "INSECURE" in TrackerAccess().warning("0.0.0.0")
 
 
-def test_a_successor_repeats_the_secrets_of_earlier_workers(authority, tmp_path):
+def test_restarted_tracker_reuses_the_shuffle_token_for_secure_workers_only(authority, tmp_path):
     token = Store(str(tmp_path)).shuffle_token()
     assert Store(str(tmp_path)).shuffle_token() == token
     plain, secure = (
@@ -283,7 +285,7 @@ def test_the_shuffle_token_goes_only_to_a_verified_agent(tmp_path, host, trusted
     seen.assert_not_called()
 
 
-def test_tasks_get_only_the_certificates_of_a_ca_file(authority, tmp_path):
+def test_private_keys_in_a_ca_file_are_not_passed_to_tasks(authority, tmp_path):
     ca, key = ((authority.directory / "alice" / name).read_text() for name in ("ca.pem", "key.pem"))
     (tmp_path / "bundle").write_text(key + ca)
     assert authorities_of(Identity(ca_file=tmp_path / "bundle")) == ca
@@ -292,7 +294,7 @@ def test_tasks_get_only_the_certificates_of_a_ca_file(authority, tmp_path):
 # --- MPI, Torque and the web farm ----------------------------------------------------------------
 
 
-def test_mpi_files_need_the_token(tmp_path):
+def test_mpi_file_server_requires_its_token(tmp_path):
     source = tmp_path / "it's a file"
     source.write_text("content")
     (tmp_path / "sandbox").mkdir()

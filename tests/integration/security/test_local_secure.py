@@ -47,7 +47,7 @@ def environment_of_command(directory, *options):
     return json.loads(variables)
 
 
-def test_a_secure_cluster_admits_its_admin_and_restarts_with_more_agents(tmp_path):
+def test_secure_local_cluster_requires_its_admin_identity_across_restarts(tmp_path):
     admin = tmp_path / "work" / "security" / "admin"
     variables = environment_of_command(tmp_path, "--secure")
     assert variables["MESOS_PY_IDENTITY"] == str(admin)
@@ -80,7 +80,7 @@ def test_an_unsecured_cluster_drops_inherited_credentials(tmp_path):
     assert not environment_of_command(tmp_path).keys() & INHERITED
 
 
-def test_secure_rejects_another_security_directory(tmp_path):
+def test_secure_flag_rejects_a_custom_security_directory(tmp_path):
     ended = local(tmp_path, "--secure", "--agent-flag", "security-dir=/x")
     assert ended.returncode == 2
     assert "is set by `mesos-py local`" in ended.stderr

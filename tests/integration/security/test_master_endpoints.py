@@ -281,7 +281,7 @@ def running(scene):
 
 
 @pytest.mark.extended_except("lean")
-def test_every_route(scene, running):
+def test_every_route_enforces_its_access_rule(scene, running):
     processes = json.loads(scene.http("admin", "/help?format=json")[1])["processes"]
     served = {each["text"].strip() for process in processes for each in process["endpoints"]}
     table = routes(*(running[name][name]["value"] for name in ("agent_id", "framework_id")))
@@ -298,14 +298,14 @@ def test_every_route(scene, running):
 
 
 @pytest.mark.extended_except("lean")
-def test_the_console_api_requires_its_header(scene):
+def test_console_api_requires_the_x_requested_with_header(scene):
     status, text = scene.http("admin", "/ui/api/session")
     assert (status, b"a request without X-Requested-With" in text) == (403, True), text
 
 
 @pytest.mark.parametrize("transport", ["http", "grpc"])
 @pytest.mark.extended_except("lean", "grpc-grpc")
-def test_every_operator_call(scene, running, transport):
+def test_every_operator_call_enforces_its_access_rule(scene, running, transport):
     _, answer = scene.rpc("admin", "/mesos_py.v1.agent.AgentService/Connect", registration())
     spare_id = agent_pb2.Events.FromString(answer).events[0].registered.agent_id.value
     spare = {"agent_id": {"value": spare_id}}
@@ -329,7 +329,7 @@ def test_every_operator_call(scene, running, transport):
     assert scene.cluster.audit(action="login", outcome="denied", principal=None)
 
 
-def test_every_plan_call(tmp_path):
+def test_every_plan_call_enforces_its_access_rule(tmp_path):
     cluster = SecureCluster(tmp_path, allocator="plan", tls_require_client_cert="never")
     scene = Scene(cluster)
     with cluster:
@@ -345,7 +345,7 @@ def test_every_plan_call(tmp_path):
     assert "schema" not in (tmp_path / "master.audit").read_text()
 
 
-def test_plan_calls_need_both_permissions_for_all_roles(tmp_path):
+def test_plan_calls_require_quota_and_role_permissions_on_all_roles(tmp_path):
     read = (Action.VIEW_ROLES, Action.GET_QUOTAS)
     write = (Action.UPDATE_QUOTAS, Action.UPDATE_WEIGHTS)
     everything = dict.fromkeys((*read, *write))
@@ -378,7 +378,7 @@ def test_plan_calls_need_both_permissions_for_all_roles(tmp_path):
             assert ("shown" in shown, ROLE in shown) == (name != "writer", may_read), name
 
 
-def test_every_rpc(scene, running):
+def test_every_rpc_enforces_its_access_rule(scene, running):
     ids = running["framework_id"] | running["agent_id"]
     log = {**running["framework_id"], **running["task_id"], "path": "stdout"}
     cursors = [{"task_id": running["task_id"]["task_id"]["value"], "path": "stdout"}]

@@ -1,4 +1,4 @@
-"""Change the policy and credentials of a running master, and start one with Mesos's settings."""
+"""Policy and credential changes on a running master, and startup with Mesos's settings."""
 
 import json
 
@@ -37,7 +37,7 @@ def test_grants_and_revocations_apply_without_a_restart(tmp_path, front):
         assert "was revoked" in cluster.cli("agents", principal="guest").err
 
 
-def test_the_flags_and_variables_of_mesos(tmp_path, monkeypatch):
+def test_mesos_environment_variables_enable_tls_logins_acls_and_rate_limits(tmp_path, monkeypatch):
     keys = SecureCluster(tmp_path).identity_dir("master")
     variables = {"CA_FILE": "ca.pem", "CERT_FILE": "cert.pem", "KEY_FILE": "key.pem"}
     credentials = tmp_path / "credentials"

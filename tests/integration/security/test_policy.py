@@ -34,7 +34,7 @@ def status_of(identity, port):
     return request(identity, port, "/metrics/snapshot")[0]
 
 
-def test_one_apply_reaches_the_agent_and_survives_restarts(tmp_path):
+def test_applied_policy_reaches_the_agent_and_survives_restarts(tmp_path):
     cluster = SecureCluster(tmp_path)
     cluster.authority.grant("a", grants.AGENT)
     detach(cluster, cluster.master)
@@ -75,7 +75,7 @@ def test_one_apply_reaches_the_agent_and_survives_restarts(tmp_path):
         until(lambda: policies(cluster) == [(3, True)])
 
 
-def test_a_directory_cannot_undo_changes_that_it_lacks(tmp_path):
+def test_applying_a_stale_policy_directory_is_refused_until_it_is_fetched(tmp_path):
     cluster = SecureCluster(tmp_path)
     detach(cluster, cluster.master)
     with cluster:
@@ -92,7 +92,7 @@ def test_a_directory_cannot_undo_changes_that_it_lacks(tmp_path):
         assert security(cluster, "apply").code == 1
 
 
-def test_an_agent_with_other_files_is_marked_before_any_policy_is_applied(tmp_path):
+def test_agent_with_differing_policy_files_is_reported_as_outdated(tmp_path):
     cluster = SecureCluster(tmp_path)
     with cluster:
         agent = detach(cluster, cluster.agent("a"))

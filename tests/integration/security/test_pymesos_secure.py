@@ -31,7 +31,7 @@ def heartbeat_as(user: str, port: int, framework_id: str) -> int:
     return int(subprocess.check_output(argv, user=pwd.getpwnam(user).pw_uid, cwd="/"))
 
 
-def test_a_scheduler_and_its_executor(lacking):
+def test_pymesos_runs_a_task_with_basic_auth_and_a_tokenless_executor(lacking):
     need_pymesos(lacking)
     plaintext = {"tls_allow_plaintext": "loopback"}
     with reachable_directory() as directory, SecureCluster(directory, **plaintext) as cluster:

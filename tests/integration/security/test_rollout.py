@@ -134,7 +134,7 @@ def test_security_can_be_turned_on_and_off_while_tasks_run(cluster, tmp_path):
 
 @pytest.mark.extended
 @pytest.mark.needs(*NEEDS)
-def test_two_masters_move_to_zookeeper_with_tls_and_a_password(tmp_path):
+def test_tasks_survive_moving_two_masters_to_zookeeper_with_tls(tmp_path):
     authority = Authority.create(tmp_path / "security", [LOOPBACK])
     agent_dir = authority.issue_daemon("agent", "a", ["a"])
     authority.grant("a", grants.AGENT)
@@ -160,7 +160,9 @@ def test_two_masters_move_to_zookeeper_with_tls_and_a_password(tmp_path):
 
 
 @pytest.mark.extended
-def test_the_previous_release_refuses_a_registry_with_owners(tmp_path, tmp_path_factory, lacking):
+def test_previous_release_refuses_a_registry_written_by_a_secure_master(
+    tmp_path, tmp_path_factory, lacking
+):
     try:
         release = install(tmp_path_factory.mktemp("release"), "0.1.0")
     except HistoryMissing as error:

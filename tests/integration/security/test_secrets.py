@@ -129,7 +129,7 @@ def test_a_nested_container_gets_its_secret(world):
     until(lambda: (world.sandbox("plain") / "containers/nested/stdout").read_text() == "same\n")
 
 
-def test_run_passes_secrets_and_the_files_go_with_the_task(world, tmp_path):
+def test_run_passes_secrets_and_their_files_are_removed_with_the_task(world, tmp_path):
     (tmp_path / "key").write_text(SECRET)
     world.framework.driver.set_needs_offers(False)
     world.framework.give_back()
@@ -203,7 +203,7 @@ def test_the_fetcher_and_health_checks_have_only_the_tasks_permissions(world):
     framework.status(task, pb.TASK_RUNNING, lambda status: status.healthy)
 
 
-def test_links_in_a_sandbox_expose_nothing(world):
+def test_links_in_a_sandbox_cannot_expose_agent_files(world):
     sandbox, key = world.sandbox("plain"), world.agent.work_dir / "executor.key"
     (sandbox / "symbolic").symlink_to(key)
     (sandbox / "hard").hardlink_to(key)
@@ -216,7 +216,7 @@ def test_links_in_a_sandbox_expose_nothing(world):
     assert world.read("alice", sandbox / "stdout") == 200
 
 
-def test_a_group_member_of_another_user_stays_private_even_if_renamed(world):
+def test_task_group_sandbox_of_another_user_stays_private_even_if_renamed(world):
     member = world.sandbox("member")
     assert (world.read("alice", member / "stdout"), world.read("bob", member / "stdout")) == (
         403,

@@ -130,7 +130,7 @@ def read_requests(world):
         yield master, f"/ui/api/{page}?{urlencode(query)}", None
 
 
-def test_no_read_reveals_another_tenant(world):
+def test_no_read_endpoint_reveals_another_tenants_data(world):
     secrets = [MARKER, "daemon", world.bob.id, container_of(world.theirs)]
     revealing = {"admin": [], "alice": []}
     # The admin goes first, so that a shared cache entry would leak.
@@ -177,7 +177,7 @@ def naming_requests(world, framework_id, task_id, container_id, volume_id):
     yield agent, "/api/v1", call("ATTACH_CONTAINER_OUTPUT", nested)
 
 
-def test_a_hidden_object_answers_like_an_unknown_one(world):
+def test_hidden_object_gets_the_same_response_as_an_unknown_one(world):
     def answers(*names):
         found = []
         for port, path, body in naming_requests(world, *names):
@@ -206,7 +206,7 @@ def test_a_task_cannot_list_other_tenants_in_the_work_directory(world):
     assert MARKER not in out
 
 
-def test_a_withdrawn_right_ends_open_streams_and_sessions(world):
+def test_revoking_a_permission_closes_open_streams_and_sessions(world):
     cluster, (master, agent) = world.cluster, world.ports
     own = environment_of(world.own)
     with Path(own["MESOS_SANDBOX"], "large").open("wb") as file:

@@ -89,7 +89,7 @@ def failure(url, identity) -> str:
     return caught.value.message
 
 
-async def test_the_url_can_name_an_identity_of_another_authority(zk, authority, foreign):
+async def test_zookeeper_url_can_name_a_tls_identity_from_another_ca(zk, authority, foreign):
     url = zk.tls_url(f"/other?identity={authority.directory}/admin")
     own = Identity.from_directory(foreign.directory / "master")
     detector = parse_master(url, identity=own)
@@ -115,7 +115,7 @@ async def test_a_renewed_certificate_is_used_on_reconnect(zk, authority, foreign
         await detector.close()
 
 
-def test_a_program_can_keep_private_data_over_tls(zk, authority):
+def test_client_with_a_password_creates_owner_only_nodes_over_tls(zk, authority):
     url = parse_url(zk.tls_url(f"/own?identity={authority.directory}/admin", PASSWORD))
     client = kazoo_client(url, 30.0)
     client.start(LIMIT_S)
@@ -132,14 +132,16 @@ def test_an_untrusted_server_is_rejected(zk, foreign):
     assert "not issued by a trusted authority" in message
 
 
-def test_the_host_name_is_verified(zk, identity):
+def test_server_certificate_for_another_host_name_is_rejected(zk, identity):
     # This is 127.0.0.1, under a name that the certificate does not list.
     message = failure(zk.tls_url("/m").replace("127.0.0.1", "127.1"), identity)
     assert "not valid for this host name" in message
 
 
 @pytest.mark.parametrize("has_certificate", [False, True])
-def test_a_rejected_client_is_told_why(zk, authority, foreign, has_certificate):
+def test_missing_or_untrusted_client_certificate_gives_a_specific_error(
+    zk, authority, foreign, has_certificate
+):
     own = foreign.directory / "admin"
     files = {"cert_file": own / "cert.pem", "key_file": own / "key.pem"} if has_certificate else {}
     identity = Identity(ca_file=authority.directory / "admin" / "ca.pem", **files)
@@ -147,7 +149,7 @@ def test_a_rejected_client_is_told_why(zk, authority, foreign, has_certificate):
     assert expected in failure(zk.tls_url("/m"), identity)
 
 
-def test_a_plaintext_port_is_reported(zk, identity):
+def test_tls_connection_to_a_plaintext_port_fails_with_a_hint(zk, identity):
     assert "is this its TLS port?" in failure(f"zk+tls://{zk.hosts}/m", identity)
 
 
@@ -165,7 +167,7 @@ def test_responses_that_share_a_tls_record_are_not_missed(identity):
             assert handler.select([client], [], [], 0)[0] == [client]
 
 
-async def test_only_the_password_gives_access_to_the_registry(zk, identity):
+async def test_registry_access_requires_the_zookeeper_password(zk, identity):
     url = zk.tls_url("/private", PASSWORD)
     data = random.Random(1).randbytes(MAX_TRANSACTION - 1_000)
     async with leading(url, identity), registry(url, identity) as (storage, _):
@@ -183,7 +185,7 @@ async def test_only_the_password_gives_access_to_the_registry(zk, identity):
 
 
 @pytest.mark.parametrize("tls", [False, True])
-async def test_a_leader_with_a_password_restricts_older_nodes(zk, identity, tls):
+async def test_leader_with_a_password_tightens_the_acls_of_existing_nodes(zk, identity, tls):
     path = f"/older-{tls}"
     nodes = [f"{path}-registry{each}" for each in ("", "/head", "/records", "/records/000000")]
     async with leading(zk.url(path)), registry(zk.url(path)) as (storage, _):

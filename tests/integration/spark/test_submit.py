@@ -47,7 +47,9 @@ def test_a_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
         ),
     ],
 )
-def test_outcomes(tmp_path, program, options, code, message):
+def test_submit_reports_the_exit_code_and_a_diagnostic_for_each_outcome(
+    tmp_path, program, options, code, message
+):
     script = tmp_path / "job.py"
     script.write_text(f"from pyspark import SparkConf, SparkContext\n{program}\n")
     with Cluster(tmp_path) as mesos:
@@ -70,7 +72,7 @@ def test_sigterm_stops_the_program_and_the_cluster(tmp_path):
 
 
 @pytest.mark.extended
-def test_a_program_gets_a_worker_on_a_cluster_that_another_role_fills(tmp_path):
+def test_spark_job_gets_a_worker_on_a_cluster_filled_by_another_role(tmp_path):
     script = tmp_path / "job.py"
     script.write_text("from pyspark import SparkContext\nprint(SparkContext().range(10).sum())\n")
     with Cluster(tmp_path, revocation_grace="1s") as mesos:

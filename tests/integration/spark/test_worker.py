@@ -22,7 +22,7 @@ def test_a_zombie_child_does_not_delay_a_workers_exit():
 
 
 @pytest.mark.needs("java")
-def test_a_worker_says_why_it_cannot_join(tmp_path):
+def test_worker_reports_a_version_mismatch_or_an_unreachable_master(tmp_path):
     given = {"paths": {"SPARK_HOME": "/not/on/this/agent"}, "version": "3.5.0"}
     with pytest.raises(MesosPyError, match=r"differs from the Spark master's 3\.5\.0"):
         worker._start(given, tmp_path)

@@ -154,7 +154,7 @@ def test_tasks_and_plan_survive_the_upgrade_of_a_secure_cluster(tmp_path, releas
         assert live.cli(cluster, "plan show", release.python) == PLAN
 
 
-def test_stored_work_directories_are_recovered(tmp_path, version):
+def test_work_directories_of_the_previous_release_are_recovered(tmp_path, version):
     # -m resets modification times; otherwise the sandbox would be old enough to be collected.
     archive = samples.FIXTURES / version / "cluster/work-dirs.tar.gz"
     subprocess.run(["tar", "-xmf", archive, "--no-same-owner", "-C", tmp_path], check=True)
@@ -212,7 +212,7 @@ def test_a_new_tracker_finishes_a_job_on_old_workers(tmp_path, release):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("name", ["framework.json", "journal/000001/00000000"])
-def test_resume_keeps_job_state_of_a_newer_release(tmp_path, name):
+def test_resume_refuses_and_preserves_job_state_from_a_newer_release(tmp_path, name):
     state = tmp_path / f".mesos-py-{samples.JOB_ID}"
     (state / name).parent.mkdir(parents=True)
     (state / name).write_text('{"format": 2}\n')

@@ -11,7 +11,7 @@ from tests.kit.waiting import until
 pytestmark = [pytest.mark.extended, pytest.mark.parametrize("version", ["0.1.0"])]
 
 
-def test_released_master_receives_no_reports(tmp_path, release):
+def test_new_agent_sends_no_network_reports_to_an_old_master(tmp_path, release):
     cluster = Cluster(tmp_path)
     live.use_python(cluster.master, release.python)
     with cluster:
@@ -22,7 +22,7 @@ def test_released_master_receives_no_reports(tmp_path, release):
         assert "not connected to a master" not in agent.log
 
 
-def test_released_agent_has_no_usage(tmp_path, release):
+def test_old_agent_shows_no_network_usage_in_the_cell_view(tmp_path, release):
     with Cluster(tmp_path) as cluster:
         live.use_python(cluster.agent("old"), release.python).start()
         cluster.start_agent("new", network_sample_interval="10ms")

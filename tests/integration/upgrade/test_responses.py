@@ -6,7 +6,7 @@ from tests.compat import responses, snapshot
 from tests.compat.release import RELEASES
 
 
-def test_responses_keep_their_keys(tmp_path):
+def test_responses_keep_every_key_of_the_previous_release(tmp_path):
     current = responses.collect(tmp_path, sys.executable)
     lost = [
         f"{version}: {entry}"

@@ -58,7 +58,7 @@ async def test_logins_are_required_authorized_and_audited(credentials, tmp_path)
     ]
 
 
-async def test_a_changed_secret_ends_sessions_and_unused_logins(credentials):
+async def test_changing_a_secret_ends_sessions_and_invalidates_logins(credentials):
     async with serving(credentials=credentials) as master, fake_driver(master.port) as driver:
         await driver.authenticate("ann", "s3cret")
         await driver.subscribe()
@@ -68,7 +68,7 @@ async def test_a_changed_secret_ends_sessions_and_unused_logins(credentials):
         assert (await driver.send_subscribe())[0] == 401
 
 
-async def test_a_session_accepts_only_its_own_address_and_framework():
+async def test_v0_session_rejects_calls_from_another_address_or_framework_id():
     async with serving(v0_callback_networks=("127.0.0.0/8",)) as master:
         async with (
             fake_driver(master.port) as driver,
@@ -85,7 +85,7 @@ async def test_a_session_accepts_only_its_own_address_and_framework():
 
 
 @pytest.mark.parametrize("networks", [(), ("127.0.0.3",)])
-async def test_the_master_does_not_connect_to_another_address(networks):
+async def test_master_does_not_call_back_an_address_outside_the_allowed_networks(networks):
     async with serving(v0_callback_networks=networks) as master:
         async with fake_driver(master.port, "f", ip="127.0.0.2", source_ip="127.0.0.1") as driver:
             assert "--v0-callback-networks" in (await driver.send_subscribe())[1]
@@ -95,25 +95,25 @@ async def test_the_master_does_not_connect_to_another_address(networks):
             assert not master.term.shell.core.cluster.frameworks
 
 
-async def test_the_master_connects_to_an_allowed_network():
+async def test_master_calls_back_a_driver_in_an_allowed_network():
     async with serving(v0_callback_networks=("127.0.0.2/31",)) as master:
         async with fake_driver(master.port, ip="127.0.0.2", source_ip="127.0.0.1") as driver:
             assert await driver.subscribe()
 
 
-async def test_the_master_connects_to_the_source_of_a_driver_that_advertises_another_address():
+async def test_master_calls_back_the_source_address_instead_of_the_advertised_one():
     async with serving() as master, fake_driver(master.port) as driver:
         driver.pid = driver.pid.replace("127.0.0.1", "127.0.1.1")
         assert await driver.subscribe()
 
 
-async def test_an_invalid_network_stops_the_master():
+async def test_invalid_callback_network_fails_master_startup():
     with pytest.raises(InvalidValue, match="--v0-callback-networks: 'x'"):
         async with serving(v0_callback_networks=("x",)):
             pass
 
 
-async def test_a_tls_master_refuses_drivers_by_default(authority, caplog):
+async def test_tls_master_refuses_v0_drivers_by_default(authority, caplog):
     context: ssl.SSLContext = Identity.from_directory(authority.directory / "admin").ssl_context()
     async with serving(**tls_flags(authority)) as master, fake_driver(master.port) as driver:
         assert await driver.send_subscribe() == (400, "this port requires TLS; use https://\n")
@@ -133,7 +133,7 @@ async def test_cram_md5_needs_a_credentials_file(authority):
         assert "the master has no --credentials file" in await driver.error()
 
 
-async def test_plain_text_on_a_tls_master_is_logged(authority, credentials, caplog):
+async def test_plaintext_v0_session_on_a_tls_master_logs_a_warning(authority, credentials, caplog):
     flags = tls_flags(authority, tls_allow_plaintext="loopback", credentials=credentials)
     async with serving(**flags) as master, fake_driver(master.port) as driver:
         await driver.authenticate("ann", "s3cret")
@@ -142,7 +142,7 @@ async def test_plain_text_on_a_tls_master_is_logged(authority, credentials, capl
     assert record.levelname == "WARNING"
 
 
-async def test_large_messages_need_a_login(credentials):
+async def test_large_messages_are_accepted_only_after_login(credentials):
     name = "x" * 70_000
     async with serving(credentials=credentials) as master:
         async with fake_driver(master.port) as driver:

@@ -37,7 +37,7 @@ def reconfigure(master, **settings) -> DriverApi:
     return api
 
 
-async def test_a_task_from_launch_to_teardown():
+async def test_v0_driver_can_launch_acknowledge_reconcile_and_tear_down():
     async with serving() as master, fake_driver(master.port) as driver:
         agent = master.agent("a")
         framework_id = await driver.subscribe()
@@ -78,7 +78,7 @@ async def test_repeated_subscribes_make_one_framework_and_keep_its_offers():
         assert (set(cluster_of(master).offers), driver.callbacks) == (offers, 1)
 
 
-async def test_a_driver_that_detects_the_same_master_again():
+async def test_resubscribing_to_the_same_master_replaces_offers_and_updates_info():
     async with serving() as master, fake_driver(master.port) as driver:
         master.agent("a")
         await driver.subscribe(failover_timeout=0)
@@ -89,7 +89,7 @@ async def test_a_driver_that_detects_the_same_master_again():
         assert cluster_of(master).frameworks[driver.framework_id].info.name == "renamed"
 
 
-async def test_only_force_takes_over():
+async def test_second_driver_takes_over_a_framework_only_with_force():
     async with serving() as master, fake_driver(master.port) as first:
         framework_id = await first.subscribe()
         async with fake_driver(master.port, framework_id) as second:
@@ -104,7 +104,7 @@ async def test_only_force_takes_over():
             assert not cluster_of(master).frameworks[framework_id].suppressed
 
 
-async def test_an_http_scheduler_takes_over():
+async def test_http_scheduler_can_take_over_from_a_v0_driver():
     async with serving() as master, fake_driver(master.port) as driver, master.client() as client:
         async with client.subscribed(id={"value": await driver.subscribe()}) as stream:
             await welcomed(stream)
@@ -122,7 +122,7 @@ async def test_a_broken_connection_starts_the_failover_timeout():
         assert await driver.error() == "Framework has been removed"
 
 
-async def test_a_teardown_that_arrives_with_the_disconnect():
+async def test_teardown_sent_just_before_a_disconnect_is_still_applied():
     async with serving() as master:
         async with fake_driver(master.port) as driver:
             await driver.subscribe()
@@ -143,7 +143,7 @@ async def test_deactivation_returns_offers_and_allows_teardown():
         assert not cluster_of(master).frameworks
 
 
-async def test_a_standalone_master_aborts_drivers_that_would_wait_forever():
+async def test_standalone_master_aborts_drivers_when_it_stops_or_restarts():
     async with serving() as master, fake_driver(master.port, "of-an-earlier-run") as driver:
         await driver.call("REVIVE")
         assert "restart the scheduler with its framework ID" in await driver.error()
@@ -152,7 +152,7 @@ async def test_a_standalone_master_aborts_drivers_that_would_wait_forever():
         assert await driver.error() == "Framework disconnected: the master is stopping"
 
 
-async def test_an_elected_master_leaves_drivers_to_zookeeper(caplog):
+async def test_master_with_zookeeper_returns_503_instead_of_aborting_drivers(caplog):
     async with serving() as master, fake_driver(master.port, "of-an-earlier-term") as driver:
         api = reconfigure(master, standalone=False)
         assert (await driver.call("REVIVE"))[0] == 503
@@ -169,14 +169,14 @@ async def test_an_elected_master_leaves_drivers_to_zookeeper(caplog):
         assert driver._received.empty()
 
 
-async def test_the_pid_of_a_master_that_advertises_a_wildcard():
+async def test_driver_can_subscribe_to_a_master_advertising_a_wildcard_address():
     async with serving() as master, fake_driver(master.port) as driver:
         info = cluster_of(master).info
         info.address.ip, info.pid = "0.0.0.0", f"master@0.0.0.0:{master.port}"
         assert await driver.subscribe()
 
 
-async def test_rate_limits_apply():
+async def test_driver_exceeding_the_rate_limit_gets_an_error():
     limits = json.dumps({"aggregate_default_qps": 0.001, "aggregate_default_capacity": 1})
     async with serving(rate_limits=limits) as master, fake_driver(master.port) as driver:
         await driver.subscribe()
@@ -185,7 +185,7 @@ async def test_rate_limits_apply():
         assert "exceeded the rate limit" in await driver.error()
 
 
-async def test_a_full_queue_disconnects():
+async def test_driver_is_disconnected_when_its_event_queue_overflows():
     async with serving(max_peer_queue_bytes=2048) as master, fake_driver(master.port) as driver:
         await driver.subscribe()
         tasks = [{"task_id": {"value": str(number)}} for number in range(100)]
@@ -193,7 +193,7 @@ async def test_a_full_queue_disconnects():
         assert "the peer reads too slowly" in await driver.error()
 
 
-async def test_limits_on_sessions_and_pending_connections(monkeypatch):
+async def test_subscribe_is_refused_beyond_session_and_pending_connection_limits(monkeypatch):
     async with serving() as master:
         api = reconfigure(master, max_sessions=1)
         async with fake_driver(master.port) as first, fake_driver(master.port) as second:

@@ -1,4 +1,4 @@
-"""What a v0 executor finds on a real agent."""
+"""The behavior of a real agent toward a v0 executor."""
 
 import getpass
 import sys
@@ -25,7 +25,7 @@ socket.create_connection(address.split(":")).sendall(head.encode() + body)
 """
 
 
-async def test_the_agent_logs_an_error(tmp_path):
+async def test_agent_logs_an_error_when_a_v0_executor_registers(tmp_path):
     with Cluster(tmp_path, http_port_file=str(tmp_path / "http")) as cluster:
         agent = cluster.start_agent("a")
         async with fake_driver(int((tmp_path / "http").read_text())) as driver:

@@ -1,4 +1,4 @@
-"""haproxy itself, without a cluster: started, spoken to, taken over, restored, ended."""
+"""haproxy without a cluster: start, commands, adoption, restore and shutdown."""
 
 import asyncio
 import os
@@ -27,7 +27,7 @@ LOOPBACK = "127.0.0.1"
 
 @asynccontextmanager
 async def balancer(directory: Path, **changes) -> AsyncIterator[Haproxy]:
-    """Started, and ended with the block."""
+    """Run haproxy for the duration of the block."""
     front = replace(Front(bind=LOOPBACK, port=free_port(), slots=4, close_s=1), **changes)
     one = Haproxy(directory, front)
     await one.start()
@@ -40,7 +40,7 @@ async def balancer(directory: Path, **changes) -> AsyncIterator[Haproxy]:
 
 @asynccontextmanager
 async def server() -> AsyncIterator[int]:
-    """Answers everything with 200; its port."""
+    """Run a server that answers every request with 200, and yield its port."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
@@ -62,8 +62,8 @@ async def until_well(one: Haproxy) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_a_server_is_looked_at_then_open_then_held_then_gone(tmp_path):
-    # A path that is longer than a socket's may be.
+async def test_server_slot_moves_through_held_open_and_free_states(tmp_path):
+    # Longer than the path limit of a Unix socket.
     directory = tmp_path / ("d" * 120)
     directory.mkdir()
     async with balancer(directory) as one, server() as port:
@@ -82,14 +82,14 @@ async def test_a_server_is_looked_at_then_open_then_held_then_gone(tmp_path):
         assert (await slot(one)).mode is Mode.HELD
 
 
-async def test_one_where_nobody_listens_is_not_well(tmp_path):
+async def test_server_with_a_closed_port_is_not_healthy(tmp_path):
     async with balancer(tmp_path) as one:
         await one.put("s1", LOOPBACK, free_port())
         await asyncio.sleep(0.5)
         assert not (await slot(one)).well
 
 
-async def test_another_one_takes_it_over_as_it_is(tmp_path):
+async def test_running_haproxy_is_adopted_only_with_the_same_configuration(tmp_path):
     front = Front(bind=LOOPBACK, port=free_port(), slots=4)
     async with balancer(tmp_path, port=front.port, close_s=front.close_s) as one:
         epoch = (await one.read()).epoch
@@ -101,7 +101,7 @@ async def test_another_one_takes_it_over_as_it_is(tmp_path):
             await Haproxy(tmp_path, Front(bind=LOOPBACK, port=front.port, slots=5)).start()
 
 
-async def test_one_that_was_killed_comes_back_with_what_it_had(tmp_path):
+async def test_haproxy_restarted_after_a_kill_restores_its_servers(tmp_path):
     async with balancer(tmp_path) as one, server() as port:
         await one.put("s1", LOOPBACK, port)
         await until_well(one)
@@ -117,7 +117,7 @@ async def test_one_that_was_killed_comes_back_with_what_it_had(tmp_path):
         assert (await one.read()).epoch != epoch
 
 
-async def test_a_port_that_somebody_has_is_said(tmp_path):
+async def test_start_raises_port_in_use_for_a_taken_port(tmp_path):
     with socket.socket() as taken:
         taken.bind((LOOPBACK, 0))
         taken.listen()
@@ -128,7 +128,7 @@ async def test_a_port_that_somebody_has_is_said(tmp_path):
         one.leave()
 
 
-def test_a_port_that_somebody_has_ends_the_command_with_that_word(tmp_path):
+def test_webfarm_up_fails_with_an_error_when_its_port_is_in_use(tmp_path):
     with socket.socket() as taken:
         taken.bind((LOOPBACK, 0))
         taken.listen()
@@ -144,11 +144,11 @@ def test_a_port_that_somebody_has_ends_the_command_with_that_word(tmp_path):
     assert ended.returncode == Exit.NEGATIVE
     assert f"haproxy cannot listen on port {port}" in ended.stderr
     assert "Traceback" not in ended.stderr
-    # And it is no farm.
+    # No farm was recorded.
     assert StateDirectory(tmp_path).record() is None
 
 
-async def test_a_slot_that_is_none_is_refused(tmp_path):
+async def test_opening_an_unknown_slot_raises_an_error(tmp_path):
     async with balancer(tmp_path) as one:
         with pytest.raises(InternalError, match=r"No such server"):
             await one.open("s9")

@@ -1,4 +1,4 @@
-"""`mesos-py webfarm status` of a farm that the test plays, on a terminal and on none."""
+"""`mesos-py webfarm status` for a simulated farm, with and without a terminal."""
 
 import os
 import pty
@@ -31,7 +31,7 @@ def state(tmp_path) -> StateDirectory:
 
 
 def show(state: StateDirectory, servers: int, **more: object) -> None:
-    """As a wrapper does that runs, and is this process."""
+    """Write a status file as if this process were the running wrapper."""
     world = World(wanted=servers).steps(3)
     report = Report(target=40.0)
     report.record_sample(30.0 * servers, Decision(servers, ""))
@@ -39,14 +39,14 @@ def show(state: StateDirectory, servers: int, **more: object) -> None:
 
 
 class Screen:
-    """What a command writes to a terminal."""
+    """The terminal output of a command."""
 
     def __init__(self, fd: int) -> None:
         self._fd = fd
         self.text = ""
 
     def until(self, words: str) -> None:
-        """What comes from now on."""
+        """Wait until new output contains `words`."""
         self.text, end_s = "", time.monotonic() + LIMIT_S
         while words not in self.text:
             left_s = end_s - time.monotonic()
@@ -57,7 +57,7 @@ class Screen:
 
 @contextmanager
 def on_terminal(state: StateDirectory) -> Iterator[tuple[Screen, subprocess.Popen[bytes]]]:
-    """`status --watch` there; ended with the block."""
+    """Run `status --watch` on a terminal for the duration of the block."""
     ours, theirs = pty.openpty()
     ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", ROWS, COLUMNS, 0, 0))
     argv = [*END_WITH_THE_TESTS, *MESOS_PY, "webfarm", "status", "--watch"]
@@ -84,7 +84,7 @@ def ended_pid() -> int:
     return process.pid
 
 
-def test_a_terminal_shows_the_farm_as_it_changes_until_ctrl_c(state):
+def test_watch_shows_farm_changes_on_a_terminal_until_ctrl_c(state):
     show(state, 1)
     with on_terminal(state) as (screen, process):
         screen.until("1 of 1 servers; 30.0 sessions/s")
@@ -98,7 +98,7 @@ def test_a_terminal_shows_the_farm_as_it_changes_until_ctrl_c(state):
         assert process.wait(LIMIT_S) == Exit.INTERRUPTED
 
 
-def test_a_farm_that_ends_ends_the_view_of_it(state):
+def test_watch_exits_when_the_farm_is_removed(state):
     show(state, 1)
     with on_terminal(state) as (screen, process):
         screen.until("1 of 1 servers")
@@ -107,7 +107,7 @@ def test_a_farm_that_ends_ends_the_view_of_it(state):
         assert process.wait(LIMIT_S) == Exit.NEGATIVE
 
 
-def test_without_a_terminal_it_is_said_once(state):
+def test_watch_without_a_terminal_prints_the_status_once(state):
     show(state, 2, pid=ended_pid())
     argv = [*MESOS_PY, "webfarm", "status", "--watch", "--state-dir", str(state.path)]
     ended = subprocess.run(argv, capture_output=True, text=True, env=environment(), timeout=LIMIT_S)

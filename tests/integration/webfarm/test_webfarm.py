@@ -1,8 +1,8 @@
-"""`mesos-py webfarm` on real daemons: haproxy, Apache, and users who count what they miss.
+"""`mesos-py webfarm` on real daemons, with haproxy, Apache and clients that count failed requests.
 
-As in the field: servers grow and shrink, are replaced, killed, drained and preempted, and the
-balancer, the wrapper, an agent and the master are killed in turn, all of it under load.  Fifty
-replacements in a row are made by `bench/webfarm`; here are five.
+Under load, servers are scaled, replaced, killed, drained and preempted, and the balancer, the
+wrapper, an agent and the master are killed in turn. These tests make five replacements in a row;
+`bench/webfarm` makes fifty.
 """
 
 import asyncio
@@ -42,7 +42,7 @@ from tests.kit.webfarm.cluster import (
 
 pytestmark = pytest.mark.needs("haproxy", "apache2")
 AGENTS = 6
-# A farm that follows quickly; the policy is tested on a simulated clock.
+# Settings that make the farm react quickly. The policy is tested on a simulated clock.
 QUICK = (
     *("--period", "500ms", "--calm", "2s", "--cool-down", "1s", "--step-down", "3"),
     *("--target-sessions", "30", "--cpus", "0.1", "--mem", "32"),
@@ -63,7 +63,7 @@ def farm(ground: FarmCluster) -> Iterator[Farm]:
 
 @pytest.fixture
 def users(farm: Farm) -> Iterator[LoadGenerator]:
-    """At work; none of them may have missed anything."""
+    """Run clients in the background and assert that none of their requests fails."""
     users = LoadGenerator(farm.port)
     with users.in_background():
         yield users
@@ -73,7 +73,7 @@ def users(farm: Farm) -> Iterator[LoadGenerator]:
 
 @pytest.fixture
 def operator(ground: FarmCluster) -> Iterator[OperatorClient]:
-    """Of this test: the one that a cluster keeps would outlive it."""
+    """Yield a client for this test, since the cluster's own client would outlive it."""
     with OperatorClient(ground.cluster.address, timeout_s=LIMIT_S) as client:
         yield client
 
@@ -87,7 +87,7 @@ def ids(farm: Farm) -> set[str]:
     return {each["task_id"] for each in farm.servers()}
 
 
-def test_it_grows_and_shrinks_with_its_load(farm, users):
+def test_farm_scales_up_and_down_with_load(farm, users):
     farm.up("--max", "3", *QUICK)
     farm.until_serving(1)
     users.per_s = 150
@@ -99,14 +99,14 @@ def test_it_grows_and_shrinks_with_its_load(farm, users):
 
 
 @pytest.mark.needs("wrk")
-def test_no_request_is_lost_from_six_servers_to_one_to_six_and_when_all_are_replaced(farm):
-    """200 requests per second, by connections that are kept."""
+def test_no_request_is_lost_while_scaling_or_replacing_all_servers(farm):
+    """Send 200 requests per second over keep-alive connections."""
     sizes = (*QUICK, "--batch", "3")
     farm.up("--min", "6", "--max", "6", "--site", farm.site("one", "first"), *sizes)
     farm.until_serving(6)
     with wrk(farm.port, per_s=200) as load:
         for count in (1, 6):
-            # A wrapper that leaves and one that takes over, and is told another size.
+            # Stop the wrapper and let a new one take over with a different size.
             farm.wrapper.terminate()
             assert farm.wrapper_code() == 0
             farm.up("--min", str(count), "--max", str(count), *sizes)
@@ -122,9 +122,8 @@ def test_no_request_is_lost_from_six_servers_to_one_to_six_and_when_all_are_repl
 
 
 @pytest.mark.extended
-def test_servers_leave_before_their_room_does(ground, operator, farm, users):
-    """The room of one of two is wanted by somebody who is owed more; then the agent of one is
-    announced to be absent; then that of one is drained."""
+def test_servers_move_gracefully_on_revocation_maintenance_and_drain(ground, operator, farm, users):
+    """Displace one of two servers by revocation, then by maintenance, then by a drain."""
     others = [each.agent_info.id.value for each in operator.agents()]
     others.remove(agent_id_of(operator, "a0"))
     for agent_id in others:
@@ -162,7 +161,7 @@ def test_servers_leave_before_their_room_does(ground, operator, farm, users):
 
 
 @pytest.mark.extended
-def test_each_part_is_killed_in_turn():
+def test_no_request_fails_when_server_wrapper_agent_or_master_is_killed():
     with FarmCluster(agents=4) as ground, ground.farm() as farm:
         users = LoadGenerator(farm.port)
         with users.in_background():
@@ -177,10 +176,10 @@ def kill_each_part(ground: FarmCluster, farm: Farm, users: LoadGenerator) -> Non
     users.per_s = 60
     until(lambda: users.answered > 60)
 
-    # An instance: each request that met it was tried once more.
+    # Kill a server. Each request that hit it is retried once.
     (victim, *_) = farm.servers()
     for each in farm.task_pids(victim["task_id"]):
-        with contextlib.suppress(ProcessLookupError):  # it went with its parent
+        with contextlib.suppress(ProcessLookupError):  # it died with its parent
             os.kill(each, signal.SIGKILL)
     farm.until(lambda: victim["task_id"] not in ids(farm) and len(farm.servers()) == 3)
     farm.until_serving(3)
@@ -188,7 +187,7 @@ def kill_each_part(ground: FarmCluster, farm: Farm, users: LoadGenerator) -> Non
     assert len(tries) > 60
     assert max(tries) <= 1
 
-    # The wrapper: nothing else ends, and whoever asks is told.
+    # Kill the wrapper. Everything else keeps running, and the CLI reports its absence.
     before, balancer = ids(farm), farm.haproxy_pid
     farm.kill_wrapper()
     ended = farm.cli("status")
@@ -203,7 +202,7 @@ def kill_each_part(ground: FarmCluster, farm: Farm, users: LoadGenerator) -> Non
     assert ids(farm) == before
     assert farm.haproxy_pid == balancer
 
-    # An agent and the master: instances go on.
+    # Restart an agent and the master. The servers keep running.
     (server, *_) = farm.servers()
     pids = farm.task_pids(server["task_id"])
     agent = ground.agent_of(server)
@@ -216,15 +215,15 @@ def kill_each_part(ground: FarmCluster, farm: Farm, users: LoadGenerator) -> Non
     assert pids
     assert not any(gone(pid) for pid in pids)
 
-    # An agent that goes for good takes its instance with it; we hear of that before.
+    # An agent that shuts down kills its server, and the wrapper is notified first.
     agent.process.send_signal(signal.SIGINT)
     assert agent.wait() == 0
     farm.until(lambda: server["task_id"] not in ids(farm) and len(farm.servers()) == 3)
 
 
 @pytest.mark.extended
-def test_a_balancer_that_is_killed_is_back_with_its_servers(farm):
-    """Who comes while it is not there is refused, and nobody else."""
+def test_killed_haproxy_is_restarted_with_its_servers(farm):
+    """Check that only requests made while haproxy is down fail."""
     farm.up("--min", "2", "--max", "3", *QUICK)
     farm.until_serving(2)
     before, pid = ids(farm), farm.haproxy_pid
@@ -241,15 +240,15 @@ def test_a_balancer_that_is_killed_is_back_with_its_servers(farm):
     assert all(asked_s <= back_s for asked_s in users.failed_s)
     shown = farm.cli("status").out.decode()
     assert re.search(r"restarts: 1; total downtime \d", shown)
-    # Counters that began anew are no load of zero; and nobody had to be put into it again.
+    # Reset counters are not read as zero load, and no server had to be relaunched.
     farm.until_serving(2)
     assert ids(farm) == before
     assert farm.log.count("instance launched") == 2
 
 
 @pytest.mark.extended
-def test_a_port_in_use_and_a_site_that_is_not_there_are_said_and_cost_nobody(farm, users):
-    """The first instance meets a port that is held, wherever it goes.  Sites come by HTTP."""
+def test_port_conflict_and_missing_site_are_reported_and_fail_no_requests(farm, users):
+    """Occupy the first server's port on every agent, and serve the sites over HTTP."""
     good = farm.site("good", "good")
     with contextlib.ExitStack() as held, web_server(farm.directory) as files:
         for number in range(AGENTS):
@@ -285,8 +284,8 @@ def test_a_port_in_use_and_a_site_that_is_not_there_are_said_and_cost_nobody(far
     assert set(users.answers) == {"good"}
 
 
-async def test_another_server_behind_another_balancer(ground, tmp_path):
-    """As docs/frameworks/webfarm.md says: two small classes."""
+async def test_wrapper_works_with_custom_server_and_balancer_classes(ground, tmp_path):
+    """Plug in two small classes, as docs/frameworks/webfarm.md describes."""
     site = tmp_path / "www"
     site.mkdir()
     (site / "index.html").write_text("here")
@@ -312,7 +311,7 @@ async def test_another_server_behind_another_balancer(ground, tmp_path):
 
 
 @pytest.mark.extended
-def test_up_registers_again_after_removal_and_serves_odd_paths(farm, operator):
+def test_webfarm_up_reregisters_after_teardown_and_serves_unusual_paths(farm, operator):
     site = farm.directory / 'a "b" ${HOME} [x]* #\\\nListen 1'
     site.mkdir()
     (site / "it's$ok").write_text("ok")

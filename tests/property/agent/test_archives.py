@@ -1,4 +1,4 @@
-"""Whatever an archive's members are called: nothing changes outside the sandbox."""
+"""Archive extraction, which changes nothing outside the sandbox for any member names."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ def unpacked(data: bytes, name: str) -> None:
         assert (Path(above) / "a").read_text() == "canary"
         for directory, folders, files in os.walk(root):
             for entry in (*folders, *files):
-                # A link leads nowhere but into the sandbox.  (Path.resolve raises for one that
-                # leads to itself.)
+                # Links must resolve inside the sandbox. Path.resolve would raise on a
+                # self-referencing link.
                 path = Path(os.path.realpath(Path(directory, entry)))
                 assert path.is_relative_to(root.resolve())
 
@@ -72,18 +72,18 @@ def test_zip_members_stay_beneath_the_sandbox(members):
             info = zipfile.ZipInfo(name or "x")
             info.create_system = 3
             info.external_attr = (0o120777 if kind == tarfile.SYMTYPE else 0o644) << 16
-            with warnings.catch_warnings(action="ignore"):  # of names that come twice
+            with warnings.catch_warnings(action="ignore"):  # about duplicate names
                 archive.writestr(info, target)
     unpacked(out.getvalue(), "a.zip")
 
 
 @given(st.binary(max_size=2000), st.sampled_from([".tar", ".tar.gz", ".zip", ".xz", ".zst"]))
-def test_bytes_that_are_no_archive_are_refused_or_harmless(data, suffix):
+def test_random_bytes_as_an_archive_write_nothing_outside_the_sandbox(data, suffix):
     unpacked(data, "a" + suffix)
 
 
 @given(st.text(max_size=50))
-def test_a_name_is_taken_apart_or_refused(name):
+def test_member_name_is_split_into_safe_parts_or_rejected(name):
     try:
         parts = checked_name(name)
     except UnsafeEntry:

@@ -1,4 +1,4 @@
-"""Whatever a kernel may write, or somebody puts in its place: figures are read or left out."""
+"""Parsers of cgroup files, which read or skip each statistic whatever the file contains."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ texts = st.text() | lines.map("\n".join)
 
 @given(texts)
 @example("\x00 1\n\x85 2")
-def test_any_text_gives_whole_numbers_that_are_not_negative(text):
+def test_counter_parsers_return_non_negative_integers_for_any_text(text):
     single = number(text)
     assert (0 if single is None else single) >= 0
     for parse in (parse_keyed, io_stat, blkio):
@@ -39,23 +39,23 @@ def test_any_text_gives_whole_numbers_that_are_not_negative(text):
 
 
 @given(st.dictionaries(st.from_regex(r"[a-z_]{1,12}", fullmatch=True), st.integers(0, 2**64 - 1)))
-def test_what_a_kernel_writes_is_read_as_it_is(figures):
+def test_well_formed_kernel_counters_are_parsed_exactly(figures):
     assert parse_keyed("".join(f"{name} {value}\n" for name, value in figures.items())) == figures
     assert io_stat("8:0 " + " ".join(f"{n}={v}" for n, v in figures.items())) == figures
 
 
 @given(st.frozensets(st.integers(0, 300)))
-def test_a_list_of_processors_survives_being_written(cpus):
+def test_cpu_list_round_trips_through_text(cpus):
     assert cpu_list(cpu_text(cpus)) == cpus
 
 
 @given(texts)
-def test_any_text_is_a_list_of_processors_of_some_kind(text):
+def test_cpu_list_parser_returns_non_negative_cpus_for_any_text(text):
     assert all(cpu >= 0 for cpu in cpu_list(text))
 
 
 @given(texts, texts)
-def test_any_text_of_mounts_and_groups_can_be_looked_at(mountinfo, own):
+def test_arbitrary_mountinfo_never_yields_an_absolute_cgroup_path(mountinfo, own):
     groups = own_groups(own)
     for key, mount in choose_mounts(mounts_of(mountinfo), groups).items():
         where = mount.group_of(groups.get(key))
@@ -64,7 +64,7 @@ def test_any_text_of_mounts_and_groups_can_be_looked_at(mountinfo, own):
 
 @given(texts)
 @example("* rbps=1;8:0 rbps=2")
-def test_limits_are_read_or_refused_by_name(text):
+def test_io_limits_parse_to_positive_values_or_fail_naming_the_field(text):
     try:
         limits = parse_limits(text, "field")
     except InvalidValue as error:

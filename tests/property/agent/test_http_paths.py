@@ -1,4 +1,4 @@
-"""Whatever a path is: it names something beneath one sandbox, or is refused."""
+"""URL paths, which either name something inside one sandbox or are rejected."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ PATHS = st.lists(NASTY, max_size=8).map("/".join)
 
 
 @given(st.one_of(st.text(max_size=80), PATHS, PATHS.map("/files/F/E/C/".__add__)))
-def test_all_names_lead_downwards(path):
+def test_parsed_path_never_contains_traversal_components(path):
     try:
         location = parse_location(path)
     except InvalidValue:
@@ -30,7 +30,7 @@ def test_all_names_lead_downwards(path):
 
 
 @given(st.binary(min_size=1, max_size=20).filter(lambda name: name not in (b".", b"..")))
-def test_any_file_name_can_be_asked_for(name):
+def test_any_file_name_round_trips_through_url_quoting(name):
     plain = name.replace(b"/", b"_").replace(b"\0", b"_")
     location = parse_location("/files/F/E/C/dir/" + quote(plain, safe=""))
     assert location.parts[0] == "dir"
@@ -38,7 +38,7 @@ def test_any_file_name_can_be_asked_for(name):
 
 
 @given(st.text(max_size=30) | st.integers().map(str))
-def test_an_offset_is_a_number_or_refused(text):
+def test_offset_is_parsed_as_an_integer_or_rejected(text):
     try:
         assert str(parse_offset(text)) == text.lstrip("0") or int(text) == parse_offset(text)
     except InvalidValue:

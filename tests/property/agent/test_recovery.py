@@ -1,9 +1,8 @@
-"""An agent that may be killed between any two steps, before or after it has written them.
+"""A model of an agent that may crash between any two steps, before or after its checkpoint.
 
-The machine is real in the sense that containers keep running, end, and are asked about
-after each restart, as the launcher does with the warden; the master repeats nothing but
-what it is asked for.  What must hold: no task is started twice, none is forgotten, and
-each has one end that is true.
+Containers keep running, exit and are queried after each restart, as the launcher queries the
+warden. The master resends only what it is asked for. Invariants: no task starts twice, none is
+forgotten, and each has one correct terminal state.
 """
 
 from __future__ import annotations
@@ -27,11 +26,11 @@ Call = agent_pb2.Call
 
 @dataclass
 class Container:
-    """The truth about it, which outlives the agent."""
+    """The real state of a container, which outlives the agent."""
 
     task_id: str
     pid: int
-    # Whether the agent has been told that it was started, in this run or an earlier one.
+    # The wait status, once the container has exited.
     status: int | None = None
     killed: bool = False
 
@@ -44,7 +43,7 @@ class Machine(RuleBasedStateMachine):
         self.world = AgentWorld()
         self.containers: dict[str, Container] = {}
         self.forgotten: set[str] = set()
-        # What was told of each task: uuid and state, each update once, in order.
+        # The updates sent for each task: uuid and state, deduplicated, in order.
         self.reported: dict[str, dict[bytes, State]] = {}
         self.acknowledged: set[bytes] = set()
         self.count = 0
@@ -73,12 +72,12 @@ class Machine(RuleBasedStateMachine):
                 updates[status.uuid] = status.state
 
     def step(self, crash: str | None) -> None:
-        """The core has done something.  `crash`: before or after it is written down."""
+        """Finish a step of the core, crashing before or after its checkpoint if `crash` says so."""
         if crash is None:
             self.carry_out()
             return
         if crash == "after":
-            self.world.collect()  # written, and nothing of it carried out
+            self.world.collect()  # checkpointed, but no effect is applied
         self.restart()
 
     def restart(self) -> None:
@@ -88,7 +87,8 @@ class Machine(RuleBasedStateMachine):
         ours = {saved.container_id for saved in world.core.saved_containers()}
         for container_id, container in self.containers.items():
             if container_id not in ours:
-                # The warden has it, or how it ended, and nobody knows it any more.
+                # The warden has the container or its exit status, but the agent no longer tracks
+                # it.
                 assert container.status is not None
                 self.forgotten.add(container_id)
         for saved in world.core.saved_containers():
@@ -135,7 +135,7 @@ class Machine(RuleBasedStateMachine):
 
     @rule(task_id=tasks, status=st.sampled_from([0, 3 << 8, 11]), crash=crashes, seen=st.booleans())
     def ends(self, task_id: str, status: int, crash: str | None, seen: bool) -> None:
-        """`seen`: the agent hears of it now, and not only from the warden later."""
+        """Exit a container. With `seen`, the agent learns of it now, not later from the warden."""
         for container_id, container in self.containers.items():
             if container.task_id == task_id and container_id in self.world.core.state.containers:
                 if container.status is None:
@@ -150,7 +150,7 @@ class Machine(RuleBasedStateMachine):
     @rule(task_id=tasks, crash=crashes)
     def kill(self, task_id: str, crash: str | None) -> None:
         if (FRAMEWORK, task_id) not in self.world.core.state.tasks:
-            return  # the order to run it was lost, or it is over
+            return  # the launch was lost, or the task ended
         order = agent_pb2.Event.KillTask(
             framework_id=pb.FrameworkID(value=FRAMEWORK), task_id=pb.TaskID(value=task_id)
         )
@@ -186,7 +186,7 @@ class Machine(RuleBasedStateMachine):
             assert not ends or is_terminal(states[-1])
 
     def teardown(self) -> None:
-        """Everything ends and is acknowledged: nothing may be left, each end be true."""
+        """Finish and acknowledge all tasks, then check for leftovers and wrong terminal states."""
         self.restart()
         for container_id in list(self.world.core.state.containers):
             container = self.containers[container_id]

@@ -1,4 +1,4 @@
-"""Gangs, whatever they are offered: all or nothing, never more than there is, and they end."""
+"""Gangs under arbitrary offers: all or nothing, never overcommitted, and they finish."""
 
 import random
 from collections import Counter
@@ -34,14 +34,14 @@ asks = st.builds(
     per_agent=st.none() | st.integers(1, 3),
     placement=st.sampled_from(Placement),
 )
-# What an agent has more of, an offer that goes, or that all is given back.
+# A step is a new offer from an agent, a rescinded offer, or the release of all offers.
 steps = st.lists(
     st.tuples(st.sampled_from("abc"), amounts) | st.integers(0, 9) | st.just("back"), max_size=25
 )
 
 
 def sure(ask: GangRequest, gang: Gang, held: dict[str, GangOffer]) -> None:
-    """What the gang says of what it holds is true."""
+    """Assert that the gang's shares match the offers that it holds."""
     shares = gang.complete()
     assert (shares is not None) == (gang.held >= ask.slots)
     if shares is None:
@@ -58,7 +58,7 @@ def sure(ask: GangRequest, gang: Gang, held: dict[str, GangOffer]) -> None:
 
 
 @given(asks, steps)
-def test_never_more_than_is_held_all_or_nothing_and_all_given_back(ask, steps):
+def test_gang_completes_only_within_held_offers_and_releases_them_all(ask, steps):
     gang = Gang(ask)
     held: dict[str, GangOffer] = {}
     for now, step in enumerate(steps):
@@ -80,7 +80,7 @@ def test_never_more_than_is_held_all_or_nothing_and_all_given_back(ask, steps):
 
 
 @given(asks, st.lists(amounts, max_size=5))
-def test_what_is_refused_as_too_large_is_what_all_agents_together_are_not_enough_for(ask, sizes):
+def test_gang_is_refused_exactly_when_all_agents_together_cannot_fit_it(ask, sizes):
     gang = Gang(ask)
     for number, size in enumerate(sizes):
         gang.offered(GangOffer(f"o{number}", f"a{number}", size), 0.0, HOLD_S)
@@ -88,7 +88,7 @@ def test_what_is_refused_as_too_large_is_what_all_agents_together_are_not_enough
 
 
 class Job:
-    """A gang as its caller drives it, against a cluster of the test's."""
+    """A gang as its caller drives it, against a simulated cluster."""
 
     def __init__(self, ask: GangRequest) -> None:
         self.gang = Gang(ask)
@@ -103,8 +103,11 @@ class Job:
 
 
 class World:
-    """Agents with room for so many slots each.  All that is free of an agent is offered to the one
-    that has least, which is fair, and as bad as it can be for gangs."""
+    """Agents with a given number of slots each.
+
+    All free slots of an agent are offered to the job that holds the fewest, which is fair and the
+    worst case for gangs.
+    """
 
     def __init__(
         self, random_source: random.Random, rooms: Sequence[int], asks: Sequence[GangRequest]
@@ -115,7 +118,7 @@ class World:
         self.ran: list[Job] = []
 
     def play(self) -> None:
-        """Until all have run."""
+        """Simulate until every job has run."""
         whole = Counter(self.free)
         for tick in range(6000):
             now_s = tick / 10
@@ -165,7 +168,7 @@ class World:
 
 
 @given(st.data())
-def test_gangs_beside_each_other_all_run_whatever_the_agents(data):
+def test_competing_gangs_all_eventually_run_on_any_set_of_agents(data):
     rooms = data.draw(st.lists(st.integers(1, 4), min_size=1, max_size=6))
     slots = data.draw(st.lists(st.integers(1, sum(rooms)), min_size=2, max_size=4))
     rng = random.Random(data.draw(st.integers(0, 2**32)))
@@ -175,7 +178,7 @@ def test_gangs_beside_each_other_all_run_whatever_the_agents(data):
 
 
 @pytest.mark.parametrize("jobs", [7, 20])
-def test_many_gangs_that_could_all_run_beside_each_other_do_not_keep_each_other_from_it(jobs):
+def test_many_gangs_that_fit_together_do_not_deadlock(jobs):
     ask = GangRequest(2, EACH, placement=Placement.ONE_PER_AGENT)
     for seed in range(5):
         world = World(random.Random(seed), [jobs, jobs], [ask] * jobs)
@@ -184,7 +187,7 @@ def test_many_gangs_that_could_all_run_beside_each_other_do_not_keep_each_other_
 
 
 @pytest.mark.parametrize("rooms", [[1, 1], [1] * 8, [4, 4]], ids=str)
-def test_of_two_gangs_on_room_for_one_each_runs_in_turn_fifty_times(rooms):
+def test_two_gangs_that_each_need_the_whole_cluster_run_in_turn(rooms):
     for seed in range(50):
         world = World(random.Random(seed), rooms, [GangRequest(sum(rooms), EACH)] * 2)
         world.play()

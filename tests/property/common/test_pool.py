@@ -1,4 +1,4 @@
-"""The pool under any order of calls: its numbers, and what it says of whom."""
+"""The pool's counts and member states under any order of calls."""
 
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
@@ -22,7 +22,7 @@ class PoolMachine(RuleBasedStateMachine):
         self.begun = 0
 
     def pick(self, number: int) -> str:
-        """Mostly somebody who is there, now and then somebody who is not any more."""
+        """Pick a task id: usually a current member, sometimes a former one."""
         ids = [member.task_id for member in self.pool]
         return ids[number % len(ids)] if ids and number < 25 else f"t{number % (self.begun + 1)}"
 
@@ -63,7 +63,7 @@ class PoolMachine(RuleBasedStateMachine):
         if member is None or not fault or member.phase == Phase.ENDING:
             return
         if member.served_s is None or self.now_s - member.served_s < RULES.settled_s:
-            # Never again at once, on that agent.
+            # The agent is backed off instead of being retried at once.
             assert not self.pool.allows(member.agent_id, self.now_s)
             assert self.pool.allows(member.agent_id, self.now_s + RULES.backoff_cap_s) or any(
                 other.agent_id == member.agent_id for other in self.pool

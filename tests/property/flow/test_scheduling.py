@@ -68,7 +68,7 @@ def change(cell, rng, shapes):
 
 
 def assert_stable(cell):
-    """No waiting task fits anywhere, even after preempting, except in held resources."""
+    """Assert that no waiting task fits anywhere, even by preempting, except in held resources."""
     queue, planner = cell.queue, cell.queue.planner
     hold = planner.holds.current
     for job in queue.jobs.values():
@@ -120,7 +120,7 @@ def test_tasks_always_fit_and_none_waits_needlessly(monkeypatch, policy, shapes)
         assert all(job.exit_code is not None for job in cell.queue.jobs.values())
 
 
-def test_a_skipped_network_would_have_moved_nothing(monkeypatch):
+def test_flow_network_skipped_as_settled_would_have_moved_no_task(monkeypatch):
     is_settled, skipped = rounds.Round._is_settled, []
 
     def solve_anyway(self, *args):

@@ -1,4 +1,4 @@
-"""MapReduce's brain under anything that can happen, in any order, and crashes in between."""
+"""The MapReduce scheduler core under arbitrary events in any order, with crashes in between."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class BrainMachine(RuleBasedStateMachine):
         self.jobs = 0
         self.agents = 0
         self.ended: list[tuple[str, Any]] = []
-        # Failures by task that count, as this model counts them.
+        # The model's own count of the failures charged to each task.
         self.failures: dict[tuple[str, str, int], int] = {}
 
     @initialize(slowstart=st.sampled_from(["0", "1"]))
@@ -38,7 +38,7 @@ class BrainMachine(RuleBasedStateMachine):
 
     @rule(others=st.booleans())
     def round(self, others: bool) -> None:
-        """A step on the usual way."""
+        """Advance one round without faults."""
         self.time_passes(3.0)
         self.offers()
         running = sorted(self.shell.running())
@@ -97,7 +97,7 @@ class BrainMachine(RuleBasedStateMachine):
                 event("outputs lost" if len(kept) < len(before[view.job_id]) else "none lost")
 
     def outputs(self, job_id: str) -> dict[int, str]:
-        """Maps that are done, and the agents that have what they made."""
+        """Map each finished map task to the agent that holds its output."""
         return {
             task.number: attempt.agent_id
             for task in self.shell.core.tasks(job_id, kind="map", state="done")
@@ -120,8 +120,8 @@ class BrainMachine(RuleBasedStateMachine):
             self.shell.core.worker_lost(agent.agent_id, worker_id, "killed", self.shell.now_s)
             self.shell.drain()
             return
-        # Jobs that fail because of one of them do not count the others, whichever comes first:
-        # so what is counted is told by the records.
+        # A job that fails because of one attempt does not count the others, whichever comes first,
+        # so read the counted failures from the records.
         before = len(self.shell.records())
         self.shell.core.worker_lost(agent.agent_id, worker_id, "killed", self.shell.now_s)
         self.shell.drain()
@@ -147,7 +147,7 @@ class BrainMachine(RuleBasedStateMachine):
 
     @staticmethod
     def needs(view: JobView) -> bool:
-        """Whether anything is left to be run for it."""
+        """Return whether the job has tasks left to run."""
         last = view.reduces if view.reduces.total else view.maps
         left = last.total - last.done - last.committing - last.failed
         return view.state in ("waiting", "running") and left > 0
@@ -272,14 +272,14 @@ class BrainMachine(RuleBasedStateMachine):
             assert (old.maps.done, old.reduces.done) == (new.maps.done, new.reduces.done)
             assert old.maps.attempts_failed == new.maps.attempts_failed
             assert old.failure == new.failure or old.failure is None
-        # What ended while nobody listened is told now; what runs is known to run.
+        # Report attempts that ended during the crash. Those still running must be known.
         known = {attempt for attempt, _agent in self.shell.core.attempts()}
         assert known.issuperset(name for name in self.shell.running() if not self.given_up(name))
         for attempt in known.difference(self.shell.running()):
             self.end(attempt, Lost("unknown to the master"))
 
     def given_up(self, attempt: str) -> bool:
-        """Whether the brain has taken it for ended, though it runs."""
+        """Return whether the scheduler core considers a running attempt to have ended."""
         return any(record_ends(record, attempt) for record in self.shell.records())
 
     # ---- What must hold --------------------------------------------------------------------
@@ -326,7 +326,7 @@ class BrainMachine(RuleBasedStateMachine):
         assert len(held) <= 3
 
     def teardown(self) -> None:
-        """With room, and no more faults, every job ends."""
+        """Check that every job ends, given enough capacity and no more faults."""
         note(str(self.shell.core.views()))
         self.shell.agent("fresh", cpus=8, mem=16384)
         for _ in range(400):
@@ -342,7 +342,7 @@ class BrainMachine(RuleBasedStateMachine):
         for view in views:
             event(view.state)
         assert all(view.state in ENDED for view in views), views
-        # Jobs do not wait for ever for attempts to end; those end all the same.
+        # Jobs do not wait forever for their attempts to exit, but the attempts still do.
         for _ in range(130):
             self.shell.end_killed()
             self.shell.tick(1)

@@ -1,4 +1,4 @@
-"""Whatever the name of an input or output is, it means one thing or is refused."""
+"""Input and output paths, which either resolve unambiguously or are rejected."""
 
 import posixpath
 
@@ -17,9 +17,9 @@ PATHS = st.one_of(st.text(max_size=40), st.lists(PARTS, max_size=8).map("/".join
 
 
 @given(PATHS, st.sampled_from(["hdfs:///", "hdfs:/", "HDFS:////"]))
-@example("/", "hdfs:/")  # hdfs://: a host, but none is named
-def test_the_default_file_system_is_not_left(path, before):
-    # hdfs:/ and /name: that is a host.
+@example("/", "hdfs:/")  # hdfs:// with an empty host
+def test_hdfs_path_never_escapes_the_default_file_system_root(path, before):
+    # hdfs:/ followed by /name would name a host.
     assume(before != "hdfs:/" or not path.startswith("/") or path[1:2] in ("", "/"))
     try:
         found = files.absolute(before + path, {"fs.defaultFS": "/srv/root"})
@@ -32,7 +32,7 @@ def test_the_default_file_system_is_not_left(path, before):
 
 
 @given(PATHS)
-def test_an_absolute_name_stays_what_it_is(path):
+def test_making_a_path_absolute_is_idempotent(path):
     try:
         found = files.absolute("/" + path, {})
     except InvalidValue:
@@ -41,7 +41,7 @@ def test_an_absolute_name_stays_what_it_is(path):
 
 
 @given(st.lists(st.text("ab{},\\*[", max_size=12), max_size=4).map(",".join))
-def test_lists_and_alternatives_end(text):
+def test_comma_lists_and_brace_alternatives_expand_fully(text):
     try:
         parts = listing.split_list(text)
     except InvalidValue:
@@ -52,6 +52,6 @@ def test_lists_and_alternatives_end(text):
             assert listing.alternatives(one) == [one]
 
 
-def test_alternatives_do_not_explode():
+def test_exponential_brace_expansion_is_rejected():
     with pytest.raises(InvalidValue):
         listing.alternatives("{a,b}" * 60)

@@ -1,5 +1,7 @@
-"""Any lines, keys and memory: the order is that of a model in Python, and that of GNU sort;
-lines with the same key share a partition."""
+"""Sorting and partitioning for any lines, keys and memory limit.
+
+The order matches a Python model and GNU sort, and lines with the same key share a partition.
+"""
 
 import subprocess
 import tempfile
@@ -21,7 +23,7 @@ from frameworks.mapreduce.model.job import JobSpec, Program
 from tests.kit.mapreduce.shuffle import partition_of, read_segment
 
 _ANY = st.binary(max_size=12).map(lambda line: line.replace(b"\n", b""))
-# Bytes that have a meaning somewhere, in lines that are alike.
+# Similar lines that contain bytes with a special meaning.
 _ALIKE = st.builds(
     lambda head, tail: head + bytes(tail),
     st.sampled_from((b"", b"a", b"the same beginning", b"x" * 60)),
@@ -88,7 +90,7 @@ def test_lines_are_ordered_by_group_and_then_by_bytes(lines, numbers):
 
 @given(KEYS, LINES)
 @example(Keys(), [b"a\tx", b"a\x01\tx", b"a", b"a\ty", b"a\x00\t", b"\x01\x01\t\x00"])
-def test_the_form_is_taken_back(keys, lines):
+def test_sortable_encoding_round_trips(keys, lines):
     form = keys.sortable(block(lines))
     assert form.count(b"\n") == len(lines)
     assert keys.plain(form) == block(lines)
@@ -103,14 +105,14 @@ def test_lines_are_sorted_by_key_and_then_by_line(keys, lines):
 
 
 @given(st.sampled_from((b"\t", b",", b"a", b"\xff")), st.integers(1, 3), LINES)
-def test_that_is_the_order_of_gnu_sort(separator, fields, lines):
+def test_sort_order_matches_gnu_sort(separator, fields, lines):
     with tempfile.TemporaryDirectory() as directory:
         found = through(Sorter(Keys(separator, fields), 10**9, Path(directory)), lines)
     assert found == gnu_sort(lines, b"-t", separator, b"-k1,%d" % fields)
 
 
 @given(KEYS, LINES)
-def test_memory_makes_no_difference(keys, lines):
+def test_sort_result_is_independent_of_the_memory_limit(keys, lines):
     with tempfile.TemporaryDirectory() as directory:
         due = through(Sorter(keys, 10**9, Path(directory)), lines)
         for memory in (1, 400):
@@ -126,8 +128,8 @@ def option(part: KeyPart) -> bytes:
 
 
 @given(st.sampled_from((b":", b"1", b"\t")), PARTS, st.lists(_NUMBERS | _ALIKE, max_size=20))
-def test_parts_of_keys_are_ordered_as_gnu_sort_orders_them(separator, parts, lines):
-    """All of a line is its key here, since to sort there is nothing else."""
+def test_key_field_options_sort_like_gnu_sort(separator, parts, lines):
+    """Use the whole line as the key, since GNU sort has no separate value."""
     keys = Keys(b"\x02\x03", 1, parts, separator)
     with tempfile.TemporaryDirectory() as directory:
         found = through(Sorter(keys, 10**9, Path(directory)), lines)
@@ -135,7 +137,7 @@ def test_parts_of_keys_are_ordered_as_gnu_sort_orders_them(separator, parts, lin
 
 
 @given(KEYS, PARTS, st.integers(1, 5), LINES)
-def test_a_line_is_where_its_key_is(keys, parts, count, lines):
+def test_each_line_goes_to_the_partition_of_its_key(keys, parts, count, lines):
     partitioner = Partitioner(keys, count, parts)
     due = [
         [line for line in lines if partition_of(partitioner, keys.key(line)) == number]
@@ -145,7 +147,7 @@ def test_a_line_is_where_its_key_is(keys, parts, count, lines):
 
 
 class AtOnce(MapOutput):
-    """Looks at once whether lines come again."""
+    """A map output that checks for repeated lines from the start."""
 
     SAMPLE_BYTES = 0
 
@@ -158,7 +160,7 @@ class AtOnce(MapOutput):
         lambda parts: [line for part in parts for line in part]
     ),
 )
-def test_output_of_a_map_has_each_line_once_in_its_place(kind, reduces, memory, lines):
+def test_map_output_has_each_line_once_sorted_in_its_partition(kind, reduces, memory, lines):
     spec = JobSpec(
         job_id="job_20261128141500_0001",
         name="",

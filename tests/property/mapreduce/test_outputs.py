@@ -1,5 +1,8 @@
-"""A reduce's knowledge of map outputs under a tracker and hosts that do anything: no map is
-fetched twice at once or counted twice, and all come when what is named last can be had."""
+"""A reducer's fetch scheduler under arbitrary tracker and host behavior.
+
+No map is fetched twice at once or counted twice, and all outputs arrive if their latest locations
+are reachable.
+"""
 
 from __future__ import annotations
 
@@ -90,7 +93,7 @@ class Reduce(RuleBasedStateMachine):
             assert not self.fetching, "who is told that all is here reads what is here"
 
     def teardown(self) -> None:
-        """From now on all goes well."""
+        """Stop injecting faults and check that all outputs arrive."""
         for output in self.fetching:
             self.outputs.done(output)
         for number in range(MAPS):

@@ -1,4 +1,4 @@
-"""However files are cut, packed and read: each line once, in order."""
+"""Input splits, which yield each line once and in order for any cuts, compression and reader."""
 
 import os
 import tempfile
@@ -19,7 +19,7 @@ from frameworks.mapreduce.data.input.listing import InputFile
 from frameworks.mapreduce.data.locations import Block
 from frameworks.mapreduce.model.job import Piece
 
-# Long runs without a newline, so that a line goes through several pieces.
+# Long runs without a newline make a line span several pieces.
 texts = st.one_of(
     st.binary(max_size=300),
     st.lists(st.sampled_from([b"\n", b"\r\n", b"a", b"x" * 40, b"\0", b"\xff"]), max_size=40).map(
@@ -42,12 +42,12 @@ inputs = st.lists(
 
 
 def ended(text):
-    """With the newline that a last line gets."""
+    """Add the newline that an unterminated last line gets."""
     return text + b"\n" if text and not text.endswith(b"\n") else text
 
 
 def stored(directory, given_inputs):
-    """In memory, or as files of this machine."""
+    """Store the inputs in memory, or as local files under `directory`."""
     found = []
     for number, (text, codec, _) in enumerate(given_inputs):
         data = codec.compress(text) if codec else text
@@ -63,7 +63,7 @@ def stored(directory, given_inputs):
 
 
 def piped(reader):
-    """What `copy_to` writes, and how much it said."""
+    """Return what `copy_to` writes, and check the byte count that it reports."""
     incoming, outgoing = os.pipe()
     reported: list[int] = []
 
@@ -98,13 +98,13 @@ def check(found, given_inputs, conf, read, chunk):
     assert len(set(pieces)) == len(pieces)
     readers = []
     for file, (text, _, _) in zip(found, given_inputs, strict=True):
-        # In the order of the file, whichever split they are in.
+        # Read in file order, regardless of split.
         own = sorted((piece for piece in pieces if piece.url == file.url), key=lambda p: p.start)
         reader = LineReader(own, conf, chunk=chunk)
         assert read(reader) == ended(text)
         assert reader.position == file.size
         readers.append(reader)
-    # As the maps read them.
+    # Read by split, as the maps do.
     outputs = [read(LineReader(split.pieces, conf, chunk=chunk)) for split in made]
     wanted = b"".join(ended(text) for text, _, _ in given_inputs)
     assert sorted(b"".join(outputs).split(b"\n")) == sorted(wanted.split(b"\n"))
@@ -118,7 +118,7 @@ def check(found, given_inputs, conf, read, chunk):
     st.integers(0, 500),
     confs,
 )
-def test_pieces_of_blocks_tile_the_file(given_blocks, size, conf):
+def test_split_pieces_cover_the_file_exactly_within_size_limits(given_blocks, size, conf):
     at = 0
     where = []
     for length, names in given_blocks:
@@ -131,12 +131,12 @@ def test_pieces_of_blocks_tile_the_file(given_blocks, size, conf):
     least = int(conf["mapreduce.input.fileinputformat.split.minsize"])
     most = int(conf["mapreduce.input.fileinputformat.split.maxsize"])
     assert all(p.length >= min(least, size) for p in pieces)
-    # What is too small is put with a neighbour.
+    # A piece that is too small is merged with a neighbor.
     assert all(p.length <= most + 4 * least for p in pieces)
 
 
 @given(inputs, confs, st.integers(1, 64), st.sampled_from([by_blocks, by_lines]))
-def test_files_in_a_store(given_inputs, conf, chunk, read):
+def test_splits_of_fsspec_files_yield_each_line_once(given_inputs, conf, chunk, read):
     try:
         check(stored(None, given_inputs), given_inputs, conf, read, chunk)
     finally:
@@ -144,13 +144,13 @@ def test_files_in_a_store(given_inputs, conf, chunk, read):
 
 
 @given(inputs, confs, st.integers(1, 64))
-def test_files_of_this_machine_into_a_pipe(given_inputs, conf, chunk):
+def test_splits_of_local_files_copied_to_a_pipe_yield_each_line_once(given_inputs, conf, chunk):
     with tempfile.TemporaryDirectory() as directory:
         check(stored(Path(directory), given_inputs), given_inputs, conf, piped, chunk)
 
 
 @given(texts, st.lists(st.integers(0, 300), max_size=8), st.integers(1, 64))
-def test_any_cuts_give_each_line_to_one_piece(text, cuts, chunk):
+def test_each_line_belongs_to_exactly_one_piece_for_any_cut_points(text, cuts, chunk):
     edges = sorted({0, len(text), *(min(cut, len(text)) for cut in cuts)})
     pieces = [Piece("memory:///cut", a, b - a) for a, b in pairwise(edges)]
     fsspec.filesystem("memory").pipe_file("/cut", text)
@@ -162,7 +162,7 @@ def test_any_cuts_give_each_line_to_one_piece(text, cuts, chunk):
 
 
 @given(texts, st.sampled_from(codecs.ALL), st.integers(1, 64), st.data())
-def test_packed_data_that_is_cut_off_is_an_error(text, codec, chunk, data):
+def test_truncated_compressed_data_raises_an_error(text, codec, chunk, data):
     packed = codec.compress(text)
     cut = data.draw(st.integers(1, len(packed) - 1))
     parts = [packed[:cut][i : i + chunk] for i in range(0, cut, chunk)]
@@ -172,7 +172,7 @@ def test_packed_data_that_is_cut_off_is_an_error(text, codec, chunk, data):
 
 
 @given(st.lists(texts, min_size=1, max_size=4), st.sampled_from(codecs.ALL), st.integers(1, 64))
-def test_members_one_after_another_are_one(members, codec, chunk):
+def test_concatenated_compressed_members_decompress_as_one_stream(members, codec, chunk):
     packed = b"".join(map(codec.compress, members))
     parts = [packed[i : i + chunk] for i in range(0, len(packed), chunk)]
     assert b"".join(codec.decompress(parts, "the file")) == b"".join(members)

@@ -1,4 +1,4 @@
-"""The allocators against slow and simple models of what is fair."""
+"""The allocators compared with slow, simple models of fairness."""
 
 import random
 from collections.abc import Callable
@@ -29,17 +29,20 @@ BY_SHARES: dict[str, Callable[[AllocatorOptions], Allocator]] = {
     "priority": PriorityAllocator,
 }
 EVERYBODY = {**BY_SHARES, "lottery": LotteryAllocator}
-# By shares all take turns; by lot somebody has bad luck now and then: 20 times the mean
-# once in half a billion draws.
+# Share-based allocators serve frameworks in turn. A lottery has unlucky streaks: a wait of 20 times
+# the mean occurs once in half a billion draws.
 _SPREAD = {"drf": 2, "priority": 2, "lottery": 20}
 # Long scenarios are shorter in the fast and ci profiles.
 _WHOLE = settings().max_examples >= 100
 
 
 class FairHarness(AllocatorHarness):
-    """Checks of each grant that it goes to the lowest weighted dominant share among
-    those that can use the agent, all along the tree of roles, with exact numbers and
-    all grants before counted; with priorities, among those of the highest."""
+    """A harness that checks each grant for fairness.
+
+    A grant must go to the lowest weighted dominant share among the frameworks that can use the
+    agent, at every level of the role tree, in exact arithmetic and counting all earlier grants.
+    With priorities, only the highest priority competes.
+    """
 
     def __init__(
         self, name: str, seed: int, unfair: frozenset[str] = frozenset(), exact: bool = False
@@ -102,7 +105,7 @@ def test_each_grant_goes_to_the_lowest_weighted_share_that_can_use_it(
 
 @pytest.mark.parametrize("name", BY_SHARES)
 @pytest.mark.extended_except("drf")
-def test_thousands_of_small_clusters_are_dealt_out_as_the_model_says_ties_included(name):
+def test_grants_in_small_clusters_match_the_fairness_model_including_ties(name):
     checked = 0
     clusters = (20 if _WHOLE else 5) * settings().max_examples  # 2,000 in the full profile
     for seed in range(clusters):
@@ -114,8 +117,9 @@ ROLES = ("a", "a/b", "a/b/c", "a/d", "e/f", "e/g/h", "i")
 
 
 def dealt(name: str, seed: int) -> int:
-    """One small cluster, where frameworks neither come nor leave.  How many grants had
-    somebody else who was able."""
+    """Run one small cluster with a fixed set of frameworks, and return the number of contested
+    grants.
+    """
     rng = random.Random(seed)
     h = FairHarness(name, seed, exact=True)
     for number in range(rng.randint(1, 6)):
@@ -149,7 +153,7 @@ def happens(h: FairHarness, rng: random.Random) -> None:
 
 
 @pytest.mark.extended
-def test_100_000_random_events_keep_the_rules_and_leave_nobody_out():
+def test_long_random_run_keeps_invariants_and_skips_no_eligible_framework():
     # 100,000 in the full profile
     steps = (1000 if _WHOLE else 250) * settings().max_examples
     run = RandomRun(AllocatorHarness(DrfAllocator()), random.Random(1))
@@ -162,7 +166,7 @@ def test_100_000_random_events_keep_the_rules_and_leave_nobody_out():
     agents=st.integers(1, 60),
 )
 @settings(max_examples=min(50, settings().max_examples))
-def test_equal_agents_are_dealt_out_by_weight(weights, agents):
+def test_identical_agents_are_allocated_in_proportion_to_role_weight(weights, agents):
     options = AllocatorOptions(
         policies={f"r{n}": RolePolicy(weight=float(w)) for n, w in enumerate(weights)}
     )
@@ -175,20 +179,22 @@ def test_equal_agents_are_dealt_out_by_weight(weights, agents):
     got = [sum(g.framework_id == f"f{n}" for g in h.held) for n in range(len(weights))]
     for mine, weight in zip(got, weights, strict=True):
         for others, other_weight in zip(got, weights, strict=True):
-            # Nobody would have been better served by the other's last agent.
+            # Moving this role's last agent to another role would not be fairer.
             assert Fraction(mine - 1, weight) <= Fraction(others, other_weight)
 
 
 @pytest.mark.parametrize("name", ["drf", "priority", "lottery"])
 @pytest.mark.extended_except("drf")
-def test_nobody_starves_under_constant_demand(name):
+def test_no_framework_starves_under_constant_demand(name):
     for seed in range(settings().max_examples // 2):
         kept_waiting(name, seed)
 
 
 def kept_waiting(name: str, seed: int) -> None:
-    """All want all that they can get, and keep it for as long.  Nobody waits for more
-    grants to others than some times the number in which chance would have one for it."""
+    """Check waiting times when all frameworks take all they can and hold it equally long.
+
+    No framework may wait for more grants to others than a multiple of its expected wait.
+    """
     rng = random.Random(seed)
     policies = {role: RolePolicy(weight=rng.choice((1.0, 2.0, 4.0))) for role in ROLES}
     options = AllocatorOptions(policies=policies, seed=seed)
@@ -197,7 +203,7 @@ def kept_waiting(name: str, seed: int) -> None:
     for number in range(rng.randint(2, 8)):
         roles[f"f{number}"] = rng.choice(ROLES)
         h.framework(f"f{number}", roles[f"f{number}"])
-    # With priorities those below get nothing while the others want it: that is no fault.
+    # With priorities, a lower role correctly gets nothing while higher ones have demand.
     h.framework("low", "low")
     h.rule("low", priority=-1, weight=0.1)
     for number in range(rng.randint(1, 6)):
@@ -219,8 +225,10 @@ def kept_waiting(name: str, seed: int) -> None:
 
 
 def expected_wait(role: str, all_roles: list[str], policies: dict[str, RolePolicy]) -> float:
-    """For one grant, in grants: by weight, or as often as the others where all hold
-    nothing, whichever is longer."""
+    """Return the expected wait for one grant, counted in grants.
+
+    This is the longer of the wait by weight and the round-robin wait when no role holds anything.
+    """
     by_weight, by_turns, above = 1.0, 1.0, ""
     while not above.endswith("/."):
         beside = {child(other, above) for other in all_roles if below(other, above)}
@@ -234,7 +242,7 @@ def expected_wait(role: str, all_roles: list[str], policies: dict[str, RolePolic
 
 @pytest.mark.parametrize("name", EVERYBODY)
 @pytest.mark.parametrize("seed", range(5))
-def test_the_shortcut_for_unrestricted_agents_changes_no_grant(name, seed, monkeypatch):
+def test_fast_path_for_unrestricted_agents_does_not_change_grants(name, seed, monkeypatch):
     def run():
         grants = []
 

@@ -1,4 +1,4 @@
-"""The rules of operators against simple models, and how they leave alone who makes none."""
+"""Role policies compared with simple models, and their lack of effect when none is set."""
 
 import itertools
 import random
@@ -27,7 +27,7 @@ ROLES = ("a", "a/x", "a/x/u", "a/y", "b", "b/z/w")
 
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 300), explain=st.booleans())
 @settings(max_examples=min(40, settings().max_examples))
-def test_rules_are_kept_and_nobody_is_left_out(seed, steps, explain):
+def test_random_runs_respect_policies_and_skip_no_eligible_framework(seed, steps, explain):
     rng = random.Random(seed)
     options = random_options(rng)
     RuledRun(AllocatorHarness(DrfAllocator(options), options), rng, explain=explain).go(steps)
@@ -43,14 +43,14 @@ def test_rules_are_kept_and_nobody_is_left_out(seed, steps, explain):
         (RuledRun, DrfAllocator, 1104, 500),
     ],
 )
-def test_regression_seeds(run, make, seed, steps):
+def test_regression_seeds_keep_the_allocator_invariants(run, make, seed, steps):
     rng = random.Random(seed)
     options = random_options(rng)
     run(AllocatorHarness(make(options), options), rng, explain=run is RuledRun).go(steps)
 
 
 class PlainRoom(Headroom):
-    """Whoever comes first gets all that is free."""
+    """Headroom that gives all free resources to the first contender."""
 
     def part(self, contender, agent, free, stage="long", taken=None, *, enough=True):
         return Part(free, whole=free)
@@ -63,7 +63,7 @@ class PlainAllocator(DrfAllocator):
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_without_rules_grants_are_those_of_an_allocator_that_knows_none(seed):
+def test_without_policies_grants_match_an_allocator_without_headroom(seed):
     histories = []
     steps = min(1000, 15 * settings().max_examples)  # 1,000 in the full profile
     for make in (DrfAllocator, PlainAllocator):
@@ -90,7 +90,7 @@ policies = st.dictionaries(
 
 
 class View:
-    """What roles hold, from what was granted one by one."""
+    """Resources held per role, summed from individual grants."""
 
     def __init__(self):
         self.taken = {}
@@ -107,7 +107,7 @@ class View:
     free=st.integers(0, 30),
     takes=st.lists(st.tuples(st.sampled_from(ROLES), st.integers(1, 6)), max_size=12),
 )
-def test_grants_told_one_by_one_come_to_the_same_as_a_new_cycle(policies, free, takes):
+def test_incremental_quota_charges_match_a_full_recomputation(policies, free, takes):
     view, quota = View(), Quota(policies)
     quota.begin(view, {"": {"cpus": free}})
     for role, wanted in takes:
@@ -129,7 +129,7 @@ def test_grants_told_one_by_one_come_to_the_same_as_a_new_cycle(policies, free, 
     free=st.integers(0, 30),
     takes=st.lists(st.sampled_from(ROLES), max_size=40),
 )
-def test_taking_all_that_may_be_had_breaks_no_limit_and_no_guarantee(policies, free, takes):
+def test_allocating_up_to_the_quota_cap_violates_no_limit_or_guarantee(policies, free, takes):
     view, quota, total = View(), Quota(policies), free
     for role in takes:
         quota.begin(view, {"": {"cpus": free}})
@@ -145,7 +145,7 @@ def test_taking_all_that_may_be_had_breaks_no_limit_and_no_guarantee(policies, f
     needed_first = Quota(policies)
     needed_first.begin(View(), {"": {"cpus": total}})
     if needed_first.surplus("cpus")[1] <= total:
-        # What was feasible at first is so still, whoever came when.
+        # Guarantees that were feasible at first stay feasible in any order of grants.
         assert still_needed <= free
 
 
@@ -153,7 +153,7 @@ def test_taking_all_that_may_be_had_breaks_no_limit_and_no_guarantee(policies, f
     agents=st.lists(st.integers(1, 8), min_size=1, max_size=4),
     items=st.lists(st.integers(1, 8), min_size=1, max_size=5),
 )
-def test_whoever_is_let_in_can_be_packed_and_nobody_waits_who_fits_alone(agents, items):
+def test_packing_admits_a_feasible_set_and_any_need_that_fits_an_empty_cluster(agents, items):
     rows = {
         f"a{n}": AgentRow(f"a{n}", Host(f"a{n}", {}), Resources.of(cpus=cpus))
         for n, cpus in enumerate(agents)
@@ -171,7 +171,7 @@ def test_whoever_is_let_in_can_be_packed_and_nobody_waits_who_fits_alone(agents,
 
 
 def fits(bins, items) -> bool:
-    """By trying every place for every item."""
+    """Return whether the items fit the bins, by trying every assignment."""
     for places in itertools.product(range(len(bins)), repeat=len(items)):
         left = list(bins)
         for item, place in zip(items, places, strict=True):

@@ -31,7 +31,7 @@ _ONE = os.environ.get("MASTER_CORE_HISTORY", "")
 
 
 def _played(seed: int, steps: int) -> Run:
-    """The run; on a failure, how to repeat it and the shortest story of it."""
+    """Play one history. On failure, report how to repeat it and its shortened trace."""
     numbers = histories.history(seed, steps)
     try:
         return histories.play(seed, numbers)
@@ -42,7 +42,7 @@ def _played(seed: int, steps: int) -> Run:
         raise AssertionError(f"{error}\n{again}\n{story}") from error
 
 
-# What the histories of this run met; "histories" counts them.
+# Events covered by this run's histories; the "histories" key counts the histories.
 _met: Counter[str] = Counter()
 
 
@@ -53,7 +53,7 @@ def _note(run: Run) -> None:
 
 
 @pytest.mark.parametrize("part", range(_PARTS))
-def test_whatever_happens_the_account_is_right_and_everything_finds_its_end(part):
+def test_random_histories_keep_the_ledger_consistent_and_terminate(part):
     if _ONE:
         seed, _, steps = _ONE.partition(":")
         _played(int(seed), int(steps or _STEPS))
@@ -62,9 +62,9 @@ def test_whatever_happens_the_account_is_right_and_everything_finds_its_end(part
         _note(_played(_FIRST + number, _STEPS))
 
 
-def test_the_histories_have_met_what_they_are_meant_to_meet(lacking):
+def test_random_histories_cover_all_required_events(lacking):
     if _met["histories"] < _HISTORIES:
-        lacking("all histories in one process")  # not so when workers share them
+        lacking("all histories in one process")  # xdist workers split them
     meant = histories.MEANT + (histories.RARE if _HISTORIES >= 100 else ())
     assert [what for what in meant if not _met[what]] == []
 
@@ -76,12 +76,12 @@ def digest(seed: int, steps: int) -> str:
     return run.digest.hexdigest()
 
 
-def test_the_same_history_gives_the_same_events():
+def test_replaying_a_history_produces_identical_events():
     assert digest(1, _STEPS) == digest(1, _STEPS)
 
 
-def test_the_same_history_gives_the_same_events_in_another_process():
-    # There, sets of texts have another order.
+def test_replaying_a_history_in_another_process_produces_identical_events():
+    # A different hash seed changes the iteration order of string sets.
     code = f"from {__name__} import digest; print(digest(2, {_STEPS}))"
     hash_seed = "1" if os.environ.get("PYTHONHASHSEED") != "1" else "2"
     there = subprocess.run(

@@ -16,7 +16,7 @@ from tests.property.master.model.campaign import PARTS, Campaign
 from tests.property.master.model.leaders import LeaderRun
 
 _CAMPAIGN: Final = Campaign(LeaderRun, "MASTER_LEADERS_HISTORY")
-# What they must meet, lest they prove nothing.
+# Events that the histories must cover to be meaningful.
 _MEANT: Final = (
     *("leaders", "writes arrived unconfirmed", "writes lost"),
     *("agents_registered", "agents_reregistered", "agents_unreachable", "agents_removed"),
@@ -25,11 +25,11 @@ _MEANT: Final = (
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_whoever_leads_nothing_that_was_told_is_lost_and_everything_finds_its_end(part):
+def test_random_failovers_lose_no_confirmed_state_and_terminate(part):
     _CAMPAIGN.play_part(part)
 
 
-def test_the_histories_have_met_what_they_are_meant_to_meet(lacking):
+def test_random_histories_cover_all_required_events(lacking):
     if _CAMPAIGN.met["histories"] < _CAMPAIGN.histories:
-        lacking("all histories in one process")  # not so when workers share them
+        lacking("all histories in one process")  # xdist workers split them
     assert [what for what in _MEANT if not _CAMPAIGN.met[what]] == []

@@ -1,5 +1,6 @@
-"""Whatever is sent to the operators' endpoints: an answer that is no fault of ours, with a
-reason, and a cluster whose account is in order."""
+"""Fuzzing of the operator endpoints: no internal error, a reason with every error status, and a
+consistent ledger.
+"""
 
 import asyncio
 import json
@@ -54,13 +55,13 @@ async def _ask(method, path, headers, body):
 
 @settings(max_examples=settings().max_examples * 3 // 2)
 @given(kind=st.sampled_from(KINDS), members=st.dictionaries(st.sampled_from(NAMES), trees))
-def test_any_call_as_json(kind, members):
+def test_arbitrary_json_call_never_causes_an_internal_error(kind, members):
     members = {kind.lower(): members, **members, "type": kind}
     asyncio.run(_ask("POST", "/api/v1", JSON, json.dumps(members).encode()))
 
 
 @given(st.one_of(st.binary(max_size=60), trees.map(lambda tree: json.dumps(tree).encode())))
-def test_any_body_in_any_form(body):
+def test_arbitrary_json_or_protobuf_body_never_causes_an_internal_error(body):
     for media in ("application/json", "application/x-protobuf"):
         asyncio.run(_ask("POST", "/api/v1", {"Content-Type": media}, body))
 
@@ -76,6 +77,8 @@ def test_any_body_in_any_form(body):
     ),
     body=st.one_of(st.just(b""), trees.map(lambda tree: json.dumps(tree).encode())),
 )
-def test_any_question_to_the_older_endpoints(method, path, query, body):
+def test_arbitrary_request_to_v0_endpoints_never_causes_an_internal_error(
+    method, path, query, body
+):
     text = "&".join(f"{name}={value}" for name, value in query.items())
     asyncio.run(_ask(method, f"{path}?{text}", {}, body))

@@ -16,7 +16,7 @@ from tests.property.master.model.campaign import PARTS, Campaign
 from tests.property.master.model.operators import OperatorRun
 
 _CAMPAIGN: Final = Campaign(OperatorRun, "MASTER_OPERATORS_HISTORY")
-# What they must meet, lest they prove nothing.
+# Events that the histories must cover to be meaningful.
 _MEANT: Final = (
     *("leaders", "words that counted", "tasks_launched", "agents_drained", "agents_marked_gone"),
     *("deactivate", "reactivate", "schedule", "start", "stop", "inverse_offers_sent"),
@@ -26,11 +26,11 @@ _MEANT: Final = (
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_whatever_operators_say_nothing_is_lost_and_everything_finds_its_end(part):
+def test_random_operator_requests_lose_no_state_and_terminate(part):
     _CAMPAIGN.play_part(part)
 
 
-def test_the_histories_have_met_what_they_are_meant_to_meet(lacking):
+def test_random_histories_cover_all_required_events(lacking):
     if _CAMPAIGN.met["histories"] < _CAMPAIGN.histories:
-        lacking("all histories in one process")  # not so when workers share them
+        lacking("all histories in one process")  # xdist workers split them
     assert [what for what in _MEANT if not _CAMPAIGN.met[what]] == []

@@ -1,7 +1,7 @@
-"""The registry under random operations, lost answers and deaths at random points.
+"""The registry under random operations, lost responses and crashes at random points.
 
-Whatever happens, a claim reads what a first part of the operations has made of the
-records, and that part holds all operations that were confirmed.
+A claim always reads the records produced by a prefix of the operations, and that prefix includes
+every confirmed operation.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ def _noise(seed: int) -> bytes:
 
 
 KEYS = st.sampled_from([f"agent/{n}" for n in range(12)] + ["maintenance", "weight/a", "weight/b"])
-# Some are long and do not compress: buckets are to be split.
+# Some values are long and incompressible, to force bucket splits.
 VALUES = st.one_of(
     st.none(),
     st.binary(max_size=3),
@@ -41,7 +41,7 @@ OPERATIONS = st.lists(st.dictionaries(KEYS, VALUES, max_size=4), min_size=1, max
 
 
 class Model:
-    """What may be stored: what the last claim has read, and a part of what was asked since."""
+    """The allowed stored states: the last claim's records plus a prefix of the later operations."""
 
     def __init__(self) -> None:
         self.base: dict[str, bytes] = {}
@@ -82,7 +82,7 @@ STEPS = st.lists(
 
 
 class Run:
-    """Masters that follow one another, each until it dies or is superseded."""
+    """A succession of masters, each leading until it crashes or is superseded."""
 
     def __init__(self, faults: list[Fault]) -> None:
         self.world = World()
@@ -135,7 +135,7 @@ class Run:
 
 
 @given(STEPS, FAULTS)
-def test_zookeeper(steps, faults):
+def test_zookeeper_storage_keeps_confirmed_writes_under_random_faults(steps, faults):
     async def run() -> None:
         run = Run(faults)
         await run.claim()
@@ -148,7 +148,7 @@ def test_zookeeper(steps, faults):
 
 
 @given(st.lists(OPERATIONS, max_size=12))
-def test_buckets_hold_what_was_written_however_it_came(batches):
+def test_buckets_decode_to_the_written_records_for_any_batching(batches):
     stored: dict[str, bytes] = {}
     tree = Buckets()
     records: dict[str, bytes | None] = {}
@@ -163,7 +163,7 @@ def test_buckets_hold_what_was_written_however_it_came(batches):
         stored |= {**plan.created, **plan.replaced}
         again = decode(stored.items())
         left = {key: value for key, value in records.items() if value is not None}
-        # Outside of the assertion: to tell the difference would take minutes.
+        # Compared outside the assertion, because pytest's diff would take minutes.
         same = again.records() == tree.records() == left
         assert same
         assert len(again) == len(tree) == count
@@ -175,14 +175,14 @@ def test_buckets_hold_what_was_written_however_it_came(batches):
 
 
 class Image:
-    """What a machine finds on its disk that went down at one statement of the storage."""
+    """The disk contents after a machine crash at a chosen SQL statement."""
 
     def __init__(self, source: Path, at: int, cut: int) -> None:
         self.source = source
         self.directory = source.with_name(f"{source.name}x")
         self._left = at
         self._cut = cut
-        # What has been confirmed is on the platter: only what came later may be cut off.
+        # Confirmed writes are durable, so only later ones may be truncated.
         self._synced = self._log_size()
         self.taken = False
 
@@ -223,7 +223,7 @@ async def _traced(storage: SqliteStorage, callback: Callable[[str], None] | None
         max_size=6,
     )
 )
-def test_sqlite(steps):
+def test_sqlite_storage_keeps_confirmed_writes_after_a_crash_at_any_statement(steps):
     async def run(directory: Path) -> None:
         model = Model()
         for operations, at, cut in steps:
@@ -232,7 +232,7 @@ def test_sqlite(steps):
             model.claimed(claimed.epoch, claimed.records)
             image = Image(directory, at, cut)
             await _traced(storage, image.statement)
-            # All of it is asked for; only what ended before the image is confirmed.
+            # All operations are requested; only those finished before the image are confirmed.
             model.asked += operations
             for count, operation in enumerate(operations, 1):
                 await storage.write([operation])
@@ -254,8 +254,8 @@ def test_sqlite(steps):
         asyncio.run(run(first))
 
 
-def test_images_are_taken_while_a_transaction_is_open(tmp_path):
-    """The test above is worth something only if its images differ from what came later."""
+def test_sqlite_crash_images_capture_intermediate_states(tmp_path):
+    """Check that the images differ from the final state, or the test above proves nothing."""
 
     async def run() -> list[dict[str, bytes]]:
         found = []

@@ -1,4 +1,4 @@
-"""Whatever is lost on the way, and whoever dies: what is reserved is what the agents say."""
+"""Agreement of master and agents on reservations despite lost messages and crashes."""
 
 import random
 from collections import Counter
@@ -11,7 +11,7 @@ SEEDS = range(40)
 
 
 @pytest.mark.long
-def test_random_histories_end_in_agreement() -> None:
+def test_master_and_agents_agree_on_reservations_after_random_faults() -> None:
     seen: Counter[str] = Counter()
     for seed in SEEDS:
         model = Model(random.Random(seed))

@@ -1,4 +1,4 @@
-"""What is taken back, on random histories: never too much, never for nothing."""
+"""Revocation on random histories: never excessive and never useless."""
 
 import random
 from dataclasses import replace
@@ -22,15 +22,14 @@ POLICIES = {"s": RolePolicy(weight=2.0), "t": RolePolicy(guarantee={"cpus": 3000
 
 
 class Campaign:
-    """Random steps; what is planned is checked against the ledger of the harness.
+    """Random steps whose planned revocations are checked against the harness's ledger.
 
-    Only cpus are short, so that they are what guarantees are about.
+    Only CPUs are scarce, so guarantees concern CPUs.
     """
 
     def __init__(self, seed, victims="youngest"):
         self.rng = random.Random(seed)
-        # Whether an operator has promised something: else what is kept on an agent matters
-        # there only.
+        # Whether a role has an explicit guarantee. Without one, a hold affects only its own agent.
         self.promised = self.rng.random() < 0.5
         self.h = RevocableHarness(
             policies=POLICIES if self.promised else {"s": POLICIES["s"]},
@@ -86,8 +85,8 @@ class Campaign:
 
     def check_nobody_is_left_out(self):
         if self.holds.all() and self.promised:
-            # What is kept on one agent counts for guarantees on all of them, of which the
-            # harness knows nothing: it is checked when nothing is kept any more.
+            # A hold on one agent counts toward guarantees on all agents. The harness does not model
+            # that, so the check waits until no holds remain.
             return
         left_out = [one for one in self.h.left_out() if not self.holds.all_on(one[2])]
         assert not left_out, f"could be granted and were not: {left_out}"
@@ -102,7 +101,7 @@ class Campaign:
             mine = [one for one in found if one.framework_id == framework_id]
             parts = [h.tasks[t] if t else one for one in mine for t in one.task_ids or [""]]
             sizes = [each.resources.scalar("cpus") for each in parts]
-            # What it could have at any time is not taken from it, except by its last victim.
+            # Only the last victim may take a framework below its guaranteed share.
             lacking = h.guaranteed(framework_id) - left
             is_explicit = self.promised and any(
                 "t" in h.frameworks[one.beneficiary].roles for one in found
@@ -112,8 +111,10 @@ class Campaign:
             )
 
     def going(self, framework_id):
-        """Cpus that are being taken from it.  What the allocator believed to be lost, and
-        planned anew, counts once."""
+        """Return the CPUs being revoked from the framework.
+
+        A revocation that the allocator considered lost and planned again counts once.
+        """
         mine = [one for one in self.h.open if one.framework_id == framework_id]
         tasks = {name for one in mine for name in one.task_ids if name in self.h.tasks}
         offers = dict.fromkeys(one for one in mine if not one.task_ids)
@@ -122,8 +123,10 @@ class Campaign:
         )
 
     def to_be_had(self, found):
-        """Cpus that are free, or will be, and for nobody; who has an offer and is helped
-        now is thought to decline what it does not need of that."""
+        """Return the CPUs that are or will be free and are not held for any framework.
+
+        A beneficiary with an offer is assumed to decline the part that it does not need.
+        """
         h = self.h
         free = sum(h.cluster.free(agent_id).scalar("cpus") for agent_id in h.agents)
         going = sum(map(self.going, h.frameworks))
@@ -133,8 +136,10 @@ class Campaign:
         return free + going - kept / 1000
 
     def check_it_helps(self, agent_id, found):
-        """All for whom something is kept there will have room, and without any one of
-        the victims they would not (were it not for what others may hope for there)."""
+        """Check that the victims free enough for all holds on the agent and that each is needed.
+
+        Minimality is checked only if no other framework competes for the agent.
+        """
         kept = self.holds.total_held(agent_id)
         coming = self.coming(agent_id)
         assert covers(self.with_own_offers(agent_id), kept), f"does not help: {found}"
@@ -164,7 +169,7 @@ class Campaign:
         return {**amounts, "cpus": amounts.get("cpus", 0) - unmet}
 
     def coming(self, agent_id):
-        """What is free there or will be."""
+        """Return the resources that are or will be free on the agent."""
         amounts = dict(self.h.cluster.free(agent_id).scalars)
         for hold in self.holds.on(agent_id):
             for one in hold.in_progress:
@@ -172,7 +177,7 @@ class Campaign:
         return amounts
 
     def with_own_offers(self, agent_id):
-        """And with what is on offer to those for whom something is kept."""
+        """Return `coming` plus the resources offered to frameworks with holds on the agent."""
         amounts = self.coming(agent_id)
         keepers = {(hold.framework_id, hold.role) for hold in self.holds.on(agent_id)}
         for grant in self.h.held:
@@ -181,7 +186,7 @@ class Campaign:
         return amounts
 
     def wind_up(self):
-        """Everything is answered and nobody needs anything: nothing is kept any more."""
+        """Complete all revocations, clear all needs and check that no holds remain."""
         h = self.h
         while h.open:
             h.carry_out(h.open[:1])
@@ -222,7 +227,7 @@ class Campaign:
         if self.h.frameworks:
             framework_id = self.framework()
             self.h.remove_framework(framework_id)
-            # The master has nothing to take back from one that is gone.
+            # The master has nothing to revoke from a removed framework.
             for one in [one for one in self.h.open if one.framework_id == framework_id]:
                 self.h.answer(one, freed=True)
 
@@ -288,12 +293,12 @@ class Campaign:
 
 
 @given(seed=st.integers(0, 2**32), victims=st.sampled_from(["youngest", "most-over", "cost"]))
-def test_whatever_is_taken_back_is_above_a_guarantee_needed_and_of_use(seed, victims):
+def test_revocations_respect_guarantees_and_are_necessary_and_sufficient(seed, victims):
     Campaign(seed, victims).go(200)
 
 
 @pytest.mark.long
-def test_100_000_random_steps_keep_the_rules():
+def test_long_random_run_keeps_the_revocation_invariants():
     steps = 1000 * settings().max_examples  # 100,000 in the full profile
     kills = alone = 0
     for seed in range(max(1, steps // 2000)):
@@ -306,7 +311,7 @@ def test_100_000_random_steps_keep_the_rules():
 
 
 def roles_policies(rng):
-    """Whatever operators may say, of roles of which some are there."""
+    """Return random role policies, including some for roles without frameworks."""
     return {
         role: RolePolicy(
             weight=float(rng.randint(1, 3)),
@@ -337,7 +342,7 @@ def roles_policies(rng):
 @example(
     seed=1_168_335_813, make=PriorityAllocator, min_offer_share=0.0, preempt=False, short_share=0.25
 )
-def test_what_is_taken_back_reaches_the_one_it_was_taken_for(
+def test_revoked_resources_are_granted_to_the_beneficiary(
     seed, make, min_offer_share, preempt, short_share
 ):
     rng = random.Random(seed)
@@ -352,7 +357,7 @@ def test_what_is_taken_back_reaches_the_one_it_was_taken_for(
         h.agent(f"a{number}", f"cpus:{rng.randint(2, 10)};mem:100000")
     for name in ("x", "y", "z"):
         h.framework(name, rng.choice(("r", "s", "s/t")))
-    # They take what they are offered.
+    # The frameworks accept their offers.
     for _ in range(4):
         h.cycles()
         for grant in list(h.held):
@@ -368,7 +373,7 @@ def test_what_is_taken_back_reaches_the_one_it_was_taken_for(
     h.cycle()
     found = h.revocations()
     h.carry_out(found)
-    # What it was offered before may be a part of what it needs there.
+    # Its earlier offers may be part of what it needs on that agent.
     for grant in [one for one in h.held if one.framework_id == "needy"]:
         h.decline(grant, 0.0)
     grants = h.cycle()
@@ -385,7 +390,7 @@ def test_what_is_taken_back_reaches_the_one_it_was_taken_for(
 
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 400))
 @settings(max_examples=min(30, settings().max_examples))
-def test_while_nobody_states_needs_grants_are_as_if_it_was_switched_off(seed, steps):
+def test_without_needs_grants_are_the_same_as_with_revocation_off(seed, steps):
     histories = []
     for victims in ("youngest", "off"):
         options = AllocatorOptions(victims=victims, seed=seed, policies=POLICIES)

@@ -260,7 +260,7 @@ def test_lone_scheduler_never_conflicts_despite_releases_and_a_stale_view(versio
             running.append((agent, str(number)))
 
 
-def test_incremental_commit_is_greedy_and_versions_are_at_least_as_strict():
+def test_incremental_commit_is_greedy_and_version_checks_reject_a_superset():
     for seed in range(settings().max_examples):
         rejected = {}
         for versions in (False, True):

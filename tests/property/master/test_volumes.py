@@ -1,4 +1,4 @@
-"""Whatever is lost on the way, and whoever dies: the volumes are those that the agents have."""
+"""Agreement of master and agents on volumes despite lost messages and crashes."""
 
 import random
 from collections import Counter
@@ -9,7 +9,8 @@ from tests.kit.agent import core
 from tests.kit.agent.volumes import agent_with_disk
 from tests.property.master.model.volumes import CalmModel, UnwillingModel, VolumesModel
 
-# In the last two a task sees its volume elsewhere when its agent comes to a new master.
+# In the last two, a task mounts its volume at another path when its agent re-registers with a new
+# master.
 SEEDS = (*range(20), 1041, 1078)
 
 
@@ -32,17 +33,17 @@ def histories(model: type[VolumesModel], steps: int) -> Counter[str]:
 
 
 @pytest.mark.extended
-def test_random_histories_end_in_agreement() -> None:
+def test_master_and_agents_agree_on_volumes_after_random_faults() -> None:
     seen = histories(VolumesModel, 250)
     assert min(seen[name] for name in ("cut", "agent killed", "master killed")) > 20, seen
     assert min(seen[name] for name in ("operator", "outcomes")) > 30, seen
 
 
-def test_where_nothing_is_lost_agents_do_all_that_their_master_takes_for_done() -> None:
+def test_without_faults_agents_apply_every_volume_operation() -> None:
     seen = histories(CalmModel, 150)
     assert seen["operator"] > 10, seen
 
 
-def test_agents_that_cannot_do_what_is_taken_for_done() -> None:
+def test_master_and_agents_agree_on_volumes_after_failed_operations() -> None:
     seen = histories(UnwillingModel, 250)
     assert min(seen[name] for name in ("anew", "not done")) > 20, seen

@@ -14,7 +14,7 @@ from tests.kit.master.plans import planned, random_consumers
 
 pytestmark = pytest.mark.parametrize("seed", range(12))
 
-# Zones, and days before their clocks change.
+# Time zones, each with a day before a daylight saving change.
 CLOCK_CHANGES = [
     *(("Europe/Berlin", day) for day in ((3, 28), (10, 24))),
     *(("America/Santiago", day) for day in ((4, 4), (9, 5))),
@@ -22,7 +22,7 @@ CLOCK_CHANGES = [
 ]
 
 
-def test_a_framework_that_declines_everything_causes_at_most_five_rounds(seed):
+def test_framework_that_declines_everything_causes_at_most_five_reclaim_rounds(seed):
     rng = random.Random(seed)
     sizes = [rng.randint(1, 6) for _ in range(rng.randint(1, 4))]
     borrower = f"borrow = true, reclaim_grace = {rng.randint(0, 20)}"
@@ -59,7 +59,7 @@ def test_borrowers_lose_their_tasks_in_the_order_of_their_ranks(seed):
     assert (len(order), order) == (held, sorted(order))
 
 
-def test_clock_steps_cause_one_switch_per_boundary(seed):
+def test_clock_steps_cause_one_plan_switch_per_interval_boundary(seed):
     rng = random.Random(seed)
     zone, day = CLOCK_CHANGES[seed % len(CLOCK_CHANGES)]
     start = rng.randrange(0, 240, 15)
@@ -93,7 +93,7 @@ def busy_world(rng):
     return world, agents, needs
 
 
-def test_a_new_leader_computes_the_same_targets(seed):
+def test_new_leader_computes_the_same_plan_targets(seed):
     rng = random.Random(seed)
     world, agents, needs = busy_world(rng)
     before, leader = column(world, "target"), successor(world)
@@ -109,7 +109,7 @@ def test_a_new_leader_computes_the_same_targets(seed):
     assert any(before.values())
 
 
-def test_returning_agents_restore_the_targets(seed):
+def test_reregistered_agents_restore_the_plan_targets(seed):
     rng = random.Random(seed)
     world, agents, _ = busy_world(rng)
     before, lost = column(world, "target"), rng.sample(agents, rng.randint(1, 4))

@@ -63,7 +63,7 @@ class Scene:
             assert room.held[leaf.index] * SLOT.scalars["cpus"] == held * MILLI
         for node in book.tree.nodes:
             assert sum(room.held[node.index : node.end]) <= room.column.limit[node.index]
-        # What is not lent is idle or used by its owner.
+        # Resources that are not lent are idle or used by their owner.
         assert sum(room.held) + sum(labels.kept) <= self.capacity * MILLI
 
     @property
@@ -71,7 +71,7 @@ class Scene:
         return sum(len(load.killed) for load in self.loads.values())
 
 
-def test_hard_rules_hold_while_tasks_come_and_go(seed):
+def test_capacity_and_limit_invariants_hold_under_task_churn(seed):
     scene = Scene(seed, sizes=(1, 1, 2, 3), task_s=7.0)
     for _ in range(5):
         scene.shuffle_demand()
@@ -79,7 +79,7 @@ def test_hard_rules_hold_while_tasks_come_and_go(seed):
     assert any(load.finished for load in scene.loads.values())
 
 
-def test_holdings_reach_the_targets_and_stay(seed):
+def test_allocations_converge_to_plan_targets_without_further_kills(seed):
     scene = Scene(seed, restricted=False)
     for _ in range(2):
         scene.shuffle_demand()
@@ -93,7 +93,7 @@ def test_holdings_reach_the_targets_and_stay(seed):
         assert scene.kills == kills
 
 
-def test_kills_end_with_large_tasks_too(seed):
+def test_reclaim_kills_eventually_stop_with_large_tasks(seed):
     scene = Scene(seed, sizes=(1, 2, 3, 6))
     for _ in range(2):
         scene.shuffle_demand()
@@ -104,7 +104,7 @@ def test_kills_end_with_large_tasks_too(seed):
         assert scene.kills == kills
 
 
-def test_an_owner_with_needs_is_served_within_the_bound(seed):
+def test_owner_regains_its_slots_within_the_reclaim_time_bound(seed):
     scene = Scene(seed, stated=1.0)
     book = scene.book
     owners = [each for each in book.tree.leaves if book.rooms[0].column.owned[each.index]]
@@ -118,7 +118,7 @@ def test_an_owner_with_needs_is_served_within_the_bound(seed):
         assert len(scene.loads[owner.path].running) >= owned
 
 
-def test_every_kill_had_one_notice_and_respects_the_floors(seed, monkeypatch):
+def test_every_reclaim_kill_follows_a_notice_and_respects_the_victims_floor(seed, monkeypatch):
     scene, begin = Scene(seed, sizes=(1, 1, 2, 4)), revocation.begin
 
     def checked_begin(c, plan, now, **options):
@@ -178,7 +178,7 @@ def test_applying_a_plan_touches_no_task_and_can_be_undone(seed):
     assert {path: set(load.running) for path, load in scene.loads.items()} == running
 
 
-def test_every_consumer_that_lacks_something_is_told_why(seed):
+def test_consumer_has_a_reason_exactly_when_it_has_unmet_demand(seed):
     scene = Scene(seed, stated=1.0)
     for seconds in (1, 3, 30):
         scene.shuffle_demand()

@@ -1,4 +1,4 @@
-"""Jobs of data sets while executors come and go: each ends, and what succeeds is right."""
+"""RDD jobs under executor churn: every job terminates and successful results are correct."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ BROADCAST = 1000
 
 
 class Cluster(RuleBasedStateMachine):
-    """Steps take a number and apply it to what there is, so that each does something."""
+    """A state machine whose rules map a number onto existing objects, so that every step has an
+    effect.
+    """
 
     def __init__(self) -> None:
         super().__init__()
@@ -72,13 +74,13 @@ class Cluster(RuleBasedStateMachine):
         world = self.world
         world.core.add_broadcast(BROADCAST)
         world.big_results = big
-        # Most that goes wrong needs shuffles behind one another.
+        # Most failure modes need chained shuffles.
         once = world.shuffled(world.source(3), 2)
         world.persist(kept := world.mapped(once))
         world.shuffled(world.union(kept, once), 3)
         world.join("e0", "h1", 2)
         world.join("e00", "h2", 3)
-        # And some results, and room for twins.
+        # Add some results, and capacity for speculative attempts.
         world.submit(world.nodes[0])
         world.submit(world.nodes[-1])
         world.join("e000", "h3", 1)
@@ -202,7 +204,7 @@ class Cluster(RuleBasedStateMachine):
     @precondition(lambda self: self.world.defined_stages and self.world.locations)
     @rule(pick=st.integers(0, 100), name=few)
     def twice(self, pick: int, name: int) -> None:
-        """What was said is said again, perhaps by another."""
+        """Deliver an earlier message again, possibly from another executor."""
         reported = self.world.defined_stages[pick % len(self.world.defined_stages)]
         self.world.core.on_message(self._name(name), reported, self.world.now_s)
         self.world.settle()
@@ -282,7 +284,8 @@ class Cluster(RuleBasedStateMachine):
                 world.check(number)
                 world.check_sums(number)
             elif "could not fetch map outputs" in failure.text:
-                # Each is found at most twice by a stage: as one output, and as all of somebody.
+                # A stage detects each silent loss at most twice: as one output, and as all outputs
+                # of a location.
                 assert 2 * self.silent >= world.core.state.rules.stage_attempts
             elif not failure.cancelled:
                 assert self.faults
@@ -290,5 +293,5 @@ class Cluster(RuleBasedStateMachine):
 
 
 @pytest.mark.long
-def test_jobs_end_and_what_succeeds_is_right():
+def test_jobs_terminate_and_successful_results_are_correct_under_faults():
     run_state_machine_as_test(Cluster)

@@ -1,4 +1,4 @@
-"""Every operator does what a few lines of plain Python on lists do."""
+"""RDD operators compared with plain Python on lists."""
 
 import itertools
 import math
@@ -37,7 +37,7 @@ def contexts() -> Iterator[SparkContext]:
 
 
 def canonical(key):
-    """As a dict keeps it; every NaN is the same."""
+    """Return the key as a dict stores it, treating all NaNs as one."""
     return NAN if isinstance(key, float) and math.isnan(key) else key
 
 
@@ -49,7 +49,7 @@ def grouped(pairs):
 
 
 def bag(elements):
-    """What is there, whatever the order; NaN by its name."""
+    """Return the elements as a multiset, comparing NaN by its name."""
     return Counter(repr_of(each) for each in elements)
 
 
@@ -67,7 +67,7 @@ def repr_of(each):
 
 
 @given(pairs=PAIRS, parts=PARTS, out=PARTS)
-def test_values_of_a_key(pairs, parts, out):
+def test_by_key_aggregations_and_lookup_match_plain_python(pairs, parts, out):
     groups = grouped(pairs)
     with contexts() as sc:
         made = sc.parallelize(pairs, parts)
@@ -87,7 +87,7 @@ def test_values_of_a_key(pairs, parts, out):
 
 
 @given(pairs=PAIRS, parts=PARTS, out=PARTS)
-def test_a_key_is_in_one_partition(pairs, parts, out):
+def test_partition_by_puts_each_key_in_exactly_one_partition(pairs, parts, out):
     with contexts() as sc:
         placed = sc.parallelize(pairs, parts).partitionBy(out).glom().collect()
     assert len(placed) == out
@@ -100,7 +100,7 @@ def test_a_key_is_in_one_partition(pairs, parts, out):
 
 
 @given(left=PAIRS, right=PAIRS, parts=PARTS, out=st.none() | PARTS, placed=st.booleans())
-def test_joins(left, right, parts, out, placed):
+def test_joins_and_cogroup_match_plain_python(left, right, parts, out, placed):
     here, there = grouped(left), grouped(right)
     every = {**here, **there}
 
@@ -129,7 +129,7 @@ def test_joins(left, right, parts, out, placed):
 
 
 @given(left=st.lists(KEYS, max_size=20), right=st.lists(KEYS, max_size=20), parts=PARTS)
-def test_sets(left, right, parts):
+def test_set_operations_match_plain_python(left, right, parts):
     here, there = grouped((k, 1) for k in left), grouped((k, 1) for k in right)
     with contexts() as sc:
         a, b = sc.parallelize(left, parts), sc.parallelize(right, 2)
@@ -147,7 +147,7 @@ def test_sets(left, right, parts):
 
 
 @given(numbers=NUMBERS, parts=PARTS, out=PARTS, ascending=st.booleans())
-def test_sorting(numbers, parts, out, ascending):
+def test_sort_operators_match_python_sorted(numbers, parts, out, ascending):
     pairs = [(number // 3, i) for i, number in enumerate(numbers)]
     with contexts() as sc:
         made = sc.parallelize(numbers, parts)
@@ -167,7 +167,7 @@ def test_sorting(numbers, parts, out, ascending):
 
 
 @given(numbers=NUMBERS, parts=PARTS, some=st.integers(0, 35))
-def test_order_is_kept(numbers, parts, some):
+def test_narrow_transformations_and_actions_preserve_element_order(numbers, parts, some):
     with contexts() as sc:
         made = sc.parallelize(numbers, parts)
         assert made.collect() == list(made.toLocalIterator()) == numbers
@@ -186,7 +186,7 @@ def test_order_is_kept(numbers, parts, some):
 
 
 @given(elements=st.lists(st.integers(), max_size=40), count=st.integers(1, 12))
-def test_slices(elements, count):
+def test_parallelize_makes_the_requested_partitions_in_order(elements, count):
     with contexts() as sc:
         for given_elements in (elements, range(len(elements))):
             slices = sc.parallelize(given_elements, count).glom().collect()
@@ -198,7 +198,7 @@ def test_slices(elements, count):
 
 
 @given(numbers=NUMBERS, parts=PARTS, depth=st.integers(1, 4))
-def test_reducing(numbers, parts, depth):
+def test_reduce_fold_and_aggregate_match_plain_python(numbers, parts, depth):
     with contexts() as sc:
         made = sc.parallelize(numbers, parts)
         assert made.fold(0, add) == made.aggregate(0, add, add) == made.sum() == sum(numbers)
@@ -214,7 +214,7 @@ def test_reducing(numbers, parts, depth):
 
 
 @given(numbers=NUMBERS, parts=PARTS)
-def test_moments(numbers, parts):
+def test_stats_mean_and_variance_match_the_statistics_module(numbers, parts):
     with contexts() as sc:
         stats = sc.parallelize(numbers, parts).stats()
     assert stats.count() == len(numbers)
@@ -231,7 +231,7 @@ def test_moments(numbers, parts):
     bounds=st.lists(st.integers(-25, 25), min_size=2, max_size=6, unique=True).map(sorted),
     even=st.integers(2, 7),
 )
-def test_histograms(numbers, parts, bounds, even):
+def test_histogram_counts_match_plain_python(numbers, parts, bounds, even):
     plain = [number for number in numbers if number is not None]
 
     def model(edges):
@@ -264,7 +264,7 @@ def test_histograms(numbers, parts, bounds, even):
     weights=st.lists(st.floats(0.1, 9), min_size=1, max_size=4),
     some=st.integers(0, 40),
 )
-def test_samples(numbers, parts, seed, weights, some):
+def test_samples_and_random_splits_draw_only_from_the_input(numbers, parts, seed, weights, some):
     with contexts() as sc:
         made = sc.parallelize(numbers, parts)
         split = [each.collect() for each in made.randomSplit(weights, seed)]
@@ -287,7 +287,7 @@ def test_samples(numbers, parts, seed, weights, some):
     content=st.lists(st.sampled_from([b"a", b"\n", b"\r", b"\r\n", b"bc"]), max_size=30),
     parts=PARTS,
 )
-def test_lines_of_text_however_it_is_cut(tmp_path_factory, content, parts):
+def test_text_file_yields_the_same_lines_for_any_partition_count(tmp_path_factory, content, parts):
     file = tmp_path_factory.getbasetemp() / "lines"
     file.write_bytes(b"".join(content))
     with contexts() as sc:

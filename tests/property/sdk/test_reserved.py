@@ -1,4 +1,4 @@
-"""Names of reserved amounts say all that is on the wire, and add up by themselves."""
+"""Keys of reserved resources: lossless against the wire format, and distinct in arithmetic."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ LABELS = st.none() | st.lists(st.tuples(TEXTS, st.none() | TEXTS), max_size=3).m
 
 @st.composite
 def stacks(draw: st.DrawFn) -> tuple[Reservation, ...]:
-    """Any stack of reservations that may be."""
+    """Draw any valid reservation stack."""
     parts = draw(st.lists(PARTS, min_size=1, max_size=3))
     found: list[Reservation] = []
     for depth in range(1, len(parts) + 1):
@@ -80,21 +80,23 @@ def bundles(draw: st.DrawFn) -> Resources:
 
 
 @given(stacks())
-def test_a_name_says_the_whole_stack(stack: tuple[Reservation, ...]) -> None:
+def test_resource_key_round_trips_the_reservation_stack(stack: tuple[Reservation, ...]) -> None:
     key = key_of("cpus", stack)
     assert stack_of(key) == stack
     assert plain_name(key) == "cpus"
 
 
 @given(stacks(), stacks())
-def test_different_stacks_have_different_names(
+def test_different_reservation_stacks_have_different_keys(
     one: tuple[Reservation, ...], other: tuple[Reservation, ...]
 ) -> None:
     assert (key_of("cpus", one) == key_of("cpus", other)) == (one == other)
 
 
 @given(stacks(), VOLUMES)
-def test_a_name_says_the_volume_as_well(stack: tuple[Reservation, ...], volume: Volume) -> None:
+def test_disk_key_round_trips_the_volume_and_reservation_stack(
+    stack: tuple[Reservation, ...], volume: Volume
+) -> None:
     key = key_of("disk", stack, volume)
     assert volume_of(key) == volume
     assert is_volume(key)
@@ -104,7 +106,7 @@ def test_a_name_says_the_volume_as_well(stack: tuple[Reservation, ...], volume: 
 
 
 @given(bundles())
-def test_the_wire_and_json_bring_back_what_was_sent(bundle: Resources) -> None:
+def test_reserved_resources_round_trip_through_protobuf_and_json(bundle: Resources) -> None:
     messages = [pb.Resource.FromString(each.SerializeToString()) for each in bundle.to_proto()]
     assert Resources.from_proto("resources", messages) == bundle
     written = json.loads(jsonpb.dumps(pb.AgentInfo(resources=bundle.to_proto())))
@@ -113,7 +115,9 @@ def test_the_wire_and_json_bring_back_what_was_sent(bundle: Resources) -> None:
 
 
 @given(stacks())
-def test_the_older_form_brings_back_a_single_reservation(stack: tuple[Reservation, ...]) -> None:
+def test_single_reservation_round_trips_through_the_legacy_format(
+    stack: tuple[Reservation, ...],
+) -> None:
     bundle = Resources({key_of("cpus", stack[:1]): 1500})
     (message,) = bundle.to_proto()
     older = pb.Resource()
@@ -125,18 +129,20 @@ def test_the_older_form_brings_back_a_single_reservation(stack: tuple[Reservatio
 
 
 @given(PARTS)
-def test_text_brings_back_what_is_reserved_by_an_agent(role: str) -> None:
+def test_static_reservation_round_trips_through_the_text_format(role: str) -> None:
     key = key_of("cpus", (Reservation(role),))
     bundle = Resources({key: 1500})
-    # Roles that look like JSON are said as such, and are no text.
+    # Roles that look like JSON are encoded as JSON and have no text form.
     if ";" not in role and key == f"cpus({role})":
         assert Resources.parse_reserved(str(bundle)) == bundle
 
 
 @given(bundles(), bundles())
-def test_sums_and_differences_keep_reservations_apart(one: Resources, other: Resources) -> None:
+def test_resource_arithmetic_keeps_reserved_and_unreserved_separate(
+    one: Resources, other: Resources
+) -> None:
     one, other = Resources(one.scalars), Resources(other.scalars)
-    # A volume is had by one alone.
+    # A volume can be in only one of the two bundles.
     assume(not any(is_volume(name) and name in other.scalars for name in one.scalars))
     both = one + other
     assert both - other == one

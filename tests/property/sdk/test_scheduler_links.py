@@ -1,7 +1,7 @@
-"""The scheduler's session against a model master, over links that break anywhere.
+"""The scheduler session against a model master, over links that break at any point.
 
-What must hold whatever happens: no task is lost without a word, none is answered here
-and launched there, no update is shown twice, and every acknowledgement arrives.
+Invariants: no task is lost without a status update, no task is both rejected locally and launched
+by the master, no update is delivered twice, and every acknowledgement arrives.
 """
 
 import itertools
@@ -21,7 +21,7 @@ from mesos_py.v1.types_pb2 import FrameworkID, OfferID, TaskID, TaskStatus
 
 
 class ModelTask:
-    """A task in the cluster: a stream of updates, of which the head is in flight."""
+    """A task in the cluster: a stream of updates whose first one is in flight."""
 
     def __init__(self, task_id: str, agent_id: str) -> None:
         self.updates = [
@@ -73,7 +73,7 @@ class SessionMachine(RuleBasedStateMachine):
             Event(type=Event.SUBSCRIBED, subscribed=subscribed),
             Event(type=Event.HEARTBEAT),
         ]
-        # Agents send the heads of all their streams again.
+        # Agents resend the first update of every stream.
         for task in self.tasks.values():
             self.send_head(task)
 
@@ -188,7 +188,7 @@ class SessionMachine(RuleBasedStateMachine):
     def on_acknowledge(self, acknowledge: Call.Acknowledge) -> None:
         task = self.tasks.get(acknowledge.task_id.value)
         if task is None or task.updates[0].uuid != acknowledge.uuid:
-            return  # late, or the second for the same update
+            return  # late or duplicate acknowledgement
         task.updates.pop(0)
         if task.updates:
             self.send_head(task)
@@ -250,7 +250,7 @@ class SessionMachine(RuleBasedStateMachine):
             assert not (answered_here and task_id in self.ever_launched)
 
     def teardown(self) -> None:
-        """Once the link holds, everything comes to its end."""
+        """Check that all tasks terminate once the link stays up."""
         if not self.connected:
             self.subscribe()
         for _ in range(60):

@@ -246,7 +246,7 @@ def let_a_reused_id_inherit_containers(monkeypatch):
         (let_a_reused_id_inherit_containers, r"reaches (through its framework|an update of)"),
     ],
 )
-def test_a_reverted_fix_is_detected(revert, expected, monkeypatch):
+def test_tenant_checks_detect_a_reverted_security_fix(revert, expected, monkeypatch):
     revert(monkeypatch)
     pattern, messages = re.compile(expected), []
     for seed in range(200):

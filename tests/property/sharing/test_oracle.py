@@ -1,4 +1,4 @@
-"""Check the oracle's arithmetic, and that each of its checks notices a master that is wrong."""
+"""The oracle's arithmetic, and detection of a faulty master by each of its checks."""
 
 import math
 from dataclasses import replace
@@ -38,18 +38,18 @@ def test_max_min_gives_unused_shares_to_the_others(weight, rivals, share):
     assert max_min(12, weight, rivals) == share
 
 
-def test_revocation_for_a_fair_share_passes():
+def test_oracle_accepts_revocation_for_a_fair_share():
     result = run(newcomer_scenario())
 
     assert not result.failures, report.details(result)
     assert result.applied["2 kill"] == 4
 
 
-def test_master_without_revocation_fails_check_1():
+def test_oracle_reports_starvation_when_revocation_is_off():
     assert "1 starved-fair-share" in run(newcomer_scenario(), victims="off").failures
 
 
-def test_kills_for_work_that_cannot_run_fail_check_2(monkeypatch):
+def test_oracle_reports_kills_for_work_that_cannot_run(monkeypatch):
     request = ModelScheduler._request
 
     def without_hosts(*args):
@@ -62,20 +62,20 @@ def test_kills_for_work_that_cannot_run_fail_check_2(monkeypatch):
     assert "2 kill-for-nobody" in run(newcomer_scenario(hosts=("typo",))).failures
 
 
-def test_resources_withheld_without_a_rule_fail_check_3():
+def test_oracle_reports_resources_left_idle_without_a_rule():
     scenario = Scenario(0, "drf", 60, AGENTS, (replace(FILLER, kind="old"),))
 
     assert "3 idle" in run(scenario, short_share=0.5).failures
 
 
-def test_false_explanation_fails_check_4(monkeypatch):
+def test_oracle_reports_a_false_explanation(monkeypatch):
     monkeypatch.setattr(Cluster, "explain", lambda *_: ["role 'a' is at its limit (limit)"])
     greedy = replace(FILLER, jobs=(Job((1, 1, 0), 9),))
 
     assert "4 false-limit" in run(Scenario(0, "drf", 60, AGENTS, (greedy,))).failures
 
 
-def test_shrinking_keeps_only_what_the_failure_needs(monkeypatch):
+def test_shrinking_drops_frameworks_and_policies_unrelated_to_the_failure(monkeypatch):
     monkeypatch.setattr(Cluster, "explain", lambda *_: [])
     scenario = replace(newcomer_scenario(), policies=(Policy("a", weight=2),))
 
@@ -84,5 +84,5 @@ def test_shrinking_keeps_only_what_the_failure_needs(monkeypatch):
     assert (len(small.frameworks), small.policies) == (1, ())
 
 
-def test_seed_determines_the_timeline():
+def test_same_seed_produces_the_same_scenario_timeline():
     assert run(generate(1)).timeline == run(generate(1)).timeline

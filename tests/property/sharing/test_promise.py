@@ -29,7 +29,7 @@ CHECKS = (
 )
 
 
-def test_master_keeps_the_promise_and_every_check_applies():
+def test_generated_scenarios_pass_and_exercise_every_fairness_check():
     applied = assert_promise_kept(SEEDS)
 
     assert [check for check in CHECKS if not applied[check]] == []

@@ -8,7 +8,7 @@ pytestmark = pytest.mark.extended
 
 
 @pytest.mark.parametrize("first", CHUNKS[::2])
-def test_master_keeps_the_promise(first):
+def test_generated_scenarios_pass_all_fairness_checks(first):
     applied = assert_promise_kept(range(first, first + CHUNK))
 
     assert {check[0] for check in applied} == set("1234")

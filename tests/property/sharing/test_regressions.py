@@ -39,13 +39,13 @@ SEEDS = {
 
 
 @pytest.mark.parametrize("seed", SEEDS.values(), ids=SEEDS)
-def test_scenario_keeps_the_promise(seed):
+def test_regression_scenario_passes_all_fairness_checks(seed):
     result = run(generate(seed))
 
     assert not result.failures, report.details(result)
 
 
-def test_consumer_without_a_target_does_not_pass_the_hold_of_a_gang():
+def test_consumer_without_a_target_cannot_take_resources_held_for_a_gang():
     def framework(role, count, start_s, keep_s=0.0, **job):
         jobs = (Job((1, 1, 0), count, start_s, **job),)
         return Framework(role, role, "offers", jobs, keep_s=keep_s)

@@ -1,5 +1,7 @@
-"""The wrapper of a batch server under any order of events: what is never done, and that in the
-end all that waits runs and all that is idle goes."""
+"""The batch server wrapper under any order of events.
+
+Safety rules always hold. Eventually waiting jobs run and idle nodes are released.
+"""
 
 import tempfile
 from pathlib import Path
@@ -19,7 +21,7 @@ PICK = st.integers(0, 20)
 
 
 class Play:
-    """Tasks run from their launch until they are told to have ended."""
+    """A scenario in which tasks run from their launch until their terminal status is reported."""
 
     def __init__(self, directory: Path) -> None:
         self.scene = Scene(directory, max_nodes=MOST)
@@ -41,7 +43,11 @@ class Play:
     # ---- Rounds -------------------------------------------------------------------
 
     def round(self, after_s, offers=(), smoothly=False):
-        """offers: of so many cpus, if they are wanted.  smoothly: what is told is done."""
+        """Run one round of the wrapper.
+
+        `offers` are (agent, cpus) pairs, sent only if offers are wanted. With `smoothly`, every
+        launch and kill takes effect at once.
+        """
         for agent, cpus in offers if self.scene.cluster.wants else ():
             self.scene.offer(agent, cpus=cpus, mem=1000)
         launched, killed = len(self.scene.cluster.launched), len(self.scene.cluster.killed)
@@ -65,7 +71,7 @@ class Play:
                 self.batch.bring_up(name)
 
     def wrapper_dies(self, number):
-        """kill -9 of the wrapper: the next one is told what runs."""
+        """Simulate kill -9 of the wrapper and report the running tasks to its successor."""
         self.scene.restart()
         for name in list(self.running):
             self.scene.status(name, TASK_RUNNING)
@@ -73,7 +79,7 @@ class Play:
     # ---- Jobs and offers ------------------------------------------------------------
 
     def submit(self, number):
-        """Some are larger than what is guaranteed."""
+        """Submit a job, sometimes one larger than the guarantee."""
         cpus, nodes = (1, 1, 2, 3, 7)[number % 5], 2 if number % 7 == 0 else 1
         self.jobs += 1
         self.batch.submit(str(self.jobs), cpus=cpus, nodes=nodes)
@@ -110,7 +116,7 @@ class Play:
             self.over(name, TASK_KILLED)
 
     def is_cut_off_or_back(self, number):
-        """Only what runs comes back."""
+        """Toggle a node between up and down, but only if its task is running."""
         there = [
             node.name
             for node in self.batch.known.values()
@@ -127,7 +133,7 @@ class Play:
             self.batch.change(name, state="draining")
 
     def server_dies(self, number):
-        """Now and then it does not come back at once."""
+        """Kill the batch server, which sometimes stays unresponsive afterwards."""
         self.batch.is_alive = False
         self.batch.broken = "no answer" if number % 2 else ""
 
@@ -152,7 +158,7 @@ class Play:
         assert len(entries) <= MOST
 
     def what_runs_is_known(self):
-        """What is not in the book any more was told to end."""
+        """Check that every running task is in the state file or has been sent a kill."""
         assert self.running.keys() <= self.scene.book.nodes.keys() | set(self.scene.cluster.killed)
 
     def everything_goes_and_comes_again(self):
@@ -165,7 +171,7 @@ class Play:
         self._until(lambda: self.batch.known)
 
     def _until(self, done) -> None:
-        """All that is told is done; in so many rounds it has to be."""
+        """Run fault-free rounds until `done`, and fail after a fixed number of them."""
         for _ in range(60):
             self.round(5.0, offers=[("a", 4)], smoothly=True)
             for node in list(self.batch.known.values()):
@@ -201,7 +207,7 @@ STEPS = st.tuples(
 
 
 @given(st.lists(STEPS, min_size=40, max_size=40))
-def test_any_order_of_events(steps):
+def test_wrapper_stays_within_its_share_and_recovers_for_any_event_order(steps):
     with tempfile.TemporaryDirectory() as directory:
         play = Play(Path(directory))
         for actions, after_s, offers, smoothly in steps:

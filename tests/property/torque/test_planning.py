@@ -1,4 +1,4 @@
-"""Which nodes are started: for any queue, any nodes and any offers."""
+"""Planning of node starts for arbitrary queues, nodes and offers."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -46,8 +46,8 @@ def outcome(made: Plan) -> tuple:
 
 
 @given(JOBS, NODES, ROOMS, LIMITS)
-def test_never_more_than_there_is(jobs, nodes, rooms, limits):
-    """Neither of what is guaranteed, nor of what an agent has offered."""
+def test_planned_nodes_never_exceed_the_limits_or_offers(jobs, nodes, rooms, limits):
+    """Check both the guarantee and each agent's offer."""
     made = plan(jobs, nodes, rooms, limits)
     taken = [start.size + limits.overhead for start in made.starts]
     assert limits.size.contains(total(taken))
@@ -60,7 +60,7 @@ def test_never_more_than_there_is(jobs, nodes, rooms, limits):
 
 
 @given(JOBS, NODES, ROOMS, LIMITS)
-def test_what_finds_no_room_takes_nothing_from_others(jobs, nodes, rooms, limits):
+def test_unplaced_jobs_do_not_affect_the_placement_of_others(jobs, nodes, rooms, limits):
     jobs = [
         Job(f"{i}", "n", "u", "waiting", j.nodes, j.cpus, j.mem_mb, j.walltime_s)
         for i, j in enumerate(jobs)
@@ -73,14 +73,14 @@ def test_what_finds_no_room_takes_nothing_from_others(jobs, nodes, rooms, limits
 
 
 @given(JOBS, NODES, ROOMS, LIMITS)
-def test_jobs_that_come_later_change_nothing_for_those_before(jobs, nodes, rooms, limits):
+def test_later_jobs_do_not_change_which_earlier_jobs_are_placed(jobs, nodes, rooms, limits):
     for count in range(len(jobs)):
         before = plan(jobs[:count], nodes, rooms, limits).unplaced
         assert plan(jobs, nodes, rooms, limits).unplaced[: len(before)] == before
 
 
 @given(JOBS.filter(bool), NODES, ROOMS, LIMITS)
-def test_a_job_alone_is_placed_exactly_if_it_can_be(jobs, nodes, rooms, limits):
+def test_single_job_is_placed_if_and_only_if_capacity_suffices(jobs, nodes, rooms, limits):
     job = Job("1", "n", "u", "waiting", jobs[0].nodes, jobs[0].cpus, jobs[0].mem_mb)
     whole = size_of(job) + limits.overhead
     lasting = [times(room.size, whole, limits) for room in rooms if room.max_lifetime_s is None]
@@ -89,7 +89,7 @@ def test_a_job_alone_is_placed_exactly_if_it_can_be(jobs, nodes, rooms, limits):
     there = sum(free.contains(size_of(job)) for free in nodes.values())
     made = plan([job], nodes, rooms, limits)
     assert (made.unplaced == []) == (there + startable >= job.nodes)
-    # And no more is started than it takes.
+    # No more nodes are started than the job needs.
     if not made.unplaced:
         assert len(made.starts) == max(0, job.nodes - there)
 
@@ -101,7 +101,7 @@ def times(size: Size, each: Size, limits: Limits | None) -> int:
 
 
 @given(JOBS, ROOMS, LIMITS)
-def test_where_time_is_short_only_jobs_that_end_in_it_have_nodes_started(jobs, rooms, limits):
+def test_time_limited_offers_are_used_only_for_jobs_whose_walltime_fits(jobs, rooms, limits):
     for job in jobs:
         for start in plan([job], {}, rooms, limits).starts:
             assert (
@@ -111,8 +111,8 @@ def test_where_time_is_short_only_jobs_that_end_in_it_have_nodes_started(jobs, r
 
 
 @given(JOBS.filter(bool), ROOMS, LIMITS)
-def test_what_can_never_run_is_not_placed_on_an_empty_cluster(jobs, rooms, limits):
-    """And what can be placed there is never told that it cannot run."""
+def test_job_placeable_on_an_empty_cluster_is_never_reported_infeasible(jobs, rooms, limits):
+    """Check, equivalently, that an infeasible job is never placed on an empty cluster."""
     bounds = Bounds(
         max_nodes=limits.nodes,
         share=limits.size,

@@ -1,4 +1,4 @@
-"""Answers of batch systems, whole and broken: they are read, or refused, and nothing else."""
+"""Valid and malformed batch system output, which is either parsed or rejected with BatchError."""
 
 import contextlib
 import json
@@ -49,7 +49,7 @@ PBS_JOB = """<Job><Job_Id>{id}</Job_Id><Job_Name>{name}</Job_Name><Job_Owner>{ow
 <walltime>{walltime}</walltime></Resource_List></Job>"""
 PBS_NODE = """<Node><name>{name}</name><state>{state}</state><np>{np}</np>
 <properties>mesospy,{name}</properties><jobs>{jobs}</jobs><status>{status}</status></Node>"""
-# Near to what it should be.
+# Strings that resemble valid values.
 WORDS = st.text("0123456789:+-=,/.xppnmkgtbw# ", max_size=16) | st.text(max_size=6)
 
 
@@ -58,7 +58,7 @@ def answer(key: str, *records: object) -> str:
 
 
 def changed(record: dict) -> st.SearchStrategy:
-    """With some fields that are anything, or are not there."""
+    """Return a strategy for the record with some fields arbitrary or missing."""
     fields = st.dictionaries(st.sampled_from(sorted(record)), VALUES, max_size=3)
     missing = st.sets(st.sampled_from(sorted(record)), max_size=2)
     return st.builds(
@@ -69,7 +69,7 @@ def changed(record: dict) -> st.SearchStrategy:
 
 
 @given(st.lists(changed(JOB), max_size=3))
-def test_jobs_of_slurm_that_make_no_sense_take_nobody_with_them(records):
+def test_malformed_slurm_job_records_do_not_hide_valid_jobs(records):
     good = {**JOB, "job_id": 4711}
     read = slurm.read_jobs(answer("jobs", *records, good))
     assert "4711" in [job.job_id for job in read]
@@ -81,7 +81,7 @@ def test_jobs_of_slurm_that_make_no_sense_take_nobody_with_them(records):
 
 
 @given(changed(NODE))
-def test_nodes_of_slurm_are_read_or_refused(record):
+def test_slurm_node_record_is_parsed_consistently_or_rejected(record):
     with contextlib.suppress(BatchError):
         for node in slurm.read_nodes(answer("nodes", record)):
             assert 0 <= node.free_cpus <= node.cpus
@@ -89,7 +89,7 @@ def test_nodes_of_slurm_are_read_or_refused(record):
 
 
 @given(st.text() | VALUES.map(json.dumps) | st.builds(answer, st.just("jobs"), VALUES))
-def test_what_is_no_answer_of_slurm(text):
+def test_arbitrary_slurm_output_raises_only_batch_error(text):
     for read in (slurm.read_jobs, slurm.read_nodes, slurm.has_placeholder_node):
         with contextlib.suppress(BatchError):
             read(text)
@@ -101,14 +101,14 @@ def test_what_is_no_answer_of_slurm(text):
     ),
     st.sampled_from(["", "%2"]),
 )
-def test_sizes_of_arrays(ranges, most):
+def test_slurm_array_size_counts_all_ranges_and_steps(ranges, most):
     words = [f"{a}-{a + more}:{step}" if more else f"{a}" for a, more, step in ranges]
     size = sum(len(range(a, a + more + 1, step)) for a, more, step in ranges)
     assert slurm.array_size(",".join(words) + most) == size
 
 
 @given(st.integers(1, 9), st.integers(1, 64), st.integers(0, 10**6), st.none() | st.integers(0, 99))
-def test_what_a_job_of_slurm_asks_for(nodes, cpus, mem_mb, minutes):
+def test_slurm_job_request_is_parsed_into_per_node_resources(nodes, cpus, mem_mb, minutes):
     asked = {"node_count": nodes, "cpus": cpus * nodes, "memory_per_node": mem_mb}
     (job,) = slurm.read_jobs(answer("jobs", {**JOB, **asked, "time_limit": minutes}))
     wall_s = None if minutes is None else minutes * 60.0
@@ -120,7 +120,7 @@ def test_what_a_job_of_slurm_asks_for(nodes, cpus, mem_mb, minutes):
         dict.fromkeys(("id", "name", "owner", "state", "nodes", "mem", "walltime"), WORDS)
     )
 )
-def test_jobs_of_torque_that_make_no_sense_take_nobody_with_them(fields):
+def test_malformed_torque_job_records_do_not_hide_valid_jobs(fields):
     odd = PBS_JOB.format(**{name: xml(text) for name, text in fields.items()})
     good = PBS_JOB.format(
         id="4711", name="n", owner="u@h", state="Q", nodes="2:ppn=3", mem="1gb", walltime="1:00"
@@ -135,7 +135,7 @@ def test_jobs_of_torque_that_make_no_sense_take_nobody_with_them(fields):
 
 
 @given(st.fixed_dictionaries(dict.fromkeys(("name", "state", "np", "jobs", "status"), WORDS)))
-def test_nodes_of_torque_are_read_or_refused(fields):
+def test_torque_node_record_is_parsed_consistently_or_rejected(fields):
     text = PBS_NODE.format(**{name: xml(text) for name, text in fields.items()})
     with contextlib.suppress(BatchError):
         for _, node, _ in pbs.read_nodes(f"<Data>{text}</Data>"):
@@ -144,19 +144,19 @@ def test_nodes_of_torque_are_read_or_refused(fields):
 
 
 @given(st.text())
-def test_what_is_no_answer_of_torque(text):
+def test_arbitrary_torque_output_raises_only_batch_error(text):
     for read in (pbs.read_jobs, pbs.read_nodes):
         with contextlib.suppress(BatchError):
             read(text)
 
 
 @pytest.mark.parametrize("jobs", ["0-99999999999/1.server", "5-1/1.server"])
-def test_processors_that_cannot_be(jobs):
+def test_torque_node_with_an_invalid_processor_range_is_rejected(jobs):
     text = PBS_NODE.format(name="n", state="free", np=4, jobs=jobs, status="")
     with pytest.raises(BatchError, match="invalid job list"):
         pbs.read_nodes(f"<Data>{text}</Data>")
 
 
 def xml(text: str) -> str:
-    """As XML can have it: of control characters it has only some."""
+    """Escape the text for XML and drop control characters, most of which XML forbids."""
     return escape("".join(c for c in text if c.isprintable()))

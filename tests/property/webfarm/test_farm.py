@@ -1,4 +1,4 @@
-"""Whatever happens to a farm: nothing is there twice, and left alone it is what is wanted."""
+"""A web farm under random events: no duplicates, and convergence to the desired state."""
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -45,11 +45,11 @@ def do(world, what, value):
         case "deaf":
             world.deaf = value
         case "balancer":
-            # Without the file that says what it had, or from the start with nothing well.
+            # The balancer restarts with no healthy slots, with or without its state file.
             for slot in world.slots:
                 world.set(slot.name, well=False, **({} if value else {"mode": Mode.FREE}))
         case "wrapper":
-            # Killed: the next one knows what was written down.
+            # The wrapper is killed, and its successor recovers the persisted state.
             world.farm = Farm(world.rules, world.farm.rollout, world.farm.wanted)
             for instance in instances:
                 world.farm.adopt(instance, world.now_s)
@@ -58,7 +58,7 @@ def do(world, what, value):
 
 
 @given(steps, st.integers(1, 2))
-def test_nothing_is_there_twice_and_it_becomes_what_is_wanted(happening, batch):
+def test_farm_has_no_duplicates_and_converges_to_the_desired_size(happening, batch):
     world = World(agents=4, wanted=2, most=4, batch=batch)
     for what, value in happening:
         do(world, what, value)
@@ -77,7 +77,7 @@ def test_nothing_is_there_twice_and_it_becomes_what_is_wanted(happening, batch):
 
 
 @given(st.integers(1, 4), st.integers(1, 2), st.integers(4, 8))
-def test_a_deployment_never_has_fewer_than_wanted(wanted, batch, agents):
+def test_rollout_never_drops_below_the_desired_healthy_instance_count(wanted, batch, agents):
     world = World(agents=agents, wanted=wanted, most=4, batch=batch).steps(8)
     world.farm.rollout.begin("two")
     for _ in range(60):

@@ -1,4 +1,4 @@
-"""Whatever the load does: never outside the limits, no step that is too long, and settled."""
+"""The scaling policy under arbitrary load: size limits, step limits and convergence."""
 
 import math
 
@@ -29,7 +29,7 @@ def limits(draw):
 
 
 @given(limits(), st.integers(-5, 100), st.lists(samples, max_size=200))
-def test_never_outside_the_limits_and_never_a_step_too_long(of, servers, loads):
+def test_server_count_respects_size_and_step_limits_for_any_load(of, servers, loads):
     policy = Policy(of, servers)
     before = policy.servers
     assert of.minimum <= before <= of.maximum
@@ -43,14 +43,14 @@ def test_never_outside_the_limits_and_never_a_step_too_long(of, servers, loads):
 
 
 @given(limits(), st.integers(1, 50), st.floats(0, 5000))
-def test_a_steady_load_settles_where_no_server_gets_too_much(of, servers, load):
+def test_steady_load_settles_at_a_size_that_meets_the_per_server_target(of, servers, load):
     policy = Policy(of, servers)
     rounds = int(50 * (of.cool_down_s + of.calm_s + 3 * PERIOD_S) / PERIOD_S)
     for turn in range(rounds):
         policy.decide(turn * PERIOD_S, load)
     settled = policy.servers
     assert load / settled <= of.target * (1 + 1e-6) or settled == of.maximum
-    # And with no more than the margin asks for.
+    # There are also no more servers than the margin requires.
     if settled > max(of.minimum, servers):
         assert load / (settled - 1) > of.target * of.margin * (1 - 1e-6)
     assert policy.decide(rounds * PERIOD_S, load).servers == settled

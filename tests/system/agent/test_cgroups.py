@@ -1,4 +1,4 @@
-"""The isolator `cgroups` on this machine's kernel: the contract, and limits that hold.
+"""The `cgroups` isolator on the host kernel: the isolator contract and limit enforcement.
 
 `make test-vm` repeats these tests on cgroup v2.
 """
@@ -22,7 +22,7 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent import cgroup_host
 
 MIB = 1024 * 1024
-# Takes so many MB, says so, and keeps them.
+# Allocates the given number of MB, prints 1 and keeps the memory.
 TAKE = "python3 -c 'import time; b = bytearray({mb} * 1048576); print(1, flush=True); {then}'"
 SPIN = "while :; do :; done"
 
@@ -65,7 +65,7 @@ class TestContract(IsolatorContract):
 # ---- Memory ---------------------------------------------------------------------------------
 
 
-def test_a_task_over_its_memory_is_told_by_the_kernels_own_counter(h, isolator):
+def test_oom_kill_is_reported_as_a_fatal_memory_limitation(h, isolator):
     running = h.start(isolator, h.container(), "exec " + TAKE.format(mb=200, then="time.sleep(99)"))
     assert running.wait() == -signal.SIGKILL
     limitation = isolator.end("c1")
@@ -77,7 +77,7 @@ def test_a_task_over_its_memory_is_told_by_the_kernels_own_counter(h, isolator):
     assert isolator.usage("c1")["memory_oom_kills"] == 1
 
 
-def test_a_killed_child_is_told_while_its_parent_lives(h, isolator):
+def test_oom_kill_of_a_child_is_reported_as_non_fatal_while_the_task_runs(h, isolator):
     script = TAKE.format(mb=200, then="0") + "; echo $? > status; sleep 1000"
     running = h.start(isolator, h.container(), script)
     assert running.note("status") == "137"
@@ -88,7 +88,7 @@ def test_a_killed_child_is_told_while_its_parent_lives(h, isolator):
     assert h.finish(isolator, running) is None
 
 
-def test_a_shell_that_ends_with_its_killed_child_is_told_at_the_end(h, isolator):
+def test_shell_exiting_after_its_childs_oom_kill_gets_a_fatal_limitation(h, isolator):
     running = h.start(isolator, h.container(), TAKE.format(mb=200, then="0") + " || exit 5")
     assert running.wait() == 5
     limitation = isolator.end("c1")
@@ -98,13 +98,13 @@ def test_a_shell_that_ends_with_its_killed_child_is_told_at_the_end(h, isolator)
 
 
 @pytest.mark.parametrize("script", ["exit 137", "kill -9 $$"])
-def test_neither_exit_code_137_nor_a_kill_by_hand_is_taken_for_out_of_memory(h, isolator, script):
+def test_exit_code_137_or_manual_sigkill_is_not_reported_as_oom(h, isolator, script):
     running = h.start(isolator, h.container(), script)
     running.wait()
     assert isolator.end("c1") is None
 
 
-def test_what_happened_before_anybody_watched_is_told_too(h, isolator):
+def test_oom_kill_before_the_watch_starts_is_still_reported(h, isolator):
     script = TAKE.format(mb=200, then="0") + "; echo $? > status; sleep 1000"
     preparation_over = isolator.watch
     isolator.watch = lambda *_: None
@@ -114,7 +114,7 @@ def test_what_happened_before_anybody_watched_is_told_too(h, isolator):
     wait_for("the kernel's word", lambda: running.told)
 
 
-def test_memory_may_be_taken_up_to_a_limit_that_grows(h, isolator):
+def test_task_can_use_memory_up_to_a_raised_limit(h, isolator):
     take = TAKE.format(mb=100, then="time.sleep(99)")
     script = f"read go < go; exec {take} > taken"
     container = h.container()
@@ -129,7 +129,7 @@ def test_memory_may_be_taken_up_to_a_limit_that_grows(h, isolator):
     assert used["memory_rss_bytes"] > 100 * MIB
 
 
-def test_a_limit_below_what_is_used_is_not_forced_and_kills_nobody(h, isolator):
+def test_memory_limit_is_not_lowered_below_current_usage(h, isolator):
     take = TAKE.format(mb=100, then="time.sleep(99)")
     running = h.start(isolator, h.container(resources="cpus:1;mem:200"), f"exec {take} > taken")
     running.note("taken")
@@ -160,7 +160,7 @@ def test_clean_page_cache_does_not_stop_a_limit_from_shrinking(h, isolator):
 # ---- Processor time --------------------------------------------------------------------------
 
 
-def test_a_hard_limit_of_processor_time_holds_and_throttling_is_counted(h, isolator):
+def test_cpu_hard_limit_is_enforced_and_throttling_is_counted(h, isolator):
     began = time.monotonic()
     h.start(isolator, h.container(resources="cpus:0.2;mem:64"), SPIN)
     wait_for("throttling", lambda: isolator.usage("c1").get("cpu_throttled_periods", 0) >= 5)
@@ -169,14 +169,14 @@ def test_a_hard_limit_of_processor_time_holds_and_throttling_is_counted(h, isola
     assert used["cpu_limit_cores"] == 0.2
     assert used["cpu_periods"] >= used["cpu_throttled_periods"] >= 5
     assert used["cpu_throttled_seconds"] > 0
-    # No time is asserted here but the kernel's own: it gave no more than a fifth, and one
-    # period's worth for the start.
+    # Only kernel-accounted time is asserted: at most a fifth of the elapsed time, plus one period
+    # for the start.
     assert used["cpu_user_seconds"] + used["cpu_system_seconds"] < 0.2 * (took + 0.1) + 0.1
     isolator.update("c1", Resources.of(cpus=1.5, mem=64))
     assert isolator.usage("c1")["cpu_limit_cores"] == 1.5
 
 
-def test_whole_cores_are_ones_own(h, isolator, lacking):
+def test_whole_cores_label_gives_exclusive_cpus_until_the_task_ends(h, isolator, lacking):
     if (os.cpu_count() or 1) < 2:
         lacking("two processors")
     label = {"mesos_py.whole_cores": "true"}
@@ -193,7 +193,7 @@ def test_whole_cores_are_ones_own(h, isolator, lacking):
 # ---- Processes --------------------------------------------------------------------------------
 
 
-def test_a_fork_bomb_stays_within_its_limit_and_ends_as_a_whole(h, isolator):
+def test_fork_bomb_is_capped_by_the_pids_limit_and_fully_killed(h, isolator):
     bomb = "b() { setsid sh -c 'sleep 100 & sleep 100 & wait' & b & b & }; b; b; sleep 1000"
     h.start(isolator, h.container(resources="cpus:1;mem:128"), f"exec 2>/dev/null; {bomb}")
     wait_for("the limit", lambda: isolator.usage("c1")["pids"] >= 49)
@@ -202,7 +202,7 @@ def test_a_fork_bomb_stays_within_its_limit_and_ends_as_a_whole(h, isolator):
     assert isolator.killer.pids(isolator.layout.kill.agent.child("c1")) == []
 
 
-def test_pause_stops_all_of_it_and_resume_lets_it_go_on(h, isolator):
+def test_paused_container_uses_no_cpu_until_resumed(h, isolator):
     h.start(isolator, h.container(), SPIN)
 
     def used():
@@ -222,8 +222,8 @@ def test_pause_stops_all_of_it_and_resume_lets_it_go_on(h, isolator):
 # ---- Disks -------------------------------------------------------------------------------------
 
 
-def test_disk_traffic_is_limited_and_counted(h, isolator):
-    # v1 counts only on disks for which somebody has a limit.
+def test_disk_writes_are_counted_for_a_container_with_an_io_limit(h, isolator):
+    # cgroup v1 counts I/O only on disks that have a limit.
     label = {"mesos_py.io_max": "* wbps=1000000000"}
     container = h.container(resources="cpus:1;mem:128", labels=label)
     script = "dd if=/dev/zero of=file bs=1M count=4 oflag=direct 2>/dev/null; echo $? > done"

@@ -1,6 +1,6 @@
-"""Field cases of isolation: what the kernel killed, what tasks leave, who owns what.
+"""Field cases of isolation: OOM kills, leftover processes and cgroup ownership.
 
-With real agents; each has its groups beneath one that is this test run's own.
+The agents are real. Their cgroups are nested under one that belongs to this test run.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def task(name: str, script: str, *, mem: float = 64, cpus: float = 0.1, **more) 
 
 
 def containers(agent_id: str = "A1") -> set[str]:
-    """The containers that there are groups of."""
+    """Return the IDs of the containers that have cgroups."""
     names = (Path(each).parts for each in cgroup_host.groups_named(agent_id))
     return {parts[-1] for parts in names if parts[-2] == agent_id} - {"shared"}
 
@@ -68,7 +68,7 @@ def containers(agent_id: str = "A1") -> set[str]:
 
 
 @pytest.mark.parametrize("script", [f"exec {HOG}", f"{HOG}; exit $?", f"{HOG} || exit 3"])
-async def test_a_task_over_its_memory_fails_with_limit_and_peak(master, agent, script):
+async def test_task_over_its_memory_limit_fails_with_limit_and_peak_reported(master, agent, script):
     master.run(task("t", script))
     failed = await master.status("t", pb.TASK_FAILED)
     assert failed.reason == MEMORY
@@ -81,7 +81,7 @@ async def test_a_task_over_its_memory_fails_with_limit_and_peak(master, agent, s
     assert failed.source == pb.TaskStatus.SOURCE_AGENT
 
 
-async def test_a_kill_after_the_grace_is_killed_and_not_out_of_memory(master, agent):
+async def test_sigkill_after_the_grace_period_is_task_killed_not_oom(master, agent):
     master.run(task("t", "trap '' TERM; touch deaf; while :; do sleep 1; done"))
     await master.status("t", pb.TASK_RUNNING)
     await eventually((agent.sandbox("t") / "deaf").exists)
@@ -91,7 +91,7 @@ async def test_a_kill_after_the_grace_is_killed_and_not_out_of_memory(master, ag
     assert killed.exit_status.signal == signal.SIGKILL
 
 
-async def test_a_killed_child_is_told_while_the_task_goes_on(master, agent):
+async def test_oom_kill_of_a_child_is_reported_while_the_task_keeps_running(master, agent):
     master.run(task("t", f"{HOG}; until [ -e go ]; do sleep 0.02; done"))
     limitation = await master.until(
         lambda: next((s for s in master.updates("t") if s.reason == MEMORY), None)
@@ -106,7 +106,7 @@ async def test_a_killed_child_is_told_while_the_task_goes_on(master, agent):
     assert master.states("t") == ["STARTING", "RUNNING", "RUNNING", "FINISHED"]
 
 
-async def test_a_later_failure_says_what_had_been_killed_before(master, agent):
+async def test_later_failure_message_mentions_the_earlier_oom_kill(master, agent):
     master.run(task("t", f"{HOG}; until [ -e go ]; do sleep 0.02; done; exit 4"))
     await master.until(lambda: any(s.reason == MEMORY for s in master.updates("t")))
     (agent.sandbox("t") / "go").touch()
@@ -115,14 +115,14 @@ async def test_a_later_failure_says_what_had_been_killed_before(master, agent):
     assert failed.message.startswith("Command exited with status 4. Before that: Memory limit")
 
 
-async def test_a_task_that_copes_with_a_killed_child_at_once_has_finished(master, agent):
+async def test_task_exiting_zero_after_a_childs_oom_kill_is_finished(master, agent):
     master.run(task("t", f"{HOG}; exit 0"))
     finished = await master.status("t", pb.TASK_FINISHED)
     assert finished.exit_status.exit_code == 0
 
 
 @pytest.mark.parametrize("script", ["exit 137", "kill -9 $$"])
-async def test_exit_code_137_by_hand_is_an_ordinary_failure(master, agent, script):
+async def test_exit_code_137_without_oom_is_an_ordinary_failure(master, agent, script):
     master.run(task("t", script))
     failed = await master.status("t", pb.TASK_FAILED)
     assert not failed.HasField("reason")
@@ -131,7 +131,7 @@ async def test_exit_code_137_by_hand_is_an_ordinary_failure(master, agent, scrip
 
 # ---- The complete kill ----------------------------------------------------------------------
 
-# A child that has left session, parent and environment; it says its pid.
+# A child that drops its session, parent and environment, and writes its PID to a file.
 STRAY = "(setsid env -i sh -c 'echo $$ > stray; exec sleep 1000' &)"
 
 
@@ -154,14 +154,14 @@ async def test_a_kill_reaches_a_child_that_has_left_its_session(master, agent):
     assert gone(stray)
 
 
-async def test_the_end_of_a_task_is_told_when_its_stray_children_are_gone(master, agent):
+async def test_task_finished_is_sent_only_after_orphaned_children_are_gone(master, agent):
     master.run(task("t", f"{STRAY}; until [ -s stray ]; do sleep 0.01; done"))
     await master.status("t", pb.TASK_FINISHED)
     assert gone(await stray_of(agent, "t"))
     await eventually(lambda: not containers())
 
 
-async def test_an_agent_that_stops_takes_all_groups_with_it(master, tmp_path):
+async def test_agent_shutdown_kills_orphans_and_removes_all_cgroups(master, tmp_path):
     async with running_agent(master, tmp_path / "agent", *ISOLATED) as agent:
         master.run(task("t", f"{STRAY}; sleep 1000"))
         stray = await stray_of(agent, "t")
@@ -174,7 +174,7 @@ async def test_an_agent_that_stops_takes_all_groups_with_it(master, tmp_path):
 
 
 class Restarted:
-    """An agent that is killed and started again in the same directory; its tasks go on."""
+    """An agent that is killed and restarted in the same directory while its tasks keep running."""
 
     def __init__(self, master: FakeMaster, work_dir: Path) -> None:
         self.master = master
@@ -200,12 +200,12 @@ class Restarted:
         if self.agent is not None and self.agent.process.poll() is not None:
             await self.start()
         if self.agent is not None:
-            self.agent.process.send_signal(signal.SIGINT)  # ends its tasks too
+            self.agent.process.send_signal(signal.SIGINT)  # also kills tasks
             assert await self.agent.ended() == 0, self.agent.log.read_text()
 
 
 async def three_tasks(master: FakeMaster, letter: str) -> list[int]:
-    """Their pids."""
+    """Start three tasks and return their PIDs."""
     names = [f"{letter}{number}" for number in range(3)]
     master.run(*(task(name, "sleep 1000") for name in names))
     running = [await master.status(name, pb.TASK_RUNNING) for name in names]
@@ -232,7 +232,7 @@ async def test_two_agents_on_one_machine_leave_each_others_tasks_alone(tmp_path)
         assert {"FAILED", "LOST"}.isdisjoint(theirs.states("b0"))
 
 
-async def test_groups_of_tasks_that_ended_without_their_agent_are_removed(master, tmp_path):
+async def test_restarted_agent_removes_cgroups_of_tasks_that_already_exited(master, tmp_path):
     async with Restarted(master, tmp_path / "a") as host:
         await host.start("end")
         pids = await three_tasks(master, "a")
@@ -244,7 +244,7 @@ async def test_groups_of_tasks_that_ended_without_their_agent_are_removed(master
         await eventually(lambda: not containers())
 
 
-async def test_why_a_task_ended_while_its_agent_was_away_is_told(master, tmp_path):
+async def test_oom_kill_during_agent_downtime_is_reported_after_restart(master, tmp_path):
     async with Restarted(master, tmp_path / "a") as host:
         agent = await host.start()
         master.run(task("t", f"until [ -e go ]; do sleep 0.02; done; {HOG}; exit $?"))
@@ -259,7 +259,7 @@ async def test_why_a_task_ended_while_its_agent_was_away_is_told(master, tmp_pat
         assert failed.message.startswith("Memory limit exceeded: limit 64 MB, peak 64 MB")
 
 
-async def test_a_task_that_an_agent_takes_up_again_is_still_limited_and_watched(master, tmp_path):
+async def test_recovered_task_keeps_its_memory_limit_and_oom_reporting(master, tmp_path):
     async with Restarted(master, tmp_path / "a") as host:
         agent = await host.start()
         master.run(task("t", f"until [ -e go ]; do sleep 0.02; done; {HOG}; sleep 1000"))
@@ -276,8 +276,8 @@ async def test_a_task_that_an_agent_takes_up_again_is_still_limited_and_watched(
 
 SHORT = 2000
 AT_ONCE = 200
-# Connections of the moment; and threads of pools, which take a further one, up to their bound,
-# whenever two pieces of work happen to meet. What every task or stray left would be hundreds.
+# Allow for transient connections, and for thread pools, which grow up to their bound whenever two
+# jobs overlap. A leak per task or per orphan would be in the hundreds.
 ALLOWED = {"descriptors": 2, "threads": 40}
 MOMENTS = 300
 
@@ -294,11 +294,11 @@ def traces(agent: AgentProcess) -> dict[str, int]:
 
 
 @pytest.mark.extended
-async def test_after_2000_short_tasks_with_stray_children_nothing_is_left(master, agent):
+async def test_2000_short_tasks_with_orphaned_children_leak_no_resources(master, agent):
     async def run(first: int, count: int) -> None:
         names = [f"t{number}" for number in range(first, first + count)]
-        # Every second one leaves a child in a session of its own, half of these without
-        # the environment by which it could be known.
+        # Every second task leaves a child in a new session. Half of those also drop the environment
+        # that could identify them.
         kinds = ("true", "(setsid sleep 1000 &)", "true", "(setsid env -i sleep 1000 &)")
         master.run(*(task(name, kinds[n % 4], cpus=0.01) for n, name in enumerate(names)))
         for name in names:
@@ -311,7 +311,7 @@ async def test_after_2000_short_tasks_with_stray_children_nothing_is_left(master
         await run(first, AT_ONCE)
     await eventually(lambda: not containers())
     left: dict[str, int] = {}
-    # Of the last ones something may be on its way out, for a moment.
+    # Cleanup of the last tasks may still be in progress.
     for _ in range(MOMENTS):
         after = await asyncio.to_thread(traces, agent)
         more = {name: after[name] - before[name] for name in before}

@@ -1,4 +1,4 @@
-"""The agent as process 1, as in a container without an init: nobody else reaps orphans."""
+"""The agent as PID 1, as in a container without an init, where it must reap orphans itself."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.kit.agent.fake_master import (
 pytestmark = pytest.mark.needs("root", "unshare")
 
 TASKS = 200
-# Half of them leave a grandchild in a session of its own, which outlives them for a moment.
+# Half of the tasks leave a grandchild in a new session that briefly outlives them.
 STRAY = "(setsid sh -c 'sleep 0.05; (exec -a stray sleep 0.05) &' &) ; exit 0"
 
 
@@ -37,18 +37,18 @@ def zombies_below(pid: int) -> list[int]:
             state = Path(f"/proc/{child}/stat").read_text().rpartition(")")[2].split()[0]
             found += [child] if state == "Z" else zombies_below(child)
         except (FileNotFoundError, ProcessLookupError):
-            continue  # it has ended, and been reaped
+            continue  # already exited and reaped
     return found
 
 
 def number_within(pid: int) -> int:
-    """What the process is called in its own namespace."""
+    """Return the process's PID in its own namespace."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return int(next(line for line in lines if line.startswith("NSpid")).split()[-1])
 
 
-async def test_an_agent_that_is_process_1_leaves_no_zombies(master, tmp_path):
-    # The signal goes to unshare, which has it passed on to the agent.
+async def test_agent_running_as_pid_1_leaves_no_zombies(master, tmp_path):
+    # The signal goes to unshare, which forwards it to the agent.
     wrapper = ["unshare", "--pid", "--fork", "--mount-proc", "--kill-child=SIGTERM"]
     agent = AgentProcess(master.address, tmp_path / "agent", wrapper=wrapper)
     await eventually(lambda: children_of(agent.pid))
@@ -64,7 +64,7 @@ async def test_an_agent_that_is_process_1_leaves_no_zombies(master, tmp_path):
             for task_id in batch:
                 await master.status(task_id, pb.TASK_FINISHED)
         await eventually(lambda: zombies_below(agent.pid) == [])
-        # The warden, and nothing of a task.
+        # Only the warden remains, with no task processes.
         await eventually(lambda: len(children_of(inner)) == 1)
         [warden] = children_of(inner)
         await eventually(lambda: children_of(warden) == [])

@@ -1,4 +1,4 @@
-"""Probes in control groups and networks of tasks, and what the kernel counts for them."""
+"""Health checks inside task cgroups and networks, and kernel usage statistics."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SOON: dict[str, Any] = {"delay_s": 0, "interval_s": 0.1, "grace_s": 60, "failure
 
 @pytest.fixture
 async def agent(lacking, tmp_path: Path) -> AsyncIterator[tuple[FakeMaster, AgentProcess]]:
-    """With control groups."""
+    """Start a fake master and an agent with cgroup isolation."""
     if (what := cgroup_host.missing_prerequisite()) is not None:
         lacking(what)
     async with FakeMaster() as master, running_agent(master, tmp_path / "agent", *GROUPS) as made:
@@ -52,7 +52,7 @@ def task(name: str, script: str, **more) -> pb.TaskInfo:
 
 
 def names_of(task_id: str) -> list[str]:
-    """What its processes are called; those that end meanwhile are left out."""
+    """Return the names of the task's processes, skipping those that exit meanwhile."""
     found = []
     for pid in processes_of(task_id):
         with contextlib.suppress(OSError):
@@ -73,13 +73,13 @@ async def containers(agent: AgentProcess) -> list[Response.GetContainers.Contain
         return list(answer.get_containers.containers)
 
 
-async def test_a_command_check_is_in_the_control_groups_of_its_task(agent):
+async def test_command_health_check_runs_in_the_cgroups_of_its_task(agent):
     master, made = agent
     check = 'grep -q "/${MESOS_CONTAINER_ID%.health}$" /proc/self/cgroup'
     health = health_command(f"{check} && touch begun && exec sleep 1000", **SOON)
     quick = health_command(check, **SOON)
     script = "while ! test -e begun; do sleep 0.02; done; exit 7"
-    # One ends while it is being looked at: nothing of its groups stays.
+    # One task exits during its health check. None of its cgroups may remain.
     master.run(
         task("quick", "exec sleep 1000", health_check=quick),
         task("ends", script, health_check=health),
@@ -96,7 +96,7 @@ async def test_a_command_check_is_in_the_control_groups_of_its_task(agent):
     await eventually(lambda: not cgroup_host.groups_named(gone))
 
 
-async def test_what_control_groups_count_is_shown(agent):
+async def test_get_containers_reports_cgroup_resource_statistics(agent):
     master, made = agent
     master.run(task("t", "head -c 30M /dev/zero | tail; exec sleep 1000"))
     await master.status("t", pb.TASK_RUNNING)
@@ -105,7 +105,7 @@ async def test_what_control_groups_count_is_shown(agent):
         (container,) = await containers(made)
         return container.resource_statistics
 
-    # Its shell is the only one before it has begun, too.
+    # Wait for the name: the task also has a single process before its shell starts the pipeline.
     await eventually(lambda: names_of("t") == ["sleep"])
     found = await statistics()
     assert found.mem_limit_bytes == 64 * 2**20
@@ -116,7 +116,7 @@ async def test_what_control_groups_count_is_shown(agent):
     assert not found.other
 
 
-async def test_an_http_check_looks_into_the_network_of_its_task(here: Machine, tmp_path):
+async def test_http_health_check_runs_in_the_network_namespace_of_its_task(here: Machine, tmp_path):
     async with FakeMaster() as master, running_agent(master, tmp_path / "agent", *NETWORK) as made:
         serve = "exec python3 -m http.server --bind 127.0.0.1 $PORT0"
         web = command("web", serve, health_check=health_http(31000, **SOON))

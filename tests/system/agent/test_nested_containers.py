@@ -1,4 +1,4 @@
-"""Containers within those of tasks: in the groups, as the user and with the limits of the task."""
+"""Nested containers, which share the cgroups, user and limits of their task."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ async def agent(master: FakeMaster, tmp_path: Path) -> AsyncIterator[AgentProces
         yield made
 
 
-async def test_it_shares_what_the_task_was_given(master, agent):
+async def test_nested_container_inherits_the_tasks_cgroups_user_and_rlimits(master, agent):
     kind = pb.RLimitInfo.RLimit.RLMT_NOFILE
     limits = pb.RLimitInfo(rlimits=[pb.RLimitInfo.RLimit(type=kind, soft=70, hard=80)])
     container = pb.ContainerInfo(type=pb.ContainerInfo.MESOS, rlimit_info=limits)

@@ -1,4 +1,4 @@
-"""Tasks with networks of their own, in a real agent, on a machine made for the test."""
+"""Tasks with their own network namespaces, run by a real agent on a simulated host."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.needs("root")
 
 PLAIN = {"lo", "eth0"}
 FLAGS = ("--isolation", "network,rlimits", "--resources", "ports:[31000-31099]")
-# Answers each connection with its name, after it has said that it is ready.
+# Prints "ready", then replies to each connection with its name.
 SERVE = """
 import os, socket, sys
 listening = socket.create_server(("0.0.0.0", int(sys.argv[1])))
@@ -48,7 +48,7 @@ async def agent(master: FakeMaster, tmp_path: Path) -> AsyncIterator[AgentProces
 
 
 def server(task_id: str, tmp_path: Path, *ports: int, inside: int = 0, **network) -> pb.TaskInfo:
-    """A task that answers at its port with its id."""
+    """Return a task that replies with its ID on its port."""
     script = tmp_path / "serve.py"
     script.write_text(SERVE)
     port = str(inside) if inside else "$PORT0"
@@ -60,12 +60,14 @@ def server(task_id: str, tmp_path: Path, *ports: int, inside: int = 0, **network
 
 
 async def ready(agent: AgentProcess, task_id: str) -> str:
-    """Wait until the server listens; its address."""
+    """Wait until the server listens, and return its address."""
     await eventually(lambda: agent.output(task_id).endswith("\n"))
     return agent.output(task_id).split()[1]
 
 
-async def test_a_task_is_reached_at_its_port_and_leaves_nothing(here, master, agent, tmp_path):
+async def test_task_is_reachable_on_its_port_and_its_network_is_cleaned_up(
+    here, master, agent, tmp_path
+):
     master.run(server("web", tmp_path, 31000))
     assert await ready(agent, "web") == "10.213.0.2"
     running = await master.status("web", pb.TASK_RUNNING)
@@ -91,7 +93,7 @@ async def test_two_tasks_listen_on_the_same_port_each_in_its_own_network(
     assert here.outside(lambda: greet(ADDRESS, 31001)) == "two"
 
 
-async def test_a_port_is_free_for_the_next_task_as_soon_as_the_last_one_has_ended(
+async def test_port_is_reusable_as_soon_as_the_previous_task_has_ended(
     here, master, agent, tmp_path
 ):
     for number in range(4):
@@ -103,7 +105,9 @@ async def test_a_port_is_free_for_the_next_task_as_soon_as_the_last_one_has_ende
         await master.status(task_id, pb.TASK_KILLED)
 
 
-async def test_what_cannot_be_fails_the_task_with_field_and_value(here, master, agent, tmp_path):
+async def test_mapping_an_unallocated_port_fails_the_task_naming_field_and_value(
+    here, master, agent, tmp_path
+):
     mapping = pb.NetworkInfo.PortMapping(host_port=31050, container_port=80)
     master.run(server("t", tmp_path, 31000, inside=80, port_mappings=[mapping]))
     failed = await master.status("t", pb.TASK_FAILED)
@@ -114,14 +118,14 @@ async def test_what_cannot_be_fails_the_task_with_field_and_value(here, master, 
     )
 
 
-async def test_after_a_kill_of_the_agent_its_next_run_removes_what_is_left(
+async def test_next_agent_run_removes_network_leftovers_after_sigkill(
     here, master, agent, tmp_path
 ):
     master.run(server("web", tmp_path, 31000, labels=pb.Labels(labels=[RATE])))
     await ready(agent, "web")
     agent.process.send_signal(signal.SIGKILL)
     await agent.ended()
-    # Its warden ends the tasks, and with them their namespaces and devices go.
+    # The warden kills the tasks, which removes their namespaces and devices.
     await eventually(lambda: names.veth("A1", container_id(agent)) not in device_names())
     assert names.shaper("A1", container_id(agent)) in device_names()
     async with running_agent(master, tmp_path / "again", *FLAGS) as again:
@@ -145,9 +149,7 @@ def container_id(agent: AgentProcess) -> str:
     return os.path.basename(agent.sandbox("web"))  # noqa: PTH119
 
 
-async def test_a_task_goes_on_in_its_network_while_its_agent_is_away_and_is_taken_up(
-    here, master, tmp_path
-):
+async def test_task_stays_reachable_during_agent_restart_and_is_recovered(here, master, tmp_path):
     flags = (*FLAGS, "--tasks-on-exit", "keep")
     first = AgentProcess(master.address, tmp_path / "agent", *flags)
     await master.registered()
@@ -157,7 +159,7 @@ async def test_a_task_goes_on_in_its_network_while_its_agent_is_away_and_is_take
     await first.ended()
     assert here.outside(lambda: greet(ADDRESS, 31000)) == "web"
     async with running_agent(master, tmp_path / "agent", *flags) as second:
-        # A new one gets another address, and its own port.
+        # A new task gets a different address and its own port.
         master.run(server("more", tmp_path, 31001))
         assert await ready(second, "more") == "10.213.0.3"
         assert here.outside(lambda: greet(ADDRESS, 31000)) == "web"
@@ -173,7 +175,7 @@ async def test_a_task_goes_on_in_its_network_while_its_agent_is_away_and_is_take
 
 
 @pytest.mark.extended
-async def test_a_clean_up_removes_all_that_is_left_of_the_agent(here, master, tmp_path):
+async def test_recover_cleanup_removes_all_devices_and_port_mappings(here, master, tmp_path):
     flags = (*FLAGS, "--tasks-on-exit", "keep")
     agent = AgentProcess(master.address, tmp_path / "agent", *flags)
     await master.registered()
@@ -187,9 +189,7 @@ async def test_a_clean_up_removes_all_that_is_left_of_the_agent(here, master, tm
     assert mapped_ports() == []
 
 
-async def test_without_forwarding_the_agent_does_not_start_and_says_what_to_do(
-    here, master, tmp_path
-):
+async def test_agent_without_ip_forwarding_exits_with_a_sysctl_hint(here, master, tmp_path):
     here.forward(False)
     agent = AgentProcess(master.address, tmp_path / "agent", *FLAGS)
     assert await agent.ended() != 0
@@ -197,7 +197,7 @@ async def test_without_forwarding_the_agent_does_not_start_and_says_what_to_do(
 
 
 @pytest.mark.extended
-def test_run_asks_for_a_network_and_limits_on_the_command_line(here, tmp_path):
+def test_run_command_applies_own_network_and_rlimit_options(here, tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", isolation="network,rlimits")
         options = ["--own-network", "--ports", "1", "--rlimit", "nofile=77"]

@@ -1,4 +1,4 @@
-"""The network isolator on the real kernel: the end, the next run, what the machine lacks."""
+"""The network isolator on the real kernel: cleanup, recovery and missing host prerequisites."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ from tests.kit.waiting import until
 pytestmark = pytest.mark.needs("root")
 
 
-def test_nothing_is_left_and_the_end_may_come_twice(here):
+def test_network_cleanup_leaves_nothing_behind_and_is_idempotent(here):
     network = isolator()
     with no_descriptor_leak(os.getpid(), limit_s=0):
         asked = info(labels=labels(egress="1mbit"))
@@ -60,7 +60,7 @@ def test_nothing_is_left_and_the_end_may_come_twice(here):
         assert not Nat(names.table(AGENT)).exists()
 
 
-def test_the_bridge_stays_while_a_container_runs_on_without_its_agent(here):
+def test_close_keeps_the_bridge_while_a_container_is_still_running(here):
     network = isolator()
     with running(network, container("c1")):
         network.close()
@@ -69,7 +69,7 @@ def test_the_bridge_stays_while_a_container_runs_on_without_its_agent(here):
     assert device_names() == PLAIN
 
 
-def test_the_next_run_takes_up_what_still_runs_and_removes_what_does_not(here):
+def test_recovery_keeps_running_containers_and_removes_exited_ones(here):
     asked = info(labels=labels(egress="5mbit"))
     first = isolator()
     with (
@@ -81,7 +81,7 @@ def test_the_next_run_takes_up_what_still_runs_and_removes_what_does_not(here):
         ) as [lives, ended],
         lives.greeter("lives", 31000),
     ):
-        # The agent is killed; one of its containers ends before it is back.
+        # The agent is killed, and one of its containers exits before the restart.
         second = isolator()
         second.recover([recovered("lives", 31000, asked=asked)])
         assert here.outside(lambda: greet(ADDRESS, 31000)) == "lives"
@@ -89,7 +89,7 @@ def test_the_next_run_takes_up_what_still_runs_and_removes_what_does_not(here):
         assert names.veth(AGENT, "ended") not in device_names()
         assert names.shaper(AGENT, "ended") not in device_names()
         assert second.usage("lives")["net_tx_bytes"] > 0
-        # A new one gets an address that nobody has.
+        # A new container gets an unused address.
         with running(second, container("new", 31001)) as [new]:
             assert new.address not in (lives.address, ended.address)
         second.update("lives", Resources.of(cpus=1, ports=[(31005, 31005)]))
@@ -99,7 +99,7 @@ def test_the_next_run_takes_up_what_still_runs_and_removes_what_does_not(here):
     assert device_names() == PLAIN
 
 
-def test_the_next_run_without_containers_removes_what_the_last_one_left(here):
+def test_recovery_without_containers_removes_leftover_devices_and_ports(here):
     asked = info(labels=labels(egress="5mbit"))
     with running(isolator(), container("c1", 31000, asked=asked), cleanup=False):
         pass
@@ -112,7 +112,7 @@ def test_the_next_run_without_containers_removes_what_the_last_one_left(here):
     assert not Nat(names.table(AGENT)).exists()
 
 
-def test_what_only_looks_like_this_agents_is_left_alone(here):
+def test_recovery_leaves_similarly_named_devices_of_other_owners_alone(here):
     other = isolator(AGENT[:-1], network_range="10.99.0.0/24")
     longer = isolator(f"{AGENT}0", network_range="10.98.0.0/24")
     address = IPv4Address("10.213.0.9")
@@ -144,7 +144,7 @@ def test_what_only_looks_like_this_agents_is_left_alone(here):
     assert device_names() == {*PLAIN, *strangers}
 
 
-def test_ports_that_were_flushed_while_the_agent_was_away_are_mapped_again(here):
+def test_recovery_restores_port_mappings_flushed_during_agent_downtime(here):
     with (
         running(isolator(), container("c1", 31000, 31001), cleanup=False) as [inside],
         inside.greeter("there", 31001),
@@ -159,7 +159,7 @@ def test_ports_that_were_flushed_while_the_agent_was_away_are_mapped_again(here)
     assert device_names() == PLAIN
 
 
-def test_a_container_whose_wishes_are_not_understood_any_more_runs_on(here):
+def test_recovered_container_with_an_unknown_network_name_stays_reachable(here):
     with running(isolator(), container("c1", 31000), cleanup=False) as [inside]:
         again = isolator()
         again.recover([recovered("c1", 31000, asked=info("of-an-older-version"))])
@@ -181,14 +181,14 @@ def test_a_container_of_an_earlier_run_is_cleaned_up_by_its_id_alone(here):
     assert device_names() == PLAIN
 
 
-def test_another_range_is_refused_while_containers_have_addresses_of_the_last_one(here):
+def test_recovery_rejects_a_new_address_range_while_the_old_one_is_in_use(here):
     with running(isolator(), container("c1"), cleanup=False):
         later = isolator(network_range="10.99.0.0/24")
         with pytest.raises(InvalidValue, match=r"c1 still runs with the address 10\.213\.0\.2"):
             later.recover([recovered("c1")])
 
 
-def test_a_bridge_that_was_half_made_is_completed(here):
+def test_partially_created_bridge_is_completed(here):
     add_device(BRIDGE, kind="bridge")
     network = isolator()
     with running(network, container("c1", 31000)) as [inside], inside.greeter("there", 31000):
@@ -197,7 +197,7 @@ def test_a_bridge_that_was_half_made_is_completed(here):
     assert device_names() == PLAIN
 
 
-def test_a_device_of_somebody_else_under_the_bridges_name_is_an_error_and_stays(here):
+def test_foreign_device_with_the_bridge_name_is_an_error_and_is_kept(here):
     add_device(BRIDGE)
     network = isolator()
     with pytest.raises(
@@ -212,14 +212,14 @@ def test_a_device_of_somebody_else_under_the_bridges_name_is_an_error_and_stays(
 # ---- What the machine lacks ---------------------------------------------------------
 
 
-def test_a_range_that_the_machine_uses_itself_is_refused(here):
+def test_address_range_overlapping_a_host_device_is_rejected(here):
     add_device("other", kind="bridge")
     set_up("other", "10.213.7.1")
     with pytest.raises(InvalidValue, match=r"overlaps with 10\.213\.7\.1/24 of the device other"):
         isolator()
 
 
-def test_two_agents_of_one_machine_need_two_ranges(here):
+def test_two_agents_on_one_host_cannot_share_an_address_range(here):
     first, second = isolator("A1"), isolator("A2")
     with running(first, container("c1")):
         with pytest.raises(InvalidValue, match="needs its own range"):
@@ -230,13 +230,13 @@ def test_two_agents_of_one_machine_need_two_ranges(here):
     assert device_names() == PLAIN
 
 
-def test_without_forwarding_the_agent_says_what_to_do(here):
+def test_disabled_ip_forwarding_raises_an_error_with_a_sysctl_hint(here):
     here.forward(False)
     with pytest.raises(Refused, match="sysctl -w"):
         isolator()
 
 
-def test_more_containers_than_addresses_are_refused_in_words(here):
+def test_exhausted_address_range_raises_a_descriptive_error(here):
     network = isolator(network_range="10.99.0.0/29")
     with running(network, *(container(f"c{n}") for n in range(5))):
         with pytest.raises(MesosPyError, match=r"all 5 addresses of 10\.99\.0\.0/29 are taken"):
@@ -246,7 +246,7 @@ def test_more_containers_than_addresses_are_refused_in_words(here):
     assert device_names() == PLAIN
 
 
-def test_tables_of_others_are_not_touched(here):
+def test_unrelated_nftables_tables_are_left_untouched(here):
     with NFTables(nfgen_family=socket.AF_INET) as nft:
         nft.table("add", name="theirs")
     network = isolator()
@@ -260,7 +260,7 @@ def test_tables_of_others_are_not_touched(here):
 
 
 class Networked(NetworkIsolator):
-    """All its containers ask for a network of their own."""
+    """A network isolator that gives every container its own network."""
 
     def prepare(self, container: Container) -> Preparation:
         return super().prepare(replace(container, info=info()))
@@ -274,7 +274,7 @@ class TestContract(IsolatorContract):
 
     @pytest.fixture(autouse=True)
     def somewhere(self, here: Machine) -> None:
-        """In namespaces of its own, like all tests here."""
+        """Run the contract in private namespaces, like all tests in this file."""
         self.ranges: dict[str, str] = {}
 
     def make(self, facts: AgentFacts) -> NetworkIsolator:

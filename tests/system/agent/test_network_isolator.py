@@ -1,4 +1,4 @@
-"""The network isolator on the real kernel: what a container gets."""
+"""The network isolator on the real kernel: devices, ports and rates of a container."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ PortMapping = pb.NetworkInfo.PortMapping
 # ---- What a container has -----------------------------------------------------------
 
 
-def test_a_container_has_a_loopback_device_an_address_and_a_way_out(here):
+def test_container_has_loopback_an_address_and_outbound_connectivity(here):
     network = isolator()
     with running(network, container("c1")) as [inside]:
         assert inside.address == "10.213.0.2"
@@ -58,12 +58,12 @@ def test_a_container_has_a_loopback_device_an_address_and_a_way_out(here):
         assert inside.do(talk_to_itself) == "itself"
         with here.outside(lambda: Greeter("neighbour", 7000)) as neighbour:
             assert inside.do(lambda: greet(NEIGHBOUR, 7000)) == "neighbour"
-        # Who is outside sees the machine, whose address it has a way to.
+        # An outside peer sees the host's address, to which it has a route.
         assert neighbour.peers == [ADDRESS]
     network.close()
 
 
-def test_packets_are_no_larger_than_the_way_out_takes(here):
+def test_container_mtu_matches_the_hosts_default_route_device(here):
     with IPRoute() as route:
         index = route.link_lookup(ifname="eth0")[0]
         route.link("set", index=index, mtu=1400)
@@ -76,7 +76,7 @@ def test_packets_are_no_larger_than_the_way_out_takes(here):
     network.close()
 
 
-def test_who_asks_for_nothing_is_in_the_machines_network_and_costs_nothing(here):
+def test_container_without_network_info_uses_the_host_network(here):
     network = isolator()
     network.recover([])
     before = device_names()
@@ -90,7 +90,7 @@ def test_who_asks_for_nothing_is_in_the_machines_network_and_costs_nothing(here)
     network.close()
 
 
-def test_the_network_none_has_nothing_but_loopback(here):
+def test_network_named_none_has_only_loopback(here):
     network = isolator()
     with running(network, container("c1", asked=info("none"))) as [inside]:
         assert inside.do(device_names) == {"lo"}
@@ -100,7 +100,7 @@ def test_the_network_none_has_nothing_but_loopback(here):
     assert device_names() == PLAIN
 
 
-def test_one_more_process_enters_the_namespace_of_the_first(here):
+def test_joining_process_gets_the_containers_network_namespace(here):
     network = isolator()
     with running(network, container("c1")) as [inside]:
         first = inside.do(lambda: subprocess.Popen(["/bin/sleep", "600"]))
@@ -119,7 +119,7 @@ def test_one_more_process_enters_the_namespace_of_the_first(here):
 # ---- Ports --------------------------------------------------------------------------
 
 
-def test_from_outside_exactly_the_ports_that_were_given_lead_into_the_container(here):
+def test_only_allocated_ports_are_reachable_from_outside(here):
     network = isolator()
     with (
         running(network, container("c1", 31000)) as [inside],
@@ -132,7 +132,7 @@ def test_from_outside_exactly_the_ports_that_were_given_lead_into_the_container(
     network.close()
 
 
-def test_who_routes_to_the_containers_address_from_outside_is_not_let_in(here):
+def test_direct_traffic_to_the_container_address_from_outside_is_blocked(here):
     network = isolator()
 
     def add_route() -> None:
@@ -149,7 +149,7 @@ def test_who_routes_to_the_containers_address_from_outside_is_not_let_in(here):
     network.close()
 
 
-def test_a_port_may_lead_to_another_one_inside(here):
+def test_host_port_can_map_to_a_different_container_port(here):
     network = isolator()
     mapped = info(port_mappings=[PortMapping(host_port=31000, container_port=80)])
     with (
@@ -162,7 +162,7 @@ def test_a_port_may_lead_to_another_one_inside(here):
     network.close()
 
 
-def test_udp_is_led_in_as_well_and_the_answer_comes_back(here):
+def test_udp_is_forwarded_to_the_container_and_replies_return(here):
     network = isolator()
     with (
         running(network, container("c1", 31000)) as [inside],
@@ -172,7 +172,7 @@ def test_udp_is_led_in_as_well_and_the_answer_comes_back(here):
     network.close()
 
 
-def test_the_machine_itself_and_other_containers_reach_a_container_by_its_port(here):
+def test_mapped_port_is_reachable_from_the_host_and_other_containers(here):
     network = isolator()
     with (
         running(network, container("c1", 31000), container("c2")) as [first, second],
@@ -182,12 +182,12 @@ def test_the_machine_itself_and_other_containers_reach_a_container_by_its_port(h
         assert greet(first.address, 31000) == "first"
         assert second.do(lambda: greet(ADDRESS, 31000)) == "first"
         assert second.do(lambda: greet(first.address, 31000)) == "first"
-        # Also a container itself, around the corner.
+        # The container also reaches itself (hairpin NAT).
         assert first.do(lambda: greet(ADDRESS, 31000)) == "first"
     network.close()
 
 
-def test_connections_to_other_machines_are_not_led_astray(here):
+def test_port_mapping_does_not_redirect_connections_to_other_hosts(here):
     network = isolator()
     with (
         running(network, container("c1", 31000)) as [inside],
@@ -199,7 +199,7 @@ def test_connections_to_other_machines_are_not_led_astray(here):
     network.close()
 
 
-def test_a_port_that_somebody_else_listens_on_is_refused_by_number_and_nothing_is_left(here):
+def test_port_in_use_on_the_host_is_rejected_without_leftovers(here):
     network = isolator()
     with Greeter("squatter", 31000):
         with pytest.raises(InvalidValue) as caught:
@@ -211,7 +211,7 @@ def test_a_port_that_somebody_else_listens_on_is_refused_by_number_and_nothing_i
     assert device_names() == PLAIN
 
 
-def test_a_port_passes_to_the_next_container_before_the_last_one_is_cleaned_up(here):
+def test_cleanup_of_an_old_container_keeps_its_reassigned_port_mapped(here):
     network = isolator()
     with running(network, container("old", 31000), cleanup=False):
         pass
@@ -224,8 +224,8 @@ def test_a_port_passes_to_the_next_container_before_the_last_one_is_cleaned_up(h
     network.close()
 
 
-def test_who_goes_on_sending_to_a_port_reaches_its_next_container(here):
-    """Of datagrams the kernel remembers where they went, for minutes."""
+def test_ongoing_udp_flow_reaches_the_next_container_on_the_port(here):
+    """Guard against conntrack, which remembers a UDP flow's destination for minutes."""
     network = isolator()
     sending = here.outside(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
     with sending:
@@ -241,7 +241,7 @@ def test_who_goes_on_sending_to_a_port_reaches_its_next_container(here):
     network.close()
 
 
-def test_ports_come_and_go_with_the_tasks_of_an_executor(here):
+def test_resource_update_adds_and_removes_port_mappings(here):
     network = isolator()
     with (
         running(network, container("c1", 31000)) as [inside],
@@ -254,7 +254,7 @@ def test_ports_come_and_go_with_the_tasks_of_an_executor(here):
     network.close()
 
 
-def test_more_ports_than_fit_one_message_are_mapped(here):
+def test_port_range_too_large_for_one_netlink_message_is_fully_mapped(here):
     network = isolator()
     many = Container("c1", "F1", "t", "/s", 0, 0, Resources.of(ports=[(20000, 21099)]), info(), {})
     with running(network, many) as [inside], inside.greeter("last", 21099):
@@ -264,7 +264,7 @@ def test_more_ports_than_fit_one_message_are_mapped(here):
     network.close()
 
 
-def test_a_firewall_that_flushes_everything_is_recovered_from(here):
+def test_port_mappings_are_restored_after_a_firewall_flush(here):
     network = isolator()
     with (
         running(network, container("c1", 31000)) as [first],
@@ -280,7 +280,7 @@ def test_a_firewall_that_flushes_everything_is_recovered_from(here):
 # ---- Rates and counters ---------------------------------------------------------------
 
 
-def test_rates_hold_in_both_directions_and_what_is_sent_goes_through_them(here):
+def test_ingress_and_egress_rates_are_set_and_egress_passes_the_shaper(here):
     network = isolator()
     asked = info(labels=labels(egress="50mbit", ingress="20mbit"))
     veth, shaper = names.veth(AGENT, "c1"), names.shaper(AGENT, "c1")
@@ -296,7 +296,7 @@ def test_rates_hold_in_both_directions_and_what_is_sent_goes_through_them(here):
     network.close()
 
 
-def test_rates_change_with_what_the_container_is_given(here):
+def test_rate_limits_follow_network_bandwidth_updates(here):
     network = isolator()
     veth, shaper = names.veth(AGENT, "c1"), names.shaper(AGENT, "c1")
     with running(network, container("c1", network_bandwidth=10)) as [inside]:
@@ -313,7 +313,7 @@ def test_rates_change_with_what_the_container_is_given(here):
     network.close()
 
 
-def test_traffic_is_counted_as_the_container_sees_it(here):
+def test_rx_and_tx_counters_use_the_containers_point_of_view(here):
     network = isolator()
     with running(network, container("c1")) as [inside]:
         with here.outside(lambda: Greeter("x" * 90, 7000)):
@@ -323,7 +323,7 @@ def test_traffic_is_counted_as_the_container_sees_it(here):
     assert set(used) == {
         f"net_{way}_{what}" for way in ("rx", "tx") for what in ("bytes", "packets", "dropped")
     }
-    # It is answered with more bytes than it sends.
+    # The container receives more bytes than it sends.
     assert used["net_rx_bytes"] > used["net_tx_bytes"] > 20 * 40
     assert network.usage("c1") == {}
     network.close()

@@ -1,4 +1,4 @@
-"""Random lives of containers with networks, on the real kernel: what it holds is what is asked."""
+"""Random container lifecycles on the real kernel, whose network state must match the requests."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ PORTS = range(31000, 31006)
 
 
 class Lives:
-    """Some containers, and what each has by rights."""
+    """A set of containers and the network state expected for each."""
 
     def __init__(self, seed: int) -> None:
         self.random = random.Random(seed)
@@ -85,7 +85,7 @@ class Lives:
             name = self.random.choice(self.ended)
             self.network.cleanup(name)
             if self.random.random() < 0.8:
-                self.ended.remove(name)  # else it comes twice
+                self.ended.remove(name)  # else cleaned twice
 
     def restart(self) -> None:
         self.network = isolator()
@@ -95,7 +95,7 @@ class Lives:
         self.ended.clear()
 
     def check(self) -> None:
-        """After all that has ended is cleaned up."""
+        """Clean up all ended containers, then compare the kernel state with the model."""
         for name in self.ended:
             self.network.cleanup(name)
         self.ended.clear()
@@ -118,7 +118,7 @@ class Lives:
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.extended_except("0")
-def test_whatever_happens_each_container_has_what_is_its_own(here, seed):
+def test_random_lifecycles_keep_ports_devices_and_addresses_consistent(here, seed):
     lives = Lives(seed)
     steps = [lives.start, lives.start, lives.end, lives.cleanup, lives.update, lives.restart]
     try:

@@ -1,4 +1,4 @@
-"""Faults of every kind in a cluster whose parts are hosts of their own."""
+"""Faults of every kind in a cluster whose components run on separate simulated hosts."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ pytestmark = pytest.mark.needs("root", "nft", "unshare", "nsenter", *zookeeper.N
 @pytest.mark.parametrize(
     ("masters", "zookeepers"), [(1, 0), pytest.param(3, 3, marks=pytest.mark.extended)]
 )
-def test_without_faults_all_work_is_done_and_nothing_is_left(tmp_path, masters, zookeepers):
+def test_without_faults_all_tasks_finish_and_nothing_leaks(tmp_path, masters, zookeepers):
     plan = Plan("", "", short=40, long=2, seconds=0.2)
-    # Nobody is to lose the lead, whatever else the machine does.
+    # The leader must keep its session even on a busy machine.
     patient = {"zk_session_timeout": "30s"} if zookeepers else {}
     with ChaosCluster(
         tmp_path, plan, masters=masters, zookeepers=zookeepers, master_flags=patient, secure=True
@@ -32,7 +32,7 @@ def test_without_faults_all_work_is_done_and_nothing_is_left(tmp_path, masters, 
 # With this seed the leader is killed, isolated and paused, and the shared scheduler is cut off.
 @pytest.mark.parametrize("seed", [1350])
 @pytest.mark.extended
-def test_a_round_of_random_faults_loses_nothing(tmp_path, seed):
+def test_round_of_random_faults_violates_no_cluster_invariant(tmp_path, seed):
     output: list[str] = []
     size = Size(length_s=40, masters=3, zookeepers=3, secure=True)
     found = round_of_faults(tmp_path, seed, size, output.append)

@@ -1,4 +1,4 @@
-"""The network that faults are tried in: it must have them itself."""
+"""The fault injection network itself, which must really produce the requested faults."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def network() -> Iterator[Network]:
 
 
 def arrived(source: Host, target: Host, count: int = 1) -> int:
-    """How many of so many packets arrive."""
+    """Send `count` packets and return how many arrive."""
     receiving = target.inside(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
     sending = source.inside(lambda: socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
     with receiving, sending:
@@ -43,14 +43,14 @@ def arrived(source: Host, target: Host, count: int = 1) -> int:
         return found
 
 
-def test_hosts_reach_each_other_and_the_machine_sees_no_device_of_theirs(network):
+def test_simulated_hosts_reach_each_other_and_add_no_devices_to_the_machine(network):
     before = device_names()
     a, b = network.host("a"), network.host("b")
     assert (arrived(a, b), arrived(b, a)) == (1, 1)
     assert device_names() == before
 
 
-def test_a_cut_is_one_way_or_both_and_heals(network):
+def test_one_way_and_two_way_partitions_drop_packets_until_healed(network):
     a, b, c = (network.host(name) for name in "abc")
     wires = Wires(network)
     assert arrived(a, b) == arrived(b, a) == 1
@@ -64,7 +64,7 @@ def test_a_cut_is_one_way_or_both_and_heals(network):
     assert (arrived(a, b), arrived(b, a)) == (1, 1)
 
 
-def test_one_port_can_be_blocked(network):
+def test_port_block_drops_connections_to_that_port_only(network):
     a, b = network.host("a"), network.host("b")
     wires = Wires(network)
     wires.add([Drop(a.address, b.address, port=2181)])
@@ -91,7 +91,7 @@ def test_packets_are_lost_at_the_given_rate(network):
     assert SENT - 200 < arrived(a, b, SENT) < SENT - 20
 
 
-def test_a_slow_link_is_slow_and_fast_again(network):
+def test_throttled_link_is_slow_until_the_throttle_is_removed(network):
     a, b = network.host("a"), network.host("b")
     wires = Wires(network)
     wires.slow(a, 100_000)
@@ -99,7 +99,7 @@ def test_a_slow_link_is_slow_and_fast_again(network):
     wires.fast(a)
     # The bucket lets the first 64 KB through at once.
     assert slow_s > 1.0
-    # One of a few: any of them may meet a machine that is busy with something else.
+    # Take the best of several runs, because the machine may be busy during any one.
     assert min(transfer_s(a, b, 200_000) for _ in range(5)) < slow_s / 2
 
 

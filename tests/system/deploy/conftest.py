@@ -1,4 +1,4 @@
-"""A dockerd of the folder's own, with the project's image built in it."""
+"""A private dockerd for this directory's tests, with the project's image built in it."""
 
 from collections.abc import Iterator
 

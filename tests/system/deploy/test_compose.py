@@ -1,4 +1,4 @@
-"""The image, and the cluster of deploy/docker-compose.yml: it survives its leading master."""
+"""The Docker image, and failover of the cluster in deploy/docker-compose.yml."""
 
 import json
 import os
@@ -15,7 +15,7 @@ from tests.kit.compose import MASTERS, Compose
 from tests.kit.waiting import until
 
 pytestmark = pytest.mark.needs(*kit.NEEDS, "docker-compose", "java", "iptables")
-# A cluster comes up, or changes its leader, within this; the machine may be busy.
+# Timeout for cluster startup or a leader change, allowing for a busy machine.
 LIMIT_S = 90.0
 CLIENT = ("run", "--rm", "--no-deps", "-T", "client")
 JOB = "until test -e /tmp/go; do sleep 0.2; done; echo done"
@@ -27,14 +27,14 @@ def cluster(dockerd: kit.PrivateDockerd, tmp_path: Path) -> Iterator[Compose]:
         yield made
     client = dockerd.client
     assert client.containers(all=True) == []
-    # docker-compose leaves the volume without a name of an agent that was scaled away.
+    # docker-compose leaves behind the anonymous volume of an agent removed by scaling down.
     client.prune_volumes()
     assert not client.volumes()["Volumes"]
     assert {each["Name"] for each in client.networks()} == {"bridge", "host", "none"}
 
 
 @pytest.mark.extended
-def test_the_image_needs_no_root_and_says_whether_it_is_well(dockerd):
+def test_image_runs_as_non_root_and_defines_a_health_check(dockerd):
     image = dockerd.client.inspect_image(images.MESOS_PY)["Config"]
     assert image["User"] == "10001:10001"
     assert image["StopSignal"] == "SIGTERM"
@@ -48,7 +48,7 @@ def test_the_image_needs_no_root_and_says_whether_it_is_well(dockerd):
 
 
 def numbers(cluster: Compose, master: str) -> dict[str, float]:
-    """What a master tells Prometheus; nothing while it is away."""
+    """Return a master's Prometheus metrics, or an empty dict while it is down."""
     (container,) = cluster.containers(master)
     url = "http://127.0.0.1:5052/metrics"
     try:
@@ -61,14 +61,14 @@ def numbers(cluster: Compose, master: str) -> dict[str, float]:
 
 
 def leader(cluster: Compose) -> str | None:
-    """The one master that leads, by its own word."""
+    """Return the only master that reports itself as the leader, if any."""
     leading = [each for each in MASTERS if numbers(cluster, each).get("leading") == 1]
     assert len(leading) <= 1
     return leading[0] if leading else None
 
 
 def there_are(cluster: Compose, **wanted: int) -> bool:
-    """Whether the leader counts so many `agents_connected`, `tasks_running` ..."""
+    """Return whether the leader's metrics, such as `agents_connected`, have the given values."""
     first = leader(cluster)
     counted = numbers(cluster, first) if first is not None else {}
     return all(counted.get(name) == number for name, number in wanted.items())
@@ -80,7 +80,7 @@ def health(cluster: Compose, master: str) -> str:
 
 
 @pytest.mark.extended
-def test_a_job_survives_the_leading_master_and_agents_come_and_go(cluster):
+def test_job_survives_leader_failover_and_agents_scale_up_and_down(cluster):
     cluster.up(agents=2)
     until(lambda: there_are(cluster, agents_connected=2), LIMIT_S)
     first = leader(cluster)
@@ -98,7 +98,7 @@ def test_a_job_survives_the_leading_master_and_agents_come_and_go(cluster):
     assert job.returncode == 0, errors
     assert printed.count("| done") == 3
 
-    # Its container is started again, as one that stands by.
+    # The killed master's container restarts as a standby.
     until(lambda: health(cluster, first) == "healthy", LIMIT_S)
     (after,) = cluster.containers(first)
     assert after["RestartCount"] == 1
@@ -107,13 +107,13 @@ def test_a_job_survives_the_leading_master_and_agents_come_and_go(cluster):
     cluster.up(agents=3)
     until(lambda: there_are(cluster, agents_connected=3), LIMIT_S)
     cluster.up(agents=1)
-    # They have said that they go: nobody waits for them to come back.
+    # The agents announced their shutdown, so the master does not wait for them to re-register.
     until(lambda: there_are(cluster, agents=1, agents_connected=1), LIMIT_S)
     assert cluster.run(*CLIENT, "run", "echo still here") == "still here\n"
 
 
 @pytest.mark.extended
-def test_up_builds_the_missing_image_and_starts_both_clusters(dockerd, tmp_path):
+def test_compose_up_builds_the_missing_image_for_both_profiles(dockerd, tmp_path):
     images.make_context(tmp_path / "context", "docker", "network")
     deploy, image = tmp_path / "context" / "deploy", "mesos-py:built"
     for profile, words, client in (

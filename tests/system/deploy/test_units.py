@@ -1,4 +1,4 @@
-"""systemd takes the units as they are."""
+"""Validation of the systemd units."""
 
 import subprocess
 import sys
@@ -11,10 +11,10 @@ UNITS = Path(__file__).parents[3] / "deploy" / "systemd"
 
 @pytest.mark.needs("systemd-analyze")
 @pytest.mark.parametrize("daemon", ["master", "agent"])
-def test_systemd_finds_no_fault_with_a_unit(daemon, tmp_path):
+def test_unit_file_passes_systemd_analyze_verify(daemon, tmp_path):
     name = f"mesos-py-{daemon}.service"
     text = (UNITS / name).read_text()
-    # The one thing that is not here: where it is installed.
+    # Only the installed executable is missing on this machine.
     installed = "/opt/mesos-py/bin/mesos-py"
     assert installed in text
     (tmp_path / name).write_text(text.replace(installed, sys.executable))

@@ -1,4 +1,4 @@
-"""A dockerd of the folder's own, a master that is a fake, and agents that are not."""
+"""A private dockerd for this directory's tests, a fake master and real agents."""
 
 from collections.abc import AsyncIterator, Iterator
 
@@ -16,7 +16,7 @@ def dockerd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[PrivateDockerd
 
 @pytest.fixture(autouse=True)
 def containers_are_gone(dockerd: PrivateDockerd) -> Iterator[None]:
-    """No container outlives its test."""
+    """Check that no container outlives its test."""
     yield
     left = [row["Names"] for row in dockerd.client.containers(all=True)]
     if left:

@@ -1,4 +1,4 @@
-"""Docker containers through a real agent: statuses, executors, the agent's own end."""
+"""Docker containers run by a real agent: status updates, executors and agent shutdown."""
 
 import sys
 from pathlib import Path
@@ -18,7 +18,7 @@ pytestmark = pytest.mark.needs(*NEEDS)
 REPOSITORY = Path(__file__).parents[3]
 
 
-async def test_a_task_runs_in_its_image_beside_one_that_has_none(master, agent, dockerd):
+async def test_docker_task_and_plain_task_both_run_on_one_agent(master, agent, dockerd):
     script = "echo out; echo err >&2; pwd > $MESOS_SANDBOX/here; cat /proc/self/cgroup; env; exit 3"
     master.run(docker_task("t", script), command("plain", "echo plain"))
     ended = await master.status("t", pb.TASK_FAILED)
@@ -37,7 +37,7 @@ async def test_a_task_runs_in_its_image_beside_one_that_has_none(master, agent, 
     await eventually(lambda: not dockerd.ids(agent_id="A1"))
 
 
-async def test_it_carries_full_ids_runs_as_its_user_and_is_killed_with_grace(
+async def test_container_has_id_labels_and_task_user_and_is_killed_after_grace(
     master, agent, dockerd
 ):
     master.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
@@ -63,7 +63,7 @@ async def test_it_carries_full_ids_runs_as_its_user_and_is_killed_with_grace(
     assert killed.exit_status.signal == 9
 
 
-async def test_reasons_reach_the_framework(master, agent):
+async def test_oom_and_launch_failure_reasons_reach_the_framework(master, agent):
     container = container_info(Docker.BRIDGE)
     container.docker.port_mappings.add(host_port=80, container_port=80)
     master.run(
@@ -81,10 +81,10 @@ async def test_reasons_reach_the_framework(master, agent):
     assert agent.output("program") == "$A\n"
 
 
-async def test_a_custom_executor_in_a_container_works_and_its_tasks_die_with_it(
+async def test_custom_executor_runs_in_docker_and_its_tasks_fail_when_it_dies(
     master, agent, dockerd
 ):
-    """Field case: kill -9 the executor, and its container is gone."""
+    """Cover a field case: after kill -9 of the executor, its container must be removed."""
     container = container_info()
     # The image has no Python of its own.
     for path in {"/usr", sys.base_prefix, sys.prefix, str(REPOSITORY)}:
@@ -111,14 +111,14 @@ async def test_a_custom_executor_in_a_container_works_and_its_tasks_die_with_it(
     def limit() -> int:
         return int(dockerd.inspect(executor_id="ex")["HostConfig"]["Memory"])
 
-    # The executor's, and that of the one task that is left.
+    # The executor's memory plus that of the remaining task.
     await eventually(lambda: limit() == 232 << 20)
     dockerd.kill_process(dockerd.ids(executor_id="ex")[0], "echo_executor")
     await master.status("t1", pb.TASK_FAILED)
     await eventually(lambda: not dockerd.ids(), 10)
 
 
-async def test_an_agent_that_is_stopped_ends_its_containers(master, agent, dockerd):
+async def test_stopping_the_agent_kills_its_docker_containers(master, agent, dockerd):
     master.run(docker_task("t", "sleep 1000"))
     await master.status("t", pb.TASK_RUNNING)
     await agent.stop()
@@ -126,7 +126,7 @@ async def test_an_agent_that_is_stopped_ends_its_containers(master, agent, docke
     assert not dockerd.ids()
 
 
-async def test_after_kill_9_of_the_agent_containers_go_on_and_ends_are_told_once(
+async def test_containers_survive_agent_sigkill_and_exits_are_reported_once(
     master, dockerd, tmp_path
 ):
     stranger = dockerd.run_foreign_container({"mesos_py.agent_id": "A11"})
@@ -147,7 +147,7 @@ async def test_after_kill_9_of_the_agent_containers_go_on_and_ends_are_told_once
             assert dockerd.inspect(executor_id="runs")["State"]["Pid"] == pid
             master.kill("runs", grace_s=5)
             await master.status("runs", pb.TASK_KILLED)
-            # What was not acknowledged comes again, and is the same update.
+            # Unacknowledged updates are resent with the same UUID.
             uuids = {update.uuid: update.state for update in master.updates("ends")}
             assert list(uuids.values()) == [pb.TASK_STARTING, pb.TASK_RUNNING, pb.TASK_FAILED]
             assert again.output("runs") == "on\n"
@@ -156,7 +156,7 @@ async def test_after_kill_9_of_the_agent_containers_go_on_and_ends_are_told_once
     dockerd.client.remove_container(stranger, force=True)
 
 
-async def test_cleanup_ends_the_containers_of_an_agent_that_is_gone(master, dockerd, tmp_path):
+async def test_recover_cleanup_removes_the_containers_of_a_dead_agent(master, dockerd, tmp_path):
     flags = (*dockerd.flags, "--tasks-on-exit", "keep")
     agent = AgentProcess(master.address, tmp_path / "agent", *flags)
     await master.registered()
@@ -173,14 +173,14 @@ async def test_cleanup_ends_the_containers_of_an_agent_that_is_gone(master, dock
     assert not dockerd.ids()
 
 
-async def test_an_agent_without_dockerd_says_so_and_does_not_start(master, tmp_path):
+async def test_agent_exits_with_an_error_when_dockerd_is_unreachable(master, tmp_path):
     flags = ("--containerizers", "posix,docker", "--docker-socket", str(tmp_path / "none"))
     agent = AgentProcess(master.address, tmp_path / "agent", *flags)
     assert agent.process.wait(30) != 0
     assert "dockerd is not responding: No such file or directory" in agent.log.read_text()
 
 
-def test_run_takes_an_image(tmp_path, dockerd):
+def test_run_command_with_image_returns_container_output_and_exit_code(tmp_path, dockerd):
     with Cluster(tmp_path) as cluster:
         flags = dict(zip(dockerd.flags[::2], dockerd.flags[1::2], strict=True))
         names = {name.removeprefix("--").replace("-", "_"): v for name, v in flags.items()}

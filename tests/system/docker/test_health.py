@@ -1,4 +1,4 @@
-"""Health checks of docker tasks, and what dockerd measures of them."""
+"""Health checks and resource statistics of Docker tasks."""
 
 from typing import Any
 
@@ -35,7 +35,7 @@ async def test_a_command_check_runs_in_the_container_and_kills_the_task_when_it_
     assert "the command exited with status 3: gone" in ended.message
 
 
-async def test_a_probe_that_hangs_is_killed_with_its_time(master, agent, dockerd):
+async def test_hanging_health_check_times_out_and_kills_the_task(master, agent, dockerd):
     check = health_command("sleep 1000", **{**SOON, "timeout_s": 0.3, "grace_s": 0})
     master.run(docker_task("t", "sleep 1000", health_check=check))
     ended = await master.status("t", pb.TASK_KILLED)
@@ -43,7 +43,7 @@ async def test_a_probe_that_hangs_is_killed_with_its_time(master, agent, dockerd
     await eventually(lambda: not dockerd.ids(agent_id="A1"))
 
 
-async def test_a_tcp_check_looks_into_the_network_of_the_container(master, agent):
+async def test_tcp_health_check_runs_in_the_containers_network_namespace(master, agent):
     # The agent listens at this port; the container has a network of its own.
     port = master.registrations[-1].agent_info.port
     check = health_tcp(port, **{**SOON, "grace_s": 0})
@@ -52,7 +52,7 @@ async def test_a_tcp_check_looks_into_the_network_of_the_container(master, agent
     assert f"port {port}: Connection refused" in ended.message
 
 
-async def test_what_dockerd_measures_is_shown(master, agent):
+async def test_get_containers_reports_docker_resource_statistics(master, agent):
     master.run(docker_task("t", "sleep 1000"))
     await master.status("t", pb.TASK_RUNNING)
     async with rpc.open_channel(Address("127.0.0.1", await agent.port())) as channel:

@@ -1,4 +1,4 @@
-"""The docker launcher on a real dockerd: what becomes of containers, whatever happens."""
+"""The Docker launcher on a real dockerd: container lifecycle and failure handling."""
 
 import asyncio
 import shlex
@@ -44,20 +44,20 @@ async def message(here: Rig, container_id: str = "c1") -> str:
 # ---- Output and files ------------------------------------------------------------------
 
 
-async def test_all_output_arrives_however_much_and_however_late(here):
+async def test_large_and_final_output_is_fully_copied_to_the_sandbox(here):
     here.launcher.launch(container_spec("seq 1 50000; echo err >&2; echo -n end"))
     assert await ended(here) == OK
     assert here.output() == "".join(f"{n}\n" for n in range(1, 50_001)) + "end"
     assert here.output(name="stderr") == "err\n"
 
 
-async def test_lines_longer_than_dockers_pieces_stay_whole(here):
+async def test_lines_longer_than_dockers_log_chunks_are_not_split(here):
     here.launcher.launch(container_spec("yes | tr -d '\\n' | head -c 100000; exit 0"))
     assert await ended(here) == OK
     assert here.output() == "y" * 100_000
 
 
-async def test_files_that_dockerd_rotates_cost_no_line_and_double_none(dockerd, tmp_path):
+async def test_docker_log_rotation_loses_and_duplicates_no_lines(dockerd, tmp_path):
     script = "i=0; while [ $i -lt 250 ]; do seq 1 100; i=$((i+1)); sleep 0.01; done"
     async with rig(dockerd, tmp_path / "agent", log_size="1m") as here:
         here.launcher.launch(container_spec(script))
@@ -65,7 +65,7 @@ async def test_files_that_dockerd_rotates_cost_no_line_and_double_none(dockerd, 
         assert here.output() == 250 * "".join(f"{n}\n" for n in range(1, 101))
 
 
-async def test_volumes_are_read_only_writable_or_of_the_sandbox(here, tmp_path):
+async def test_read_only_writable_and_sandbox_relative_volumes_are_mounted(here, tmp_path):
     shared = tmp_path / "shared"
     shared.mkdir()
     (shared / "in").write_text("there")
@@ -82,7 +82,7 @@ async def test_volumes_are_read_only_writable_or_of_the_sandbox(here, tmp_path):
     assert (here.work_dir / "agents/A1/runs/c1/data/x/y").read_text() == "2\n"
 
 
-async def test_output_is_not_written_through_a_link_that_the_task_has_planted(here, tmp_path):
+async def test_output_is_not_written_through_a_symlink_planted_by_the_task(here, tmp_path):
     secret = tmp_path / "secret"
     secret.write_text("")
     script = f"cd /mnt/mesos/sandbox; sleep 0.3; rm stdout; ln -s {secret} stdout; echo mine"
@@ -95,13 +95,13 @@ async def test_output_is_not_written_through_a_link_that_the_task_has_planted(he
 # ---- Ends --------------------------------------------------------------------------------
 
 
-async def test_exit_code_137_alone_is_no_matter_of_memory(here):
+async def test_exit_code_137_alone_is_not_reported_as_oom(here):
     here.launcher.launch(container_spec("exit 137"))
     assert await ended(here) == code(137)
     assert here.listener.of("limited") is None
 
 
-async def test_over_its_memory_limit_it_ends_for_that_reason(here):
+async def test_container_over_its_memory_limit_reports_a_memory_limitation(here):
     here.launcher.launch(container_spec("tr '\\0' x </dev/zero | head -c 200m | grep y"))
     _, _, limitation = await here.listener.until("limited")
     assert limitation.reason == pb.TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
@@ -110,7 +110,7 @@ async def test_over_its_memory_limit_it_ends_for_that_reason(here):
     assert await ended(here) == code(137)
 
 
-async def test_the_loss_of_a_child_to_memory_is_no_failure_of_its_parent(here):
+async def test_oom_kill_of_a_child_does_not_fail_the_container(here):
     script = "(dd if=/dev/zero of=/dev/null bs=200M count=1); echo $?; sleep 2; exit 0"
     here.launcher.launch(container_spec(script))
     _, _, limitation = await here.listener.until("limited")
@@ -125,7 +125,7 @@ async def test_the_loss_of_a_child_to_memory_is_no_failure_of_its_parent(here):
     assert here.metrics.snapshot()["docker_oom_kills_total"] >= 1
 
 
-async def test_what_ignores_sigterm_is_killed_when_that_is_asked(here, dockerd):
+async def test_container_that_ignores_sigterm_is_ended_by_sigkill(here, dockerd):
     here.launcher.launch(container_spec("trap '' TERM; echo on; while :; do sleep 1; done"))
     await eventually(here.output)
     here.launcher.kill("c1", Signal.TERM)
@@ -134,7 +134,7 @@ async def test_what_ignores_sigterm_is_killed_when_that_is_asked(here, dockerd):
     await eventually(lambda: not dockerd.ids())
 
 
-async def test_a_container_that_somebody_has_paused_can_be_killed(here, dockerd):
+async def test_paused_container_can_be_killed(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
     await here.listener.until("started")
     dockerd.client.pause(dockerd.ids()[0])
@@ -144,7 +144,7 @@ async def test_a_container_that_somebody_has_paused_can_be_killed(here, dockerd)
 
 
 async def test_sigterm_reaches_the_program_behind_a_shell(here):
-    """Field case: the grace period did nothing for shell-started commands."""
+    """Cover a field case: the grace period had no effect on commands started by a shell."""
     polite = "trap 'echo got; exit 0' TERM; echo on; sleep 1000 & wait"
     here.launcher.launch(container_spec(f"sh -c {shlex.quote(polite)}; echo after"))
     await eventually(here.output)
@@ -163,15 +163,15 @@ async def test_a_script_interrupted_by_sigterm_does_not_succeed(here, interrupt,
     assert here.output() == "before\n"
 
 
-async def test_a_container_that_somebody_removes_has_ended_in_an_unknown_way(here, dockerd):
+async def test_externally_removed_container_is_reported_as_killed_or_gone(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
     await here.listener.until("started")
     dockerd.client.remove_container(dockerd.ids()[0], force=True)
-    # Which of the two we see first is a race of dockerd's.
+    # A race in dockerd decides which of the two is seen first.
     assert await ended(here) in (code(137), Exit(None, GONE))
 
 
-async def test_a_kill_while_the_image_is_on_its_way_stops_the_launch(dockerd, tmp_path, here):
+async def test_kill_during_the_image_pull_stops_the_launch(dockerd, tmp_path, here):
     with dockerd.registry("stall") as address:
         here.launcher.launch(container_spec(container=container_info(image=f"{address}/tiny:1")))
         await asyncio.sleep(0.2)
@@ -183,7 +183,7 @@ async def test_a_kill_while_the_image_is_on_its_way_stops_the_launch(dockerd, tm
 # ---- What cannot be had --------------------------------------------------------------------
 
 
-async def test_what_docker_refuses_fails_the_launch_in_its_words(here, dockerd):
+async def test_launch_rejected_by_docker_fails_with_dockers_error_message(here, dockerd):
     container = container_info()
     container.volumes.add(host_path="/no/such/path", container_path="/x", mode=pb.Volume.RO)
     here.launcher.launch(container_spec(container=container))
@@ -191,21 +191,23 @@ async def test_what_docker_refuses_fails_the_launch_in_its_words(here, dockerd):
     assert not dockerd.ids()
 
 
-async def test_what_cannot_be_translated_fails_the_launch_with_field_and_value(here):
+async def test_unsupported_docker_parameter_fails_the_launch_naming_field_and_value(here):
     container = container_info()
     container.docker.parameters.add(key="restart", value="always")
     here.launcher.launch(container_spec(container=container))
     assert (await message(here)).startswith("container.docker.parameters.restart: 'always': ")
 
 
-async def test_a_user_that_is_not_there_is_named(here):
+async def test_unknown_user_fails_the_launch_naming_the_user(here):
     spec = container_spec()
     spec.user = "nobody-knows-me"
     here.launcher.launch(spec)
     assert "'nobody-knows-me' does not exist" in await message(here)
 
 
-async def test_a_name_that_is_taken_is_not_taken_over(here, dockerd):
+async def test_container_name_conflict_fails_the_launch_and_spares_the_other_container(
+    here, dockerd
+):
     stranger = dockerd.run_foreign_container({}, name="mesos-c1")
     here.launcher.launch(container_spec())
     assert "Conflict" in await message(here)
@@ -213,7 +215,7 @@ async def test_a_name_that_is_taken_is_not_taken_over(here, dockerd):
     dockerd.client.remove_container(stranger, force=True)
 
 
-async def test_a_container_starts_when_its_uris_are_fetched_and_not_otherwise(here):
+async def test_container_starts_only_after_its_uris_are_fetched(here):
     for container_id in ("c1", "c2", "c3"):
         spec = container_spec(container_id=container_id)
         spec.command.uris.add(value="http://h/f")
@@ -232,7 +234,7 @@ async def test_a_container_starts_when_its_uris_are_fetched_and_not_otherwise(he
 # ---- Images --------------------------------------------------------------------------------
 
 
-async def test_an_image_that_nobody_has_is_named_with_the_cause(here):
+async def test_failed_pull_reports_the_image_name_and_the_cause(here):
     image = "localhost:1/none:x"
     here.launcher.launch(container_spec(container=container_info(image=image)))
     text = await message(here)
@@ -249,7 +251,7 @@ async def test_a_missing_image_is_pulled(here, dockerd):
     dockerd.client.remove_image(image, force=True)
 
 
-async def test_a_pull_that_stalls_ends_in_its_time_and_says_how_far_it_came(dockerd, tmp_path):
+async def test_stalled_pull_times_out_and_reports_its_progress(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent", pull_timeout_s=1.0) as here:
         with dockerd.registry("stall") as address:
             image = f"{address}/tiny:1"
@@ -260,13 +262,13 @@ async def test_a_pull_that_stalls_ends_in_its_time_and_says_how_far_it_came(dock
     )
 
 
-async def test_an_image_that_is_here_is_pulled_if_the_task_says_so(here, dockerd):
+async def test_force_pull_image_pulls_even_if_the_image_is_present(here, dockerd):
     container = container_info(force_pull_image=True)
     here.launcher.launch(container_spec(container=container))
     assert "cannot pull image 'tiny:1'" in await message(here)
 
 
-async def test_an_agent_may_pull_nothing(dockerd, tmp_path):
+async def test_pull_policy_never_fails_the_launch_of_a_missing_image(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent", pull_policy="never") as here:
         here.launcher.launch(container_spec(container=container_info(image="other:1")))
         assert (
@@ -293,7 +295,7 @@ async def test_mapped_ports_are_reached_from_the_host(here, dockerd):
     await eventually(lambda: "hello" in dockerd.inside("nc", "-w", "1", address, "80"))
 
 
-async def test_the_network_is_none_or_the_hosts(here):
+async def test_network_none_has_only_loopback_and_host_has_the_hosts_devices(here):
     for container_id, network in (("c1", Docker.NONE), ("c2", Docker.HOST)):
         container = container_info(network)
         spec = container_spec("ls /sys/class/net", container_id=container_id, container=container)
@@ -315,7 +317,7 @@ async def test_the_mac_address_parameter_is_applied(here):
 # ---- Commands beside it ----------------------------------------------------------------------
 
 
-async def test_a_command_runs_beside_the_containers_own(here):
+async def test_run_in_executes_a_command_inside_the_running_container(here):
     here.launcher.launch(container_spec("touch /there; sleep 1000"))
     await here.listener.until("started")
     argv = ["/bin/sh", "-c", "ls /there; echo $A >&2; exit 3"]
@@ -329,7 +331,7 @@ async def test_a_command_runs_beside_the_containers_own(here):
     assert await here.launcher.run_in("unknown", ["true"], {}) is None
 
 
-async def test_a_command_that_is_given_up_does_not_outlive_its_question(here, dockerd):
+async def test_cancelling_run_in_kills_the_command(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
     await here.listener.until("started")
     running = asyncio.create_task(here.launcher.run_in("c1", ["sleep", "987"], {}))
@@ -344,7 +346,7 @@ async def test_a_command_that_is_given_up_does_not_outlive_its_question(here, do
 # ---- Limits and statistics --------------------------------------------------------------------
 
 
-async def test_limits_are_set_and_follow_the_resources(dockerd, tmp_path):
+async def test_container_limits_are_set_and_follow_resource_updates(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent", cpu_quota=True, pids_limit=50) as here:
         here.launcher.launch(container_spec("sleep 1000", resources=Resources.of(cpus=1, mem=64)))
         await here.listener.until("started")
@@ -380,7 +382,7 @@ async def test_the_parent_cgroups_are_weighted_by_the_allocated_cpus(dockerd, tm
         await eventually(lambda: cores() == {1})
 
 
-async def test_usage_has_the_names_that_all_containers_use(dockerd, tmp_path):
+async def test_docker_usage_is_reported_under_the_common_metric_names(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent", cpu_quota=True, pids_limit=50) as here:
         script = "i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; echo on; sleep 1000"
         spec = container_spec(script, container=container_info(Docker.BRIDGE))
@@ -391,7 +393,7 @@ async def test_usage_has_the_names_that_all_containers_use(dockerd, tmp_path):
         assert usage["cpu_limit_cores"] == 1
         assert usage["memory_limit_bytes"] == 64 << 20
         assert 0 < usage["memory_rss_bytes"] <= usage["memory_bytes"] + 4096
-        # The init, the shell, which waits to be asked to end, and what it runs.
+        # The init process, the shell that waits for SIGTERM, and its command.
         assert (usage["pids"], usage["pids_limit"]) == (3, 50)
         assert {"net_rx_bytes", "net_tx_packets", "cpu_throttled_seconds"} <= usage.keys()
         assert await here.launcher.usage("unknown") == {}
@@ -400,7 +402,7 @@ async def test_usage_has_the_names_that_all_containers_use(dockerd, tmp_path):
 # ---- The end of the agent ----------------------------------------------------------------------
 
 
-async def test_closing_ends_and_removes_all_and_leaves_no_cgroup(dockerd, tmp_path):
+async def test_closing_the_launcher_removes_all_containers_and_cgroups(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent") as here:
         here.launcher.launch(container_spec("sleep 1000"))
         here.launcher.launch(container_spec("sleep 1000", container_id="c2"))
@@ -411,7 +413,7 @@ async def test_closing_ends_and_removes_all_and_leaves_no_cgroup(dockerd, tmp_pa
     assert not any("A1" in group.parts for group in dockerd.groups())
 
 
-async def test_a_dockerd_that_is_not_there_is_named(dockerd, tmp_path):
+async def test_missing_docker_socket_fails_start_naming_the_flag(dockerd, tmp_path):
     made = Rig(dockerd, tmp_path / "agent", socket=tmp_path / "none")
     with pytest.raises(Unavailable, match="No such file or directory") as caught:
         await made.launcher.start()

@@ -14,9 +14,11 @@ pytestmark = pytest.mark.needs(*NEEDS, "mpiexec.hydra", "mpicc.mpich", "ldd")
 
 
 @pytest.mark.extended
-def test_ranks_run_in_containers_of_an_image(dockerd, tmp_path):
-    """On the network of their hosts: here, that of the dockerd.  All that they say is heard, and
-    how one of them ends."""
+def test_mpi_ranks_in_docker_report_their_output_and_exit_code(dockerd, tmp_path):
+    """Run the ranks on their hosts' network, which here is that of dockerd.
+
+    All their output and the exit code of a failing rank must be reported.
+    """
     import_mpich(dockerd.client, build(tmp_path, MPICH.compiler))
 
     def play() -> Ended:

@@ -1,4 +1,4 @@
-"""The docker launcher when the agent or dockerd goes away, and comes back."""
+"""The Docker launcher across restarts of the agent or dockerd."""
 
 import asyncio
 import contextlib
@@ -16,7 +16,7 @@ from tests.kit.agent.fake_master import eventually
 
 pytestmark = pytest.mark.needs(*NEEDS)
 
-# Until there is a file "stop" in its sandbox.
+# Counts until a file named "stop" appears in the sandbox.
 COUNT = "i=0; while [ ! -e $MESOS_SANDBOX/stop ]; do echo $i; i=$((i+1)); sleep 0.01; done"
 
 
@@ -25,14 +25,14 @@ def stop(here: Rig, container_id: str) -> None:
 
 
 def counted_all(output: str) -> bool:
-    """Whether nothing is missing, twice or out of order."""
+    """Return whether no line is missing, duplicated or out of order."""
     lines = output.splitlines()
     return bool(lines) and lines == [str(number) for number in range(len(lines))]
 
 
 @pytest.fixture
 async def first(dockerd, tmp_path):
-    """The launcher of an agent that will be killed, or is closed at the end."""
+    """Provide the launcher of an agent that the test crashes or that is closed at teardown."""
     made = Rig(dockerd, tmp_path / "agent")
     await made.launcher.start()
     async with contextlib.AsyncExitStack() as stack:
@@ -64,9 +64,7 @@ async def started(here: Rig, script: str, container_id: str) -> None:
 # ---- The agent --------------------------------------------------------------------------
 
 
-async def test_after_a_restart_what_runs_goes_on_and_what_has_ended_is_told_once(
-    first, dockerd, tmp_path
-):
+async def test_recovery_keeps_running_containers_and_reports_exits_once(first, dockerd, tmp_path):
     await started(first, COUNT, "runs")
     await started(first, "sleep 0.5; echo late; exit 7", "ends")
     await eventually(lambda: first.output("runs").count("\n") > 10)
@@ -86,18 +84,18 @@ async def test_after_a_restart_what_runs_goes_on_and_what_has_ended_is_told_once
             ("ended", "ends"),
             ("ended", "runs"),
         ]
-        # Output of the time without an agent is there, and nothing is there twice.
+        # Output written while the agent was down is present, without duplicates.
         assert counted_all(second.output("runs"))
         assert second.output("ends") == "late\n"
         await eventually(lambda: not dockerd.ids())
 
 
-async def test_what_was_taken_up_can_be_killed_and_measured(first, dockerd, tmp_path):
+async def test_recovered_container_can_be_measured_updated_and_killed(first, dockerd, tmp_path):
     await started(first, "sleep 1000", "c1")
     await first.crash()
     async with rig(dockerd, tmp_path / "agent") as second:
         await second.launcher.recover("A1", [saved_container("c1", None)])
-        await second.listener.until("started")  # it was not known to have
+        await second.listener.until("started")  # start was not recorded
         assert (await second.launcher.usage("c1"))["memory_limit_bytes"] == 64 << 20
         second.launcher.update("c1", Resources.of(cpus=2, mem=64))
         await eventually(lambda: dockerd.inspect()["HostConfig"]["CpuShares"] == 2048)
@@ -106,8 +104,10 @@ async def test_what_was_taken_up_can_be_killed_and_measured(first, dockerd, tmp_
 
 
 @pytest.mark.extended
-async def test_leftovers_of_this_agent_go_and_look_alikes_stay(first, dockerd, tmp_path):
-    """Field case: containers of others were killed since their names began like ours."""
+async def test_recovery_removes_own_leftovers_and_keeps_similar_foreign_containers(
+    first, dockerd, tmp_path
+):
+    """Cover a field case: foreign containers were killed because their names had our prefix."""
     await started(first, "sleep 1000", "mine")
     strangers = [
         dockerd.run_foreign_container({"mesos_py.agent_id": "A11", "mesos_py.container_id": "x"}),
@@ -124,7 +124,7 @@ async def test_leftovers_of_this_agent_go_and_look_alikes_stay(first, dockerd, t
     dockerd.remove_all()
 
 
-async def test_an_agent_with_a_new_id_removes_what_its_old_one_left(first, dockerd, tmp_path):
+async def test_agent_with_a_new_id_removes_the_containers_of_its_old_id(first, dockerd, tmp_path):
     await started(first, "sleep 1000", "c1")
     await first.crash()
     async with rig(dockerd, tmp_path / "agent") as second:
@@ -132,7 +132,7 @@ async def test_an_agent_with_a_new_id_removes_what_its_old_one_left(first, docke
         await eventually(lambda: not dockerd.ids(agent_id="A1"))
 
 
-async def test_an_end_that_the_agent_has_not_written_down_is_told_again(first, dockerd, tmp_path):
+async def test_exit_is_reported_again_until_the_agent_has_persisted_it(first, dockerd, tmp_path):
     first.listener.forget = lambda _: None
     await started(first, "exit 7", "c1")
     assert (await first.listener.until("ended"))[2] == Exit(7 << 8)
@@ -148,8 +148,8 @@ async def test_an_end_that_the_agent_has_not_written_down_is_told_again(first, d
         await eventually(lambda: not dockerd.ids())
 
 
-async def test_what_is_forgotten_as_the_agent_is_closed_is_removed(dockerd, tmp_path):
-    """The removal had not made its first step when it was cancelled, and nobody knew of it."""
+async def test_container_forgotten_just_before_close_is_removed(dockerd, tmp_path):
+    """Cover a removal that was cancelled before its first step and then went untracked."""
     async with rig(dockerd, tmp_path / "agent") as here:
         here.listener.forget = lambda _: None
         await started(here, "exit 7", "c1")
@@ -158,9 +158,7 @@ async def test_what_is_forgotten_as_the_agent_is_closed_is_removed(dockerd, tmp_
     assert not dockerd.ids()
 
 
-async def test_a_kill_that_comes_before_a_container_is_found_again_is_not_lost(
-    first, dockerd, tmp_path
-):
+async def test_kill_issued_before_recovery_completes_is_applied(first, dockerd, tmp_path):
     await started(first, "sleep 1000", "c1")
     await first.crash()
     async with rig(dockerd, tmp_path / "agent") as second:
@@ -169,7 +167,7 @@ async def test_a_kill_that_comes_before_a_container_is_found_again_is_not_lost(
         assert (await second.listener.until("ended"))[2] == Exit(9)
 
 
-async def test_an_agent_that_comes_back_before_dockerd_waits_for_it(own_dockerd, tmp_path):
+async def test_agent_restarted_before_dockerd_waits_for_dockerd(own_dockerd, tmp_path):
     own_dockerd.stop()
     own_dockerd.start("--live-restore")
     first = Rig(own_dockerd, tmp_path / "agent")
@@ -190,7 +188,7 @@ async def test_an_agent_that_comes_back_before_dockerd_waits_for_it(own_dockerd,
         await second.launcher.close()
 
 
-async def test_what_is_gone_or_was_never_started_is_settled(first, dockerd, tmp_path):
+async def test_recovery_reports_vanished_and_never_started_containers(first, dockerd, tmp_path):
     await first.crash()
     labels = {"mesos_py.agent_id": "A1", "mesos_py.container_id": "made"}
     dockerd.client.create_container("tiny:1", ["true"], labels=labels)
@@ -206,8 +204,10 @@ async def test_what_is_gone_or_was_never_started_is_settled(first, dockerd, tmp_
 # ---- dockerd ------------------------------------------------------------------------------
 
 
-async def test_no_end_is_told_while_dockerd_stands_still(dockerd, tmp_path):
-    """Field case: a stop that hangs; no final state until it is verified, an orphan gauge."""
+async def test_no_exit_is_reported_while_dockerd_is_frozen(dockerd, tmp_path):
+    """Cover a field case: a hanging stop raises the orphan gauge and gives no final state until
+    verified.
+    """
     async with rig(dockerd, tmp_path / "agent", timeout_s=0.5) as here:
         await started(here, "sleep 1000", "c1")
         dockerd.pause()
@@ -224,9 +224,7 @@ async def test_no_end_is_told_while_dockerd_stands_still(dockerd, tmp_path):
         await eventually(lambda: not dockerd.ids())
 
 
-async def test_an_agent_that_leaves_does_not_wait_for_a_dockerd_that_stands_still(
-    dockerd, tmp_path
-):
+async def test_detach_does_not_wait_for_a_frozen_dockerd(dockerd, tmp_path):
     here = Rig(dockerd, tmp_path / "agent", timeout_s=60)
     await here.launcher.start()
     await started(here, "sleep 1000", "c1")
@@ -245,7 +243,7 @@ async def test_an_agent_that_leaves_does_not_wait_for_a_dockerd_that_stands_stil
     dockerd.remove_all()
 
 
-async def test_a_launch_waits_for_a_dockerd_that_stands_still_and_runs_once(dockerd, tmp_path):
+async def test_launch_waits_for_a_frozen_dockerd_and_runs_once(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent", timeout_s=0.5) as here:
         dockerd.pause()
         try:
@@ -260,7 +258,7 @@ async def test_a_launch_waits_for_a_dockerd_that_stands_still_and_runs_once(dock
 
 
 @pytest.mark.extended
-async def test_tasks_that_dockerd_takes_with_it_are_told_when_it_is_back(own_dockerd, tmp_path):
+async def test_tasks_that_die_with_dockerd_are_reported_after_its_restart(own_dockerd, tmp_path):
     async with rig(own_dockerd, tmp_path / "agent", timeout_s=2) as here:
         await started(here, COUNT, "c1")
         await eventually(here.output)
@@ -275,11 +273,12 @@ async def test_tasks_that_dockerd_takes_with_it_are_told_when_it_is_back(own_doc
         assert counted_all(here.output())
 
 
-async def test_tasks_that_outlive_dockerd_go_on_with_all_their_output(own_dockerd, tmp_path):
+async def test_live_restore_tasks_survive_a_dockerd_restart_with_all_output(own_dockerd, tmp_path):
     own_dockerd.stop()
     own_dockerd.start("--live-restore")
     async with rig(own_dockerd, tmp_path / "agent", timeout_s=2) as here:
-        # A killed dockerd loses what it has read but not logged, so the task is silent then.
+        # A killed dockerd loses output that it read but did not log, so the task prints nothing
+        # then.
         wait = "echo 0; until [ -e $MESOS_SANDBOX/go ]; do sleep 0.01; done; echo 1; "
         await started(here, wait + COUNT.replace("i=0", "i=2"), "c1")
         await eventually(here.output)

@@ -1,4 +1,4 @@
-"""A persistent volume in docker containers, and beside them."""
+"""A persistent volume shared by Docker containers and plain commands."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def order(number: int, info: pb.Offer.Operation) -> Event:
     return Event(type=Event.APPLY_OPERATION, apply_operation=applied)
 
 
-async def test_each_container_has_it_where_it_says_and_so_has_a_plain_command(master, agent):
+async def test_persistent_volume_is_mounted_in_docker_and_plain_tasks(master, agent):
     disk = amount(ADS, disk=10)
     master.send(order(1, reserve(disk)), order(2, create(volume(ADS, 10))))
     kept = OWN + volume(ADS, 10, path="/kept")

@@ -1,4 +1,4 @@
-"""MapReduce jobs while hosts of the cluster are cut off from others, and healed."""
+"""MapReduce jobs under network partitions that later heal."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,13 +15,14 @@ pytestmark = pytest.mark.needs("root", "nft")
 
 TEXTS = ("one two", "two three", "three four", "four five", "five six", "six one")
 COUNTS = dict.fromkeys(("one", "two", "three", "four", "five", "six"), 2)
-# An attempt of these is done again because its agent is gone, not because it is slow.
+# Without speculation, an attempt is repeated only because its agent is gone, not because it is
+# slow.
 ALONE = {"mapreduce.map.speculative": "false", "mapreduce.reduce.speculative": "false"}
 
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory) -> Iterator[HostMapReduce]:
-    """Two agents with room for a worker and three maps each, one with room for two."""
+    """Start two agents that fit a worker and three maps each, and one that fits two maps."""
     directory = tmp_path_factory.mktemp("hosts")
     large, small = "cpus:1.5;mem:1024", "cpus:1;mem:1024"
     with on_hosts(directory, a=large, b=large, c=small) as made:
@@ -30,7 +31,7 @@ def cluster(tmp_path_factory) -> Iterator[HostMapReduce]:
 
 @pytest.fixture
 def tracker(cluster) -> Iterator[HostTracker]:
-    """It ends with the test, and leaves no worker."""
+    """Provide a tracker that stops after the test and leaves no worker behind."""
     cluster.gates.joinpath("all").unlink(missing_ok=True)
     made = cluster.tracker()
     yield made
@@ -47,7 +48,7 @@ def attempt(number: int, kind: str, task: int, tried: int = 0) -> str:
 
 
 def runs(attempt: str) -> bool:
-    """Whether its program does."""
+    """Return whether the attempt's process is running."""
     wanted = f"mapreduce_task_attempt_id={attempt}".encode()
     for process in Path("/proc").glob("[0-9]*"):
         try:
@@ -59,12 +60,12 @@ def runs(attempt: str) -> bool:
 
 
 def hosts_of(tasks: list[TaskView]) -> list[str]:
-    """Where the first attempt of each is."""
+    """Return the host of each task's first attempt."""
     return [task.attempts[0].hostname for task in tasks]
 
 
 def assert_complete(spec: JobSpec) -> None:
-    """Each part once and whole, and the mark of success after all of them."""
+    """Check that each part exists once and is complete, and that _SUCCESS was written last."""
     assert output(spec) == COUNTS
     directory = Path(spec.output)
     parts = [path.stat().st_mtime_ns for path in directory.glob("part-*")]
@@ -72,8 +73,8 @@ def assert_complete(spec: JobSpec) -> None:
 
 
 @pytest.mark.extended
-def test_an_agent_cut_off_after_its_maps_costs_exactly_their_outputs(cluster, tracker):
-    """One of its maps goes on behind the cut, and has ended when the agent is heard of again."""
+def test_partitioning_an_agent_reruns_exactly_the_maps_that_ran_on_it(cluster, tracker):
+    """Keep one map running behind the partition, so it has finished when the agent reconnects."""
     job = job_id(1)
     spec = cluster.wordcount(*TEXTS, gated="map reduce", conf=ALONE, job_id=job)
 
@@ -105,8 +106,10 @@ def test_an_agent_cut_off_after_its_maps_costs_exactly_their_outputs(cluster, tr
 
 
 @pytest.mark.extended
-def test_a_twin_that_has_committed_stands_when_the_agent_of_the_other_one_is_back(cluster, tracker):
-    """Which goes on behind the cut, and writes its part when the job is done already."""
+def test_stale_reduce_attempt_does_not_overwrite_committed_output(cluster, tracker):
+    """Keep the first attempt running behind the partition, so that it writes its part after the job
+    is done.
+    """
     job = job_id(2)
     interim = cluster.directory / f"out-{job}" / "_temporary"
     spec = cluster.wordcount(*TEXTS, reduces=3, gated="reduce", conf=ALONE, job_id=job)
@@ -114,7 +117,7 @@ def test_a_twin_that_has_committed_stands_when_the_agent_of_the_other_one_is_bac
     def play() -> None:
         cluster.active(tracker).client.submit(spec)
         cluster.wait_running(tracker, "reduce", 3, job)
-        # They have all that they read, and their programs wait.
+        # The reduces have fetched all their input, and their programs are waiting.
         until(lambda: len(list(interim.glob("attempt_*"))) == 3)
         hosts = hosts_of(cluster.tasks(tracker, "reduce", job))
         lost = hosts[0]
@@ -137,8 +140,8 @@ def test_a_twin_that_has_committed_stands_when_the_agent_of_the_other_one_is_bac
 
 
 @pytest.mark.extended
-def test_a_link_cut_between_two_agents_costs_what_cannot_be_fetched(cluster, tracker):
-    """Master and tracker see both of them all the time."""
+def test_partition_between_two_agents_reruns_only_unfetchable_maps(cluster, tracker):
+    """Keep both agents reachable from the master and the tracker throughout."""
     job = job_id(3)
     early = {
         "mapreduce.job.reduce.slowstart.completedmaps": "0",
@@ -154,8 +157,8 @@ def test_a_link_cut_between_two_agents_costs_what_cannot_be_fetched(cluster, tra
         (reduce,) = hosts_of(cluster.tasks(tracker, "reduce", job))
         hosts = hosts_of(cluster.tasks(tracker, "map", job))
         other = next(host for host in hosts if host != reduce)
-        # Made again at the same place, they could not be fetched either: the reduce would be
-        # done elsewhere, and miss what this one has.
+        # Maps rerun on the same agent would still be unfetchable. The reduce would then move to
+        # another agent and miss the outputs on this one.
         assert cluster.cli("deactivate", other).code == 0
         cluster.wires.add(cluster.cut(other, reduce))
         cluster.open()

@@ -1,6 +1,6 @@
-"""Field cases "Failover & recovery" and "Task life cycle" where hosts and wires fail.
+"""The field cases "Failover & recovery" and "Task life cycle" with host and network faults.
 
-Each master, agent and scheduler is a host of its own; see `tests/kit/chaos`.
+Each master, agent and scheduler runs on its own simulated host; see `tests/kit/chaos`.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ HEARTBEAT_S = 1.0
 
 
 def agents_of(cluster: ChaosCluster) -> list[str]:
-    """Their states, as a master says that answers."""
+    """Return the agents' states as reported by a responding master."""
     view = cluster.view()
     return [] if view is None else [agent.state for agent in view.agents]
 
 
 def pids(cluster: ChaosCluster) -> dict[str, int]:
-    """Of tasks that run: those that have not made the mark of their end."""
+    """Return the PIDs of running tasks, which have not written their end marker yet."""
     return {run.task_id: run.pid for run in cluster.runs() if run.ended is None}
 
 
 @pytest.mark.extended
-def test_2000_short_tasks_with_lost_packets_and_two_cuts_are_all_known_to_have_ended(tmp_path):
+def test_2000_short_tasks_all_complete_despite_packet_loss_and_partitions(tmp_path):
     plan = Plan("", "", short=2000, long=0, seconds=0.2, cpus=0.25)
     with ChaosCluster(tmp_path, plan) as cluster:
         cluster.wires.add(lossy(50))
@@ -42,7 +42,7 @@ def test_2000_short_tasks_with_lost_packets_and_two_cuts_are_all_known_to_have_e
             cluster.wires.add(cut)
             cluster.sleep(10)
             cluster.wires.remove(cut)
-        # So many packets were lost that the fault was one.
+        # Check that the fault really dropped packets.
         assert cluster.wires.dropped() > 0
         cluster.wires.remove(lossy(50))
         cluster.wait_for("done", limit_s=120)
@@ -51,14 +51,14 @@ def test_2000_short_tasks_with_lost_packets_and_two_cuts_are_all_known_to_have_e
 
 
 @pytest.mark.extended
-def test_a_first_connect_into_the_void_and_a_link_that_dies_without_a_word(tmp_path):
+def test_scheduler_recovers_from_a_blackholed_first_connect_and_a_dead_link(tmp_path):
     plan = Plan("", "", short=100_000, long=1, seconds=0.2)
     flags = {"heartbeat": f"{HEARTBEAT_S:g}s"}
     with ChaosCluster(tmp_path, plan, master_flags=flags, start_scheduler=False) as cluster:
         cut = both_ways(cluster.masters[0].host, cluster.scheduler.host)
         cluster.wires.add(cut)
         cluster.scheduler.launch()
-        # As long as it takes to give up a first attempt or two.
+        # Long enough for the first one or two attempts to time out.
         cluster.sleep(8)
         assert cluster.count("registered", pid=cluster.scheduler.process.pid) == 0
         cluster.wires.remove(cut)
@@ -75,7 +75,7 @@ def test_a_first_connect_into_the_void_and_a_link_that_dies_without_a_word(tmp_p
 
 
 @pytest.mark.extended
-def test_a_master_that_stood_still_for_30_s_removes_nobody(tmp_path):
+def test_master_paused_for_30_s_marks_no_agent_unreachable(tmp_path):
     with ChaosCluster(tmp_path, Plan("", "", short=100_000, long=4, seconds=0.5)) as cluster:
         cluster.wait_for("update", 5, state="FINISHED")
         cluster.wait_until(lambda: len([r for r in cluster.runs() if "long" in r.task_id]) == 4)
@@ -85,7 +85,7 @@ def test_a_master_that_stood_still_for_30_s_removes_nobody(tmp_path):
         cluster.masters[0].resume()
         resumed = boottime_s()
         cluster.wait_until(lambda: cluster.runs_since(resumed))
-        # More than a window in which agents are given up has passed after that.
+        # Wait for longer than the timeout after which agents are marked unreachable.
         cluster.sleep(10)
         assert cluster.count("update", state="UNREACHABLE") == 0
         kept = {task: pid for task, pid in before.items() if task.startswith("long")}
@@ -95,7 +95,7 @@ def test_a_master_that_stood_still_for_30_s_removes_nobody(tmp_path):
 
 
 @pytest.mark.extended
-def test_20_failovers_of_master_and_scheduler_leave_long_tasks_alone(tmp_path):
+def test_long_tasks_survive_20_master_and_scheduler_failovers(tmp_path):
     rng = random.Random(4)
     with ChaosCluster(tmp_path, Plan("", "", short=100_000, long=4, seconds=0.5)) as cluster:
         cluster.wait_until(lambda: len([r for r in cluster.runs() if "long" in r.task_id]) == 4)
@@ -113,14 +113,14 @@ def test_20_failovers_of_master_and_scheduler_leave_long_tasks_alone(tmp_path):
 
 
 @pytest.mark.extended
-def test_what_ended_while_its_agent_was_dead_is_told_and_not_run_again(tmp_path):
+def test_tasks_finishing_during_agent_downtime_are_reported_and_not_rerun(tmp_path):
     plan = Plan("", "", short=100_000, long=2, seconds=2.0)
     with ChaosCluster(tmp_path, plan, agents=1) as cluster:
         cluster.wait_for("update", 2, state="FINISHED")
         cluster.wait_until(lambda: len(pids(cluster)) >= 6)
         running = pids(cluster)
         cluster.take_down("agent0", "kill")
-        # By then all short ones have ended on their own.
+        # Wait until all short tasks have exited on their own.
         cluster.wait_until(lambda: all(task.startswith("long") for task in pids(cluster)))
         cluster.bring_up("agent0")
         for task_id in running:
@@ -130,7 +130,7 @@ def test_what_ended_while_its_agent_was_dead_is_told_and_not_run_again(tmp_path)
 
 
 @pytest.mark.extended
-def test_a_full_disk_of_an_agent_costs_no_task_its_end(tmp_path):
+def test_full_agent_disk_loses_no_terminal_status_update(tmp_path):
     plan = Plan("", "", short=100_000, long=2, seconds=0.5)
     with ChaosCluster(tmp_path, plan, disks=["agent0"]) as cluster:
         cluster.wait_for("update", 10, state="FINISHED")

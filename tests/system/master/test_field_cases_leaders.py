@@ -1,7 +1,7 @@
-"""Field cases "ZooKeeper", and of "Failover & recovery" those about who leads.
+"""The field cases "ZooKeeper", and those of "Failover & recovery" that concern leadership.
 
-Each master, agent, scheduler and ZooKeeper server is a host of its own; a writer has all
-masters store numbers all the time, so that `prove` finds two that took one at once.
+Each master, agent, scheduler and ZooKeeper server runs on its own simulated host. A writer keeps
+asking all masters to store numbers, so that `prove` detects two masters accepting writes at once.
 """
 
 from __future__ import annotations
@@ -33,33 +33,33 @@ def without_zookeeper(master: HostDaemon) -> list[Drop]:
 
 
 def another_leads(cluster: ChaosCluster, terms: int) -> None:
-    """Wait for a leadership after so many."""
+    """Wait until there have been more than `terms` leader terms."""
     cluster.wait_until(lambda: len(cluster.terms()) > terms)
 
 
 def works_on(cluster: ChaosCluster, since_s: float) -> None:
-    """Wait until a task has begun after this moment."""
+    """Wait until a task has started after the given time."""
     cluster.wait_until(lambda: cluster.runs_since(since_s))
 
 
 def gave_up(master: HostDaemon) -> int:
-    """How many leaderships it has ended by itself."""
+    """Return how many times the master has stepped down."""
     return master.log.count("not leading any more")
 
 
 def has_given_up(master: HostDaemon, before: int) -> bool:
-    """Whether it has ended more leaderships than it had."""
+    """Return whether the master has stepped down more than `before` times."""
     return gave_up(master) > before
 
 
 def untouched(cluster: ChaosCluster) -> bool:
-    """All long tasks are the first of their work, and run."""
+    """Return whether all long tasks are still running in their first attempt."""
     running = {run.task_id for run in cluster.runs() if run.ended is None}
     return {f"long{number}.1" for number in range(BUSY.long)} <= running
 
 
 @pytest.mark.extended
-def test_a_leader_that_loses_zookeeper_stops_before_another_one_can_lead(tmp_path):
+def test_leader_cut_off_from_zookeeper_steps_down_before_another_leads(tmp_path):
     with three_masters(tmp_path, zookeepers=3) as cluster:
         cluster.wait_until(lambda: untouched(cluster))
         old, terms = cluster.leader(), len(cluster.terms())
@@ -68,7 +68,7 @@ def test_a_leader_that_loses_zookeeper_stops_before_another_one_can_lead(tmp_pat
         cut_s = time.monotonic()
         another_leads(cluster, terms)
         cluster.wait_until(lambda: gave_up(old) > given_up)
-        # It was heard, and took nothing, though everybody but ZooKeeper still reached it.
+        # The old leader accepted no writes, although all hosts except ZooKeeper still reached it.
         assert cluster.leader() != old
         assert cluster.last_write_s(old) < cut_s + SESSION_S
         begun_s = max(term.begun_s for term in cluster.terms())
@@ -85,7 +85,7 @@ def test_a_leader_that_loses_zookeeper_stops_before_another_one_can_lead(tmp_pat
 
 
 @pytest.mark.extended
-def test_a_leader_that_stood_still_and_goes_on_leads_no_more(tmp_path):
+def test_paused_leader_steps_down_when_it_resumes(tmp_path):
     with three_masters(tmp_path) as cluster:
         cluster.wait_until(lambda: untouched(cluster))
         old, terms = cluster.leader(), len(cluster.terms())
@@ -101,7 +101,7 @@ def test_a_leader_that_stood_still_and_goes_on_leads_no_more(tmp_path):
 
 
 @pytest.mark.extended
-def test_the_same_process_leads_again_and_again_and_nothing_runs_twice(tmp_path):
+def test_same_master_is_reelected_repeatedly_and_no_task_runs_twice(tmp_path):
     with three_masters(tmp_path, masters=1) as cluster:
         (master,) = cluster.masters
         cluster.wait_until(lambda: untouched(cluster))
@@ -122,7 +122,7 @@ def test_the_same_process_leads_again_and_again_and_nothing_runs_twice(tmp_path)
 
 
 @pytest.mark.extended
-def test_a_new_leader_gives_up_nobody(tmp_path):
+def test_new_leader_marks_no_agent_unreachable(tmp_path):
     with three_masters(tmp_path) as cluster:
         cluster.wait_until(lambda: untouched(cluster))
         for _ in range(3):
@@ -132,7 +132,7 @@ def test_a_new_leader_gives_up_nobody(tmp_path):
             cluster.bring_up(name)
             led_s = boottime_s()
             works_on(cluster, led_s)
-        # Longer than an agent of which nothing is heard is waited for.
+        # Longer than the timeout for an unresponsive agent.
         cluster.sleep(10)
         assert untouched(cluster)
         assert cluster.count("update", state="UNREACHABLE") == 0
@@ -140,7 +140,7 @@ def test_a_new_leader_gives_up_nobody(tmp_path):
 
 
 @pytest.mark.extended
-def test_zookeeper_may_be_gone_for_a_while_and_come_back(tmp_path):
+def test_tasks_survive_a_full_zookeeper_outage(tmp_path):
     with three_masters(tmp_path, zookeepers=3) as cluster:
         cluster.wait_until(lambda: untouched(cluster))
         servers, terms = [each.name for each in cluster.zookeepers], len(cluster.terms())
@@ -157,7 +157,7 @@ def test_zookeeper_may_be_gone_for_a_while_and_come_back(tmp_path):
 
 
 @pytest.mark.extended
-def test_servers_of_zookeeper_are_restarted_one_after_the_other(tmp_path):
+def test_tasks_survive_a_rolling_zookeeper_restart(tmp_path):
     with three_masters(tmp_path, zookeepers=3) as cluster:
         cluster.wait_until(lambda: untouched(cluster))
         for each in cluster.zookeepers:

@@ -1,4 +1,4 @@
-"""Three masters, ZooKeeper, agents and a framework: whoever goes, the cluster goes on."""
+"""A cluster of three masters, ZooKeeper, agents and a framework under component failures."""
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
@@ -30,7 +30,7 @@ def long_tasks(framework, *hosts):
 
 
 def still_there(masters, framework, running):
-    """The tasks are those of before, by their processes, and the leader knows them."""
+    """Check that the tasks still have their original processes and that the leader knows them."""
     until(lambda: all(masters.task(framework.id, each.task_id.value) for each in running))
     for each in running:
         assert not gone(pid_of(each))
@@ -38,8 +38,10 @@ def still_there(masters, framework, running):
 
 
 def works(framework, host=""):
-    """Offers flow, and a task runs to its end.  What was told to a leader that went just then
-    may have come to nothing, and is told to the next one."""
+    """Check that offers flow and a task finishes.
+
+    A launch sent to a leader that just died may be lost, so it is retried with the next one.
+    """
     for _ in range(TRIES):
         task_id = framework.launch("true", host=host)
         with contextlib.suppress(AssertionError):
@@ -50,7 +52,7 @@ def works(framework, host=""):
 
 
 def ended(framework, task_id):
-    """True once it has; for `Recorder.wait`."""
+    """Return True once the task is terminal, for `Recorder.wait`."""
     return any(is_terminal(status.state) for status in framework.statuses(task_id)) or None
 
 
@@ -60,7 +62,7 @@ def end(framework, running):
         framework.status(each.task_id.value, TASK_KILLED)
 
 
-def test_one_master_leads_and_the_others_send_everybody_to_it(masters):
+def test_standby_masters_redirect_clients_to_the_single_leader(masters):
     leader = masters.leader()
     masters.start_agent("a", **BACK_SOON)
     for each in masters.masters:
@@ -76,7 +78,7 @@ def test_one_master_leads_and_the_others_send_everybody_to_it(masters):
 
 @pytest.mark.parametrize("how", ["kill", "stop"])
 @pytest.mark.extended_except("kill")
-def test_when_the_leader_goes_the_next_one_takes_over_and_no_task_is_touched(masters, how):
+def test_leader_failover_leaves_running_tasks_untouched(masters, how):
     masters.start_agents("a", "b", **BACK_SOON)
     with Framework(masters.url) as framework:
         running = long_tasks(framework, "a", "b")
@@ -94,7 +96,7 @@ def test_when_the_leader_goes_the_next_one_takes_over_and_no_task_is_touched(mas
         end(framework, running)
 
 
-def test_a_leader_that_stood_still_is_followed_by_another_and_does_nothing_when_it_wakes(masters):
+def test_paused_leader_is_replaced_and_steps_down_when_it_resumes(masters):
     masters.start_agents("a", "b", **BACK_SOON)
     with Framework(masters.url) as framework:
         running = long_tasks(framework, "a", "b")
@@ -113,7 +115,7 @@ def test_a_leader_that_stood_still_is_followed_by_another_and_does_nothing_when_
 
 
 @pytest.mark.extended
-def test_without_zookeeper_nothing_is_decided_and_afterwards_all_goes_on(masters):
+def test_no_master_leads_without_zookeeper_and_the_cluster_then_recovers(masters):
     masters.start_agent("a", **BACK_SOON)
     with Framework(masters.url) as framework:
         running = long_tasks(framework, "a")
@@ -131,7 +133,7 @@ def test_without_zookeeper_nothing_is_decided_and_afterwards_all_goes_on(masters
 
 
 @pytest.mark.extended
-def test_masters_are_replaced_one_after_the_other_under_running_tasks(masters):
+def test_tasks_survive_a_rolling_master_restart(masters):
     masters.start_agents("a", "b", **BACK_SOON)
     with Framework(masters.url) as framework:
         running = long_tasks(framework, "a", "b")
@@ -144,7 +146,7 @@ def test_masters_are_replaced_one_after_the_other_under_running_tasks(masters):
         end(framework, running)
 
 
-def test_what_an_operator_was_told_is_known_to_every_later_leader(masters):
+def test_acknowledged_weight_update_survives_leader_failovers(masters):
     call = op.Call(type=op.Call.UPDATE_WEIGHTS)
     call.update_weights.weight_infos.add(role="web", weight=2.5)
     masters.operator.execute(call)
@@ -158,7 +160,7 @@ def test_what_an_operator_was_told_is_known_to_every_later_leader(masters):
 
 
 @pytest.mark.extended
-def test_without_zookeeper_a_leader_that_is_asked_to_end_does_so_within_ten_seconds(masters):
+def test_leader_exits_cleanly_on_sigterm_while_zookeeper_is_down(masters):
     leader = masters.leader()
     masters.zookeeper.kill()
     leader.process.terminate()
@@ -168,7 +170,7 @@ def test_without_zookeeper_a_leader_that_is_asked_to_end_does_so_within_ten_seco
 
 
 @pytest.mark.extended
-def test_servers_of_zookeeper_are_replaced_one_after_the_other_under_running_tasks(tmp_path):
+def test_tasks_survive_a_rolling_zookeeper_restart(tmp_path):
     with Masters(tmp_path, count=2, servers=3) as masters:
         masters.start_agent("a", **BACK_SOON)
         with Framework(masters.url) as framework:
@@ -186,7 +188,7 @@ def test_servers_of_zookeeper_are_replaced_one_after_the_other_under_running_tas
 
 
 @pytest.mark.extended
-def test_commands_outlast_an_election_that_exceeds_their_timeout(tmp_path):
+def test_cli_commands_succeed_across_an_election_longer_than_their_timeout(tmp_path):
     with Masters(tmp_path, count=2, zk_session_timeout="16s") as masters:
         masters.start_agent("a", **BACK_SOON)
         listed = ",".join(f"{LOOPBACK}:{each.port}" for each in masters.masters)

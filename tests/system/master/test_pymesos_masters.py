@@ -1,5 +1,6 @@
-"""Schedulers of libraries that are not ours live through the loss of their master: they find the
-next one through ZooKeeper, as they find one of Apache Mesos."""
+"""Master failover with third-party scheduler libraries, which find the next leader through
+ZooKeeper as they do with Apache Mesos.
+"""
 
 from __future__ import annotations
 
@@ -22,14 +23,14 @@ def masters(tmp_path: Path, lacking: Callable[[str], NoReturn]) -> Iterator[Mast
     need_pymesos(lacking)
     directory = tmp_path / "cluster"
     directory.mkdir()
-    # Clients are sent on to the master that leads by this name.
+    # Clients are redirected to the leader by this hostname.
     with Masters(directory, hostname=LOOPBACK, http_heartbeat_after_event=ON) as made:
         yield made
 
 
 @pytest.mark.parametrize("library", [Scheduler, MesosHttpScheduler], ids=["pymesos", "mesoshttp"])
 @pytest.mark.extended
-def test_it_finds_the_next_master_and_its_tasks_go_on(
+def test_third_party_scheduler_finds_the_new_leader_and_keeps_its_tasks(
     masters: Masters, tmp_path: Path, library: type[Scheduler]
 ) -> None:
     masters.start_agent("a")
@@ -38,7 +39,7 @@ def test_it_finds_the_next_master_and_its_tasks_go_on(
         framework_id = scheduler.wait("registered")
         returns = len(scheduler.printed(library.returned))
         scheduler.launch("long", "exec sleep 1000")
-        # Ends when it is told, whether there is a master or not.
+        # Exits when the gate file appears, with or without a master.
         scheduler.launch("gated", f"while [ ! -e {gate} ]; do sleep 0.05; done")
         scheduler.wait("TASK_RUNNING", "long")
         scheduler.wait("TASK_RUNNING", "gated")
@@ -46,7 +47,7 @@ def test_it_finds_the_next_master_and_its_tasks_go_on(
         old.kill()
         gate.touch()
         masters.wait_for_leader(other_than=old)
-        # Until then it has nobody to tell anything.
+        # Until it reconnects, the scheduler cannot send any calls.
         scheduler.wait(library.returned, count=returns + 1)
         scheduler.wait("TASK_FINISHED", "gated")
         scheduler.launch("short", "true")

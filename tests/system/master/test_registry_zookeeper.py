@@ -1,4 +1,4 @@
-"""The registry in real ZooKeeper: the contract, servers that end, answers that are lost."""
+"""The registry on real ZooKeeper: the storage contract, server crashes and lost responses."""
 
 from __future__ import annotations
 
@@ -27,20 +27,20 @@ from tests.kit.zookeeper import NEEDS, Ensemble
 pytestmark = pytest.mark.needs(*NEEDS)
 
 TIMEOUT_S = 10.0
-# How long a call may take where it must succeed in the end, on a machine that is busy.
+# Timeout for calls that must eventually succeed, allowing for a busy machine.
 PATIENT_S = 60.0
 
 
 @pytest.fixture(scope="module")
 def zk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
-    """One server, for tests that do not stop it."""
+    """Provide one server, for tests that do not stop it."""
     with Ensemble(tmp_path_factory.mktemp("zk"), 1) as ensemble:
         yield ensemble
 
 
 @pytest.fixture
 def path(request: pytest.FixtureRequest) -> str:
-    """An election of the test's own."""
+    """Return an election path unique to the test."""
     return f"/{request.node.originalname}/mesos"
 
 
@@ -71,7 +71,7 @@ async def stored(url: str) -> dict[str, bytes]:
 
 
 def prefixes(operations: list[Operation]) -> Iterator[dict[str, bytes]]:
-    """The records after none of the operations, after the first, ..."""
+    """Yield the records after each prefix of the operations, starting with the empty one."""
     records: dict[str, bytes] = {}
     yield dict(records)
     for operation in operations:
@@ -92,7 +92,7 @@ class TestZooKeeper(StorageContract):
 # ---- What is there ----------------------------------------------------------------------
 
 
-async def test_it_is_beside_the_election_and_never_below_it(zk, path, admin) -> None:
+async def test_registry_znodes_are_stored_beside_the_election_path(zk, path, admin) -> None:
     async with opened(zk.url(path)) as storage:
         await storage.claim()
         await storage.write([{"agent/1": b"a"}])
@@ -103,7 +103,7 @@ async def test_it_is_beside_the_election_and_never_below_it(zk, path, admin) -> 
     assert stat.ephemeralOwner == 0
 
 
-async def test_with_credentials_others_have_no_access(zk, path) -> None:
+async def test_registry_created_with_credentials_denies_access_to_others(zk, path) -> None:
     async with opened(zk.url(path, "us:secret")) as storage:
         await storage.claim()
         await storage.write([{"agent/1": b"a"}])
@@ -117,7 +117,7 @@ async def test_with_credentials_others_have_no_access(zk, path) -> None:
     assert await stored(zk.url(path, "us:secret")) == {"agent/1": b"a"}
 
 
-async def test_a_transaction_of_the_largest_size_is_taken(zk, path) -> None:
+async def test_transaction_near_the_maximum_size_is_stored(zk, path) -> None:
     data = random.Random(1).randbytes(MAX_TRANSACTION - 1_000)
     async with opened(zk.url(path)) as storage:
         await storage.claim()
@@ -126,8 +126,8 @@ async def test_a_transaction_of_the_largest_size_is_taken(zk, path) -> None:
 
 
 @pytest.mark.extended
-async def test_sixty_thousand_agents(zk, path) -> None:
-    """What a server takes and gives; in one flood, as when a cluster is set up."""
+async def test_registry_stores_and_reloads_sixty_thousand_agents(zk, path) -> None:
+    """Stay within the server's request and response limits in one burst, as at cluster setup."""
     records = agent_records(60_000)
     async with opened(zk.url(path)) as storage:
         await storage.claim()
@@ -136,7 +136,7 @@ async def test_sixty_thousand_agents(zk, path) -> None:
         await storage.write([dict.fromkeys(gone)])
     for key in gone:
         del records[key]
-    # Outside of the assertion: to tell the difference would take minutes.
+    # Compared outside the assertion, because pytest's diff would take minutes.
     same = await stored(zk.url(path)) == records
     assert same
 
@@ -145,7 +145,7 @@ async def test_sixty_thousand_agents(zk, path) -> None:
 
 
 class AnswersLost(Proxy):
-    """Lets the first few transactions through, and loses their answers."""
+    """A proxy that forwards the next few transactions and drops their responses."""
 
     left = 0
     lost = 0
@@ -153,7 +153,7 @@ class AnswersLost(Proxy):
     def _forward(self, source: socket.socket, sink: socket.socket) -> None:
         if self.left and any(source is near for near, _ in self._pairs):
             data = source.recv(1 << 16, socket.MSG_PEEK)
-            # Behind length and number: the kind of request.
+            # The request type follows the length and the request ID.
             if data[8:12] == b"\0\0\0\x0e":
                 self.left -= 1
                 self.lost += 1
@@ -164,7 +164,7 @@ class AnswersLost(Proxy):
         super()._forward(source, sink)
 
 
-async def test_transactions_whose_answers_are_lost_are_done_once(zk, path) -> None:
+async def test_transactions_with_lost_responses_are_applied_once(zk, path) -> None:
     with AnswersLost(zk.hosts) as way:
         url = f"zk://{way.address}{path}"
         way.left = 2
@@ -180,7 +180,7 @@ async def test_transactions_whose_answers_are_lost_are_done_once(zk, path) -> No
     assert await stored(zk.url(path)) == {"agent/1": b"b", "agent/2": b"c"}
 
 
-async def test_a_session_that_expires_is_replaced(zk, path) -> None:
+async def test_expired_zookeeper_session_is_replaced(zk, path) -> None:
     async with opened(zk.url(path)) as storage:
         await storage.claim()
         tree = storage._tree
@@ -193,7 +193,7 @@ async def test_a_session_that_expires_is_replaced(zk, path) -> None:
     assert await stored(zk.url(path)) == {"agent/1": b"a"}
 
 
-async def test_a_way_that_swallows_everything_is_unavailable_in_time(zk, path) -> None:
+async def test_write_over_a_blackholed_connection_times_out_as_unavailable(zk, path) -> None:
     with Proxy(zk.hosts) as way:
         async with opened(f"zk://{way.address}{path}") as storage:
             await storage.claim()
@@ -215,7 +215,7 @@ async def writing(
     *,
     until_one_fails: bool = False,
 ) -> AsyncIterator[None]:
-    """One small write after the other, until the block ends or one fails."""
+    """Issue small writes continuously until the block exits or a write fails."""
     ended = False
 
     async def write() -> None:
@@ -245,7 +245,9 @@ async def _until_confirmed(confirmed: list[int], more: int) -> None:
 
 
 @pytest.mark.extended
-async def test_the_server_is_killed_in_the_middle_of_writing(tmp_path, path) -> None:
+async def test_no_write_is_lost_when_the_zookeeper_server_is_killed_and_restarted(
+    tmp_path, path
+) -> None:
     asked: list[Operation] = []
     confirmed: list[int] = []
     with Ensemble(tmp_path, 1) as ensemble:
@@ -261,9 +263,7 @@ async def test_the_server_is_killed_in_the_middle_of_writing(tmp_path, path) -> 
 
 
 @pytest.mark.extended
-async def test_the_leader_of_three_servers_is_killed_in_the_middle_of_writing(
-    tmp_path, path
-) -> None:
+async def test_no_write_is_lost_when_the_ensemble_leader_is_killed(tmp_path, path) -> None:
     asked: list[Operation] = []
     confirmed: list[int] = []
     with Ensemble(tmp_path, 3) as ensemble:
@@ -278,20 +278,18 @@ async def test_the_leader_of_three_servers_is_killed_in_the_middle_of_writing(
 
 
 @pytest.mark.extended
-async def test_servers_that_do_not_come_back_end_the_leadership_and_lose_nothing(
-    tmp_path, path
-) -> None:
+async def test_long_zookeeper_outage_fails_writes_and_keeps_confirmed_ones(tmp_path, path) -> None:
     asked: list[Operation] = []
     confirmed: list[int] = []
     with Ensemble(tmp_path, 1) as ensemble:
         async with opened(ensemble.url(path)) as storage:
             await storage.claim()
-            # The server may have answered the last one when it is killed.
+            # The server may already have answered the last write when it is killed.
             writes = writing(storage, asked, confirmed, until_one_fails=True)
             await writes.__aenter__()
             await _until_confirmed(confirmed, 5)
             storage._limit_s = 3.0
-            # From the next but one on, writes are given no more.
+            # The shorter timeout applies from the write after next.
             await _until_confirmed(confirmed, 2)
             ensemble.kill()
             with pytest.raises(Unavailable):
@@ -301,8 +299,10 @@ async def test_servers_that_do_not_come_back_end_the_leadership_and_lose_nothing
         assert await stored(ensemble.url(path)) in possible
 
 
-async def test_a_leader_that_was_cut_off_changes_nothing_afterwards(zk, path) -> None:
-    """Its last write is on its way, or not; then another leads, and the way is free again."""
+async def test_superseded_leader_cannot_write_after_its_partition_heals(zk, path) -> None:
+    """Elect another leader while the old one's last write may be in flight, then heal the
+    partition.
+    """
     with Proxy(zk.hosts) as way:
         async with opened(f"zk://{way.address}{path}") as old, opened(zk.url(path)) as new:
             await old.claim()

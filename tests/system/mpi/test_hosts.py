@@ -1,4 +1,4 @@
-"""MPI jobs over hosts with several interfaces, one of which is cut off."""
+"""MPI jobs across multi-homed hosts, one of which is partitioned."""
 
 import ipaddress
 import time
@@ -19,10 +19,10 @@ from tests.kit.waiting import until
 pytestmark = pytest.mark.needs(
     *("root", "nft", "mpiexec.hydra", "mpicc.mpich", "mpirun.openmpi", "mpicc.openmpi")
 )
-# From the cut until the job has ended: 10 s where nothing else runs, while TCP alone would take
-# a quarter of an hour.
+# Time allowed from the partition to the end of the job. It takes 10 s on an idle machine; TCP
+# timeouts alone would take 15 minutes.
 WITHIN_S: Final = 60.0
-# UCX, MPICH's transport, would see that they are one machine in truth.
+# UCX, MPICH's transport, would otherwise detect that the hosts are one machine.
 BY_NETWORK: Final = ("-e", "UCX_TLS=tcp,self")
 _LISTENING: Final = "0A"
 
@@ -35,7 +35,7 @@ def cluster(tmp_path_factory) -> Iterator[MpiHosts]:
 
 
 def addresses(process: psutil.Process) -> tuple[set[str], set[str]]:
-    """Where it listens for others, and whom it is connected with, by TCP over IPv4."""
+    """Return the process's listening addresses and its peers, for TCP over IPv4."""
     proc = Path(f"/proc/{process.pid}")
     own = {each.readlink().name for each in proc.joinpath("fd").iterdir() if each.is_symlink()}
     listening, peers = set(), set()
@@ -51,12 +51,12 @@ def addresses(process: psutil.Process) -> tuple[set[str], set[str]]:
 
 
 def _dotted(address: str) -> str:
-    """An address as /proc has it: the bytes from the last to the first, and a port."""
+    """Convert a /proc address, with reversed bytes and a port, to dotted notation."""
     return str(ipaddress.IPv4Address(bytes.fromhex(address.partition(":")[0])[::-1]))
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, ids=lambda mpi: mpi.name)
-def test_hosts_find_each_other_and_one_that_is_cut_off_ends_the_job(cluster, mpi, tmp_path):
+def test_ranks_connect_across_hosts_and_a_partitioned_host_fails_the_job(cluster, mpi, tmp_path):
     program = str(build(tmp_path, mpi.compiler))
     hosts = {name: host.address for name, host in cluster.network.hosts.items()}
     files = tmp_path / "ranks"
@@ -82,6 +82,6 @@ def test_hosts_find_each_other_and_one_that_is_cut_off_ends_the_job(cluster, mpi
         code, err = parts.end()
         assert (code, "agent b" in err) == (4, True), err
         assert took_s < WITHIN_S, err
-    # Back again, it ends what it had.
+    # After reconnecting, the agent kills its remaining tasks.
     until(lambda: cluster.idle() == ["a", "b", "c"], LIMIT_S)
     until(lambda: not cluster.strays())

@@ -66,7 +66,7 @@ def test_the_first_command_of_the_readme_runs_from_a_wheel(python, tmp_path):
 
 
 @pytest.mark.parametrize("python", EXTENDED, indirect=True)
-def test_only_the_syscalls_module_uses_names_that_the_build_lacks(python):
+def test_only_the_syscalls_module_uses_os_names_missing_from_portable_builds(python):
     found = run(python, "-P", missing_names.__file__, *SOURCES, cwd=ROOT).split()
     assert [each for each in found if not each.startswith("mesos_py/base/syscalls.py:")] == []
 

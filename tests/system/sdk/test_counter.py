@@ -1,4 +1,4 @@
-"""The example of a service with a state: whatever is killed, it goes on where it was."""
+"""The stateful counter example, which resumes from its saved count after any crash."""
 
 import os
 import signal
@@ -13,7 +13,7 @@ RESOURCES = "cpus:1;mem:128;disk:64"
 
 
 class Kept:
-    """What is in the volume on that agent, if it has one."""
+    """The contents of the counter's volume on an agent, if it has one."""
 
     def __init__(self, agent: Daemon) -> None:
         self.agent = agent
@@ -24,31 +24,31 @@ class Kept:
         return int(number.read_text()) if number.exists() else 0
 
     def begun(self) -> list[tuple[int, int]]:
-        """Of each task: its pid, and the number that it has found."""
+        """Return each task's PID and the count that it found at startup."""
         history = self.directory / "history"
         lines = history.read_text().splitlines(keepends=True) if history.exists() else []
         whole = [line.split() for line in lines if line.endswith("\n")]
         return [(int(words[0]), int(words[-1])) for words in whole]
 
     def until_counting(self, tasks: int, scheduler: Instance) -> None:
-        """Until the last of so many tasks counts, and its scheduler knows."""
+        """Wait until the last task is counting and its scheduler knows it is running."""
         until(lambda: len(self.begun()) == tasks and self.number() > self.begun()[-1][1])
         until(lambda: _last_runs(scheduler.lines))
 
     def kill_task(self) -> int:
-        """kill -9 of the last one; a number it came to."""
+        """Send SIGKILL to the latest task and return a count that it had reached."""
         counted = self.number()
         os.kill(self.begun()[-1][0], signal.SIGKILL)
         return counted
 
 
 def _last_runs(lines: list[str]) -> bool:
-    """Whether the task that was launched last is known to run: an offer may have been gone."""
+    """Return whether the last launched task is known to run. Its offer may have been gone."""
     task_id = [line for line in lines if ": launched on " in line][-1].partition(":")[0]
     return any(line.startswith(f"{task_id}: RUNNING") for line in lines)
 
 
-def test_the_number_is_there_when_task_agent_or_scheduler_were_killed(tmp_path: Path) -> None:
+def test_count_survives_task_agent_and_scheduler_kills(tmp_path: Path) -> None:
     def counter(name: str, *args: str) -> Instance:
         given = ("--master", cluster.address, "--state", "counter.json", *args)
         return Instance(tmp_path, name, "examples.counter", *given)

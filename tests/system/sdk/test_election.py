@@ -41,20 +41,21 @@ from tests.kit.zookeeper import NEEDS, Ensemble
 pytestmark = pytest.mark.needs(*NEEDS)
 
 LEADING, DOUBTFUL, LOST = Standing.LEADING, Standing.DOUBTFUL, Standing.LOST
-# Long enough for a busy machine, short enough to wait for.  Who is not to lose his has more.
+# Long enough for a busy machine and short enough to wait for. Sessions that must not expire get a
+# longer timeout.
 SESSION_S = 4.0
 
 
 @pytest.fixture(scope="module")
 def zk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
-    """One server, for tests that do not stop it."""
+    """Provide one server, for tests that do not stop it."""
     with Ensemble(tmp_path_factory.mktemp("zk"), 1) as ensemble:
         yield ensemble
 
 
 @pytest.fixture
 def path(request: pytest.FixtureRequest) -> str:
-    """An election of the test's own."""
+    """Return an election path unique to the test."""
     return f"/{request.node.originalname}/mesos"
 
 
@@ -67,7 +68,9 @@ def admin(zk: Ensemble) -> Iterator[KazooClient]:
 # ---- Who leads ------------------------------------------------------------------------------
 
 
-async def test_of_three_one_leads_and_the_next_follows(zk, path, admin) -> None:
+async def test_exactly_one_of_three_contenders_leads_and_the_next_takes_over(
+    zk, path, admin
+) -> None:
     async with AsyncExitStack() as stack:
         three = [
             await stack.enter_async_context(contending(zk.url(path), port=port))
@@ -106,7 +109,7 @@ async def test_a_detector_lists_the_valid_candidates(zk, path, admin) -> None:
     assert sorted(str(each.http) for each in found) == ["here:5001", "here:5002"]
 
 
-async def test_what_clients_of_mesos_read(zk, path, admin) -> None:
+async def test_leader_znode_has_the_json_format_that_mesos_clients_read(zk, path, admin) -> None:
     async with contending(zk.url(path), port=5077) as leader:
         await leader.wait_for(LEADING)
         (name,) = admin.get_children(path)
@@ -121,12 +124,12 @@ async def test_what_clients_of_mesos_read(zk, path, admin) -> None:
         "hostname": "here",
         "version": "0.1.0",
         "address": {"hostname": "here", "ip": "127.0.0.1", "port": 5077},
-        "grpc_port": 5077,  # ours; all else is that of HTTP, if there is any
+        "grpc_port": 5077,  # our extension; other ports are HTTP if enabled
         "capabilities": [{"type": name} for name in ("AGENT_UPDATE", "AGENT_DRAINING", "QUOTA_V2")],
     }
 
 
-async def test_other_children_of_the_path_do_not_count(zk, path, admin) -> None:
+async def test_unrelated_znodes_under_the_election_path_are_ignored(zk, path, admin) -> None:
     for name in ("log_replicas", "info_0000000000", "json.info_x", "aaa"):
         admin.create(f"{path}/{name}", b"\x0a\x00", makepath=True)
     detector = parse_master(zk.url(path), session_timeout_s=SESSION_S)
@@ -139,7 +142,7 @@ async def test_other_children_of_the_path_do_not_count(zk, path, admin) -> None:
 # ---- Certainty ------------------------------------------------------------------------------
 
 
-async def test_a_leader_that_is_cut_off_doubts_before_another_one_leads(zk, path) -> None:
+async def test_partitioned_leaders_lease_ends_before_another_is_elected(zk, path) -> None:
     async with AsyncExitStack() as stack:
         proxy = stack.enter_context(Proxy(zk.hosts))
         url = f"zk://{proxy.address}{path}"
@@ -151,14 +154,14 @@ async def test_a_leader_that_is_cut_off_doubts_before_another_one_leads(zk, path
         assert second.elected_s is not None
         assert first.certain_until_s < second.elected_s
         await first.wait_for(LOST)
-        # In doubt, or (on a machine that stood still just then) lost at once.
+        # Doubtful first, or lost at once if the machine stalled at that moment.
         assert first.observed_s[1] < second.elected_s
         assert first.standings in ([LEADING, DOUBTFUL, LOST], [LEADING, LOST])
         assert first.contender.certain_until_s() == -math.inf
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
-async def test_a_leader_that_stands_still_is_not_certain_when_the_next_one_leads(
+async def test_paused_or_killed_leaders_lease_ends_before_the_next_is_elected(
     zk, path, end
 ) -> None:
     with Candidate(zk.url(path), 5001, SESSION_S) as first:
@@ -178,7 +181,9 @@ async def test_a_leader_that_stands_still_is_not_certain_when_the_next_one_leads
                 assert second.leads
 
 
-async def test_the_connection_breaks_and_comes_back_in_the_same_session(zk, path, admin) -> None:
+async def test_leader_keeps_leadership_after_reconnecting_in_the_same_session(
+    zk, path, admin
+) -> None:
     async with AsyncExitStack() as stack:
         proxy = stack.enter_context(Proxy(zk.hosts))
         url = f"zk://{proxy.address}{path}"
@@ -187,7 +192,7 @@ async def test_the_connection_breaks_and_comes_back_in_the_same_session(zk, path
         names = admin.get_children(path)
         proxy.cut()
         await first.wait_for(DOUBTFUL)
-        # The session lives: nobody else can have been elected.
+        # The session is still alive, so no other contender can have been elected.
         assert first.contender.certain_until_s() > time.monotonic()
         proxy.restore()
         await first.wait_for(LEADING)
@@ -195,7 +200,7 @@ async def test_the_connection_breaks_and_comes_back_in_the_same_session(zk, path
         assert admin.get_children(path) == names
 
 
-async def test_the_server_restarts_and_the_leader_leads_on(path, tmp_path) -> None:
+async def test_leader_keeps_leadership_across_a_zookeeper_restart(path, tmp_path) -> None:
     with Ensemble(tmp_path) as ensemble:
         async with contending(ensemble.url(path), 20.0) as leader:
             await leader.wait_for(LEADING)
@@ -209,9 +214,9 @@ async def test_the_server_restarts_and_the_leader_leads_on(path, tmp_path) -> No
                 assert admin.get_children(path) == ["json.info_0000000000"]
 
 
-async def test_what_the_server_grants_counts_not_what_was_asked_for(zk, path) -> None:
+async def test_lease_uses_the_negotiated_session_timeout_not_the_requested_one(zk, path) -> None:
     async with contending(zk.url(path), 0.05) as leader:
-        # Two ticks at least.
+        # The server's minimum is two ticks.
         await until(lambda: leader.lease_s == 0.4)
     async with contending(zk.url(path), 600.0) as leader:
         await until(lambda: leader.lease_s == 60.0)
@@ -220,7 +225,7 @@ async def test_what_the_server_grants_counts_not_what_was_asked_for(zk, path) ->
 # ---- Losing ---------------------------------------------------------------------------------
 
 
-async def test_a_leader_loses_its_session_and_leads_again_three_times(zk, path, admin) -> None:
+async def test_session_expiry_ends_leadership_and_a_new_contender_can_lead(zk, path, admin) -> None:
     for number in range(3):
         async with contending(zk.url(path), 10.0, port=5001 + number) as leader:
             await leader.wait_for(LEADING)
@@ -232,7 +237,7 @@ async def test_a_leader_loses_its_session_and_leads_again_three_times(zk, path, 
             assert candidates(admin, path) == []
 
 
-async def test_a_follower_that_loses_its_session_stands_again(zk, path, admin) -> None:
+async def test_follower_rejoins_the_election_after_its_session_expires(zk, path, admin) -> None:
     async with AsyncExitStack() as stack:
         first = await stack.enter_async_context(contending(zk.url(path), 10.0, 5001))
         await first.wait_for(LEADING)
@@ -246,7 +251,7 @@ async def test_a_follower_that_loses_its_session_stands_again(zk, path, admin) -
         await second.wait_for(LEADING)
 
 
-async def test_a_node_that_somebody_removes_is_leadership_lost(zk, path, admin) -> None:
+async def test_deleting_the_leaders_znode_ends_its_leadership(zk, path, admin) -> None:
     async with contending(zk.url(path), 30.0) as leader:
         await leader.wait_for(LEADING)
         (name,) = admin.get_children(path)
@@ -255,12 +260,12 @@ async def test_a_node_that_somebody_removes_is_leadership_lost(zk, path, admin) 
         assert leader.observed_s[-1] - leader.observed_s[0] < 30.0
 
 
-async def test_a_path_that_somebody_removes_is_made_anew_by_all(zk, path, admin) -> None:
+async def test_deleted_election_path_is_recreated_and_a_new_leader_elected(zk, path, admin) -> None:
     async with contending(zk.url(path)) as first:
         await first.wait_for(LEADING)
         async with contending(zk.url(path)) as second:
             await until(lambda: len(candidates(admin, path)) == 2)
-            # All at once: whoever looks for his node finds no path.
+            # Delete atomically, so that a contender looking for its znode finds no path.
             transaction = admin.transaction()
             for node in (*(f"{path}/{name}" for name in admin.get_children(path)), path):
                 transaction.delete(node)
@@ -268,7 +273,9 @@ async def test_a_path_that_somebody_removes_is_made_anew_by_all(zk, path, admin)
             await second.wait_for(LEADING)
 
 
-async def test_a_node_of_the_same_name_of_somebody_else_is_not_ours(zk, path, admin) -> None:
+async def test_leadership_is_lost_when_a_foreign_znode_replaces_the_leaders(
+    zk, path, admin
+) -> None:
     async with contending(zk.url(path), 10.0) as leader:
         await leader.wait_for(LEADING)
         (name,) = admin.get_children(path)
@@ -279,7 +286,7 @@ async def test_a_node_of_the_same_name_of_somebody_else_is_not_ours(zk, path, ad
         await leader.wait_for(LOST)
 
 
-async def test_an_answer_to_create_that_is_lost_leaves_one_node(zk, path, admin) -> None:
+async def test_lost_create_response_leaves_exactly_one_znode(zk, path, admin) -> None:
     with ResponseDroppingProxy(zk.hosts) as proxy:
         async with contending(f"zk://{proxy.address}{path}", 10.0) as leader:
             await leader.wait_for(LEADING)
@@ -287,7 +294,9 @@ async def test_an_answer_to_create_that_is_lost_leaves_one_node(zk, path, admin)
             assert admin.get_children(path) == ["json.info_0000000000"]
 
 
-async def test_resigning_while_standing(zk, path, admin) -> None:
+async def test_resigning_as_a_candidate_fails_the_wait_and_removes_the_znode(
+    zk, path, admin
+) -> None:
     async with contending(zk.url(path)) as leader:
         await leader.wait_for(LEADING)
         contender = parse_contender(zk.url(path))
@@ -301,7 +310,7 @@ async def test_resigning_while_standing(zk, path, admin) -> None:
         assert len(candidates(admin, path)) == 1
 
 
-async def test_whoever_waits_may_be_cancelled(zk, path, admin) -> None:
+async def test_cancelling_a_waiting_contender_removes_its_znode(zk, path, admin) -> None:
     async with contending(zk.url(path)) as leader:
         await leader.wait_for(LEADING)
         contender = parse_contender(zk.url(path))
@@ -316,7 +325,9 @@ async def test_whoever_waits_may_be_cancelled(zk, path, admin) -> None:
 # ---- Access ---------------------------------------------------------------------------------
 
 
-async def test_nodes_belong_to_whoever_has_the_credentials(zk, path, admin, caplog) -> None:
+async def test_election_acl_rejects_other_credentials_and_passwords_are_not_logged(
+    zk, path, admin, caplog
+) -> None:
     caplog.set_level(logging.NOTSET)
     url = zk.url(path, "me:hunter2")
     detector = parse_master(zk.url(path))
@@ -338,7 +349,7 @@ async def test_nodes_belong_to_whoever_has_the_credentials(zk, path, admin, capl
     assert "wr0ng" not in shown
 
 
-async def test_a_path_that_may_not_be_read_is_looked_at_again(zk, path, admin) -> None:
+async def test_detector_retries_an_unreadable_path_until_the_acl_allows_it(zk, path, admin) -> None:
     acl = make_digest_acl("me", "hunter2", all=True)
     with operator_of(zk.hosts, "me:hunter2") as owner:
         owner.create(path, b"", [acl], makepath=True)
@@ -355,7 +366,7 @@ async def test_a_path_that_may_not_be_read_is_looked_at_again(zk, path, admin) -
 # ---- Detecting ------------------------------------------------------------------------------
 
 
-async def test_a_detector_that_comes_before_any_master(zk, path) -> None:
+async def test_detector_started_before_any_master_sees_each_leader_change(zk, path) -> None:
     detector = parse_master(zk.url(path))
     seen: list[Address | None] = []
 
@@ -375,11 +386,11 @@ async def test_a_detector_that_comes_before_any_master(zk, path) -> None:
     await detector.close()
 
 
-async def test_news_of_a_leader_after_the_one_that_was_left(zk, path) -> None:
+async def test_detector_news_returns_only_for_a_different_or_reelected_leader(zk, path) -> None:
     detector = parse_master(zk.url(path))
     first = Address("127.0.0.1", 5001)
     early = asyncio.create_task(detector.news(first))
-    # The same one elected anew is news as well, and so is any that leads already.
+    # Re-election of the same master counts as a change, and so does any other current leader.
     for _ in range(2):
         async with contending(zk.url(path), port=first.port), asyncio.timeout(LIMIT_S):
             await early
@@ -391,7 +402,7 @@ async def test_news_of_a_leader_after_the_one_that_was_left(zk, path) -> None:
     await detector.close()
 
 
-async def test_a_detector_that_is_cut_off_believes_for_a_session_time_out(zk, path) -> None:
+async def test_disconnected_detector_keeps_the_leader_for_one_session_timeout(zk, path) -> None:
     async with AsyncExitStack() as stack:
         proxy = stack.enter_context(Proxy(zk.hosts))
         detector = parse_master(f"zk://{proxy.address}{path}", session_timeout_s=SESSION_S)
@@ -413,7 +424,7 @@ def detecting(url: str) -> ZooKeeperDetector:
     return cast(ZooKeeperDetector, parse_master(url))
 
 
-async def test_what_cannot_be_read_is_no_leader(zk, path, admin) -> None:
+async def test_detector_does_not_treat_an_unparsable_znode_as_leader(zk, path, admin) -> None:
     made = admin.create(
         f"{path}/json.info_", b"{not json", ephemeral=True, sequence=True, makepath=True
     )
@@ -430,7 +441,7 @@ async def test_what_cannot_be_read_is_no_leader(zk, path, admin) -> None:
     await detector.close()
 
 
-async def test_hints_count_for_nothing_and_failures_have_it_look_again(zk, path) -> None:
+async def test_detector_ignores_hints_and_rereads_zookeeper_after_a_failure(zk, path) -> None:
     detector = detecting(zk.url(path))
     async with contending(zk.url(path)) as leader:
         address = Address("127.0.0.1", leader.port)
@@ -443,7 +454,7 @@ async def test_hints_count_for_nothing_and_failures_have_it_look_again(zk, path)
     await detector.close()
 
 
-def test_looking_once(zk, path) -> None:
+def test_find_leader_returns_the_leader_or_raises_master_unreachable(zk, path) -> None:
     with pytest.raises(MasterUnreachable, match=r"\*\*\*@.*no leading master"):
         find_leader(parse_url(zk.url(path, "me:hunter2")), 10.0, 0.2)
     with Candidate(zk.url(path), 5001, SESSION_S) as candidate:
@@ -451,7 +462,7 @@ def test_looking_once(zk, path) -> None:
         assert find_leader(parse_url(zk.url(path)), 10.0, 10.0) == Address("127.0.0.1", 5001)
 
 
-def test_whoever_asks_again_is_told_the_new_leader(zk, path) -> None:
+def test_repeated_search_returns_the_current_leader(zk, path) -> None:
     url = parse_url(zk.url(path))
     last = Address("elsewhere", 1)
     search = ZooKeeperSearch(url, last, time.monotonic() + LIMIT_S)
@@ -466,7 +477,9 @@ def test_whoever_asks_again_is_told_the_new_leader(zk, path) -> None:
 # ---- Threads --------------------------------------------------------------------------------
 
 
-async def test_kazoos_threads_make_no_requests(zk, path, admin, monkeypatch) -> None:
+async def test_no_zookeeper_request_is_made_from_kazoo_threads(
+    zk, path, admin, monkeypatch
+) -> None:
     callers = set()
     call = KazooClient._call
 
@@ -496,7 +509,7 @@ async def test_kazoos_threads_make_no_requests(zk, path, admin, monkeypatch) -> 
 # ---- Clients --------------------------------------------------------------------------------
 
 
-async def test_agents_and_commands_find_the_master(zk, path, tmp_path) -> None:
+async def test_agents_and_cli_find_the_master_through_a_zk_url(zk, path, tmp_path) -> None:
     agent: Daemon
 
     def run() -> None:
@@ -509,7 +522,7 @@ async def test_agents_and_commands_find_the_master(zk, path, tmp_path) -> None:
         assert b"a" in ended.out
 
     def keeps_its_link() -> None:
-        """Nobody is known to lead: no reason to leave a master that is there."""
+        """Check that the agent keeps its link to a live master while no leader is known."""
         until_so(lambda: "leader=null" in agent.log)
         with OperatorClient(cluster.address) as client:
             assert [row.state for row in client.agents()] == ["connected"]

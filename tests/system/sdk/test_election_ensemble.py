@@ -23,14 +23,14 @@ SESSION_S = 4.0
 
 @pytest.fixture(scope="module")
 def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ensemble]:
-    # One that is left alone notices that after ten ticks.
+    # An isolated server notices its isolation after ten ticks.
     with Ensemble(tmp_path_factory.mktemp("zk"), 3, tick_ms=400) as ensemble:
         yield ensemble
 
 
 @pytest.fixture
 def zk(three: Ensemble) -> Iterator[Ensemble]:
-    """All three serve before and after each test."""
+    """Ensure that all three servers are serving before and after each test."""
     yield three
     three.cont()
     until_serving(lambda: all(server.serves() for server in three.servers))
@@ -42,13 +42,13 @@ def path(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.mark.extended
-async def test_the_whole_ensemble_stands_still_and_goes_on(zk, path) -> None:
+async def test_leader_steps_down_during_an_ensemble_pause_and_elections_resume(zk, path) -> None:
     async with contending(zk.url(path), SESSION_S, 5001) as first:
         await first.wait_for(LEADING)
         zk.pause()
         paused_s = time.monotonic()
         await first.wait_for(LOST)
-        # A session time-out after the last answer, by our own clock.
+        # The lease ends one session timeout after the last response, by the local clock.
         assert first.standings[-2:] in ([DOUBTFUL, LOST], [LEADING, LOST])
         assert first.certain_until_s < paused_s + SESSION_S
         assert first.certain_until_s <= first.observed_s[-1]
@@ -60,7 +60,7 @@ async def test_the_whole_ensemble_stands_still_and_goes_on(zk, path) -> None:
             await second.wait_for(LEADING)
 
 
-async def test_resigning_without_any_server_ends_in_time(zk, path) -> None:
+async def test_resign_returns_in_bounded_time_while_all_servers_are_paused(zk, path) -> None:
     async with contending(zk.url(path), SESSION_S) as leader:
         await leader.wait_for(LEADING)
         zk.pause()
@@ -69,13 +69,13 @@ async def test_resigning_without_any_server_ends_in_time(zk, path) -> None:
         assert time.monotonic() - before_s < 60.0
         zk.cont()
         await until(lambda: all(server.serves() for server in zk.servers))
-        # Its node goes with the session, at the latest.
+        # The znode is removed with the session at the latest.
         with operator_of(zk.hosts) as admin:
             await until(lambda: candidates(admin, path) == [])
 
 
-async def test_a_server_that_is_left_alone_by_the_others_vouches_for_nothing(zk, path) -> None:
-    """It goes on to answer reads for a while, in which others may elect somebody else."""
+async def test_zookeeper_server_without_quorum_does_not_extend_the_lease(zk, path) -> None:
+    """Cover the period in which it still answers reads while the others may elect a new leader."""
     alone, *others = sorted(zk.servers, key=lambda each: each.mode == "leader")
     with operator_of(alone.hostport) as admin:
         async with contending(f"zk://{alone.hostport}{path}", SESSION_S) as leader:
@@ -84,7 +84,7 @@ async def test_a_server_that_is_left_alone_by_the_others_vouches_for_nothing(zk,
                 other.pause()
             left_alone_s = time.monotonic()
             reads = await _read_while_answered(admin, path)
-            # Three of our probes at least would have been answered, had they been reads.
+            # At least three lease probes would have succeeded if they were reads.
             assert reads > 10
             assert time.monotonic() - left_alone_s > 1.5
             assert leader.certain_until_s < left_alone_s + SESSION_S * 0.9
@@ -92,7 +92,7 @@ async def test_a_server_that_is_left_alone_by_the_others_vouches_for_nothing(zk,
 
 
 async def _read_while_answered(admin: KazooClient, path: str) -> int:
-    """How many reads were answered."""
+    """Read until the server stops responding, and return the number of successful reads."""
     reads = 0
     while True:
         try:

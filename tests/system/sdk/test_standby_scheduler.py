@@ -1,6 +1,6 @@
-"""The example of a scheduler that survives: real master, agent and ZooKeeper.
+"""The standby scheduler example with a real master, agent and ZooKeeper.
 
-A job notes its start and its end in a file of its own, so that every run shows.
+Each job records its start and end in its own file, so every run is visible.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ def running(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 
 class Work:
-    """A list of jobs, the instances that run it, and what shows of it."""
+    """A list of jobs, the scheduler instances that run it, and the jobs' marker files."""
 
     def __init__(self, cluster: Cluster, zk: Ensemble, directory: Path, commands: list[str]):
         self.cluster = cluster
@@ -63,7 +63,7 @@ class Work:
         return [each.read_text().split() if each.exists() else [] for each in files]
 
     def go_on(self, *numbers: int) -> None:
-        """Let the jobs end that wait for it (`until_told`)."""
+        """Release the given jobs that wait in `until_told`."""
         for number in numbers:
             (self.directory / f"go-{number}").touch()
 
@@ -86,10 +86,10 @@ def active(instance: Instance) -> bool:
     return instance.alive and bool(output) and "active:" in output[-1]
 
 
-def test_jobs_run_once_though_every_active_instance_is_killed(
+def test_jobs_run_once_although_the_active_scheduler_is_killed_repeatedly(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
-    """Jobs wait until they are told, so that there is something to launch for each of them."""
+    """Block jobs until released, so that every instance has something to launch."""
     work = Work(running, zk, directory, [until_told(directory, n) for n in range(1, 13)])
     with ExitStack() as stack:
         instances = [stack.enter_context(work.instance(f"i{n}")) for n in range(4)]
@@ -104,7 +104,7 @@ def test_jobs_run_once_though_every_active_instance_is_killed(
     work.assert_each_ran_once()
 
 
-def test_a_successor_asks_for_the_long_task_before_it_launches_anything(
+def test_successor_reconciles_the_running_task_before_launching_any(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
     work = Work(running, zk, directory, [until_told(directory, 1), *["true"] * 3])
@@ -116,7 +116,7 @@ def test_a_successor_asks_for_the_long_task_before_it_launches_anything(
             work.go_on(1)
             assert two.wait() == 0
             output = [line.split(": ", 2)[2] for line in two.lines]
-    # It may have stood by, for as long as the master did not know of the end of the other one.
+    # It may have been on standby until the master noticed the death of its predecessor.
     output = output[next(n for n, line in enumerate(output) if line.startswith("active: ")) :]
     assert output[1].startswith("reconciling ")
     assert "job-1-1" in output[1]
@@ -127,7 +127,7 @@ def test_a_successor_asks_for_the_long_task_before_it_launches_anything(
     work.assert_each_ran_once()
 
 
-def test_a_process_that_loses_and_regains_the_lead_counts_as_before(
+def test_jobs_run_once_when_schedulers_repeatedly_lose_and_regain_leadership(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
     work = Work(running, zk, directory, [until_told(directory, 1), "true", "true", "true"])
@@ -154,7 +154,7 @@ def test_a_process_that_loses_and_regains_the_lead_counts_as_before(
     work.assert_each_ran_once()
 
 
-def test_one_that_stood_still_cannot_write_when_it_wakes(
+def test_deposed_instance_cannot_write_to_the_job_store(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
     client = KazooClient(hosts=zk.hosts)
@@ -183,7 +183,7 @@ def test_one_that_stood_still_cannot_write_when_it_wakes(
         client.close()
 
 
-def test_an_instance_that_is_asked_to_end_leaves_the_rest_to_the_others(
+def test_stopped_instance_hands_running_jobs_over_to_the_standby(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
     work = Work(running, zk, directory, [until_told(directory, 1)])

@@ -10,7 +10,7 @@ from tests.kit.waiting import gone, until
 
 pytestmark = pytest.mark.needs("root", "slurmctld", "slurmd", "munged", "qsub", "unshare", "nft")
 MACHINE = "cpus:2;mem:1024;disk:0;ports:[31000-31999]"
-# What each machine calls itself, and whether that is in its /etc/hosts.
+# Each machine's hostname, and its entry in /etc/hosts, if any.
 HOSTS = {
     "ant": "",
     "bee.example.org": "",
@@ -29,8 +29,8 @@ def cluster(tmp_path) -> Iterator[HostCluster]:
 
 
 @pytest.mark.extended
-def test_jobs_on_several_machines(cluster):
-    """Whatever machines call themselves; a machine that is lost, and one that is cut off."""
+def test_slurm_jobs_span_hosts_and_are_requeued_or_failed_on_host_loss(cluster):
+    """Cover different hostname forms, a lost machine and a partitioned one."""
     with HostBatch(cluster) as batch:
         _on_all_of_them(batch)
         _lost_and_cut_off(batch)
@@ -45,14 +45,14 @@ def _on_all_of_them(batch: HostBatch) -> None:
 
 
 def _lost_and_cut_off(batch: HostBatch) -> None:
-    """Each job that ran there begins anew elsewhere, once, or is closed, as it was submitted."""
+    """Check that each affected job is requeued once or fails, as its submit options require."""
     cluster = batch.cluster
     again = batch.gated("again", "-l", "nodes=1:ppn=1")
     once = batch.gated("once", "-l", "nodes=1:ppn=1", "-r", "n")
     batch.wait_for_lines("again", "began")
     batch.wait_for_lines("once", "began")
     lost = _host_of(batch, once)
-    # In general both are on one node: it has room for two, and they come one after the other.
+    # Usually both jobs share a node: it fits two, and they are submitted back to back.
     begins = ["began"] * (2 if _host_of(batch, again) == lost else 1)
     far = batch.gated("far", "-l", "nodes=1:ppn=2")
     batch.wait_for_lines("far", "began")
@@ -62,7 +62,8 @@ def _lost_and_cut_off(batch: HostBatch) -> None:
     cluster.wires.add(drops)
     cluster.lose(lost)
     batch.wait_for_job(once, "NODE_FAIL")
-    # The master has said so of the one that was cut off as well; its job runs on there.
+    # The master has reported the partitioned machine as lost too, but its job is still running
+    # there.
     until(lambda: batch.job(far)["restart_cnt"] == 1, LIMIT_S)
     assert not gone(left_over)
     cluster.wires.remove(drops)
@@ -77,7 +78,7 @@ def _lost_and_cut_off(batch: HostBatch) -> None:
 
 
 def _host_of(batch: HostBatch, job_id: str) -> str:
-    """The machine that has the node on which a job runs."""
+    """Return the machine that hosts the node on which the job runs."""
     node = batch.job(job_id)["nodes"]
     (host,) = [each["host"] for each in batch.view()["nodes"] if each["name"] == node]
     return str(host)

@@ -25,24 +25,24 @@ MACHINE = "cpus:8;mem:4096;disk:0;ports:[21000-21099]"
 SOMEBODY = ("setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups")
 
 NO_OUTPUT = ("-o", "/dev/null", "-e", "/dev/null")
-# Of all jobs of the first test.
+# The final states of all jobs in the first test.
 ENDED = {"COMPLETED", "CANCELLED", "FAILED"}
 
 
 @pytest.fixture
 def batch() -> Iterator[Batch]:
-    """In a directory that all users can get into."""
+    """Start a batch system in a directory that all users can access."""
     with tempfile.TemporaryDirectory(prefix="mesos-py-torque-") as directory:
         with Cluster(Path(directory)) as cluster:
-            # Agents that are killed find their tasks again.
+            # Killed agents recover their tasks.
             flags = {"resources": MACHINE, "tasks_on_exit": "keep"}
             cluster.start_agents("one.example.org", "two", **flags)
             with Batch(cluster) as made:
                 yield made
 
 
-def test_nodes_come_with_jobs_and_go_again(batch):
-    """With no node jobs stay queued; then they run, nodes go, and the next job repeats it."""
+def test_nodes_start_for_queued_jobs_and_stop_when_idle(batch):
+    """Check that jobs queue without nodes, then run and release the nodes, repeatedly."""
     server = batch.pid_of("slurmctld")
     assert (batch.home / "slurmctld.out").stat().st_mode & 0o077 == 0
     if not parse_version(batch.user("sinfo", "-V").out.decode()).uses_node_ports:
@@ -62,15 +62,15 @@ def _one_after_the_other(batch: Batch) -> None:
         batch.wait_for_job(job_id, "COMPLETED")
         out = (batch.work / f"hello.o{job_id}").read_text().split()
         assert out[0] == job_id
-        # Named for its machine, by the first word of whatever that is called.
+        # The node is named after the first label of its machine's hostname.
         assert out[1].partition("-n")[0] in ("one", "two")
         batch.wait_for_no_nodes()
-    # Offers are not wanted any more.
+    # The framework no longer wants offers.
     until(lambda: batch.cluster.used() == {})
 
 
 def _of_all_sizes(batch: Batch) -> None:
-    """A job on two nodes; one larger than any node that is there; one that can never run."""
+    """Run a two-node job larger than any existing node, and submit one that can never run."""
     first = batch.gated("first")
     batch.wait_for_job(first, "RUNNING")
     assert b"state = " in batch.user("pbsnodes").out
@@ -85,7 +85,7 @@ def _of_all_sizes(batch: Batch) -> None:
     batch.wait_for_job(large, "COMPLETED")
     assert len((batch.work / f"job.sh.o{large}").read_text().split()) == 4
     batch.wait_for_job(first, "COMPLETED")
-    # Neither of those that are left has nodes started for it.
+    # No nodes are started for either of the remaining jobs.
     batch.wait_for_no_nodes()
     assert batch.status()["waiting"] == 1
     assert batch.user("qdel", never).code == 0
@@ -95,7 +95,7 @@ def _of_all_sizes(batch: Batch) -> None:
 
 
 def _of_somebody(batch: Batch) -> None:
-    """An array of another user, and a job that takes more memory than it has asked for."""
+    """Run another user's job array, and a job that exceeds its requested memory."""
     greedy = batch.submit(
         "#!/bin/sh\n(head -c 200m /dev/zero; sleep 600) | tail\n",
         *("-l", "mem=50mb,walltime=2:00:00", "-N", "greedy"),
@@ -112,7 +112,7 @@ def _of_somebody(batch: Batch) -> None:
 
 
 def _many_at_once(batch: Batch) -> None:
-    """300 jobs of 10 users at once: all of them run, each once."""
+    """Submit 300 jobs from 10 concurrent clients and check that each runs once."""
     ran = batch.work / "ran"
     ran.mkdir()
     script = batch.work / "many.sh"
@@ -152,13 +152,15 @@ def test_a_node_with_a_deadline_runs_only_jobs_that_end_before_it(batch):
 
 
 @pytest.mark.extended
-def test_each_part_may_be_killed(batch):
-    """kill -9 of the wrapper, of the master, an agent, a node's daemon, the server: no job is
-    lost, or runs twice at a time."""
+def test_job_completes_although_each_daemon_is_killed_in_turn(batch):
+    """Send SIGKILL to the wrapper, the master, an agent, slurmd and slurmctld.
+
+    No job may be lost or run twice at the same time.
+    """
     server, framework_id = batch.pid_of("slurmctld"), batch.framework_id
     job_id = batch.gated("mark")
     batch.wait_for_lines("mark", "began")
-    # A second one is on its way where the first one took its time.
+    # A second node may be starting if the first one was slow.
     node = batch.job(job_id)["nodes"]
     assert node in batch.tasks()
     (first,) = batch.scripts_of(job_id)
@@ -166,7 +168,7 @@ def test_each_part_may_be_killed(batch):
     agent = batch.cluster.agents[node.startswith("two")]
     agent.kill()
     agent.start()
-    # Nothing of that has come to the job.
+    # None of these kills has affected the job.
     assert batch.scripts_of(job_id) == [first]
     assert node in batch.tasks()
     assert batch.pid_of("slurmctld") == server
@@ -175,7 +177,7 @@ def test_each_part_may_be_killed(batch):
     until(lambda: batch.job(job_id)["restart_cnt"] == 1, LIMIT_S)
     batch.wait_for_lines("mark", "began", "began")
     assert first not in batch.scripts_of(job_id)
-    # A server that is killed before it has saved what it has begun would begin it once more.
+    # A server killed before it saved the job's start would start the job again.
     batch.wait_until_saved()
     _kill(batch, "slurmctld", "munged")
     last = batch.submit("#!/bin/sh\n")
@@ -200,7 +202,7 @@ def _without_wrapper_and_master(batch: Batch, framework_id: str) -> None:
 
 
 def _kill(batch: Batch, *names: str) -> None:
-    """And wait for the next ones."""
+    """Kill the named daemons and wait for their replacements."""
     before = [batch.pid_of(name) for name in names]
     for pid in before:
         os.kill(pid, signal.SIGKILL)
@@ -213,7 +215,7 @@ def _kill(batch: Batch, *names: str) -> None:
 
 
 @pytest.mark.extended
-def test_up_registers_again_after_the_framework_was_removed(batch):
+def test_torque_up_registers_a_new_framework_after_teardown(batch):
     before = batch.framework_id
     batch.kill()
     batch.cluster.operator.teardown(before)

@@ -27,7 +27,7 @@ async def check(bound_ip=LOOPBACK, master=LOOPBACK, **advertised):
     return await problems(pb.AgentInfo(**fields), Listening(bound_ip, 1, 2), master)
 
 
-async def test_the_bound_address_passes():
+async def test_advertising_the_bound_address_reports_no_problem():
     assert await check() == []
     assert await check("0.0.0.0") == []
 
@@ -63,7 +63,7 @@ async def test_an_unresolvable_host_name_is_reported(monkeypatch):
 
 
 @pytest.mark.parametrize(("hostname", "count"), [("a", 0), ("other", 1)])
-async def test_a_forwarded_port_must_lead_to_this_agent(hostname, count):
+async def test_forwarded_port_leading_to_another_agent_is_reported(hostname, count):
     class Agent(agent_operator_pb2_grpc.AgentOperatorServiceServicer):
         async def Execute(self, request, context):
             response = agent_operator_pb2.Response()

@@ -22,12 +22,12 @@ REMOVAL = Removal("c", "f", "e", 1.5)
 
 
 @pytest.mark.parametrize("header", [[], [["format", 1]]])
-def test_warden_results_version_1(tmp_path, header):
+def test_warden_results_of_format_1_are_read_with_or_without_header(tmp_path, header):
     (tmp_path / "warden.ends").write_bytes(protocol.pack([*header, EXIT]))
     assert from_results_file(str(tmp_path)).results == {"c": EXIT}
 
 
-def test_newer_warden_results_stop_recovery(tmp_path):
+def test_warden_results_of_a_newer_format_stop_recovery(tmp_path):
     path, content = tmp_path / "warden.ends", protocol.pack([["format", 2], EXIT])
     path.write_bytes(content)
     with pytest.raises(UnsupportedFormat, match=r"warden\.ends.*newer"):
@@ -36,7 +36,7 @@ def test_newer_warden_results_stop_recovery(tmp_path):
 
 
 @pytest.mark.parametrize("header", ["", '{"format": 1}\n', '{"form\n'])
-def test_removals_version_1(tmp_path, header):
+def test_removals_of_format_1_are_read_with_any_header(tmp_path, header):
     path = tmp_path / "removed"
     path.write_text(f"{header}{json.dumps(REMOVAL)}\n")
     Removals(path).add(REMOVAL._replace(container_id="d"))
@@ -52,7 +52,7 @@ def test_removals_header_survives_compaction(tmp_path):
         assert path.read_text().startswith('{"format": 1}\n[')
 
 
-def test_newer_removals_are_not_rewritten(tmp_path):
+def test_removals_file_of_a_newer_format_is_rejected_and_left_unchanged(tmp_path):
     path, content = tmp_path / "removed", '{"format": 2}\nunknown record\n'
     path.write_text(content)
     with pytest.raises(UnsupportedFormat, match=r"removed.*newer"):
@@ -66,7 +66,7 @@ def test_current_or_corrupt_docker_positions_are_accepted(tmp_path, content):
     check_positions_format(tmp_path)
 
 
-async def test_newer_docker_positions_stop_startup(tmp_path):
+async def test_docker_log_positions_of_a_newer_format_stop_startup(tmp_path):
     path = tmp_path / "docker/output/c"
     path.parent.mkdir(parents=True)
     path.write_text('{"format": 2}')
@@ -89,12 +89,12 @@ def job(tmp_path):
 
 
 @pytest.mark.parametrize("version", [{}, {"format": 1}])
-def test_fetcher_job_version_1(tmp_path, job, version):
+def test_fetcher_job_of_format_1_runs_with_or_without_a_format_field(tmp_path, job, version):
     helper.run(job | version, Mock())
     assert (tmp_path / "target").read_text() == "new"
 
 
-def test_newer_fetcher_job_writes_nothing(tmp_path, job):
+def test_fetcher_job_of_a_newer_format_fails_and_writes_nothing(tmp_path, job):
     with pytest.raises(helper._Failure, match="job format 2 is not supported"):
         helper.run(job | {"format": 2}, Mock())
     assert (tmp_path / "target").read_text() == "old"

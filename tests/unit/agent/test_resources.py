@@ -1,4 +1,4 @@
-"""What an agent offers, and its attributes, from text and from the machine."""
+"""An agent's resources and attributes, parsed from text or detected on the host."""
 
 import pytest
 
@@ -11,18 +11,18 @@ from mesos_py.v1 import types_pb2 as pb
     ("total", "kept", "left"),
     [(16384, 1024, 15360), (2048, 1024, 1024), (2047, 1024, 1023), (1000, 1024, 500)],
 )
-def test_the_system_keeps_its_share_or_half(total, kept, left):
+def test_usable_size_is_the_total_minus_the_system_reserve_or_half(total, kept, left):
     assert usable_mb(total, kept) == left
 
 
-def test_the_machine_is_detected(tmp_path):
+def test_detect_finds_cpus_memory_and_the_default_port_range(tmp_path):
     found = detect(tmp_path)
     assert found.scalar("cpus") >= 1
     assert found.scalar("mem") > 0
     assert found.ranges["ports"] == ((31000, 32000),)
 
 
-def test_text_overrides_what_is_detected_name_by_name(tmp_path):
+def test_flag_overrides_detected_resources_per_name(tmp_path):
     merged = offered("cpus:2.5;gpus:1;ports:[1-9]", tmp_path)
     found = detect(tmp_path)
     assert (merged.scalar("cpus"), merged.scalar("gpus")) == (2.5, 1.0)
@@ -31,7 +31,7 @@ def test_text_overrides_what_is_detected_name_by_name(tmp_path):
     assert offered("", tmp_path).scalars["cpus"] == found.scalars["cpus"]
 
 
-def test_zero_offers_none_of_it(tmp_path):
+def test_zero_or_empty_value_removes_a_detected_resource(tmp_path):
     merged = offered("cpus:1; disk:0 ;ports:[];mem:0.00", tmp_path)
     assert merged.names() == ["cpus"]
 
@@ -51,12 +51,12 @@ def test_zero_offers_none_of_it(tmp_path):
         ]""",
     ],
 )
-def test_nothing_that_is_reserved_is_nothing(text, tmp_path):
-    """Mesos ignores empty amounts, and detects nothing in place of them."""
+def test_empty_reserved_resources_are_dropped_and_not_autodetected(text, tmp_path):
+    """Match Mesos, which ignores empty quantities and detects nothing in their place."""
     assert str(offered(text, tmp_path)) == "cpus:1"
 
 
-def test_what_is_reserved_replaces_what_is_detected_of_that_name(tmp_path):
+def test_static_reservation_replaces_the_detected_resource_of_that_name(tmp_path):
     merged = offered("cpus(ads):2;cpus(web):1;mem(*):64;ports(ads):[1-9]", tmp_path)
     assert str(merged.only(lambda name: name != "disk")) == (
         "cpus(ads):2;cpus(web):1;mem:64;ports(ads):[1-9]"
@@ -64,7 +64,7 @@ def test_what_is_reserved_replaces_what_is_detected_of_that_name(tmp_path):
     assert merged.scalars["disk"] == detect(tmp_path).scalars["disk"]
 
 
-def test_json_says_the_same(tmp_path):
+def test_resources_can_be_given_as_json(tmp_path):
     text = """ [
         {"name": "cpus", "type": "SCALAR", "scalar": {"value": 2}, "role": "ads"},
         {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1.5}},
@@ -111,7 +111,7 @@ def test_malformed_resources_are_refused(text, tmp_path):
         offered(text, tmp_path)
 
 
-def test_attributes_are_texts_numbers_ranges_and_sets():
+def test_attributes_are_parsed_as_text_scalar_ranges_and_sets():
     rack, count, ports, zones = parse_attributes("rack:r1:a; n:3.5 ;ports:[1-2, 5-5];z:{a, b}")
     assert (rack.type, rack.text.value) == (pb.Value.TEXT, "r1:a")
     assert (count.type, count.scalar.value) == (pb.Value.SCALAR, 3.5)
@@ -150,7 +150,7 @@ def test_malformed_attributes_are_refused(text, words):
         ((), "32768 60999", "", ()),
     ],
 )
-def test_ports_that_the_kernel_gives_to_anybody_are_found(
+def test_overlap_with_the_ephemeral_port_range_is_detected(
     offered_ports, kernels_own, reserved, taken
 ):
     assert ephemeral_overlap(offered_ports, kernels_own, reserved) == taken

@@ -23,7 +23,7 @@ def warnings(ip="127.0.0.1", *, switch_user=True, **flags) -> str:
     return "\n".join(warnings_of(AgentSecurityFlags(**flags), ip, switch_user=switch_user))
 
 
-def test_warnings(tmp_path):
+def test_insecure_or_inconsistent_security_flags_produce_warnings(tmp_path):
     secure = vars(AgentSecurityFlags(security_dir=tmp_path).with_security_defaults())
     assert secure["isolate_users"]
     assert warnings() == warnings(switch_user=False) == warnings("0.0.0.0", **secure) == ""
@@ -64,7 +64,7 @@ def test_the_executor_key_is_generated_once(tmp_path):
             load_key(tmp_path / name, tmp_path)
 
 
-def test_tokens_and_container_ids_depend_on_the_key():
+def test_executor_tokens_and_container_ids_depend_on_the_signing_key():
     one, two = ExecutorSigner(b"one"), ExecutorSigner(b"two")
     ids = [each.container_id() for each in (one, two, RandomIds())]
     assert [one.generated(each) for each in ids] == [True, False, False]
@@ -79,7 +79,7 @@ def test_tokenless_executor_calls_from_other_hosts_are_rejected_before_their_bod
         auth.precheck("", "10.0.0.1", uid=None)
 
 
-def test_only_an_open_socket_has_an_owner(tmp_path):
+def test_peer_uid_is_found_only_while_the_socket_is_open(tmp_path):
     with socket.create_server(("127.0.0.1", 0)) as server:
         with socket.create_connection(server.getsockname()) as client:
             ends = client.getsockname(), server.getsockname()

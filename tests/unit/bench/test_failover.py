@@ -1,4 +1,4 @@
-"""The peers of `bench/failover`: their HTTP/2, and when all of them count as back."""
+"""The peers of `bench/failover`: their HTTP/2 client, and when all count as reconnected."""
 
 import asyncio
 import struct
@@ -54,7 +54,7 @@ def connected() -> tuple[Connection, Transport, Receiver]:
     return wire, transport, receiver
 
 
-def test_messages_arrive_whole_however_they_are_cut():
+def test_grpc_messages_are_reassembled_for_any_chunk_boundaries():
     wire, _, receiver = connected()
     data = message(b"one") + message(b"") + message(b"three")
     stream = frame(HEADERS, b"\x88", stream=1) + frame(DATA, data[:7], stream=1)
@@ -64,7 +64,7 @@ def test_messages_arrive_whole_however_they_are_cut():
     assert receiver.ends == 0
 
 
-def test_what_the_window_has_no_room_for_waits_until_it_has():
+def test_data_beyond_the_flow_control_window_waits_for_window_updates():
     wire, transport, _ = connected()
     body = b"x" * 70_000
     wire.send(1, body)
@@ -100,7 +100,7 @@ def test_trailers_end_the_stream_once():
     assert transport.written == b""
 
 
-async def test_offers_flow_when_one_comes_after_the_last_peer_is_back(tmp_path):
+async def test_offers_count_as_resumed_only_after_all_peers_have_reconnected(tmp_path):
     marker = tmp_path / "leader"
     marker.write_text("127.0.0.1:1")
     world = FailoverWorld(FileDetector(marker), PeerGroup(2), PeerGroup(1))
@@ -118,11 +118,11 @@ async def test_offers_flow_when_one_comes_after_the_last_peer_is_back(tmp_path):
 
 
 def offers(world: FailoverWorld) -> tuple[bool, bool]:
-    """Whether there was one, and one that came when everybody was back."""
+    """Return whether an offer has arrived, and whether one arrived after all peers reconnected."""
     return world.first_offer_s is not None, world.resumed_s is not None
 
 
-async def test_a_told_detector_follows_its_file(tmp_path):
+async def test_file_detector_follows_changes_to_its_file(tmp_path):
     marker = tmp_path / "leader"
     marker.write_text("127.0.0.1:1")
     detector = FileDetector(marker)

@@ -21,20 +21,20 @@ from bench.flow.workload import SLOTS
 from frameworks.flow.core.jobs import Input
 
 
-def test_tasks_share_what_the_background_traffic_leaves():
+def test_tasks_share_the_bandwidth_left_by_background_traffic():
     link = Link(inbound_mbps=8000, remaining_mbit={1: 1000, 2: 3000})
     assert link.advance(0.5) == []
     assert link.advance(10) == [(1, pytest.approx(0.5)), (2, pytest.approx(1.5))]
 
 
-def test_a_measurement_is_the_mean_of_the_busier_direction():
+def test_link_measurement_is_the_mean_rate_of_the_busier_direction():
     link = Link(outbound_mbps=4000, remaining_mbit={1: 12_000})
     link.advance(2)
     assert link.measure(2) == pytest.approx(6000)
     assert link.measure(2) == 4000
 
 
-def test_arrivals_are_seeded_and_reach_the_utilization():
+def test_arrivals_are_deterministic_and_reach_the_target_utilization():
     arrivals = make_arrivals(0.8, 2000)
     assert arrivals == make_arrivals(0.8, 2000)
     background_mbps = sum(link.inbound_mbps for link in make_links())
@@ -50,7 +50,7 @@ def test_baselines_use_only_free_slots(rule):
 
 
 @pytest.mark.parametrize(("rule", "share"), [(pick_random, 0.5), (pick_better_of_two, 0.25)])
-def test_how_often_a_baseline_picks_the_busier_machine(rule, share):
+def test_baselines_pick_the_busier_machine_at_the_expected_rate(rule, share):
     rng = random.Random(1)
     assert sum(rule([0, 5], rng) for _ in range(2000)) / 2000 == pytest.approx(share, abs=0.04)
 
@@ -62,17 +62,17 @@ def test_response_times_include_the_wait_for_a_slot():
     assert queued_s == pytest.approx([0] * SLOTS + [SLOTS], abs=0.11)
 
 
-def test_locality_is_weighted_by_size():
+def test_local_share_is_weighted_by_input_size():
     inputs = [Input(("a", "b"), 300), Input(("c",), 100)]
     assert local_share([(inputs, "b"), (inputs, "d"), ((), "a")]) == 37.5
 
 
-def test_the_breaking_point_precedes_the_first_slow_response():
+def test_shortest_ideal_is_the_last_duration_before_responses_slow_down():
     assert shortest_ideal([(4, 4.1), (2, 2.1), (1, 1.5), (0.5, 0.5)]) == 2
     assert shortest_ideal([(4, 9)]) is None
 
 
-def test_recovery_needs_a_fast_round_without_a_backlog():
+def test_recovery_rounds_count_until_a_fast_round_without_a_backlog():
     rounds = [(0, 0.1, 2), (1, 2.0, 900), (2, 1.0, 0), (2, 0.1, 50), (2, 0.1, 1)]
     keys = ("phase", "total_s", "waiting")
     assert recovery_rounds([dict(zip(keys, each, strict=True)) for each in rounds]) == 2

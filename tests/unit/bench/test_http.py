@@ -1,4 +1,4 @@
-"""The peers of `bench/http`: what they read from the wire, and what they answer."""
+"""The peers of `bench/http`: what they parse and how they respond."""
 
 import asyncio
 import json
@@ -38,7 +38,7 @@ class Transport(asyncio.Transport):
 
 
 class Lines:
-    """Takes what a scheduler sends."""
+    """A transport that records a scheduler's calls."""
 
     def __init__(self) -> None:
         self.calls: list[JsonObject] = []
@@ -71,7 +71,7 @@ def offers(*ids):
 
 
 @pytest.mark.parametrize("step", [1, 2, 7, 1000])
-def test_chunks_are_found_wherever_they_are_cut(step):
+def test_chunked_encoding_is_decoded_for_any_split(step):
     data = b"3\r\nabc\r\na\r\n0123456789\r\n0\r\n\r\n"
     chunks, found = ChunkDecoder(), []
     for at in range(0, len(data), step):
@@ -80,7 +80,7 @@ def test_chunks_are_found_wherever_they_are_cut(step):
     assert chunks.ended
 
 
-async def test_a_stream_hands_on_records_and_knows_when_it_is_over():
+async def test_event_stream_delivers_records_and_detects_its_end():
     got: list[bytes] = []
     stream = EventStream(b"request", got.append)
     stream.connection_made(Transport())
@@ -93,7 +93,7 @@ async def test_a_stream_hands_on_records_and_knows_when_it_is_over():
     assert "ended" in stream.failed
 
 
-async def test_a_stream_that_is_refused_says_how():
+async def test_refused_event_stream_reports_the_http_status():
     stream = EventStream(b"request", print)
     stream.connection_made(Transport())
     stream.data_received(b"HTTP/1.1 403 Forbidden\r\nContent-Length: 2\r\n\r\nno")
@@ -102,7 +102,7 @@ async def test_a_stream_that_is_refused_says_how():
     assert "403" in stream.failed
 
 
-def test_a_connection_has_one_call_at_a_time():
+def test_pooled_connection_sends_one_call_at_a_time():
     callers = ConnectionPool(HOST, "application/json", "s")
     only, transport = PooledConnection(callers), Transport()
     only.connection_made(transport)
@@ -121,7 +121,7 @@ def test_a_connection_has_one_call_at_a_time():
 
 @pytest.mark.parametrize("media", list(Media))
 @pytest.mark.parametrize("event", [update(), offers("o1", "o2")], ids=["update", "offers"])
-def test_peers_see_the_same_in_all_forms(media, event):
+def test_events_decode_to_the_same_values_in_json_and_protobuf(media, event):
     seen, wanted = decode_event(media.dumps(event), media), event_to_dict(event)
     if media is Media.JSON:
         full = json.loads(jsonpb.dumps(event))
@@ -141,7 +141,7 @@ def test_peers_see_the_same_in_all_forms(media, event):
         ]
 
 
-def test_a_call_is_the_same_in_all_forms():
+def test_calls_encode_to_the_same_message_in_every_format():
     call = {"type": "KILL", "framework_id": {"value": "f"}, "kill": {"task_id": {"value": "t"}}}
     wanted = jsonpb.from_object(sched.Call, call)
     assert jsonpb.loads(sched.Call, encode_call(call, Media.JSON)) == wanted
@@ -160,7 +160,7 @@ def hear(made, event):
     made.received(b"record", [event_to_dict(event)])
 
 
-def test_offers_are_declined_by_one_call_or_each_filled():
+def test_scheduler_declines_offers_in_one_call_or_accepts_each():
     made, line = scheduler()
     hear(made, offers("o1", "o2"))
     assert [call["type"] for call in line.calls] == ["DECLINE"]
@@ -171,7 +171,7 @@ def test_offers_are_declined_by_one_call_or_each_filled():
     assert (made.launched, made.offers, made.offer_events) == (4, 4, 2)
 
 
-def test_updates_are_acknowledged_if_they_ask_for_it():
+def test_scheduler_acknowledges_only_updates_with_a_uuid():
     made, line = scheduler()
     hear(made, update())
     hear(made, update(pb.TASK_FINISHED))
@@ -182,7 +182,7 @@ def test_updates_are_acknowledged_if_they_ask_for_it():
     assert made.errors
 
 
-def test_once_all_have_been_answered_it_asks_again():
+def test_scheduler_reconciles_again_once_all_tasks_are_answered():
     made, line = scheduler()
     made.reconcile()
     asked = len(line.calls[0]["reconcile"]["tasks"])
@@ -190,18 +190,18 @@ def test_once_all_have_been_answered_it_asks_again():
         hear(made, update(pb.TASK_LOST, b"", "unknown-1"))
     assert [call["type"] for call in line.calls] == ["RECONCILE"] * 2
     made.stop_reconciling()
-    # What was on its way meanwhile is no fault.
+    # A response still in flight after the stop is not an error.
     hear(made, update(pb.TASK_LOST, b"", "unknown-1"))
     assert not made.errors
 
 
-def test_the_floor_is_told_what_to_say():
+def test_baseline_request_has_first_record_and_at_once_fields():
     asked = json.loads(baseline_request(b"first", b"record", 3))
     assert set(asked) == {"first", "record", "at_once"}
     assert BaselineServer()._streams == {}
 
 
-async def test_a_poller_reads_whole_pages():
+async def test_poller_reads_whole_responses_and_counts_refusals():
     seen, transport = PollStats(), Transport()
     poller = Poller(b"GET", 1000.0, seen, lambda: True)
     poller.connection_made(transport)
@@ -228,7 +228,7 @@ def window(server, form, phase, events):
     }
 
 
-def test_rows_say_rates_costs_and_ratios():
+def test_rate_rows_report_rates_cpu_costs_and_ratios():
     found = [
         window("master", "HTTP, JSON", "updates", 1000),
         window("floor", "HTTP, JSON", "updates", 4000),
@@ -251,7 +251,7 @@ def test_rows_say_rates_costs_and_ratios():
     ]
 
 
-def test_the_floor_of_delays_is_without_dashboards():
+def test_latency_baseline_rows_use_the_windows_without_polling():
     windows = [
         {"on": on, "took_ms": took, "cpu_s": 1.0, "seconds": 4.0}
         for on, took in ((False, [1.0, 2.0]), (True, [3.0, 4.0]))
@@ -266,5 +266,5 @@ def test_the_floor_of_delays_is_without_dashboards():
     ]
 
 
-def test_without_choices_no_mesos_is_looked_for():
+def test_apache_mesos_comparison_is_off_by_default():
     assert Options().mesos is None

@@ -1,4 +1,4 @@
-"""Emulated agents of an Apache Mesos master: what they read and what they say."""
+"""Emulated agents of an Apache Mesos master: the messages that they parse and send."""
 
 import asyncio
 import re
@@ -23,7 +23,7 @@ class Wire(asyncio.WriteTransport):
 
 
 def sent_messages(written):
-    """Sender, receiver, name and body of what the agents have written, all of it once."""
+    """Return sender, receiver, name and body of each written message, and clear the buffer."""
     found = []
     for data in written:
         head, _, body = data.partition(b"\r\n\r\n")
@@ -40,7 +40,7 @@ def sent_messages(written):
 
 
 def message(process, name, body, sender="master"):
-    """What libprocess makes of it."""
+    """Encode a message as libprocess does."""
     head = f"POST /{process}/mesos.internal.{name} HTTP/1.1\r\n"
     head += f"User-Agent: libprocess/{sender}@127.0.0.1:5050\r\n"
     head += f"Libprocess-From: {sender}@127.0.0.1:5050\r\nConnection: Keep-Alive\r\nHost: \r\n"
@@ -55,18 +55,18 @@ def an_id(number, value):
 
 
 @pytest.mark.parametrize("size", [0, 1, 127, 128, 20_000])
-def test_a_field_is_what_protobuf_makes_of_it(size):
+def test_hand_encoded_field_is_parsed_by_protobuf(size):
     text = "x" * size
     assert pb.TaskID.FromString(field(1, text.encode())).value == text
 
 
-def test_fields_with_lengths_are_found_among_others():
+def test_fields_extracts_only_length_delimited_fields():
     status = pb.TaskStatus(state=pb.TASK_LOST, timestamp=3.5, message="why", uuid=b"u" * 300)
     assert fields(status.SerializeToString()) == {4: b"why", 11: b"u" * 300}
 
 
 @pytest.mark.parametrize("step", [1, 7, 10_000])
-def test_messages_are_found_wherever_they_are_cut(step):
+def test_libprocess_messages_are_parsed_for_any_chunk_boundaries(step):
     sent = message("slave(3)", "RunTaskMessage", b"body\r\n\r\n") + message(
         "slave%284%29", "PingSlaveMessage", b"", sender="slave-observer(9)"
     )
@@ -82,7 +82,7 @@ def test_messages_are_found_wherever_they_are_cut(step):
 
 @pytest.fixture
 def cluster():
-    """Two registered agents, whether they tell of their tasks, and what they have written."""
+    """Provide two agents, the switch that keeps their tasks running, and their output."""
     world, telling, wire = World(), [True], Wire()
     agents = MesosAgents(world, 2, 4, Address("127.0.0.1", 5050), lambda: telling[0])
     agents.begin(wire, PORT)
@@ -96,7 +96,7 @@ def cluster():
     return first, incoming, telling, wire
 
 
-def test_agents_register_under_names_of_their_own(cluster):
+def test_each_agent_registers_under_its_own_process_name(cluster):
     first, *_ = cluster
     assert [(sender, to, name) for sender, to, name, _ in first] == [
         (f"slave({number})@127.0.0.1:{PORT}", "master", "RegisterSlaveMessage") for number in (1, 2)
@@ -107,7 +107,7 @@ def test_agents_register_under_names_of_their_own(cluster):
     assert amounts == {"cpus": 4.0, "mem": 512.0}
 
 
-def test_a_ping_is_answered_where_it_came_from(cluster):
+def test_ping_is_answered_with_a_pong_to_its_sender(cluster):
     _, incoming, _, wire = cluster
     ping = message("slave(2)", "PingSlaveMessage", b"", sender="slave-observer(5)")
     incoming.data_received(ping)
@@ -115,7 +115,7 @@ def test_a_ping_is_answered_where_it_came_from(cluster):
     assert pong == (f"slave(2)@127.0.0.1:{PORT}", "slave-observer(5)", "PongSlaveMessage", b"")
 
 
-def test_a_task_is_told_of_until_it_shall_end(cluster):
+def test_agent_sends_running_updates_until_stopped_then_task_finished(cluster):
     _, incoming, telling, wire = cluster
     framework = field(2, an_id(3, "F"))
     run = framework + field(4, field(1, b"name") + an_id(2, "T"))
@@ -124,7 +124,7 @@ def test_a_task_is_told_of_until_it_shall_end(cluster):
     incoming.data_received(acknowledged)
     telling[0] = False
     incoming.data_received(acknowledged)
-    # That of the end is the last.
+    # Acknowledging the terminal update triggers no further update.
     incoming.data_received(acknowledged)
     updates = sent_messages(wire.written)
     assert {(to, name) for _, to, name, _ in updates} == {("master", "StatusUpdateMessage")}

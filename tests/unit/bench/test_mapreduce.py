@@ -1,4 +1,4 @@
-"""`bench/mapreduce`: its text, its figures, and that a wrong result is no result."""
+"""`bench/mapreduce`: corpus generation, metrics and rejection of wrong results."""
 
 import os
 import subprocess
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.long
 
 @pytest.fixture
 def sources(tmp_path, monkeypatch):
-    """Two texts, the first without a newline at its end."""
+    """Provide two source texts, the first without a trailing newline."""
     paths = [tmp_path / "one", tmp_path / "two"]
     paths[0].write_bytes(b"a line\nand another")
     paths[1].write_bytes(b"\xff\n\nx\n")
@@ -32,7 +32,7 @@ def stage(tmp_path):
 
 
 @pytest.mark.parametrize("files", [1, 3])
-def test_the_text_is_its_sources_over_and_over_cut_between_lines(tmp_path, sources, files):
+def test_corpus_repeats_its_sources_and_splits_files_at_line_ends(tmp_path, sources, files):
     found = corpus.write(tmp_path / "text", 1000, files)
     texts = [path.read_bytes() for path in found.files]
     assert b"".join(texts) == (sources * 1000)[: found.size]
@@ -40,7 +40,7 @@ def test_the_text_is_its_sources_over_and_over_cut_between_lines(tmp_path, sourc
     assert all(text.endswith(b"\n") for text in texts)
 
 
-def test_a_machine_without_text_is_told_so(tmp_path, monkeypatch):
+def test_corpus_without_source_text_fails_the_benchmark(tmp_path, monkeypatch):
     monkeypatch.setattr(corpus, "_sources", lambda: iter(()))
     with pytest.raises(BenchFailed, match="no source text"):
         corpus.write(tmp_path / "text", 1000, 1)
@@ -60,12 +60,12 @@ ORDERED = Variant("one", lambda out: {})
 UNORDERED = Variant("one", lambda out: {}, in_order=False)
 
 
-def test_parts_that_together_are_the_result_are_right(stage):
+def test_sorted_parts_that_merge_to_the_expected_output_pass_the_check(stage):
     out, wanted = result(stage, part_0=b"a\t1\nc\t3\n", part_1=b"b\t2\n")
     variants.check(ORDERED, out, wanted, stage)
 
 
-def test_who_promises_no_order_needs_none(stage):
+def test_unsorted_output_passes_only_for_an_unordered_variant(stage):
     out, wanted = result(stage, part_0=b"c\t3\na\t1\n", part_1=b"b\t2\n")
     variants.check(UNORDERED, out, wanted, stage)
     with pytest.raises(BenchFailed, match="differ"):
@@ -75,27 +75,27 @@ def test_who_promises_no_order_needs_none(stage):
 @pytest.mark.parametrize(
     "part", [b"a\t1\nb\t2\n", b"a\t1\nb\t2\nc\t4\n", b"a\t1\nb\t2\nc\t3\nc\t3\n"]
 )
-def test_a_line_too_few_too_many_or_other_fails(stage, part):
+def test_missing_extra_or_changed_line_fails_the_check(stage, part):
     out, wanted = result(stage, part_0=part)
     with pytest.raises(BenchFailed, match="cmp"):
         variants.check(ORDERED, out, wanted, stage)
 
 
-def test_a_pipeline_says_what_each_program_has_used(tmp_path):
+def test_pipeline_reports_cpu_time_per_stage(tmp_path):
     busy = [sys.executable, "-S", "-c", "import time\nwhile time.process_time() < 0.2: pass"]
     used = pipelines.run([["echo", "a"], busy, ["cat"]], tmp_path / "out", tmp_path / "log")
     assert used[1] >= 0.2 > max(used[0], used[2])
 
 
 @pytest.mark.parametrize("at", [0, 1, 2])
-def test_a_pipeline_fails_with_any_of_its_programs(tmp_path, at):
+def test_pipeline_fails_if_any_stage_fails(tmp_path, at):
     stages = [["echo", "a"], ["cat"], ["cat"]]
     stages[at] = ["sh", "-c", "cat; echo because >&2; exit 3"]
     with pytest.raises(BenchFailed, match="exited with 3:\nbecause"):
         pipelines.run(stages, tmp_path / "out", tmp_path / "log")
 
 
-def test_the_time_of_a_process_whose_parent_has_ended_counts():
+def test_cpu_time_of_an_orphaned_process_is_metered():
     burn = "import time\nwhile time.process_time() < 0.3: pass"
     script = f'"{sys.executable}" -S -c "$0" >/dev/null & echo $!'
     with subreaper():
@@ -106,7 +106,7 @@ def test_the_time_of_a_process_whose_parent_has_ended_counts():
         assert took.wall_s > 0
 
 
-def test_what_the_cluster_costs_is_compared_round_by_round():
+def test_cluster_overhead_is_computed_per_round():
     def job(text):
         return Variant(text, lambda out: {})
 
@@ -133,7 +133,7 @@ def test_what_the_cluster_costs_is_compared_round_by_round():
     assert (spread.low, spread.median, spread.high) == pytest.approx((0, 10, 20))
 
 
-def test_what_the_cluster_costs_can_be_had_without_peers(stage):
+def test_without_third_party_keeps_baselines_and_cluster_overhead_pairs(stage):
     everybody = throughput.workloads(stage, "127.0.0.1:5050", slow_once=True)
     kept = throughput.without_third_party(everybody)
     assert throughput.pairs(kept) == throughput.pairs(everybody)
@@ -145,6 +145,6 @@ def test_what_the_cluster_costs_can_be_had_without_peers(stage):
     assert all(name.startswith("ours, ") for each in names.values() for name in each[1:])
 
 
-def test_locality_is_that_of_the_round_in_the_middle():
+def test_reported_locality_is_the_median_over_rounds():
     rounds = [locality.Round(here=here, elsewhere=10 - here) for here in (9, 2, 7)]
     assert locality.percent({locality.setting(1.0): rounds}, 1.0) == 70.0

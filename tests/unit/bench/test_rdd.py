@@ -1,4 +1,4 @@
-"""`bench/rdd`: its points and records, its figures, and that a wrong result is no result."""
+"""`bench/rdd`: point and record generation, metrics and rejection of wrong results."""
 
 import hashlib
 import json
@@ -15,7 +15,7 @@ from bench.rdd.variants import Environment, Runs, Variant
 pytestmark = pytest.mark.long
 
 
-def test_the_points_are_the_same_on_every_machine(tmp_path):
+def test_generated_points_are_deterministic(tmp_path):
     text = points.write(tmp_path / "points", 100_000, 3)
     data = b"".join(path.read_bytes() for path in sorted(text.directory.iterdir()))
     assert (len(data), data.count(b"\n"), text.files) == (text.size, text.points, 3)
@@ -23,13 +23,13 @@ def test_the_points_are_the_same_on_every_machine(tmp_path):
     assert hashlib.sha256(data).hexdigest().startswith("6307dea391f78adc")
 
 
-def test_few_bytes_are_a_point_for_each_file(tmp_path):
+def test_tiny_size_still_writes_one_point_per_file(tmp_path):
     text = points.write(tmp_path / "points", 1, 4)
     sizes = [path.stat().st_size for path in text.directory.iterdir()]
     assert sizes == [points.LINE] * 4
 
 
-def test_a_block_has_a_row_for_each_point():
+def test_parsed_block_has_one_row_per_point():
     block = gradient.block_of_text(points.lines(10, 15))
     assert block.shape == (5, gradient.FEATURES + 1)
     assert set(block[:, 0]) <= {-1.0, 1.0}
@@ -38,7 +38,7 @@ def test_a_block_has_a_row_for_each_point():
     assert np.array_equal(same, block)
 
 
-def test_the_gradient_is_that_of_the_loss():
+def test_gradient_matches_the_numerical_derivative_of_the_loss():
     block = gradient.block_of_text(points.lines(0, 50))
     weights = np.linspace(-1, 1, gradient.FEATURES)
 
@@ -53,7 +53,7 @@ def test_the_gradient_is_that_of_the_loss():
         assert slope == pytest.approx((loss(weights + little) - loss(weights - little)) / 2e-6)
 
 
-def test_the_parts_of_a_set_of_points_add_up():
+def test_partial_gradients_sum_to_the_full_gradient():
     weights = np.ones(gradient.FEATURES)
     whole = gradient.partial_gradient(gradient.block_of_text(points.lines(0, 70)), weights)
     first = gradient.partial_gradient(gradient.block_of_text(points.lines(0, 30)), weights)
@@ -62,7 +62,7 @@ def test_the_parts_of_a_set_of_points_add_up():
     assert gradient.step(weights, whole) == pytest.approx(weights - gradient.RATE * whole[:-1] / 70)
 
 
-def test_records_are_all_there_whatever_the_parts():
+def test_generated_records_are_the_same_for_any_partition_count():
     whole = records.summary([records.checksum(records.generate(0, 1, 100))])
     parts = [records.checksum(records.generate(part, 3, 100)) for part in range(3)]
     assert records.summary(parts) == whole
@@ -72,7 +72,7 @@ def test_records_are_all_there_whatever_the_parts():
     assert all(len(value) == records.VALUE for _, value in records.generate(0, 1, 100))
 
 
-def test_each_key_of_pairs_comes_as_often():
+def test_generated_pairs_cover_every_key():
     keys = [key for part in range(3) for key, _ in records.generate_pairs(part, 3, 100, 10)]
     assert sorted(set(keys)) == list(range(10))
     assert records.summary([records.checksum_of_sums([(1, 5), (2, 6)])])["count"] == 11
@@ -88,13 +88,13 @@ def test_each_key_of_pairs_comes_as_often():
         ([], True),
     ],
 )
-def test_order_is_within_parts_and_between_them(parts, ordered):
+def test_ordered_requires_order_within_and_across_partitions(parts, ordered):
     reported = [records.checksum((key, b"") for key in part) for part in parts]
     assert records.summary(reported)["ordered"] is ordered
 
 
 @pytest.mark.parametrize("weights", [[1.0, 2.0 + 2e-9], [float("nan"), 2.0]])
-def test_other_weights_are_no_result(weights):
+def test_weights_outside_the_tolerance_fail_the_benchmark(weights):
     one = Variant("one", [])
     logistic.check(one, [1.0, 2.0 + 5e-10], [1.0, 2.0])
     with pytest.raises(BenchFailed, match="one computed"):
@@ -109,14 +109,14 @@ def test_other_weights_are_no_result(weights):
         (shuffles.SORT, {"ordered": False}),
     ],
 )
-def test_other_records_are_no_result(what, bad):
+def test_wrong_count_keys_or_order_fail_the_benchmark(what, bad):
     wanted = {"count": 3, "keys": 5, "ordered": True}
     shuffles.check(what, Variant("one", []), wanted, wanted)
     with pytest.raises(BenchFailed, match="one produced"):
         shuffles.check(what, Variant("one", []), {**wanted, **bad}, wanted)
 
 
-def test_order_matters_where_it_was_asked_for_only():
+def test_order_is_not_checked_for_the_reduce_workload():
     wanted = {"count": 3, "keys": 5, "ordered": False}
     shuffles.check(shuffles.REDUCE, Variant("one", []), {**wanted, "ordered": True}, wanted)
 
@@ -126,7 +126,7 @@ def stage(tmp_path):
     return Environment(Processes(tmp_path), 2, None, quick=False, timeout_s=20.0)
 
 
-def test_a_program_is_measured_from_its_start_and_from_when_its_engine_was_there(stage):
+def test_run_records_lap_times_total_time_and_cpu_time(stage):
     script = "import json, sys; json.dump({'laps_s': [1.5], 'x': 1}, open(sys.argv[2], 'w'))"
     runs = Runs()
     found = variants.run(stage, Variant("one", [sys.executable, "-c", script]), runs)
@@ -135,13 +135,13 @@ def test_a_program_is_measured_from_its_start_and_from_when_its_engine_was_there
     assert len(runs.whole_s) == len(runs.cpu_s) == 1
 
 
-def test_a_program_that_measures_nothing_fails(stage):
+def test_program_without_timings_fails_the_benchmark(stage):
     script = "import sys; open(sys.argv[2], 'w').write('{\"laps_s\": []}')"
     with pytest.raises(BenchFailed, match="no timings"):
         variants.run(stage, Variant("one", [sys.executable, "-c", script]), Runs())
 
 
-def test_who_is_not_there_takes_no_part(stage, tmp_path):
+def test_variants_omit_unavailable_engines_and_all_peers_in_quick_mode(stage, tmp_path):
     assert [one.name for one in tasks.make_variants(stage, tasks.Load(5, 1))] == [
         "plain Python, a pool",
         "ours",
@@ -155,7 +155,7 @@ def test_who_is_not_there_takes_no_part(stage, tmp_path):
     assert len(tasks.make_variants(alone, tasks.Load(5, 1))) == 2
 
 
-def test_ours_and_pyspark_run_the_same_program(stage, tmp_path):
+def test_rdd_and_pyspark_variants_differ_only_in_the_engine(stage, tmp_path):
     beside = Environment(stage.running, 2, tmp_path / "python", quick=False, timeout_s=1.0)
     each = shuffles.make_variants(beside, shuffles.Load(10, 2))[shuffles.SORT]
     ours, theirs = (list(one.argv[1:]) for one in each[1:3])
@@ -164,13 +164,13 @@ def test_ours_and_pyspark_run_the_same_program(stage, tmp_path):
     assert ours == theirs
 
 
-def test_a_task_costs_what_a_lap_took():
+def test_per_task_time_is_the_lap_time_divided_by_the_task_count():
     runs = Runs(laps_s=[[2.0, 3.0, 6.0]])
     spread = tasks.per_task_ms(runs, 1000)
     assert (spread.low, spread.median, spread.high) == (1.0, 2.0, 3.0)
 
 
-def test_the_gain_is_that_on_a_cluster_if_both_were_measured_there():
+def test_speedup_uses_cluster_runs_only_if_both_variants_have_them():
     load = logistic.Load(1, 2, 1)
     assert load.marks == [1, 2]
     found = {logistic.CACHED: Runs(laps_s=[[1.0, 2.0]])}

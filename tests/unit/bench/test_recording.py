@@ -1,10 +1,10 @@
-"""What the echo server repeats is what went over the streams."""
+"""Recording of stream traffic for replay by the echo server."""
 
 from bench.master_cpu.recording import AGENT, FRAMEWORK, Script, load, save
 from mesos_py.v1 import agent_pb2, scheduler_pb2
 
 
-def test_scripts_come_back_with_their_messages_and_are_counted(tmp_path):
+def test_recorded_scripts_round_trip_and_their_traffic_is_counted(tmp_path):
     pong = agent_pb2.Calls(calls=[agent_pb2.Call(type=agent_pb2.Call.PONG)] * 3)
     ping = agent_pb2.Events(events=[agent_pb2.Event(type=agent_pb2.Event.PING)], epoch=1)
     script = Script(AGENT, [(False, ping), (True, pong), (False, ping)])
@@ -13,7 +13,7 @@ def test_scripts_come_back_with_their_messages_and_are_counted(tmp_path):
     assert (traffic[AGENT].messages_in, traffic[AGENT].entries_in) == (1, 3)
     assert (traffic[AGENT].messages_out, traffic[AGENT].entries_out) == (2, 2)
     assert traffic[AGENT].bytes_in == pong.ByteSize()
-    # One that sends nothing would wait for ever; the others begin with what they send.
+    # A script that sends nothing would wait forever and is dropped. The others start by sending.
     (repeated,) = load(tmp_path / "recording")
     assert repeated.kind == AGENT
     assert repeated.entries == [(True, pong), (False, ping), (False, ping)]

@@ -1,4 +1,4 @@
-"""The published scenarios, in virtual time, against what is expected of them."""
+"""The published scenarios in virtual time, compared with their expected results."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def mean(values):
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
 @pytest.mark.extended
-def test_without_revocation_the_reactive_one_waits_for_the_greedy_ones_tasks(scenario, reading):
+def test_without_revocation_the_reactive_framework_waits_for_greedy_tasks(scenario, reading):
     story = run(scenario, reading, revocation=False)
     least, average, most = EXPECTED[scenario, reading].without
     latencies = story.latencies()
@@ -36,24 +36,24 @@ def test_without_revocation_the_reactive_one_waits_for_the_greedy_ones_tasks(sce
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
 @pytest.mark.extended
-def test_with_revocation_it_is_as_if_it_was_alone(scenario, reading):
+def test_with_revocation_reactive_latency_is_close_to_running_alone(scenario, reading):
     story = run(scenario, reading)
     alone = run(scenario, reading, greedy=False).latencies()
     assert set(alone) == {REACTIVE_S}
     assert mean(story.latencies()) <= 1.1 * mean(alone)
     first = next(reading.arrivals(scenario))
-    # The patience that a lack has to last.
+    # Demand must stay unmet for the revocation delay first.
     assert story.reactive()[0].start_s == pytest.approx(first + 1.0)
 
 
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
-def test_no_more_is_killed_than_is_needed_and_nothing_after_the_first_round(scenario, reading):
+def test_revocation_kills_only_the_needed_tasks_in_the_first_round(scenario, reading):
     story = run(scenario, reading)
     expected = EXPECTED[scenario, reading]
     killed = story.killed()
     assert len(killed) == expected.kills
     assert {one.framework for one in killed} == {"greedy"}
-    # One second each, the patience, is on top of what was published.
+    # The revocation delay adds one second per kill to the published figure.
     assert story.lost_s() == pytest.approx(expected.lost_s + expected.kills)
     first = next(reading.arrivals(scenario))
     last_new = first + (reading.need / reading.tasks - 1) * reading.every_s
@@ -61,7 +61,7 @@ def test_no_more_is_killed_than_is_needed_and_nothing_after_the_first_round(scen
 
 
 @pytest.mark.parametrize("grace_s", [0.5, 1.5])
-def test_time_to_choose_what_to_give_up_is_added_to_the_first_tasks_only(grace_s):
+def test_revocation_grace_period_delays_only_the_first_tasks(grace_s):
     story = run("A", WORKLOADS[0], grace_s=grace_s)
     waited = [one.start_s - one.wanted_s for one in story.reactive()]
     assert waited[:4] == pytest.approx([1.0 + grace_s] * 4)
@@ -72,22 +72,20 @@ def test_time_to_choose_what_to_give_up_is_added_to_the_first_tasks_only(grace_s
 @pytest.mark.parametrize("response_s", [0.5, 1.0, 5.0])
 @pytest.mark.parametrize(("scenario", "reading"), CASES)
 @pytest.mark.extended
-def test_frameworks_that_take_their_time_to_answer_cost_no_more_tasks(
-    scenario, reading, response_s
-):
+def test_slow_offer_responses_cause_no_extra_kills(scenario, reading, response_s):
     story = run(scenario, reading, response_s=response_s)
     assert len(story.killed()) == EXPECTED[scenario, reading].kills
     assert mean(story.latencies()) <= 1.1 * REACTIVE_S
 
 
-def test_the_greedy_one_keeps_what_it_is_guaranteed():
+def test_greedy_framework_keeps_its_guaranteed_slots():
     story = run("A", WORKLOADS[0])
     assert all(story.goodput("greedy", at_s) >= 4 for at_s in range(181, 1000))
-    # All slots are in use, but for the moments in which one follows the other.
+    # All slots are in use, except briefly between consecutive tasks.
     used = [story.goodput("greedy", t) + story.goodput("reactive", t) for t in range(200, 1000)]
     assert mean(used) >= 7.9
 
 
 @pytest.mark.extended
-def test_the_same_run_is_the_same_story():
+def test_simulation_is_deterministic():
     assert run("B", WORKLOADS[1]).runs == run("B", WORKLOADS[1]).runs

@@ -1,4 +1,4 @@
-"""The peers of `bench/scale`: many streams over one connection, and the wheel."""
+"""The peers of `bench/scale`: many streams over one connection, and the timer wheel."""
 
 import asyncio
 import struct
@@ -49,7 +49,7 @@ async def test_each_stream_gets_its_own_messages(connection):
     assert (receivers[first].ends, receivers[second].ends) == (1, 0)
 
 
-async def test_what_a_window_has_no_room_for_waits_and_nothing_overtakes_it(connection):
+async def test_data_beyond_the_flow_control_window_waits_and_keeps_its_order(connection):
     stream = connection.open("/s/M", Receiver())
     frames(connection)
     large = bytes(100_000)
@@ -64,7 +64,7 @@ async def test_what_a_window_has_no_room_for_waits_and_nothing_overtakes_it(conn
     assert sent == message(large) + message(b"last")
 
 
-async def test_the_wheel_calls_together_and_never_early(monkeypatch):
+async def test_timer_wheel_fires_due_callbacks_and_never_early(monkeypatch):
     loop = asyncio.get_running_loop()
     wheel, called = TimerWheel(), []
     begun_s = loop.time()

@@ -62,14 +62,14 @@ def test_scaling_down_keeps_the_arrivals_and_the_work_per_node(full):
         assert 12 * work_s(small) / work_s(full[small.name]) == pytest.approx(expected, rel=0.02)
 
 
-def test_a_seed_determines_the_workloads():
+def test_same_seed_generates_the_same_workloads():
     scale = Scale(shrink=24, max_jobs=3)
     assert generate(scale, 1) == generate(scale, 1) != generate(scale, 2)
     assert [len(each.jobs) for each in generate(scale, 1)] == [3, 3, 3, 3]
 
 
 @pytest.mark.parametrize("shrink", [0, 5, 48])
-def test_a_scale_must_leave_whole_partitions(shrink):
+def test_shrink_factor_that_leaves_partial_partitions_is_rejected(shrink):
     with pytest.raises(ValueError, match=f"shrink: {shrink}"):
         Scale(shrink=shrink)
 
@@ -107,7 +107,7 @@ def recorded(end_s, *samples):
     return run
 
 
-def test_allocation_is_a_time_weighted_mean_until_the_first_run_ends():
+def test_allocation_is_time_weighted_up_to_the_end_of_the_shorter_run():
     found = Comparison(
         static=recorded(210, (0, 0.25), (150, 0.0)), shared=recorded(100, (0, 0.75), (80, 0.25))
     )
@@ -122,12 +122,12 @@ def test_allocation_is_a_time_weighted_mean_until_the_first_run_ends():
 
 
 @pytest.mark.parametrize(("middle_end_s", "met"), [(199, True), (197, False)])
-def test_the_target_applies_to_the_median_speedup(middle_end_s, met):
+def test_speedup_target_is_checked_against_the_median(middle_end_s, met):
     found = [Comparison(recorded(end_s), recorded(100)) for end_s in (100, middle_end_s, 900)]
     assert sharing.meets_target(found) is met
 
 
-def test_a_static_run_can_take_one_partition_from_another_run():
+def test_with_workload_replaces_one_workload_from_another_run():
     first, other = recorded(40, (0, 0.25), (30, 0.125)), recorded(25, (5, 0.5))
     combined = first.with_workload(LARGE, other)
     assert combined.jobs == {**first.jobs, LARGE: other.jobs[LARGE]}
@@ -144,24 +144,24 @@ def test_a_shared_cluster_lends_idle_nodes_to_a_busy_framework():
     assert found.shared.shares["cpus"][LARGE][:5] == [1, 1, 1, 1, 0]
 
 
-def test_mapreduce_jobs_share_their_framework_fairly():
+def test_mapreduce_jobs_in_one_framework_share_its_slots_fairly():
     run = simulated.simulate(
         [workload(FACEBOOK, (0, ((10,) * 12,)), (1, ((10,),)))], 1, shared=True
     )
     assert run.jobs[FACEBOOK] == [(0, 40), (1, 20)]
 
 
-def test_an_rdd_executor_that_is_asked_back_leaves_when_its_task_ends():
+def test_revoked_rdd_executor_leaves_when_its_task_ends():
     stages = ((5, 10, 10, 10), (10, 1, 1, 1))
     workloads = [workload(ALS, (0, stages), serial=True), workload(FACEBOOK, (1, ((5,),)))]
     run = simulated.simulate(workloads, 1, shared=True)
     assert run.jobs == {ALS: [(0, 20)], FACEBOOK: [(1, 10)]}
 
 
-def test_mapreduce_needs_revoke_an_executor_and_its_task_runs_again():
+def test_mapreduce_demand_revokes_an_executor_whose_task_is_rerun():
     workloads = [workload(ALS, (0, ((100,) * 4,)), serial=True), workload(FACEBOOK, (1, ((5,),)))]
     run = simulated.simulate(workloads, 1, shared=True)
-    # The map starts after the patience of 1 s and the grace period of 5 s.
+    # The map starts after the revocation delay of 1 s and the grace period of 5 s.
     assert run.jobs == {ALS: [(0, 112)], FACEBOOK: [(1, 12)]}
 
 

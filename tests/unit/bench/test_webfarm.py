@@ -1,4 +1,4 @@
-"""What the bench of the web farm makes of its samples."""
+"""Evaluation of samples by the web farm benchmark."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ def sample(at_s, serving, offered=100.0):
     return Sample(at_s, offered, rate=None, wanted=2, serving=serving, rates=[])
 
 
-def test_a_stretch_lasts_until_the_sample_after_it():
+def test_longest_matching_stretch_extends_to_the_next_sample():
     few = [sample(at, serving) for at, serving in enumerate([1, 2, 1, 1, 2, 1])]
     assert longest(few, lambda s: s.serving < 2) == pytest.approx(1 + POLL_S)
     assert longest(few, lambda s: s.serving < 1) == 0
@@ -21,11 +21,11 @@ def test_a_stretch_lasts_until_the_sample_after_it():
 
 
 @pytest.mark.parametrize(("load", "servers"), [(0, 1), (40, 1), (40.1, 2), (80, 2), (260, 7)])
-def test_servers_for_a_load_get_no_more_than_the_target(load, servers):
+def test_servers_for_keeps_the_load_per_server_within_the_target(load, servers):
     assert servers_for(load) == servers
 
 
-def test_pictures_show_what_is_new_the_first_and_the_last():
+def test_changes_keeps_the_first_the_last_and_changed_rows():
     rows: list[dict[str, Any]] = [
         {"at_s": at, "offered": at, "rate": rate, "wanted": 1, "serving": 1, "rates": []}
         for at, rate in enumerate([None, None, 7.0, 7.0, 8.0, 8.0])
@@ -34,7 +34,7 @@ def test_pictures_show_what_is_new_the_first_and_the_last():
     assert changes([]) == []
 
 
-def test_the_table_has_a_column_for_each_server(tmp_path):
+def test_csv_table_has_one_column_per_server(tmp_path):
     rows: list[dict[str, Any]] = [
         {"at_s": 0.0, "offered": 5.0, "rate": None, "wanted": 1, "serving": 0, "rates": []},
         {"at_s": 0.5, "offered": 7.5, "rate": 7, "wanted": 2, "serving": 2, "rates": [3.5, 4]},

@@ -1,4 +1,4 @@
-"""The example configuration files are true: their flags exist and have those defaults."""
+"""The example configuration files, whose flags must exist and have the stated defaults."""
 
 import re
 import tomllib
@@ -13,7 +13,7 @@ from mesos_py.config.flags import flags_of, load
 
 EXAMPLES = Path(__file__).parents[3] / "deploy" / "examples"
 DAEMONS = {"master": MasterFlags, "agent": AgentFlags}
-# "#port = 5050" says the default; "# e.g. port = 80" is an example; "# port ..." is prose.
+# "#port = 5050" states the default; "# e.g. port = 80" is an example; "# port ..." is prose.
 DEFAULT = re.compile(r"^#([a-z][a-z-]* = .+)$", re.MULTILINE)
 EXAMPLE = re.compile(r"^# e\.g\. (.+)$", re.MULTILINE)
 
@@ -23,7 +23,7 @@ def text_of(daemon: str) -> str:
 
 
 def loaded(daemon: str, lines: str) -> Any:
-    """The flags from these lines of the file, and from nothing else."""
+    """Load the flags from these lines of the file alone."""
     required = {f.name: "somewhere:1" for f in flags_of(DAEMONS[daemon]) if f.required}
     given = tomllib.loads(lines)
     environ = {
@@ -36,12 +36,12 @@ def loaded(daemon: str, lines: str) -> Any:
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_the_file_can_be_used_as_it_is(daemon):
+def test_example_config_loads_unmodified(daemon):
     load(DAEMONS[daemon], f"MESOS_PY_{daemon.upper()}_", config_text=text_of(daemon))
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_what_is_commented_out_is_the_default(daemon):
+def test_commented_out_settings_equal_the_flag_defaults(daemon):
     declared = {each.name: each for each in flags_of(DAEMONS[daemon])}
     lines = DEFAULT.findall(text_of(daemon))
     assert len(lines) > 5
@@ -53,7 +53,7 @@ def test_what_is_commented_out_is_the_default(daemon):
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_examples_can_be_used(daemon):
+def test_example_values_in_comments_are_valid(daemon):
     lines = EXAMPLE.findall(text_of(daemon))
     assert lines
     for line in lines:
@@ -61,8 +61,8 @@ def test_examples_can_be_used(daemon):
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_every_line_is_one_of_these(daemon):
-    """A comment that looks like a setting, and would be checked as none of them, is a slip."""
+def test_every_commented_setting_uses_the_checked_default_syntax(daemon):
+    """Catch comments that look like settings but would escape the other checks."""
     for line in text_of(daemon).splitlines():
         if re.match(r"#\s*[a-z][a-z-]* = ", line):
             assert DEFAULT.match(line), line

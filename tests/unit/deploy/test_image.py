@@ -1,4 +1,4 @@
-"""What the image is built from, and what it sets, fits the project."""
+"""Consistency of the Docker build context and image settings with the project."""
 
 import re
 import tomllib
@@ -24,7 +24,7 @@ def context() -> set[str]:
     return sent
 
 
-def test_the_context_has_what_is_installed_and_nothing_else():
+def test_build_context_contains_only_the_files_needed_to_install():
     sent = context()
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     packages = project["tool"]["setuptools"]["packages"]["find"]["include"]
@@ -36,14 +36,14 @@ def test_the_context_has_what_is_installed_and_nothing_else():
     assert not [name for name in sent if "__pycache__" in name]
 
 
-def test_what_the_image_sets_are_flags():
+def test_dockerfile_environment_variables_are_valid_flags():
     variables = dict(re.findall(r"^ +(MESOS_PY_\w+)=(\S+)", DOCKERFILE, re.MULTILINE))
     needed = {f"{AGENT_PREFIX}MASTER": "m:1", f"{MASTER_PREFIX}ADVERTISE_IP": "192.0.2.1"}
     environ = {**variables, **needed}
     master = load(MasterFlags, MASTER_PREFIX, environ=environ)
     agent = load(AgentFlags, AGENT_PREFIX, environ=environ)
     assert (master.ip, agent.ip) == ("0.0.0.0", "0.0.0.0")
-    # Where the health check looks.
+    # The port that the health check uses.
     assert f":{master.metrics_port}/metrics" in DOCKERFILE
     assert master.metrics_port == agent.http_port
     known = {MASTER_PREFIX + n.upper() for n in master.__dataclass_fields__}

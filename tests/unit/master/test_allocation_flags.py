@@ -1,4 +1,4 @@
-"""Flags about allocation: as texts, as options of allocators, and against each other."""
+"""Allocation flags: parsing, conversion to allocator options, and consistency checks."""
 
 import pytest
 
@@ -20,17 +20,17 @@ from mesos_py.resources.vector import EMPTY
 
 
 def flags(**given):
-    """As if given as variables."""
+    """Load the flags from the given values as environment variables."""
     variables = {f"{ENV_PREFIX}{name.upper()}": text for name, text in given.items()}
     return config.load(MasterFlags, env_prefix=ENV_PREFIX, environ=variables)
 
 
-def test_without_flags_the_options_are_the_defaults_of_the_interface():
+def test_default_flags_yield_the_default_allocator_options():
     assert allocator_options(AllocationFlags(), {}) == AllocatorOptions()
     assert flags().first_offer_timeout_s is None
 
 
-def test_every_flag_reaches_the_options():
+def test_every_flag_sets_its_allocator_option():
     policies = {"web": RolePolicy(weight=2.0)}
     made = allocator_options(
         flags(
@@ -70,7 +70,7 @@ def test_every_flag_reaches_the_options():
     )
 
 
-def test_a_victim_policy_of_another_distribution_is_found_by_its_name(tmp_path, monkeypatch):
+def test_third_party_victim_policy_is_loaded_by_entry_point_name(tmp_path, monkeypatch):
     info = tmp_path / "theirs-1.0.dist-info"
     info.mkdir()
     (info / "METADATA").write_text("Metadata-Version: 2.1\nName: theirs\nVersion: 1.0\n")
@@ -81,7 +81,7 @@ def test_a_victim_policy_of_another_distribution_is_found_by_its_name(tmp_path, 
     make_allocator(MasterFlags(revocation="oldest"), {})
 
 
-def test_the_core_is_told_its_times():
+def test_offer_timeout_and_revocation_grace_flags_set_core_options():
     options = options_of(flags(first_offer_timeout="3s", revocation_grace="1s"), durable=False)
     assert (options.first_offer_timeout_s, options.offer_timeout_s) == (3.0, 30.0)
     assert options.revocation_grace_s == 1.0
@@ -91,11 +91,11 @@ def test_the_core_is_told_its_times():
     ("first_s", "most_s", "used_s"),
     [(None, 30.0, 2.0), (None, 1.0, 1.0), (None, 0.0, 2.0), (5.0, 30.0, 5.0), (0.0, 9.0, 0.0)],
 )
-def test_first_offers_are_good_for_no_longer_than_any(first_s, most_s, used_s):
+def test_default_first_offer_timeout_is_capped_by_the_offer_timeout(first_s, most_s, used_s):
     assert first_offer_timeout_s(AllocationFlags(first_offer_timeout_s=first_s), most_s) == used_s
 
 
-def test_nothing_is_too_small_if_no_minimum_is_given():
+def test_empty_min_offer_allows_any_max_offer():
     made = flags(min_offer="", max_offer="cpus:0.001")
     assert (made.min_offer, flags(max_offer="").max_offer) == ((), EMPTY)
     require_consistent(made, "drf", 30.0)
@@ -120,7 +120,7 @@ def test_nothing_is_too_small_if_no_minimum_is_given():
         ("first_offer_timeout", "-1s", "must not be negative"),
     ],
 )
-def test_a_value_that_cannot_be_is_refused_with_its_reason(name, text, reason):
+def test_invalid_flag_value_is_rejected_with_a_reason(name, text, reason):
     with pytest.raises(InvalidValue) as caught:
         flags(**{name: text})
     assert reason in caught.value.message
@@ -153,13 +153,13 @@ def test_a_value_that_cannot_be_is_refused_with_its_reason(name, text, reason):
         ),
     ],
 )
-def test_values_that_contradict_each_other_are_both_named(given, message):
+def test_error_for_conflicting_flags_names_both(given, message):
     with pytest.raises(InvalidValue) as caught:
         make_allocator(flags(**given), {})
     assert caught.value.message == message
 
 
-def test_the_allocator_is_made_with_the_options():
+def test_make_allocator_passes_the_seed_and_weights():
     made = make_allocator(flags(allocator_seed="5"), {"web": 2.0})
     assert isinstance(made, DrfAllocator)
     assert (made.options.seed, made.options.policies) == (5, {"web": RolePolicy(weight=2.0)})

@@ -1,4 +1,4 @@
-"""Standing, leading, standing again: with an election and a registry in the test's hands."""
+"""The cycle of candidacy, leadership and renewed candidacy, with a fake election and registry."""
 
 import asyncio
 import math
@@ -22,7 +22,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class Election(Contender):
-    """One candidacy: `win` and `say` are the election's word."""
+    """One candidacy, whose outcome the test controls through `won` and `say`."""
 
     def __init__(self):
         self.info = None
@@ -54,7 +54,7 @@ class Election(Contender):
 
 
 class Failing(MemoryStorage):
-    """Fails as it is told."""
+    """Storage that raises the configured errors."""
 
     def __init__(self, shelf, errors):
         super().__init__(shelf)
@@ -77,7 +77,7 @@ class Failing(MemoryStorage):
 
 @dataclass
 class Scene:
-    """A master that stands; its candidacies in order."""
+    """Contending master and its candidacies, in order."""
 
     leading: LeaderState = field(default_factory=LeaderState)
     shelf: MemoryState = field(default_factory=MemoryState)
@@ -111,7 +111,7 @@ class Scene:
         return self.terms[-1]
 
     async def candidacy(self, number):
-        """The `number`-th time that it stands."""
+        """Wait for candidacy `number` and return it."""
         await until(lambda: len(self.elections) > number)
         election = self.elections[number]
         async with asyncio.timeout(5):
@@ -119,7 +119,7 @@ class Scene:
         return election
 
     async def lead(self, number=0):
-        """Win that election; the leadership serves."""
+        """Win that election and wait until the leader serves requests."""
         election = await self.candidacy(number)
         election.won.set()
         await until(lambda: self.leading.streams is not None)
@@ -145,7 +145,7 @@ async def scene():
     await made.channels.close()
 
 
-async def test_nobody_is_served_before_the_election_is_won_and_the_registry_claimed(scene):
+async def test_master_serves_only_after_winning_and_claiming_the_registry(scene):
     election = await scene.candidacy(0)
     with pytest.raises(NotLeader):
         scene.leading.require_streams()
@@ -157,7 +157,7 @@ async def test_nobody_is_served_before_the_election_is_won_and_the_registry_clai
     assert scene.terms[0].shell.core.cluster.info == election.info
 
 
-async def test_in_doubt_it_neither_acts_nor_steps_down(scene):
+async def test_doubtful_leader_suspends_its_lease_without_stepping_down(scene):
     election = await scene.lead()
     term = scene.terms[0]
     election.say(Standing.LEADING)
@@ -169,14 +169,14 @@ async def test_in_doubt_it_neither_acts_nor_steps_down(scene):
     assert scene.leadership.doubts == 1
 
 
-async def test_certainty_ends_by_itself_when_no_word_comes(scene):
+async def test_leader_lease_expires_without_renewal(scene):
     election = await scene.lead()
     assert scene.terms[0].lease.is_valid()
     election.until_s = -math.inf
     assert not scene.terms[0].lease.is_valid()
 
 
-async def test_a_lost_leadership_ends_whole_and_the_next_one_begins_with_nothing(scene):
+async def test_lost_leadership_ends_the_term_and_the_next_term_starts_fresh(scene):
     for number in range(3):
         election = await scene.lead(number)
         term = scene.terms[number]
@@ -191,10 +191,10 @@ async def test_a_lost_leadership_ends_whole_and_the_next_one_begins_with_nothing
         assert scene.leading.streams is None
         assert isinstance(term.links.ended, NotLeader)
     ids = {election.info.id for election in scene.elections if election.info}
-    assert len(ids) >= 3  # ids that one leadership made cannot be those of another
+    assert len(ids) >= 3  # ids from different terms must not collide
 
 
-async def test_what_was_stored_is_there_in_the_next_leadership(scene):
+async def test_stored_state_is_recovered_in_the_next_term(scene):
     election = await scene.lead()
     core, done = scene.terms[0].shell.core, asyncio.Event()
     core.update_roles(weight_changes({"web": 3.0}), scene.terms[0].shell.now(), done.set)
@@ -206,7 +206,7 @@ async def test_what_was_stored_is_there_in_the_next_leadership(scene):
     assert scene.terms[1].shell.core.cluster.weights == {"web": 3.0}
 
 
-async def test_what_fails_after_one_write_does_not_keep_the_others_waiting(scene):
+async def test_failing_write_callback_does_not_block_later_callbacks(scene):
     await scene.lead()
     term, done = scene.terms[0], asyncio.Event()
 
@@ -221,7 +221,7 @@ async def test_what_fails_after_one_write_does_not_keep_the_others_waiting(scene
     assert (term.shell.failures, registry.has_pending) == (1, False)
 
 
-async def test_a_leadership_that_another_has_superseded_ends_and_tells_nobody_that_it_was_stored(
+async def test_superseded_term_ends_without_confirming_the_write(
     scene,
 ):
     await scene.lead()
@@ -235,7 +235,7 @@ async def test_a_leadership_that_another_has_superseded_ends_and_tells_nobody_th
 
 
 @pytest.mark.parametrize("error", [Unavailable("no answer"), Superseded(1, 2)])
-async def test_a_registry_that_cannot_be_claimed_gives_the_leadership_to_others(scene, error):
+async def test_master_resigns_if_the_registry_cannot_be_claimed(scene, error):
     scene.errors["claim"] = error
     election = await scene.candidacy(0)
     election.won.set()
@@ -243,7 +243,7 @@ async def test_a_registry_that_cannot_be_claimed_gives_the_leadership_to_others(
     assert scene.terms == []
 
 
-async def test_a_damaged_registry_ends_the_master_with_its_words(scene):
+async def test_damaged_registry_stops_the_master_with_its_error(scene):
     scene.errors["claim"] = InvalidValue("registry", "x", "is damaged")
     election = await scene.candidacy(0)
     election.won.set()
@@ -252,7 +252,7 @@ async def test_a_damaged_registry_ends_the_master_with_its_words(scene):
     assert election.resigned.is_set()
 
 
-async def test_a_registry_that_was_lost_lets_the_leadership_pass_what_agents_have_seen(scene):
+async def test_epoch_is_raised_above_a_newer_epoch_reported_by_an_agent(scene):
     await scene.lead()
     term = scene.terms[0]
     term.links.newer_epoch(41)
@@ -266,7 +266,7 @@ async def test_a_registry_that_was_lost_lets_the_leadership_pass_what_agents_hav
     assert scene.shelf.epoch == 42
 
 
-async def test_a_later_leadership_that_an_agent_has_seen_ends_ours_when_it_is_true(scene):
+async def test_term_ends_if_the_registry_confirms_an_agents_newer_epoch(scene):
     await scene.lead()
     await MemoryStorage(scene.shelf).claim()
     scene.terms[0].links.newer_epoch(2)
@@ -274,7 +274,7 @@ async def test_a_later_leadership_that_an_agent_has_seen_ends_ours_when_it_is_tr
     assert scene.shelf.epoch == 2
 
 
-async def test_a_stop_while_it_stands_ends_the_candidacy(scene):
+async def test_stop_during_candidacy_resigns_without_starting_a_term(scene):
     election = await scene.candidacy(0)
     await scene.leadership.stop()
     async with asyncio.timeout(5):
@@ -282,7 +282,7 @@ async def test_a_stop_while_it_stands_ends_the_candidacy(scene):
     assert (election.resigned.is_set(), scene.terms) == (True, [])
 
 
-async def test_a_stop_while_it_leads_tells_the_peers_and_gives_the_leadership_back(scene):
+async def test_stop_while_leading_closes_links_and_resigns(scene):
     election = await scene.lead()
     term = scene.terms[0]
     await scene.leadership.stop()
@@ -292,7 +292,7 @@ async def test_a_stop_while_it_leads_tells_the_peers_and_gives_the_leadership_ba
     assert (term.lease.ended.is_set(), election.resigned.is_set()) == (True, True)
 
 
-async def test_an_operator_who_waits_is_told_when_the_leadership_ends(scene):
+async def test_pending_operator_call_fails_with_unavailable_when_the_term_ends(scene):
     election = await scene.lead()
     term = scene.terms[0]
     term.links.on_store = lambda: None  # nothing is ever stored

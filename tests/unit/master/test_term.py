@@ -14,21 +14,21 @@ from mesos_py.testing.allocator_harness import BookedCluster
     ("name", "kind"),
     [("drf", DrfAllocator), ("lottery", LotteryAllocator), ("priority", PriorityAllocator)],
 )
-def test_an_allocator_is_chosen_by_name_and_told_the_weights(name, kind):
+def test_allocator_is_selected_by_name_and_receives_the_weights(name, kind):
     made = make_allocator(MasterFlags(allocator=name), {"r": 2.0})
     assert type(made) is kind
     assert made.shares(BookedCluster()) == {"r": 0.0}
 
 
-def test_drf_is_the_default():
+def test_drf_is_the_default_allocator():
     assert type(make_allocator(MasterFlags(), {})) is DrfAllocator
 
 
-def test_an_unknown_allocator_is_refused_with_those_that_there_are():
+def test_unknown_allocator_error_lists_the_available_ones():
     with pytest.raises(InvalidValue, match="drf, lottery, plan, priority") as caught:
         make_allocator(MasterFlags(allocator="no-such-allocator"), {})
     assert (caught.value.field, caught.value.value) == ("allocator", "no-such-allocator")
 
 
-def test_the_entry_points_are_those_that_are_built_in():
+def test_allocator_entry_points_match_the_built_in_allocators():
     assert plugins.names("mesos_py.allocators", {}) == sorted(ALLOCATORS)

@@ -1,4 +1,4 @@
-"""Offer constraints: predicate by predicate, and what is refused."""
+"""Offer constraints: evaluation of each predicate, and validation."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def predicate(kind, operand=""):
 
 
 def on(attribute, kind, operand=""):
-    """One constraint on an attribute, or on a pseudo-attribute given by its number."""
+    """Return a constraint on an attribute, or on a pseudo-attribute given by its number."""
     if isinstance(attribute, str):
         selector = Attribute.Selector(attribute_name=attribute)
     else:
@@ -64,18 +64,20 @@ def rule(*groups):
         ("text_not_matches", "r", True, False),
     ],
 )
-def test_a_predicate_on_a_text_attribute(kind, operand, on_host, on_bare):
+def test_each_predicate_evaluates_present_and_missing_text_attributes(
+    kind, operand, on_host, on_bare
+):
     constraint = rule([on("rack", kind, operand)])
     assert constraint.allows(HOST) == on_host
     assert constraint.allows(BARE) == on_bare
 
 
 @pytest.mark.parametrize("kind", ["exists", "text_equals", "text_not_equals", "text_matches"])
-def test_an_attribute_that_is_no_text_passes_the_text_predicates(kind):
+def test_non_text_attribute_passes_the_text_predicates(kind):
     assert rule([on("cores", kind, "no")]).allows(HOST)
 
 
-def test_an_attribute_that_is_no_text_is_there():
+def test_non_text_attribute_counts_as_existing():
     assert not rule([on("cores", "not_exists")]).allows(HOST)
 
 
@@ -87,23 +89,23 @@ def test_an_attribute_that_is_no_text_is_there():
         (Attribute.Selector.ZONE, "z1"),
     ],
 )
-def test_pseudo_attributes(pseudo, value):
+def test_hostname_region_and_zone_pseudo_attributes_match_the_host(pseudo, value):
     assert rule([on(pseudo, "text_equals", value)]).allows(HOST)
     assert not rule([on(pseudo, "text_equals", value)]).allows(BARE)
 
 
-def test_an_attribute_named_like_a_pseudo_attribute_is_not_taken_for_it():
+def test_attributes_and_pseudo_attributes_of_the_same_name_are_distinct():
     assert rule([on("zone", "text_equals", "east")]).allows(HOST)
     assert not rule([on("hostname", "exists")]).allows(HOST)
 
 
-def test_all_terms_of_one_group_must_hold():
+def test_terms_in_a_group_are_anded_and_groups_are_ored():
     east, rack = on("zone", "text_equals", "east"), on("rack", "text_equals", "r9")
     assert not rule([east, rack]).allows(HOST)
     assert rule([east], [rack]).allows(HOST)
 
 
-def test_a_constraint_says_what_it_asks():
+def test_constraint_str_is_a_readable_expression():
     constraint = rule(
         [on("rack", "text_equals", "r1"), on("gpu", "not_exists")],
         [on(Attribute.Selector.HOSTNAME, "text_not_matches", "db.*")],
@@ -111,14 +113,14 @@ def test_a_constraint_says_what_it_asks():
     assert str(constraint) == "rack equals r1 and gpu not exists or hostname not matches db.*"
 
 
-def test_only_these_hosts():
+def test_hosts_only_allows_only_the_listed_hosts():
     wire = sched.OfferConstraints(role_constraints={"*": hosts_only(["web1", "web2"])})
     constraint = from_proto("offer_constraints", wire, ("*",))["*"]
     assert constraint.allows(HOST)
     assert not constraint.allows(BARE)
 
 
-def test_a_pattern_matches_in_linear_time():
+def test_pathological_regex_does_not_backtrack_exponentially():
     constraint = rule([on("rack", "text_matches", "(a|aa)+b")])
     assert not constraint.allows(Host("h", {"rack": "a" * 5000}))
 
@@ -150,17 +152,17 @@ def test_a_term_without_a_pattern_matches_nothing():
         ),
     ],
 )
-def test_a_constraint_that_cannot_be_is_refused_with_its_place(message, why):
+def test_invalid_constraint_error_names_the_field(message, why):
     with pytest.raises(InvalidValue, match=why) as caught:
         from_proto("offer_constraints", message, ("*",))
     assert caught.value.field.startswith("offer_constraints.role_constraints[")
 
 
-def test_no_constraints_are_none():
+def test_empty_offer_constraints_yield_no_rules():
     assert from_proto("offer_constraints", sched.OfferConstraints(), ("*",)) == {}
 
 
-def test_what_constraints_see_of_an_agent():
+def test_host_of_extracts_hostname_attributes_and_fault_domain():
     info = pb.AgentInfo(
         hostname="web1",
         attributes=[

@@ -1,4 +1,4 @@
-"""The error tree: texts that are complete without the fields, errors that can travel."""
+"""The error hierarchy: self-contained messages, and pickling."""
 
 import pickle
 
@@ -45,11 +45,11 @@ def test_every_error_has_its_own_code():
     found = [e for e in vars(errors).values() if isinstance(e, type)]
     found.remove(errors.FrameworkRemoved)  # It keeps the code that earlier releases gave it.
     codes = [error.code for error in found if issubclass(error, MesosPyError)]
-    # InvalidResources is an InvalidValue, and says so more precisely.
+    # InvalidResources subclasses InvalidValue but has a more specific code.
     assert len(codes) == len(set(codes)) > 10
 
 
-def test_an_invalid_value_says_where_what_and_why():
+def test_invalid_value_message_has_field_value_and_reason():
     error = InvalidValue("kill_policy.grace_period", -5, "must not be negative")
     assert str(error) == "kill_policy.grace_period: -5: must not be negative"
     assert (error.field, error.value, error.reason) == (
@@ -59,7 +59,7 @@ def test_an_invalid_value_says_where_what_and_why():
     )
 
 
-def test_under_puts_the_field_below_another_and_keeps_the_kind():
+def test_under_prefixes_the_field_and_keeps_the_error_type():
     error = InvalidResources("cpus", "x", "must be a number").under("resources")
     assert isinstance(error, InvalidResources)
     assert str(error) == "resources.cpus: 'x': must be a number"
@@ -69,7 +69,7 @@ def test_repr_shows_the_fields():
     assert repr(Conflict("clash", holder="me")) == "Conflict('clash', holder='me')"
 
 
-def test_no_leader_is_said_to_be_not_known():
+def test_not_leader_without_an_address_reports_an_unknown_leader():
     assert str(NotLeader(None)).endswith("the leader is not known")
     assert NotLeader("h:1").leader == "h:1"
 
@@ -78,11 +78,11 @@ def test_no_leader_is_said_to_be_not_known():
     ("value", "text"),
     [("a\nb", r"'a\nb'"), (b"\0", r"b'\x00'"), (5, "5"), ("x" * 300, "'" + "x" * 198 + "…")],
 )
-def test_shown_quotes_and_shortens(value, text):
+def test_shown_quotes_and_truncates_values(value, text):
     assert shown(value) == text
 
 
-def test_shortened_keeps_to_its_limit():
+def test_shortened_truncates_only_beyond_its_limit():
     assert shortened("x" * 500) == "x" * 500
     assert shortened("x" * 501) == "x" * 499 + "…"
     assert shortened(5, 1) == "5"

@@ -1,4 +1,4 @@
-"""The fake cluster, and a framework as people write them, on it."""
+"""The fake cluster, running typical user-written frameworks."""
 
 import threading
 from typing import Any
@@ -28,7 +28,7 @@ QUICK = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02)
 
 
 class Batch(Scheduler):
-    """Runs each task until it has finished, and stops when all have."""
+    """Scheduler that runs each task until it finishes, then stops."""
 
     def __init__(self, count):
         self.waiting = [f"t{n}" for n in range(count)]
@@ -58,7 +58,7 @@ def run(cluster, scheduler):
     assert driver.join(PATIENCE_S)
 
 
-def test_fifty_tasks_on_room_for_four():
+def test_fifty_tasks_finish_on_a_cluster_with_four_slots():
     scheduler = Batch(50)
     with FakeCluster(AGENTS) as cluster:
         run(cluster, scheduler)
@@ -68,7 +68,7 @@ def test_fifty_tasks_on_room_for_four():
 
 
 @pytest.mark.long
-def test_failed_tasks_are_run_again_and_links_that_break_lose_nothing():
+def test_all_tasks_finish_despite_failures_and_disconnects():
     failures = {f"t{n}" for n in range(0, 50, 7)}
 
     def outcome(info):
@@ -87,8 +87,8 @@ def test_failed_tasks_are_run_again_and_links_that_break_lose_nothing():
                 try:
                     cluster.cut()
                 except AssertionError:
-                    break  # all was done before
-        # A master that lost what was in doubt is asked at its heartbeats.
+                    break  # already finished
+        # Heartbeats trigger the reconciliation of launches that the master may have lost.
         while not driver.join(0.05):
             try:
                 cluster.heartbeat()
@@ -98,7 +98,7 @@ def test_failed_tasks_are_run_again_and_links_that_break_lose_nothing():
 
 
 class Holder(Scheduler):
-    """Launches one task, kills it once it runs, and notes the rest."""
+    """Scheduler that launches one task, kills it once it runs, and records its states."""
 
     def __init__(self):
         self.states = []
@@ -115,7 +115,7 @@ class Holder(Scheduler):
             driver.stop()
 
 
-def test_task_without_an_end_runs_until_it_is_killed():
+def test_task_without_a_terminal_outcome_runs_until_killed():
     scheduler = Holder()
     with FakeCluster(AGENTS, lambda _: (TASK_RUNNING,)) as cluster:
         run(cluster, scheduler)
@@ -156,14 +156,14 @@ class Reconciler(Scheduler):
         driver.stop()
 
 
-def test_unknown_task_is_answered_as_lost():
+def test_reconcile_of_an_unknown_task_returns_task_lost():
     scheduler = Reconciler()
     with FakeCluster(AGENTS) as cluster:
         run(cluster, scheduler)
     assert scheduler.answers == {"stranger": (TASK_LOST, TaskStatus.REASON_RECONCILIATION)}
 
 
-def test_fake_says_when_nobody_is_there():
+def test_fake_raises_assertion_error_without_a_client_or_before_start():
     with FakeCluster({}) as cluster:
         with pytest.raises(AssertionError, match="no client"):
             cluster.heartbeat()

@@ -1,4 +1,4 @@
-"""The operator's client: finding the leader, errors, logs that go on after a break."""
+"""The operator client: leader discovery, errors, and resumption of interrupted log reads."""
 
 import socket
 from collections.abc import Callable, Iterator
@@ -52,7 +52,7 @@ def client(master) -> Iterator[OperatorClient]:
 
 @pytest.fixture
 def nobody() -> Iterator[str]:
-    """An address where connections are refused."""
+    """Yield an address that refuses connections."""
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))
         yield f"127.0.0.1:{held.getsockname()[1]}"
@@ -60,7 +60,7 @@ def nobody() -> Iterator[str]:
 
 @pytest.fixture
 def black_hole() -> Iterator[str]:
-    """An address that takes connections and says nothing."""
+    """Yield an address that accepts connections but never responds."""
     with socket.socket() as held:
         held.bind(("127.0.0.1", 0))
         held.listen()
@@ -90,18 +90,18 @@ def lead(follower: fake.FakeMaster, leader: fake.FakeMaster) -> None:
 # --- finding the leader -------------------------------------------------------
 
 
-def test_a_master_that_does_not_lead_is_left_for_the_one_it_names(make_master):
+def test_client_follows_a_not_leader_redirect_and_remembers_the_leader(make_master):
     first, second = make_master(), make_master()
     lead(first, second)
     second.agents.append(fake.agent(0))
     with OperatorClient(f"127.0.0.1:{first.port}") as client:
         assert len(client.agents()) == 1
         client.agents()
-    # The second question goes to the leader at once.
+    # The second call goes straight to the leader.
     assert (len(first.calls), len(second.calls)) == (1, 2)
 
 
-def test_masters_that_name_each_other_are_no_endless_loop(make_master):
+def test_redirect_loop_raises_master_unreachable(make_master):
     first, second = make_master(), make_master()
     lead(first, second)
     lead(second, first)
@@ -110,24 +110,24 @@ def test_masters_that_name_each_other_are_no_endless_loop(make_master):
             client.agents()
 
 
-def test_a_master_that_does_not_know_the_leader_is_no_answer(master, client):
+def test_master_without_a_known_leader_raises_master_unreachable(master, client):
     master.failure = NotLeader(None)
     with pytest.raises(MasterUnreachable, match="the leader is not known"):
         client.agents()
 
 
-def test_the_next_address_of_the_list_is_tried(master, nobody):
+def test_client_falls_back_to_the_next_address_if_one_refuses(master, nobody):
     with OperatorClient(f"{nobody},127.0.0.1:{master.port}") as client:
         assert client.version().version == "9.9.9"
 
 
-def test_an_address_that_swallows_everything_leaves_time_for_the_next(master, black_hole):
+def test_client_falls_back_to_the_next_address_if_one_hangs(master, black_hole):
     address = f"{black_hole},127.0.0.1:{master.port}"
     with OperatorClient(address, timeout_s=0.4) as client:
         assert client.version().version == "9.9.9"
 
 
-def test_when_none_answers_each_is_named(nobody, black_hole):
+def test_unreachable_error_names_every_address(nobody, black_hole):
     with OperatorClient(f"{nobody},{black_hole}", timeout_s=0.2) as client:
         with pytest.raises(MasterUnreachable) as caught:
             client.version()
@@ -135,7 +135,7 @@ def test_when_none_answers_each_is_named(nobody, black_hole):
     assert black_hole in str(caught.value)
 
 
-def test_after_a_change_of_leader_the_list_is_tried_again(make_master):
+def test_client_follows_repeated_leader_changes(make_master):
     first, second = make_master(), make_master()
     with OperatorClient(f"127.0.0.1:{first.port},127.0.0.1:{second.port}") as client:
         client.agents()
@@ -150,7 +150,7 @@ def test_after_a_change_of_leader_the_list_is_tried_again(make_master):
 @pytest.mark.parametrize(
     "text", ["", "host", "host:0", "http://host:1", "zk://h:1", "h:1,h:1", "h:1,,h:2"]
 )
-def test_an_address_that_is_none_is_named(text):
+def test_invalid_master_address_is_rejected(text):
     with pytest.raises(InvalidValue, match=r"^master: "):
         OperatorClient(text)
 
@@ -161,14 +161,14 @@ def test_an_address_that_is_none_is_named(text):
 @pytest.mark.parametrize(
     "error", [NotFound("task", "x"), Refused("no"), InvalidValue("a", "b", "c")]
 )
-def test_what_the_master_raises_is_raised_here(master, client, error):
+def test_master_error_is_raised_with_the_same_type_and_message(master, client, error):
     master.failure = error
     with pytest.raises(type(error)) as caught:
         client.agents()
     assert str(caught.value) == str(error)
 
 
-def test_an_agent_that_is_away_is_not_a_master_that_is_away(master, client):
+def test_unavailable_agent_is_not_reported_as_an_unreachable_master(master, client):
     master.failure = Unavailable("agent S0 is away")
     with pytest.raises(Unavailable) as caught:
         client.agents()
@@ -178,7 +178,7 @@ def test_an_agent_that_is_away_is_not_a_master_that_is_away(master, client):
 # --- orders -------------------------------------------------------------------
 
 
-def test_an_order_names_framework_task_and_grace(master, client):
+def test_kill_task_sends_framework_task_and_grace_period(master, client):
     client.kill_task("f", "t", grace_s=1.5)
     order = master.calls[-1]
     assert order.type == pb.Call.KILL_TASK
@@ -186,12 +186,12 @@ def test_an_order_names_framework_task_and_grace(master, client):
     assert order.kill_task.kill_policy.grace_period.nanoseconds == 1_500_000_000
 
 
-def test_without_a_grace_the_task_keeps_its_own(master, client):
+def test_kill_task_without_a_grace_period_sends_no_kill_policy(master, client):
     client.kill_task("f", "t")
     assert not master.calls[-1].kill_task.HasField("kill_policy")
 
 
-def test_volumes_are_named_with_their_agent(master, client):
+def test_volume_calls_send_the_agent_id_and_the_volume(master, client):
     disk = reserved_for(Resources.of(disk=40), "ads")
     volume = volume_on(disk, "v1", "data")
     client.create_volumes("S1", volume)
@@ -236,7 +236,7 @@ def test_a_log_is_read_through_the_leader(make_master):
     ],
 )
 @pytest.mark.parametrize("follow", [False, True])
-def test_a_broken_link_in_the_middle_costs_nothing(
+def test_interrupted_log_read_resumes_without_loss_or_duplication(
     master, client, no_pauses, options, wanted, follow
 ):
     master.files["t", "stdout"] = b"0123456789"
@@ -249,13 +249,13 @@ def test_a_broken_link_in_the_middle_costs_nothing(
             raise Unavailable("the agent has gone")
 
     master.before_chunk = break_once
-    # A plain reader is told at once of an agent that is away before the first byte.
+    # Without follow, a read fails at once if the agent is unavailable before the first byte.
     if not follow and options.get("offset") == -3:
         return
     assert read(client, follow=follow, **options) == wanted
 
 
-def test_a_plain_reader_is_told_at_once_that_the_agent_is_away(master, client):
+def test_read_without_follow_fails_at_once_if_the_agent_is_unavailable(master, client):
     master.files["t", "stdout"] = b"x"
     master.before_chunk = raise_away
     with pytest.raises(Unavailable, match="agent S0 is away"):
@@ -263,8 +263,8 @@ def test_a_plain_reader_is_told_at_once_that_the_agent_is_away(master, client):
     assert len(master.reads) == 1
 
 
-def test_after_a_restart_of_the_master_the_agent_is_waited_for(master, client, no_pauses):
-    """A new master does not know the task before its agent is back."""
+def test_log_follow_waits_for_the_agent_after_a_master_restart(master, client, no_pauses):
+    """Retry NotFound, because a new master does not know the task until its agent re-registers."""
     errors = [Unavailable("the master ends"), NotFound("task", "t"), NotFound("task", "t")]
     master.files["t", "stdout"] = b"x"
 
@@ -276,13 +276,13 @@ def test_after_a_restart_of_the_master_the_agent_is_waited_for(master, client, n
     assert read(client, follow=True) == b"x"
 
 
-def test_a_task_that_nobody_ever_knew_is_not_waited_for(master, client):
+def test_following_the_log_of_an_unknown_task_fails_without_a_retry(master, client):
     with pytest.raises(NotFound):
         read(client, follow=True)
     assert len(master.reads) == 1
 
 
-def test_a_follower_waits_for_the_agent_but_not_for_ever(master, client, no_pauses):
+def test_log_follow_retries_an_unavailable_agent_until_a_timeout(master, client, no_pauses):
     master.files["t", "stdout"] = b"x"
     master.before_chunk = raise_away
     with pytest.raises(Unavailable, match="agent S0 is away"):
@@ -295,12 +295,12 @@ def raise_away(offset: int) -> None:
     raise Unavailable("agent S0 is away")
 
 
-def test_a_log_that_is_not_there_is_not_found(client):
+def test_missing_log_raises_not_found(client):
     with pytest.raises(NotFound, match="stdout"):
         read(client)
 
 
-def test_a_log_with_nothing_in_it_is_empty(master, client):
+def test_empty_log_reads_as_empty_bytes(master, client):
     master.files["t", "stdout"] = b""
     assert read(client) == b""
 
@@ -316,7 +316,7 @@ def test_invalid_grace_periods_name_the_field(client, seconds):
 # --- elections ----------------------------------------------------------------
 
 
-def test_an_election_is_waited_out_with_read_only_calls(master, nobody, no_pauses):
+def test_client_polls_through_an_election_before_repeating_the_call(master, nobody, no_pauses):
     def sleep(seconds):
         no_pauses.now += seconds
         if no_pauses.now > 45:
@@ -329,7 +329,7 @@ def test_an_election_is_waited_out_with_read_only_calls(master, nobody, no_pause
     assert [call.type for call in master.calls].count(pb.Call.GET_AGENTS) == 2
 
 
-def test_an_election_that_never_ends_is_given_up(master, no_pauses):
+def test_election_timeout_raises_master_unreachable(master, no_pauses):
     master.failure = NotLeader(None)
     with OperatorClient(f"127.0.0.1:{master.port}", election_timeout_s=20) as client:
         with pytest.raises(MasterUnreachable):
@@ -337,7 +337,7 @@ def test_an_election_that_never_ends_is_given_up(master, no_pauses):
     assert 18 <= no_pauses.now <= 20
 
 
-def test_a_refused_connection_is_not_an_election(nobody, no_pauses):
+def test_refused_connection_fails_without_waiting_for_an_election(nobody, no_pauses):
     with OperatorClient(nobody, election_timeout_s=120) as client:
         with pytest.raises(MasterUnreachable):
             client.agents()

@@ -15,7 +15,7 @@ from mesos_py.policy import (
 from mesos_py.v1 import types_pb2 as pb
 
 
-def test_what_went_over_the_wire_is_what_it_was():
+def test_policy_round_trips_through_protobuf():
     policy = RolePolicy(
         weight=0.25,
         priority=-(2**31),
@@ -29,14 +29,14 @@ def test_what_went_over_the_wire_is_what_it_was():
     assert list(policy_to_proto(policy).agents) == ["a", "b"]
 
 
-def test_what_says_nothing_is_the_default():
+def test_empty_policy_message_parses_to_the_default_policy():
     assert policy_from_proto("policy", pb.RolePolicy()) == DEFAULT_POLICY
     assert policy_from_proto("policy", pb.RolePolicy(weight=0.0)).weight == 0.0
 
 
 @pytest.mark.parametrize("value", [-1, math.nan, math.inf, 1e13, 0.0001])
 @pytest.mark.parametrize("what", ["guarantees", "limits", "need_limits"])
-def test_an_amount_that_is_none_is_named(what, value):
+def test_invalid_quantity_error_names_the_field(what, value):
     message = pb.RolePolicy()
     getattr(message, what)["cpus"].value = value
     with pytest.raises(InvalidValue) as caught:
@@ -45,7 +45,7 @@ def test_an_amount_that_is_none_is_named(what, value):
 
 
 @pytest.mark.parametrize("host", ["", "a b", "a\n", "a\0", "x" * 256])
-def test_a_host_that_is_none_is_named(host):
+def test_invalid_agent_name_error_names_the_field(host):
     with pytest.raises(InvalidValue, match=r"policy\.agents"):
         policy_from_proto("policy", pb.RolePolicy(agents=["good", host]))
 
@@ -59,7 +59,7 @@ def test_a_host_that_is_none_is_named(host):
         ("cpus:0.00;mem:1", {"cpus": 0, "mem": 1000}),
     ],
 )
-def test_amounts_as_people_write_them(text, amounts):
+def test_parse_amounts_reads_scalars_including_zero(text, amounts):
     assert parse_amounts("limit", text) == amounts
 
 
@@ -70,12 +70,12 @@ def test_amounts_as_people_write_them(text, amounts):
         *("ports:[1-2]", "names:{a}", "c:d:0", ":0", "cpus:x", "cpus:0.0001"),
     ],
 )
-def test_texts_that_are_no_amounts(text):
+def test_parse_amounts_rejects_malformed_or_non_scalar_input(text):
     with pytest.raises(InvalidResources, match="limit"):
         parse_amounts("limit", text)
 
 
-def test_roles_above_and_below():
+def test_ancestors_and_is_under_follow_the_role_hierarchy():
     assert ancestors("a/b/c") == ("a/b/c", "a/b", "a")
     assert is_under("a", "a")
     assert is_under("a/b", "a")

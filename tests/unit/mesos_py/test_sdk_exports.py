@@ -1,4 +1,4 @@
-"""What `import mesos_py` offers."""
+"""The public names of `mesos_py`."""
 
 import os
 import subprocess
@@ -12,7 +12,7 @@ import mesos_py
 FORKING = "GRPC_ENABLE_FORK_SUPPORT"
 
 
-def test_every_exported_name_is_there():
+def test_every_exported_name_resolves():
     for name in mesos_py.__all__:
         assert getattr(mesos_py, name) is not None
     assert set(mesos_py.__all__) <= set(dir(mesos_py))
@@ -27,7 +27,7 @@ def test_package_is_marked_as_typed():
     assert (Path(mesos_py.__path__[0]) / "py.typed").is_file()
 
 
-def test_an_error_or_an_amount_does_not_load_grpc():
+def test_importing_errors_or_resources_does_not_load_grpc():
     program = (
         "import sys; from mesos_py import InvalidValue, Resources; sys.exit('grpc' in sys.modules)"
     )
@@ -35,8 +35,10 @@ def test_an_error_or_an_amount_does_not_load_grpc():
 
 
 @pytest.mark.parametrize(("given", "there"), [({}, "0"), ({FORKING: "1"}, "1")])
-def test_what_is_forked_beside_grpc_starts_no_threads_of_its(given, there):
-    """One start in thirty, by subprocess with `preexec_fn`, aborted before its `exec`."""
+def test_import_disables_grpc_fork_support_unless_it_is_set(given, there):
+    """Prevent gRPC's fork handlers from aborting about one in thirty `preexec_fn` subprocesses
+    before `exec`.
+    """
     environment = {name: text for name, text in os.environ.items() if name != FORKING}
     program = f"import mesos_py, os; print(os.environ['{FORKING}'])"
     ended = subprocess.run(

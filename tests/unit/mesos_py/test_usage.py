@@ -1,4 +1,4 @@
-"""Rates, sums and orders of what containers use."""
+"""Rates, sums and sorting of container resource usage."""
 
 from typing import Any
 
@@ -54,48 +54,48 @@ def only(before: Usage | None, after: Usage):
 # ---- Rates ------------------------------------------------------------------------------
 
 
-def test_a_rate_is_the_growth_in_a_second_by_the_containers_own_clock():
+def test_rate_is_the_counter_increase_per_second_of_container_time():
     before = busy(100, 10, cpus_system_time_secs=1, io_read_bytes=1000)
     after = busy(104, 11, cpus_system_time_secs=4, io_read_bytes=5000)
     row = only(before, after)
     assert row["cpu"] == (1 + 3) / 4
     assert row["io_read"] == 1000
     assert row["cpu_seconds"] == 15
-    assert row["io_write"] is None  # nobody counts it
+    assert row["io_write"] is None  # not measured
 
 
-def test_without_a_look_before_there_are_amounts_and_no_rates():
+def test_first_sample_has_gauges_but_no_rates():
     row = only(None, busy(100, 10, mem_total_bytes=5, processes=2))
     assert (row["cpu"], row["memory"], row["pids"]) == (None, 5, 2)
 
 
-def test_a_counter_that_has_shrunk_is_no_negative_rate():
+def test_counter_reset_gives_a_zero_rate():
     assert only(busy(100, 50), busy(102, 3))["cpu"] == 0
 
 
 @pytest.mark.parametrize("at", [100, 99])
-def test_without_time_in_between_there_is_no_rate(at):
+def test_rate_is_none_if_the_timestamp_did_not_advance(at):
     assert only(busy(100, 1), busy(at, 2))["cpu"] is None
 
 
-def test_a_number_that_is_new_or_gone_has_no_rate():
+def test_counter_missing_from_either_sample_has_no_rate():
     assert only(busy(100, 1), busy(101, 2, io_read_bytes=5))["io_read"] is None
     assert only(busy(100, 1, io_read_bytes=5), busy(101, 2))["io_read"] is None
 
 
-def test_a_container_that_is_new_has_no_rates_and_one_that_is_gone_no_row():
+def test_new_container_has_no_rates_and_exited_container_has_no_row():
     before = look(h=[container("old", timestamp=1, cpus_user_time_secs=1)])
     after = look(h=[container("new", timestamp=2, cpus_user_time_secs=9)])
     row = only(before, after)
     assert (row["container_id"], row["cpu"]) == ("new", None)
 
 
-def test_a_container_of_which_nothing_is_known_yet_is_shown():
+def test_container_without_statistics_still_has_a_row():
     row = only(None, look(h=[container("c")]))
     assert (row["cpu"], row["memory"], row["cpus"], row["mem"]) == (None, None, 1, 64)
 
 
-def test_the_share_of_periods_in_which_it_was_throttled():
+def test_throttled_is_the_fraction_of_throttled_periods_between_samples():
     before = busy(1, 0, cpus_nr_periods=100, cpus_nr_throttled=10)
     after = busy(2, 0, cpus_nr_periods=110, cpus_nr_throttled=15)
     assert only(before, after)["throttled"] == 0.5
@@ -111,9 +111,9 @@ def test_no_rate_is_ever_negative(first, second, at, later):
     assert row["cpu"] is None or row["cpu"] >= 0
 
 
-def test_who_a_row_is_about():
+def test_row_identifies_its_framework_agent_and_tasks():
     row = only(None, look(h=[container("c", framework="f9")]))
-    assert (row["framework"], row["framework_id"]) == ("f9", "f9")  # a name that is not known
+    assert (row["framework"], row["framework_id"]) == ("f9", "f9")  # unknown name: use the id
     assert (row["hostname"], row["agent_id"]) == ("h", "id-h")
     assert (row["name"], row["tasks"]) == ("task-of-c", ["task-of-c"])
 
@@ -137,7 +137,7 @@ def listed():
     return rows(at(1), at(2), NAMES)
 
 
-def test_sums_by_framework_and_by_agent(listed):
+def test_summed_aggregates_rows_by_framework_or_agent(listed):
     by_name = {row["name"]: row for row in summed(listed, "framework")}
     assert (by_name["one"]["cpu"], by_name["one"]["memory"], by_name["one"]["pids"]) == (3, 15, 2)
     assert (by_name["f2"]["containers"], by_name["f2"]["memory"]) == (1, None)
@@ -147,7 +147,7 @@ def test_sums_by_framework_and_by_agent(listed):
     assert summed(listed, "container") == listed
 
 
-def test_a_sum_of_throttled_shares_is_one_of_periods():
+def test_summed_throttling_is_computed_from_total_periods():
     def at(second: int) -> Usage:
         whole: dict[str, Any] = {"timestamp": second, "cpus_nr_periods": 10 * second}
         return look(
@@ -162,22 +162,22 @@ def test_a_sum_of_throttled_shares_is_one_of_periods():
     ("order", "names"),
     [
         ("cpu", ["b", "c", "a"]),
-        ("mem", ["a", "c", "b"]),  # what is not known comes last
-        ("pids", ["a", "b", "c"]),  # all the same: by name
+        ("mem", ["a", "c", "b"]),  # unknown values come last
+        ("pids", ["a", "b", "c"]),  # ties sort by name
         ("name", ["a", "b", "c"]),
     ],
 )
-def test_the_largest_first(listed, order, names):
+def test_rows_sort_largest_first_or_by_name(listed, order, names):
     assert [row["container_id"] for row in ordered(listed, order)] == names
 
 
 @pytest.mark.parametrize("group", GROUPS)
 @pytest.mark.parametrize("order", ORDERS)
-def test_everything_can_be_ordered_by_everything(listed, group, order):
+def test_every_sort_key_works_with_every_grouping(listed, group, order):
     assert len(ordered(summed(listed, group), order)) > 0
 
 
-def test_an_order_or_a_group_that_is_none_is_named():
+def test_unknown_sort_key_or_grouping_is_rejected():
     with pytest.raises(InvalidValue, match=r"^sort: 'size': must be one of cpu, mem"):
         ordered([], "size")
     with pytest.raises(InvalidValue, match=r"^by: 'user': must be one of container"):

@@ -1,9 +1,8 @@
-"""A model of an agent: what it knows, says, repeats and forgets.
+"""A model of an agent: its state, messages, retries and crashes.
 
-An honest one keeps its word: it names all that it has when it registers, keeps each
-task's updates in order, has one of them in flight until it is acknowledged, and says
-that a task has ended only once nothing of it runs.  A faulty one says, on top of
-that, whatever comes to its mind.
+An honest agent lists all its tasks when it registers, keeps each task's updates in order, has one
+in flight until it is acknowledged, and reports a terminal state only once nothing of the task runs.
+A faulty agent also sends arbitrary messages.
 """
 
 from __future__ import annotations
@@ -40,7 +39,7 @@ LIE: Final = "a lie"
 
 @dataclass(slots=True)
 class AgentTask:
-    """A task that has not ended, or whose end has not been acknowledged."""
+    """A task that is active, or whose terminal update is unacknowledged."""
 
     key: Key
     info: pb.TaskInfo
@@ -49,7 +48,7 @@ class AgentTask:
     state: State = TASK_STAGING
     alive: bool = True
     killing: bool = False
-    # Its framework is gone: its end is said, and nobody acknowledges it.
+    # Its framework is gone, so its terminal update is sent but never acknowledged.
     abandoned: bool = False
 
 
@@ -69,13 +68,13 @@ class Updates:
 
 
 class AgentModel:
-    """One machine.  A crash loses all that it knows; its next registration is a new one."""
+    """One machine, which loses all state in a crash and then registers as a new agent."""
 
     def __init__(self, net: Net, number: int, resources: str, faulty: bool) -> None:
         self.name = f"agent{number}"
         self.net = net
         self.faulty = faulty
-        # What it says proves nothing about its tasks.
+        # Its messages prove nothing about its tasks.
         self.doubtful = faulty
         self.info = pb.AgentInfo(
             hostname=f"host{number}",
@@ -89,9 +88,9 @@ class AgentModel:
         self.updates: dict[Key, Updates] = {}
         self.executors: dict[Key, ExecutorOnAgent] = {}
         self.frameworks: dict[str, pb.FrameworkInfo] = {}
-        # Orders that a faulty agent, or one that is out of luck, does not carry out.
+        # If set, the next launch fails with this state, as on a faulty or unlucky agent.
         self.refuse_next: State | None = None
-        # What it does since it was told to drain, until it is told that it is over.
+        # True from the drain command until the master ends the drain.
         self.draining = False
         self._uuids = number * 1_000_000
         self._life = 1
@@ -104,7 +103,7 @@ class AgentModel:
     # ---- The stream ----------------------------------------------------------
 
     def register(self) -> None:
-        """Open a new stream with all that there is."""
+        """Open a new stream and register with the full state."""
         self.stream = self.net.open(self, of_agent=True)
         self.registered = False
         self._attempts += 1
@@ -143,7 +142,7 @@ class AgentModel:
         return listed
 
     def _answered(self) -> list[pb.Task]:
-        """Tasks that are not here and never were, whose end is not acknowledged."""
+        """List the tasks that never ran here and whose terminal update is unacknowledged."""
         return [
             pb.Task(
                 task_id=pb.TaskID(value=key[1]),
@@ -167,13 +166,13 @@ class AgentModel:
             self.stream.send(call)
 
     def crash(self, rng: random.Random) -> None:
-        """The machine restarts: nothing runs, nothing is remembered."""
+        """Restart the machine, losing all tasks and state."""
         if self.stream is not None:
             self.net.leave(self.stream, rng)
         self._forget()
 
     def unregister(self) -> None:
-        """A planned end: all stops, then the master is told."""
+        """Shut down gracefully: stop everything, then notify the master."""
         self.finish()
         self.say(Call(type=Call.UNREGISTER, unregister=Call.Unregister(message="planned")))
         if self.stream is not None:
@@ -181,7 +180,7 @@ class AgentModel:
         self._forget()
 
     def _forget(self) -> None:
-        # A removed id that registers once more, long after, is not what we are after here.
+        # A removed id that registers again much later is out of scope here.
         self.net.forget(self, but=self.stream if self.registered else None)
         self.stream = None
         self.registered = False
@@ -219,7 +218,7 @@ class AgentModel:
             self.registered = True
             self.repeat()
         elif kind == Event.SHUTDOWN or (kind == Event.REFUSED and event.refused.shut_down):
-            # All of it ends, and the machine may come back as a new agent.
+            # Everything stops, and the machine may return as a new agent.
             self._forget()
         elif kind == Event.DRAIN:
             self.draining = event.drain.HasField("config")
@@ -244,7 +243,7 @@ class AgentModel:
         for info in order.tasks:
             key = (framework_id, info.task_id.value)
             if key in self.tasks or key in self.updates:
-                continue  # the same order has come twice
+                continue  # a duplicate launch command
             if self.draining:
                 self._answer(key, self._lost_or(framework_id, TASK_DROPPED))
                 continue
@@ -269,7 +268,7 @@ class AgentModel:
                 self._say_exited(key)
 
     def _executor_for(self, key: Key, info: pb.TaskInfo, new: list[Key]) -> ExecutorOnAgent | None:
-        """The running one, or a new one if it is wanted; None: it has ended by now."""
+        """Return the running executor, a new one if requested, or None if it has exited."""
         executor = self.executors.get(key)
         if executor is None and key in new:
             executor = self.executors[key] = ExecutorOnAgent(key, info.executor)
@@ -324,7 +323,7 @@ class AgentModel:
     # ---- What happens to tasks ---------------------------------------------------
 
     def progress(self, rng: random.Random) -> None:
-        """Something happens to one task: it starts, runs, or ends."""
+        """Advance one task: start it, mark it running or terminate it."""
         running = [task for task in self.tasks.values() if task.alive]
         if not running:
             return
@@ -341,7 +340,7 @@ class AgentModel:
             self._end(task, rng.choice((TASK_FINISHED, TASK_FINISHED, TASK_FAILED)))
 
     def finish(self) -> None:
-        """All that runs here ends."""
+        """Terminate all tasks and executors."""
         for task in list(self.tasks.values()):
             if task.alive:
                 self._end(task, TASK_KILLED if task.killing else TASK_FINISHED)
@@ -349,7 +348,7 @@ class AgentModel:
             self._exit(executor)
 
     def end_doomed(self) -> None:
-        """What was told to end ends."""
+        """Terminate the tasks and executors that are being killed."""
         for executor in list(self.executors.values()):
             if executor.ending:
                 self._exit(executor)
@@ -363,7 +362,7 @@ class AgentModel:
                     self._exit(executor)
 
     def exit_executor(self, rng: random.Random) -> None:
-        """An executor ends, and its tasks with it."""
+        """Terminate one executor and its tasks."""
         if self.executors:
             self._exit(rng.choice(list(self.executors.values())))
 
@@ -390,7 +389,7 @@ class AgentModel:
             self._report(task, state)
 
     def _say_ended(self, key: Key, state: State) -> None:
-        """The framework is gone; the master still wants to know what is free again."""
+        """Report the exit of a removed framework's task, so that the master frees its resources."""
         status = self._status(key, state)
         status.ClearField("uuid")
         self.say(_update(key, status, state))
@@ -428,14 +427,14 @@ class AgentModel:
             self.say(_update(key, updates.queue[0], updates.latest))
 
     def repeat(self, key: Key | None = None) -> None:
-        """Send the head of a task's updates once more; without a key: all heads."""
+        """Resend a task's oldest update, or that of every task if `key` is None."""
         for each in [key] if key is not None else list(self.updates):
             self._send_head(each, self.updates[each])
 
     # ---- Lies ------------------------------------------------------------------------
 
     def lie(self, rng: random.Random, others: list[Key]) -> None:
-        """Say something that no honest agent would say now."""
+        """Send a message that no honest agent would send now."""
         if self.stream is None:
             return
         key = rng.choice([*others, *self.tasks, ("nobody", "t0")])
@@ -463,7 +462,7 @@ class AgentModel:
                 self.say(Call(type=rng.choice((0, 99))))  # type: ignore[arg-type]
 
     def _false_registration(self, rng: random.Random, key: Key, state: Any) -> agent_pb2.Call:
-        """With tasks and amounts that are not there."""
+        """Build a registration with nonexistent tasks and resources."""
         info = pb.AgentInfo()
         info.CopyFrom(self.info)
         if rng.random() < 0.3:

@@ -1,4 +1,4 @@
-"""What happens to agents, as steps of a run."""
+"""The steps of a run that affect agents."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.property.master.model.scheduler import SchedulerModel
 
 
 class AgentSteps:
-    """Part of `Run`, which has all of this."""
+    """A mixin of `Run`, which provides these attributes."""
 
     net: Net
     agents: list[AgentModel]
@@ -21,7 +21,7 @@ class AgentSteps:
     _agents_made: int
 
     def note(self, text: str, *args: object) -> None:
-        """Write down what happens, for a story of it."""
+        """Record an event for the trace."""
         raise NotImplementedError
 
     def _join_agent(self, rng: random.Random) -> None:
@@ -34,8 +34,10 @@ class AgentSteps:
             agent.register()
 
     def _twin(self, rng: random.Random) -> None:
-        """A second agent at the address of one that is away: that one counts as removed,
-        and its tasks as lost for good, until it comes back all the same."""
+        """Start a second agent at the address of a disconnected one.
+
+        The first counts as removed and its tasks as permanently lost, until it re-registers anyway.
+        """
         away = [a for a in self.agents if a.stream is None and a.id and not a.faulty]
         if not away or len(self.agents) > MAX_AGENTS:
             return
@@ -73,7 +75,7 @@ class AgentSteps:
             agent.repeat(rng.choice(list(agent.updates)))
 
     def _connect_agent(self, rng: random.Random) -> None:
-        """Mostly of those that have lost their stream; now and then one more stream."""
+        """Reconnect a disconnected agent, or occasionally open an extra stream."""
         away = [each for each in self.agents if each.stream is None]
         agent = rng.choice(away or self.agents)
         if agent.stream is None or rng.random() < 0.1:
@@ -86,7 +88,7 @@ class AgentSteps:
         agent.crash(rng)
 
     def _unregister(self, rng: random.Random) -> None:
-        """A planned end: everything stops first."""
+        """Shut an agent down gracefully, stopping its tasks first."""
         agent = self._agent(rng)
         if agent.registered and not agent.faulty:
             self.note("%s unregisters", agent.name)

@@ -1,4 +1,4 @@
-"""Many histories of one kind: played, counted, and told as short as they can be if one fails."""
+"""A batch of histories of one kind: played, counted, and minimized on failure."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ ENOUGH: Final = 100
 
 
 class Campaign:
-    """`variable` names the environment variable that has one history played again."""
+    """A batch of histories, or the single one that the environment variable `variable` selects."""
 
     def __init__(self, kind: type[LeaderRun], variable: str) -> None:
         profile = settings()
         self.histories = max(profile.max_examples, ENOUGH)
-        # What the histories met; "histories" counts them.
+        # The situations that the histories reached. The key "histories" counts the histories.
         self.met: Counter[str] = Counter()
         self._kind = kind
         self._variable = variable
@@ -32,7 +32,7 @@ class Campaign:
         self._one = os.environ.get(variable, "")
 
     def play_part(self, part: int) -> None:
-        """Every PARTS-th history, from the `part`-th on; or the one that is asked for."""
+        """Play every PARTS-th history, starting at `part`, or only the requested one."""
         if self._one:
             seed, _, steps = self._one.partition(":")
             self._play(int(seed), int(steps or STEPS))

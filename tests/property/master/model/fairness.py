@@ -1,6 +1,6 @@
-"""Weighted DRF over the tree of roles, slow and simple: exact numbers, nothing kept.
+"""A slow, simple reference for weighted DRF over the role tree, with exact numbers and no caching.
 
-For each question everything is added up anew from the grants that are out.
+Each query recomputes everything from the outstanding grants.
 """
 
 from collections.abc import Callable, Collection, Iterable, Mapping
@@ -16,7 +16,7 @@ Pair = tuple[str, str]  # (framework, role)
 
 @dataclass(frozen=True, order=True)
 class Place:
-    """Ordered as they are to be asked."""
+    """A position in the offer order."""
 
     level: int
     share: Fraction
@@ -27,8 +27,11 @@ class Place:
 
 @dataclass
 class Fairness:
-    """`strict`: priorities come before shares.  `declined`, `granted`: what decides
-    among equals; whoever is not in them never declined, never got anything."""
+    """The reference order of frameworks and roles.
+
+    With `strict`, priorities come before shares. `declined` and `granted` break ties; a pair that
+    is absent from them has never declined or never received a grant.
+    """
 
     held: list[Grant]
     policies: Mapping[str, RolePolicy]
@@ -41,12 +44,12 @@ class Fairness:
     granted: list[Pair] = field(default_factory=list)
 
     def first(self, able: Collection[Pair]) -> Pair:
-        """Who is to be granted something that all of `able` can use."""
+        """Return the pair that should be granted resources that all of `able` can use."""
         (winner,) = self._best(able, "", lambda place: place)
         return winner
 
     def lowest(self, able: Collection[Pair]) -> list[Pair]:
-        """The same, but all among whom only what came before decides."""
+        """Return all candidates for `first` that differ only in the history-based tie-breakers."""
         return self._best(able, "", lambda place: (place.level, place.share))
 
     def _best(self, able: Collection[Pair], above: str, key: Callable[[Place], Any]) -> list[Pair]:
@@ -116,8 +119,7 @@ def _minima(of: Iterable[Any], key: Callable[[Any], Any]) -> list[Any]:
 
 
 def child(role: str, above: str) -> str:
-    """The sibling below `above` to which the role belongs: itself, one above it, or
-    "above/." where the role is `above`."""
+    """Return the child of `above` that contains `role`, or `above/.` if `role` is `above`."""
     if role == above:
         return above + "/."
     rest = role[len(above) + 1 :] if above else role
@@ -126,5 +128,5 @@ def child(role: str, above: str) -> str:
 
 
 def below(role: str, above: str) -> bool:
-    """Whether the role is `above`, or below it; "" is above all."""
+    """Return whether `role` is `above` or a descendant. The empty string is above all roles."""
     return not above or role == above or role.startswith(above + "/")

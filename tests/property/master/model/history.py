@@ -1,8 +1,7 @@
-"""Random histories: played, repeated, made shorter, told.
+"""Random histories: playback, replay, shrinking and tracing.
 
-A history is a list of numbers, each of which is the seed of one step: what the step
-does depends on that number and the state of the world alone.  So a history can be
-repeated, and made shorter by leaving steps out.
+A history is a list of numbers, each the seed of one step. A step depends only on that number and
+the state of the world, so a history can be replayed, and shrunk by omitting steps.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from typing import Final
 
 from tests.property.master.model.run import Run
 
-# What some twenty histories must meet, and what a hundred, lest they prove nothing.
+# Situations that about twenty histories (MEANT) or a hundred (RARE) must reach to prove anything.
 MEANT: Final = (
     *("agents_registered", "agents_reregistered", "agents_removed", "agents_unreachable"),
     *("frameworks_subscribed", "frameworks_removed", "tasks_launched", "tasks_invalid"),
@@ -38,7 +37,7 @@ def history(seed: int, length: int) -> list[int]:
 
 
 def play(seed: int, numbers: Sequence[int], run: Run | None = None) -> Run:
-    """The whole history and its end.  Raises what goes wrong."""
+    """Play the whole history and let it settle, raising on any violation."""
     run = run if run is not None else Run(seed)
     for number in numbers:
         run.step(number)
@@ -47,7 +46,7 @@ def play(seed: int, numbers: Sequence[int], run: Run | None = None) -> Run:
 
 
 def failure(seed: int, numbers: Sequence[int], kind: type[Run] = Run) -> str:
-    """What goes wrong in the history, without its particulars; "" if nothing does."""
+    """Return a short signature of the history's failure, or an empty string if it passes."""
     try:
         play(seed, numbers, kind(seed))
     except Exception as error:
@@ -56,7 +55,7 @@ def failure(seed: int, numbers: Sequence[int], kind: type[Run] = Run) -> str:
 
 
 def shortened(seed: int, numbers: Sequence[int], tries: int, kind: type[Run] = Run) -> list[int]:
-    """Fewer steps in which the same goes wrong; leaves out ever smaller pieces."""
+    """Shrink a failing history by omitting ever smaller chunks while it fails the same way."""
     steps = list(numbers)
     wanted = failure(seed, steps, kind)
     size = len(steps) // 2
@@ -74,7 +73,7 @@ def shortened(seed: int, numbers: Sequence[int], tries: int, kind: type[Run] = R
 
 
 def describe_history(seed: int, numbers: Sequence[int], kind: type[Run] = Run) -> str:
-    """The history in words, up to where it goes wrong."""
+    """Return the trace of the history up to its failure."""
     run = kind(seed)
     run.trace = []
     try:

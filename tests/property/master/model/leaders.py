@@ -1,8 +1,8 @@
-"""A cluster whose masters die: each successor has the registry, and what is told to it.
+"""A cluster whose masters crash, leaving each successor the registry and what its peers report.
 
-The registry confirms writes late, and of those that were not confirmed when a master
-died any first part may have been stored.  Beside all that must hold for one master:
-what somebody was told is what a successor finds.
+The registry confirms writes late, and any prefix of the writes unconfirmed at a crash may have been
+stored. In addition to the single-master invariants, a successor must find everything that a peer
+was notified of.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from tests.property.master.model.offers import OfferRules
 from tests.property.master.model.run import Run
 from tests.property.master.model.scheduler import Broken
 
-# Of a thousand steps so many are of these kinds.
+# The frequency of these kinds of step, per thousand.
 _STORE, _CHANGE, _MARK_GONE = 15, 12, 1
 _REMOVED: Final = (
     pb.TaskStatus.REASON_AGENT_REMOVED,
@@ -32,13 +32,13 @@ _REMOVED: Final = (
 
 
 class LeaderRun(Run):
-    """See the module's docstring."""
+    """A run with a durable registry and leader changes."""
 
     durable = True
 
     def __init__(self, seed: int) -> None:
         self._known: set[str] = set()
-        # Frameworks that some master has removed, and what agents were marked gone.
+        # Frameworks that any master has removed, and agents that were marked gone.
         self._removed: set[str] = set()
         self._gone: set[str] = set()
         self.counters: Counter[str] = Counter()
@@ -59,8 +59,7 @@ class LeaderRun(Run):
             super().act(rng)
 
     def _change_leader(self, rng: random.Random) -> None:
-        """The master dies.  What was said to it and not heard is lost, and of what it has
-        said the last."""
+        """Crash the master, losing its unread input and its last sent messages."""
         for stream in list(self.net.streams.values()):
             self.net.break_off(stream, rng)
             stream.up.clear()
@@ -80,14 +79,14 @@ class LeaderRun(Run):
         self._called = True
 
     def _mark_gone(self, rng: random.Random) -> None:
-        """The operator says that an agent can never come back."""
+        """Mark an agent gone, as an operator would."""
         known = [agent for agent in self.cluster.agents.values() if agent.unreachable is None]
         if not known:
             return
         agent_id, now = rng.choice(known).agent_id, self.world.clock.now()
         self.note("%s is marked gone", agent_id)
         self._called = True
-        self.liars.add(agent_id)  # its tasks are lost although they may run on
+        self.liars.add(agent_id)  # its tasks are lost but may still run
 
         def stored(then: Now) -> None:
             self._gone.add(agent_id)
@@ -109,7 +108,7 @@ class LeaderRun(Run):
         self._check_single()
 
     def _check_single(self) -> None:
-        """Nothing runs twice."""
+        """Check that no task runs twice."""
         places: dict[tuple[str, str], str] = {}
         unsure = {each.id for each in self.all_schedulers if each.reuses or each.faulty}
         for agent in self.agents:
@@ -140,7 +139,7 @@ class LeaderRun(Run):
                     raise Broken(f"told before it was stored: {event}")
 
     def _record(self, agent_id: str) -> reg.Agent | None:
-        """What a successor would certainly find."""
+        """Return the agent record that a successor would certainly find."""
         value = self.world.records.get(f"agent/{agent_id}")
         return reg.Agent.FromString(value) if value is not None else None
 

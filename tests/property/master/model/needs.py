@@ -1,4 +1,4 @@
-"""What a framework of the model says that it needs or waits for."""
+"""The needs and waiting requests that a model framework declares."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ Call = sched.Call
 
 
 def random_needs(rng: random.Random, roles: list[str]) -> Call.Request:
-    """Good ones and bad ones, of which some only wait."""
+    """Return a mix of valid and invalid requests, some marked only as waiting."""
     return Call.Request(
         requests=[
             pb.Request(

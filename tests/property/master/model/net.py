@@ -1,10 +1,9 @@
-"""Streams between the core and the models of its peers: ordered, slow, now and then broken.
+"""Streams between the core and its model peers: ordered, slow and occasionally broken.
 
-What either side sends waits in its stream until the driver delivers it.  Each
-direction keeps its order and a broken one loses its last messages; between streams
-there is no order at all.  The end of a stream is a message like the others, so that
-the two sides notice it at different times, and a peer may be back on a new stream
-before the master knows that the old one has ended.
+A message waits in its stream until the driver delivers it. Each direction keeps its order, and a
+broken one loses its last messages; there is no order between streams. The end of a stream is a
+message like any other, so the two sides notice it at different times, and a peer may reconnect
+before the master knows that the old stream has ended.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from tests.kit.master.core import RecordingOutbox
 
 
 class End:
-    """The last thing in either direction of a stream."""
+    """The last item in either direction of a stream."""
 
     def __repr__(self) -> str:
         return "END"
@@ -30,14 +29,14 @@ END: Final = End()
 
 
 class Peer(Protocol):
-    """Who has the other end of a stream."""
+    """The other end of a stream."""
 
     name: str
 
     def receive(self, stream: Stream, event: Any) -> None: ...
 
     def lost(self, stream: Stream) -> None:
-        """The stream has ended, as far as this side can see."""
+        """Handle the end of the stream, as seen from this side."""
         ...
 
 
@@ -50,7 +49,7 @@ class Stream:
     down: deque[Any] = field(default_factory=deque)
     # The link is dead and neither side knows.
     frozen: bool = False
-    # Nothing more may be put into the direction.
+    # The direction accepts no more messages.
     up_ended: bool = False
     down_ended: bool = False
 
@@ -70,14 +69,14 @@ class Stream:
 
 
 class Net(RecordingOutbox):
-    """All streams; the core's outbox."""
+    """All streams, acting as the core's outbox."""
 
     def __init__(self) -> None:
         super().__init__()
         self.streams: dict[int, Stream] = {}
         # Whether there was more than one master.
         self.successors = False
-        # Sees every event at the moment at which the core sends it.
+        # Called for every event when the core sends it.
         self.on_event: Callable[[int, Any], None] = lambda link, event: None
         self._numbers = 0
 
@@ -95,7 +94,7 @@ class Net(RecordingOutbox):
         self._put(link, event)
 
     def close(self, link: int, reason: str) -> None:
-        """What was put before still goes down; some of what comes up is read no more."""
+        """Close the stream. Queued events are still delivered, but some calls are never read."""
         stream = self.streams.get(link)
         if stream is not None:
             stream.end_down()
@@ -113,7 +112,7 @@ class Net(RecordingOutbox):
     # ---- Faults --------------------------------------------------------------
 
     def break_off(self, stream: Stream, rng: random.Random) -> None:
-        """The connection breaks: each direction loses what was sent last."""
+        """Break the connection, so that each direction loses its latest messages."""
         stream.frozen = False
         for queue, ended in ((stream.up, stream.up_ended), (stream.down, stream.down_ended)):
             if ended and not queue:
@@ -126,13 +125,13 @@ class Net(RecordingOutbox):
         stream.up_ended = stream.down_ended = True
 
     def leave(self, stream: Stream, rng: random.Random) -> None:
-        """The peer's process is gone: it reads nothing more."""
+        """Simulate the death of the peer's process, which reads nothing more."""
         self.break_off(stream, rng)
         stream.down.clear()
         self._tidy(stream)
 
     def forget(self, peer: Peer, but: Stream | None) -> None:
-        """What the peer said on its older streams never arrives."""
+        """Discard the messages on the peer's older streams."""
         for stream in list(self.streams.values()):
             if stream.peer is peer and stream is not but:
                 stream.frozen = False
@@ -147,7 +146,7 @@ class Net(RecordingOutbox):
     # ---- Delivery ------------------------------------------------------------
 
     def deliverable(self) -> list[tuple[Stream, bool]]:
-        """Directions in which something waits; true: up, to the master."""
+        """List the directions that have queued messages. True means up, to the master."""
         found = []
         for stream in self.streams.values():
             if not stream.frozen:
@@ -160,7 +159,7 @@ class Net(RecordingOutbox):
     def take_up(self, stream: Stream) -> Any:
         item = stream.up.popleft()
         if item is END:
-            # The handler is over: it sends nothing more, and the peer will notice.
+            # The handler has returned: it sends nothing more, and the peer will notice.
             stream.end_down()
             self._tidy(stream)
         return item
@@ -181,7 +180,7 @@ class Net(RecordingOutbox):
 
 
 def may_vanish(stream: Stream, item: Any) -> bool:
-    """Updates and acknowledgements are said again until they have been heard."""
+    """Return whether the message is an update or acknowledgement, which is resent if lost."""
     if stream.of_agent:
         return bool(item.type == agent_pb2.Call.UPDATE and item.update.status.uuid)
     return bool(item.type == scheduler_pb2.Call.ACKNOWLEDGE)

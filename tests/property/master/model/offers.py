@@ -1,4 +1,4 @@
-"""The rules of offers, seen from outside: who may be sent one, and who must be."""
+"""Black-box rules for offers: which frameworks may receive one, and which must."""
 
 from __future__ import annotations
 
@@ -32,34 +32,33 @@ class Refused:
 class Before:
     framework: Framework | None
     suppressed: frozenset[str]
-    # The live ones that the call names.
+    # The live offers that the call names.
     offers: list[Offer] = field(default_factory=list)
     allocated: Resources = EMPTY
-    # False: it names another framework, and is refused.
+    # False if the call names another framework and is refused.
     taken: bool = True
 
 
 class OfferRules:
-    """Follows the calls as the master takes them."""
+    """A checker that tracks calls as the master handles them."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._c = cluster
-        # By framework id.  Dropped with everything that ends filters.
+        # Decline filters by framework id, dropped on every event that clears filters.
         self._refused: dict[str, list[Refused]] = {}
         self._checked: tuple[int, float] = (-1, -1.0)
-        # Offers that were sent and not seen to have ended, and when each framework last
-        # answered one.
+        # Offers that were sent and not yet seen to end, and when each framework last answered one.
         self._out: dict[str, Offer] = {}
         self._answered: dict[str, float] = {}
 
     # ---- What the master is told -------------------------------------------------
 
     def ended(self, link: int) -> None:
-        """The framework's stream ends, and with it all that it has refused."""
+        """Drop the framework's decline filters when its stream ends."""
         self._forget(self._c.framework_of_link.get(link))
 
     def before(self, link: int, call: sched.Call) -> Before:
-        """How things are before the master takes the call."""
+        """Capture the state before the master handles the call."""
         c = self._c
         framework_id = c.framework_of_link.get(link)
         framework = c.frameworks.get(framework_id) if framework_id is not None else None
@@ -87,7 +86,7 @@ class OfferRules:
         if framework is not None and before.offers:
             self._answered[framework.framework_id] = now.monotonic_s
         if framework is None:
-            # A subscription that was taken starts anew; nothing else is taken here.
+            # An accepted subscription starts afresh. No other call is accepted here.
             self._forget(self._c.framework_of_link.get(link))
         elif kind == Call.ACCEPT and before.offers:
             agent_id = before.offers[0].agent_id
@@ -118,7 +117,7 @@ class OfferRules:
         )
 
     def _forget(self, framework_id: str | None, roles: Iterable[str] | None = None) -> None:
-        """What the framework has refused (in these roles) counts no more."""
+        """Drop the framework's decline filters, for `roles` only if given."""
         if not framework_id:
             return
         refused = self._refused.pop(framework_id, [])
@@ -152,7 +151,9 @@ class OfferRules:
     # ---- Who must be ---------------------------------------------------------------------
 
     def check(self, now: Now) -> None:
-        """When no cycle is due: nobody wants what is free, or has refused it himself."""
+        """Check that, with no cycle due, every framework that wants free resources has declined
+        them.
+        """
         c = self._c
         self._follow_expired(now)
         moment = (c.counters["allocation_cycles"], now.monotonic_s)
@@ -161,7 +162,7 @@ class OfferRules:
         self._checked = moment
         kept = any(each.guarantee or each.limit or each.agents for each in c.policies.values())
         if kept or (isinstance(c.allocator, DrfAllocator) and c.allocator.options.short_share):
-            return  # what is free may be kept for others, by rules that are not these
+            return  # other rules may reserve free resources for other roles
         for agent in c.agents.values():
             free = c.ledger.free(agent.agent_id)
             if agent.why_inactive or not free:
@@ -181,7 +182,7 @@ class OfferRules:
                         )
 
     def _follow_expired(self, now: Now) -> None:
-        """Of somebody who has answered others since, an offer that expires is declined."""
+        """Treat an expired offer as declined if its framework has answered other offers since."""
         for offer_id in [offer_id for offer_id in self._out if offer_id not in self._c.offers]:
             offer = self._out.pop(offer_id)
             why = self._c.ended_offers.get(offer_id, "")
@@ -193,7 +194,10 @@ class OfferRules:
                 )
 
     def _is_left_alone(self, framework: Framework, now: Now) -> bool:
-        """It left an offer unanswered, and has neither said anything since nor waited."""
+        """Return whether offers are paused because the framework left one unanswered.
+
+        The pause lasts until the framework makes a call or the wait expires.
+        """
         if framework.offer_timeout is None or framework.offer_timeout.silent_until_s is None:
             return False
         if framework.offer_timeout.silent_until_s <= now.monotonic_s:

@@ -1,9 +1,9 @@
-"""A cluster whose masters die and whose operators take machines out of service, and say
-what roles may have.
+"""A cluster with master crashes, and operators that take machines out of service and set role
+policies.
 
-Beside all that must hold without them: what is said counts once it is stored, nothing is
-offered of what is out of service, where the master says "drained" nothing runs, and what
-roles may have is what the registry has, and can hold together.
+Additional invariants: an operator request takes effect once it is stored, nothing out of service is
+offered, nothing runs on an agent reported as drained, and role policies match the registry and are
+consistent.
 """
 
 from __future__ import annotations
@@ -36,20 +36,20 @@ from tests.property.master.model.run import Run
 from tests.property.master.model.scheduler import Broken
 
 Event = agent_pb2.Event
-# Of a thousand steps so many are of these kinds; masters live longer than in other runs,
-# so that words about agents with tasks have time to come to their ends.
+# The frequency of these kinds of step, per thousand. Masters live longer than in other runs, so
+# that operator requests about agents with tasks have time to complete.
 _OPERATE, _STORE, _CHANGE = 20, 40, 3
 _ROLES: Final = [*ROLES, *(f"{role}/below" for role in ROLES if role != "*"), "nobody's"]
 _SCALARS: Final = ("cpus", "mem")
 
 
 class OperatorRun(LeaderRun):
-    """See the module's docstring."""
+    """A run with leader changes and operator requests."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         if seed % 3 == 0:
-            # Nothing has been said to it yet.
+            # The allocator has received no events yet, so it can be replaced.
             options = AllocatorOptions(short_share=0.25, short_max_s=20.0)
             self.cluster.allocator = DrfAllocator(options)
 
@@ -103,7 +103,7 @@ class OperatorRun(LeaderRun):
 
     def _mark_gone(self, rng: random.Random) -> None:
         agent_id = self._agent_id(rng)
-        self.liars.add(agent_id)  # its tasks are lost although they may run on
+        self.liars.add(agent_id)  # its tasks are lost but may still run
         self._called = True
         self._say("mark gone", decommission.mark_gone, agent_id)
 
@@ -131,7 +131,7 @@ class OperatorRun(LeaderRun):
             self._say("stop", maintenance.stop, [rng.choice(found)])
 
     def _roles(self, rng: random.Random) -> None:
-        """One to three roles at once, some of it or all."""
+        """Update some or all policy fields of one to three roles at once."""
         changes = [
             policies.Change(role, random_policy(rng), random_fields(rng))
             for role in rng.sample(_ROLES, rng.randint(1, 3))
@@ -161,7 +161,7 @@ class OperatorRun(LeaderRun):
         )
 
     def _answer(self, rng: random.Random) -> None:
-        """A framework answers what it was asked, or what it was not."""
+        """Make a framework answer an inverse offer, which may not be its own."""
         frameworks = [each for each in self.cluster.frameworks.values() if each.connected]
         offers = [*self.cluster.inverse.offers, "nothing"]
         if not frameworks:
@@ -188,7 +188,7 @@ class OperatorRun(LeaderRun):
                 _check_empty(model)
             if agent.unavailability != c.machines.unavailability_of(agent.info):
                 raise Broken(f"{agent.agent_id} has another absence than its machine")
-            # Taken away and back before either was stored: it stays, see maintenance.py.
+            # If it was taken down and up before either was stored, it stays; see maintenance.py.
             if c.machines.is_down(agent.info) and c.latest_machines.is_down(agent.info):
                 raise Broken(f"{agent.agent_id} is there, and its machine is down")
         for offer in c.inverse.offers.values():
@@ -199,7 +199,7 @@ class OperatorRun(LeaderRun):
         self._check_short()
 
     def _check_short(self) -> None:
-        """Whoever leads knows which tasks are on room for short ones."""
+        """Check that every leader knows which tasks use short-task capacity."""
         unsure = {each.id for each in self.all_schedulers if each.reuses or each.faulty}
         for model in self.agents:
             for (framework_id, task_id), copy in model.tasks.items():
@@ -240,7 +240,7 @@ class OperatorRun(LeaderRun):
     # ---- The end ---------------------------------------------------------------------
 
     def settle(self) -> None:
-        """The machines are back, and who was drained is taken back when that is done."""
+        """Bring all machines back, settle, and check that every drain completes."""
         self.deliver_all()
         found = [each.id for each in self.cluster.latest_machines if each.mode == MODE.DOWN]
         if found:
@@ -254,7 +254,7 @@ class OperatorRun(LeaderRun):
 
 
 def recorded(records: Mapping[str, bytes]) -> dict[str, RolePolicy]:
-    """What the registry says of roles."""
+    """Return the role policies stored in the registry."""
     found: dict[str, RolePolicy] = {}
     for key, value in records.items():
         kind, _, role = key.partition("/")
@@ -269,7 +269,9 @@ def recorded(records: Mapping[str, bytes]) -> dict[str, RolePolicy]:
 
 
 def random_policy(rng: random.Random) -> pb.RolePolicy:
-    """Often nothing, sometimes what cannot be, mostly what may or may not hold."""
+    """Return a policy that is often empty, sometimes invalid and usually may or may not be
+    consistent.
+    """
     made = pb.RolePolicy()
     if rng.random() < 0.3:
         made.weight = rng.choice((0.5, 1.0, 2.0, 2.0, 0.0))

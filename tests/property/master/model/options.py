@@ -1,4 +1,4 @@
-"""How large and how strict the modelled cluster is."""
+"""The size and limits of the modelled cluster."""
 
 from __future__ import annotations
 

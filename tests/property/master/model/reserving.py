@@ -1,8 +1,8 @@
-"""The master's core and cores of agents, joined by streams that are cut at any moment.
+"""The master's core and agent cores, joined by streams that may be cut at any time.
 
-What each sends waits in order until a step delivers it, or a cut loses it.  Masters die with
-all that they know, agents with all but their checkpoint.  Frameworks reserve, run tasks on it
-and unreserve, some of it in ways that cannot be.
+Messages wait in order until a step delivers them or a cut loses them. A master crash loses all
+state, and an agent crash all but the checkpoint. Frameworks reserve, run tasks on reservations and
+unreserve, sometimes with invalid operations.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ SETTLED = (pb.OPERATION_FINISHED, pb.OPERATION_ERROR, pb.OPERATION_DROPPED)
 
 @dataclass
 class Party:
-    """An agent and its stream.  `down` and `up`: what is under way on it."""
+    """An agent and its stream, with the messages in flight in `down` and `up`."""
 
     agent: AgentWorld
     number: int
@@ -47,13 +47,13 @@ class Party:
         self.settle_down()
 
     def settle_down(self) -> None:
-        """Be where it is: there is no other agent at its address."""
+        """Give the agent an address that no other agent has."""
         info = self.agent.core.state.info
         info.hostname, info.ip, info.port = f"host{self.number}", "127.0.0.1", 1 + self.number
 
 
 class Scheduler(FakeFramework):
-    """A framework that answers for itself: `statuses` are those of its operations."""
+    """A self-driving framework, with the statuses of its operations in `statuses`."""
 
     def __init__(self, world: World, role: str) -> None:
         info = pb.FrameworkInfo(name=role, user="nobody", role=role, principal=role)
@@ -102,7 +102,7 @@ class Scheduler(FakeFramework):
 
 
 class Model:
-    """See the module's docstring."""
+    """A master, two agents and three frameworks that take random steps."""
 
     def __init__(self, random_source: random.Random) -> None:
         self.rng = random_source
@@ -117,7 +117,7 @@ class Model:
             scheduler.subscribe()
 
     def agent(self) -> AgentWorld:
-        """A new one."""
+        """Create a new agent."""
         return AgentWorld(registered=False)
 
     def go(self, steps: int) -> None:
@@ -137,7 +137,7 @@ class Model:
         self.heal()
 
     def more_moves(self) -> list[Callable[[], None]]:
-        """What else may happen, each as often as it is named."""
+        """Return additional steps, each repeated according to its weight."""
         return []
 
     def check(self) -> None:
@@ -157,14 +157,14 @@ class Model:
     # ---- Streams ---------------------------------------------------------------------
 
     def join(self, party: Party) -> None:
-        """A new stream, on which the agent registers."""
+        """Open a new stream and queue the agent's registration."""
         if party.link:
             party.agent.core.on_disconnected()
         party.link, party.down = self.world.link(), []
         party.up = [party.agent.core.register_call("v", 1)]
 
     def deliver(self) -> None:
-        """One message, in one direction."""
+        """Deliver one message in one direction."""
         party = self.rng.choice(self.parties)
         if party.link in self.world.outbox.closed:
             self.cut(party)
@@ -184,7 +184,7 @@ class Model:
         party.up.extend(effect.call for effect in effects if isinstance(effect, SendMaster))
 
     def cut(self, party: Party | None = None) -> None:
-        """The stream ends; what is under way is lost.  The master hears it now or never."""
+        """Cut the stream and lose the messages in flight. The master notices now or never."""
         party = party or self.rng.choice(self.parties)
         self.seen["cut"] += 1
         if self.rng.random() < 0.7:
@@ -216,13 +216,13 @@ class Model:
         self.world.settle()
 
     def come_again(self) -> None:
-        """A scheduler subscribes anew; what was sent to the old stream is lost."""
+        """Resubscribe a scheduler, losing what was sent to its old stream."""
         scheduler = self.rng.choice(self.schedulers)
         scheduler.open.clear()
         scheduler.subscribe()
 
     def answer(self) -> None:
-        """Some offer is used for something."""
+        """Accept an offer with random operations."""
         scheduler = self.rng.choice(self.schedulers)
         if not scheduler.open:
             return
@@ -237,7 +237,7 @@ class Model:
     def operation(
         self, scheduler: Scheduler, offer: pb.Offer, left: Resources
     ) -> tuple[pb.Offer.Operation, Resources]:
-        """One that is possible, mostly, and what is left after it."""
+        """Return an operation, usually a valid one, and the resources left after it."""
         self._numbers += 1
         operation_id = self.rng.choice(["", f"op{self._numbers}"])
         role, kind = scheduler.info.role, self.rng.choice(["reserve", "unreserve", "launch"])
@@ -265,7 +265,7 @@ class Model:
         return made, left
 
     def work(self) -> None:
-        """A task begins, or ends."""
+        """Start or finish a task."""
         party = self.rng.choice(self.parties)
         state = party.agent.core.state
         running = sorted(key[1] for key in state.executors)
@@ -278,7 +278,7 @@ class Model:
     # ---- The end -----------------------------------------------------------------------
 
     def heal(self) -> None:
-        """No more is lost: all agree on what is reserved, and every outcome is known."""
+        """Stop losing messages, then check that reservations agree and every outcome is known."""
         for party in self.parties:
             self.cut(party)
         for scheduler in self.schedulers:
@@ -302,7 +302,7 @@ class Model:
         return not any(p.up or p.down or self.world.outbox.to.get(p.link) for p in self.parties)
 
     def require_outcomes(self, scheduler: Scheduler) -> None:
-        """Of each operation its framework was told what became of it, once it asks."""
+        """Check that reconciliation gives the framework the outcome of each operation."""
         scheduler.call(type=sched.Call.RECONCILE_OPERATIONS)
         asked = sched.Call.ReconcileOperations()
         for operation_id in scheduler.sent:
@@ -315,7 +315,7 @@ class Model:
         here = {party.agent.core.state.agent_id for party in self.parties}
         for operation_id in scheduler.sent:
             if operation_id in known and known[operation_id].agent_id not in here:
-                continue  # its agent has another id now, and this one is judged in time
+                continue  # its agent has a new id; the old one is resolved later
             states = [each.state for each in scheduler.statuses[operation_id]]
             assert states[-1] in (*SETTLED, pb.OPERATION_UNKNOWN), (operation_id, states)
             final = {state for state in states if state in SETTLED}

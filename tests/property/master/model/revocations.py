@@ -1,4 +1,4 @@
-"""Needs that are stated, and what is taken back: at random, and answered at random."""
+"""Random needs and revocations, with random responses from frameworks."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ Call = sched.Call
 
 
 class TakingBack(DrfAllocator):
-    """Takes back what the model says, and nothing else."""
+    """An allocator that revokes only what the model specifies."""
 
     def __init__(self) -> None:
         super().__init__(AllocatorOptions(victims="off"))
         self.plans: list[Revocation] = []
-        # Those that were handed out and are not over, by their reasons, which differ.
+        # Revocations that were issued and have not ended, keyed by their unique reasons.
         self.open: Counter[str] = Counter()
 
     def revocations(self, view: ClusterView, now_s: float) -> list[Revocation]:
@@ -49,7 +49,7 @@ class TakingBack(DrfAllocator):
 
 
 def revoke(run: Run, rng: random.Random) -> None:
-    """Some tasks of a framework on one agent; now and then of what is not there."""
+    """Revoke some tasks of a framework on one agent, occasionally nonexistent ones."""
     allocator = run.cluster.allocator
     if not isinstance(allocator, TakingBack) or not run.cluster.agents:
         return
@@ -71,7 +71,7 @@ def revoke(run: Run, rng: random.Random) -> None:
 
 
 def answer(run: Run, rng: random.Random) -> None:
-    """The framework that is asked says something, or ends a task by itself."""
+    """Make the affected framework answer a revocation or kill a task itself."""
     takings = [*run.cluster.revocations.by_offer.values()]
     if not takings:
         return
@@ -93,7 +93,7 @@ def answer(run: Run, rng: random.Random) -> None:
 
 
 def check(run: Run) -> None:
-    """Whatever was begun is in progress or over, and the other way round."""
+    """Check that the allocator and the master agree on the revocations in progress."""
     allocator = run.cluster.allocator
     if not isinstance(allocator, TakingBack):
         return
@@ -104,6 +104,6 @@ def check(run: Run) -> None:
 
 
 def check_end(run: Run) -> None:
-    """Nothing is taken back for ever."""
+    """Check that no revocation stays open forever."""
     if run.cluster.revocations.by_name:
         raise Broken(f"never over: {list(run.cluster.revocations.by_name.values())}")

@@ -1,7 +1,7 @@
-"""A master with its agents, frameworks, operator and network, and all that can happen.
+"""A master with its agents, frameworks, operator and network, and every possible step.
 
-What a step does depends on the number it is given and the state of the world alone
-(see model/history.py).  After each step everything is proved anew.
+A step depends only on its number and the state of the world (see model/history.py). All invariants
+are checked after each step.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from tests.property.master.model.truth import check_end, check_rest, check_truth
 
 
 class Run(AgentSteps):
-    """See the module's docstring."""
+    """One simulated cluster, driven step by step."""
 
     durable = False
 
@@ -46,12 +46,12 @@ class Run(AgentSteps):
         self.net.on_event = self._sent
         self.agents: list[AgentModel] = []
         self.schedulers: list[SchedulerModel] = []
-        # Those that have ended, too.
+        # Includes the schedulers that have ended.
         self.all_schedulers: list[SchedulerModel] = []
         self.liars: set[str] = set()
         self.rng = rng
         self.steps = 0
-        # Whether the core was called since the last proof.
+        # Whether the core was called since the last check.
         self._called = True
         self.digest = hashlib.sha256()
         self.record = False
@@ -138,7 +138,7 @@ class Run(AgentSteps):
             known = self.cluster.frameworks.get(framework_id)
             forgotten = (known is None or known.recovered) and self.may_have_ended(framework_id)
             if forgotten and isinstance(stream.peer, SchedulerModel):
-                # The master has forgotten that it ended: what became of its tasks, too.
+                # The master has forgotten that the framework ended, and the outcomes of its tasks.
                 for task in stream.peer.tasks.values():
                     task.sure = False
         before = self.rules.before(stream.number, call)
@@ -146,11 +146,11 @@ class Run(AgentSteps):
         self.rules.after(stream.number, call, before, now)
 
     def may_have_ended(self, framework_id: str) -> bool:
-        """Whether the framework was removed once, perhaps."""
+        """Return whether the framework may have been removed before."""
         return True
 
     def _lose_message(self, rng: random.Random) -> None:
-        """An acknowledgement or update vanishes in a stream: both are said again."""
+        """Drop an acknowledgement or update from a stream. Both are resent."""
         waiting = [(s, up) for s, up in self.net.deliverable()]
         if not waiting:
             return
@@ -184,7 +184,7 @@ class Run(AgentSteps):
         self.advance(rng.choice((10.0, 30.0, 90.0)))
 
     def _stall(self, rng: random.Random) -> None:
-        """The master's process does not run for a while."""
+        """Pause the master's process for a while."""
         self.note("stall")
         self._called = True
         self.world.clock.advance(rng.choice((2.0, 40.0, 400.0)))
@@ -217,7 +217,7 @@ class Run(AgentSteps):
         faulty = rng.random() < 0.25
         scheduler = SchedulerModel(self.net, info.name, info, faulty, self.liars)
         if self.options.max_completed_tasks == 0:
-            # A master without memory may say an end, and then what came before it.
+            # A master with no task history may report a terminal state, then an earlier one.
             scheduler.sure = False
         if rng.random() < 0.25:
             scheduler.reuses, scheduler.sure = True, False
@@ -315,7 +315,7 @@ class Run(AgentSteps):
         raise Broken("messages go round and round")
 
     def settle(self) -> None:
-        """No more faults: all come back, and everything finds its end."""
+        """Stop injecting faults, reconnect all peers and let everything finish."""
         rng = self.rng
         rng.seed(0)
         for stream in list(self.net.streams.values()):
@@ -356,7 +356,7 @@ class Run(AgentSteps):
             if scheduler.stream is None and not scheduler.ended:
                 scheduler.subscribe()
             elif scheduler.subscribed:
-                # Of a launch that was lost while its agent was unreachable nobody tells.
+                # A launch that was lost while its agent was unreachable is not reported otherwise.
                 scheduler.reconcile()
         for _ in range(10):
             self.deliver_all()
@@ -369,7 +369,7 @@ def _shown(item: Message | End) -> str:
     return " ".join(str(item).split())
 
 
-# How often each happens, and whether it is a fault: of those some runs have more.
+# The weight of each step, and whether it is a fault. Some runs have more faults.
 _TABLE: Final[Sequence[tuple[int, bool, Callable[[Run, random.Random], None]]]] = (
     (500, False, Run._deliver),
     (50, False, Run._pass_time),
@@ -410,7 +410,7 @@ _ACTIONS: Final = [action for _, _, action in _TABLE]
 
 
 def _weights(faults: int) -> list[int]:
-    """Cumulated; `faults` in tenths of what the table says."""
+    """Return cumulative weights, with faults scaled to `faults` tenths of the table's value."""
     each = [weight * (faults if fault else 10) for weight, fault, _ in _TABLE]
     return list(itertools.accumulate(each))
 

@@ -1,9 +1,8 @@
-"""A model of a framework's scheduler: what it wants, holds, has seen, and must believe.
+"""A model of a framework's scheduler: its demands, offers, received updates and invariants.
 
-It is proof against a lost link in the way of our SDK: offers die with a
-subscription, what was launched is asked for on the next one, an update that it has
-acknowledged before is acknowledged again and not looked at.  It makes mistakes now
-and then (too large, stale, twice); a faulty one makes all of them.
+It tolerates a lost link as the SDK does: offers end with a subscription, launched tasks are
+reconciled on the next one, and an already acknowledged update is acknowledged again and ignored. It
+occasionally makes mistakes (oversized, stale or duplicate); a faulty one makes all of them.
 """
 
 from __future__ import annotations
@@ -43,16 +42,16 @@ Capability = pb.FrameworkInfo.Capability
 
 
 class Broken(AssertionError):
-    """A property does not hold."""
+    """A violated property."""
 
 
 @dataclass(slots=True)
 class Launched:
     """A task as its framework sees it.
 
-    `sure`: its id was used once and nobody lied about it, so its states must add up.
-    `final` may be taken back in one case: LOST said by the master to a framework
-    that is not partition-aware may only mean that the agent was away.
+    `sure` means that its id was used once and no peer lied about it, so its states must be
+    consistent. `final` can be reverted in one case: a LOST that the master sends to a framework
+    that is not partition-aware may mean only that the agent was disconnected.
     """
 
     task_id: str
@@ -62,7 +61,7 @@ class Launched:
     rank: int = 0
     final: bool = False
     perhaps: bool = False
-    # The end was told by the master, ahead of updates that its agent still had.
+    # The master reported the terminal state ahead of updates that the agent still held.
     ahead: bool = False
     updates: int = 0
 
@@ -70,11 +69,11 @@ class Launched:
         state = status.state
         self.updates += 1
         if state == TASK_UNKNOWN and not status.agent_id.value:
-            return  # asked for without its agent, a task on an unreachable one is not found
+            return  # without its agent id, a task on an unreachable agent is not found
         if self.final and self.perhaps and state != self.state:
             self.final = self.perhaps = False
         if self.final:
-            # Whether it is there may have been asked before its end was seen.
+            # The reconciliation may have been requested before the terminal state was seen.
             answer = status.reason == pb.TaskStatus.REASON_RECONCILIATION and state in _ABSENT
             if self.sure and state != self.state and not answer:
                 raise Broken(f"{self.task_id} went from {short_name(self.state)} to {status}")
@@ -94,7 +93,7 @@ class Launched:
 
 @dataclass(slots=True)
 class Held:
-    """An offer that the scheduler believes to hold."""
+    """An offer that the scheduler believes it holds."""
 
     offer_id: str
     agent_id: str
@@ -110,24 +109,24 @@ class SchedulerModel:
         self.net = net
         self.info = info
         self.faulty = faulty
-        # Whether the states of its tasks must add up.
+        # Whether the states of its tasks must be consistent.
         self.sure = not faulty
-        # Ids of agents whose word proves nothing.
+        # Ids of agents whose messages cannot be trusted.
         self.liars = liars
         self.stream: Stream | None = None
         self.subscribed = False
-        # Nothing can bring it back.
+        # The framework was removed permanently.
         self.ended = False
         self.offers: dict[str, Held] = {}
         self.tasks: dict[str, Launched] = {}
         self.acknowledged: set[bytes] = set()
         self.to_acknowledge: list[pb.TaskStatus] = []
-        # It takes ids of tasks that have ended for new ones.
+        # Whether it reuses the ids of terminated tasks.
         self.reuses = False
         # The process loses acknowledgements that it meant to send.
         self.forgetful = False
         self.gone_offers: list[str] = []
-        # The states that its tasks were said to be in.
+        # The task states that it has received.
         self.seen: set[str] = set()
         self._serial = 0
         self._life = 1
@@ -148,7 +147,7 @@ class SchedulerModel:
     # ---- The stream ------------------------------------------------------------
 
     def subscribe(self, suppressed: list[str] | None = None, anew: bool = False) -> None:
-        """On a new stream; an older one is not ended by us.  `anew`: another process."""
+        """Subscribe on a new stream, leaving any older one open. `anew` simulates a new process."""
         self._lose()
         self.stream = self.net.open(self, of_agent=False)
         self._life += anew
@@ -227,11 +226,11 @@ class SchedulerModel:
             if status.message == LIE or not self.liars.isdisjoint(where):
                 task.sure = False
             task.see(status, self.aware)
-            # What one master has told ahead of the order, the next one does not know.
+            # A new master does not know what its predecessor reported out of order.
             task.perhaps = task.perhaps or (self.net.successors and task.final and task.ahead)
 
     def acknowledge(self, rng: random.Random) -> None:
-        """What has been seen is acknowledged, or the process forgets to."""
+        """Acknowledge the oldest received update, unless the process forgets to."""
         if self.to_acknowledge:
             status = self.to_acknowledge.pop(0)
             if not (self.forgetful and rng.random() < 0.3):
@@ -256,7 +255,7 @@ class SchedulerModel:
         return [task for task in self.tasks.values() if not task.final]
 
     def reconcile(self) -> None:
-        """By name what has not ended, then whatever the master knows."""
+        """Reconcile the unfinished tasks explicitly, then all tasks implicitly."""
         named = [
             Call.Reconcile.Task(
                 task_id=pb.TaskID(value=task.task_id), agent_id=pb.AgentID(value=task.agent_id)
@@ -315,7 +314,7 @@ class SchedulerModel:
             left = left - wanted
         used = [each.task_id for each in self.tasks.values() if self.faulty or each.final]
         if self.reuses:
-            # Best of all of those that may be running yet.
+            # Prefer the ids of tasks that may still be running.
             used = [each for each in used if self.tasks[each].state == TASK_LOST] or used
         if used and (self.faulty or self.reuses) and rng.random() < 0.6:
             task_id = rng.choice(used)
@@ -361,7 +360,7 @@ class SchedulerModel:
             self.say(type=Call.KILL, kill=kill)
 
     def wish(self, rng: random.Random) -> None:
-        """Change what is wanted: suppress, revive, other filters, stated needs."""
+        """Change the demand: suppress, revive, update filters or declare needs."""
         some = [role for role in self.roles if rng.random() < 0.5]
         match rng.randrange(5):
             case 0:
@@ -410,7 +409,7 @@ class SchedulerModel:
     # ---- Mistakes --------------------------------------------------------------------
 
     def err(self, rng: random.Random, foreign: list[Held]) -> None:
-        """Use offers that are gone, another's, or of two agents."""
+        """Use offers that are stale, belong to another framework or span two agents."""
         held = list(self.offers.values())
         pools = [*held, *foreign]
         ids = [each.offer_id for each in rng.sample(pools, min(len(pools), 2))]
@@ -428,7 +427,7 @@ class SchedulerModel:
         self._accept(rng, ids, infos)
 
     def lie(self, rng: random.Random) -> None:
-        """Say what makes no sense, or at the wrong time."""
+        """Send an invalid or mistimed call."""
         some = rng.choice([*self.tasks, "t?"])
         match rng.randrange(7):
             case 0:
@@ -470,7 +469,7 @@ def refusal(rng: random.Random) -> float | None:
 
 
 def executor_info(executor_id: str) -> pb.ExecutorInfo:
-    """e1 has resources of its own, e0 has none."""
+    """Build an executor. e1 has its own resources, and e0 has none."""
     info = pb.ExecutorInfo(
         type=pb.ExecutorInfo.CUSTOM,
         executor_id=pb.ExecutorID(value=executor_id),

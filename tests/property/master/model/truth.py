@@ -1,4 +1,4 @@
-"""What must hold between the master's account and what really is."""
+"""Invariants between the master's accounting and the real state of the model."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 def check_truth(run: Run) -> None:
-    """At any moment: nothing runs that nobody is charged for."""
+    """Check that every running task and executor is charged in the ledger."""
     ledger = run.cluster.ledger
     for agent in run.agents:
         if agent.faulty or not agent.id or not ledger.has(agent.id):
@@ -30,7 +30,7 @@ def check_truth(run: Run) -> None:
 
 
 def check_rest(run: Run) -> None:
-    """After the last fault: both sides agree, and no framework waits for an answer."""
+    """Check that, after the last fault, both sides agree and no framework awaits a response."""
     c = run.cluster
     if c.lingering:
         raise Broken(f"lingers for ever: {list(c.lingering)}")
@@ -95,13 +95,13 @@ def _check_framework(run: Run, scheduler: SchedulerModel) -> None:
 
 
 def _recovered(run: Run, framework_id: str) -> bool:
-    """Known from agents alone: nobody can acknowledge its updates yet."""
+    """Return whether the framework is known only from agents, so that it cannot acknowledge yet."""
     framework = run.cluster.frameworks.get(framework_id)
     return framework is not None and framework.recovered
 
 
 def check_end(run: Run) -> None:
-    """When every task has ended: all is free, or offered, and nothing is remembered."""
+    """Check that, after the last task, all resources are free or offered and no state remains."""
     c = run.cluster
     for agent in run.agents:
         kept = [key for key in agent.tasks if not _recovered(run, key[0])]

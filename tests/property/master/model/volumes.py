@@ -1,8 +1,8 @@
-"""As `model_reserving`, with persistent volumes: frameworks and an operator make them, change
-their size, use and destroy them, while streams are cut and daemons die.
+"""The `model_reserving` model extended with persistent volumes.
 
-What is in a volume is a number that it has from its beginning: it is the same one as long as
-the volume is there, whoever has died meanwhile.
+Frameworks and an operator create, resize, use and destroy volumes while streams are cut and daemons
+crash. A volume's content is a number assigned at creation. It stays the same for as long as the
+volume exists, whichever daemon crashes.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ DISK = Resources.of(disk=100)
 
 
 class Contents:
-    """What is in the volumes of an agent: they outlive it."""
+    """The contents of an agent's volumes, which outlive the agent process."""
 
     _numbers = itertools.count()
 
@@ -48,7 +48,7 @@ class Contents:
 
 
 class VolumesModel(Model):
-    """See the module's docstring."""
+    """The reservation model with volume operations added."""
 
     def __init__(self, rng: random.Random) -> None:
         self.contents: list[Contents] = []
@@ -95,7 +95,7 @@ class VolumesModel(Model):
     def change(
         self, there: Resources, role: str, operation_id: str = ""
     ) -> tuple[str, pb.Offer.Operation]:
-        """An operation on volumes among them, and its name."""
+        """Return the name of a random volume operation on these resources, and the operation."""
         disks = [key for key in sorted(there.scalars) if key.startswith("disk(")]
         if not disks:
             mine = DISK.renamed(lambda name: reservation_keys.key_of(name, by(role, role)))
@@ -119,7 +119,7 @@ class VolumesModel(Model):
         return kind, shrink(named, 5, operation_id)
 
     def elsewhere(self, key: str) -> str:
-        """The same volume, to be seen in some place."""
+        """Return the key of the same volume with a randomly chosen container path."""
         volume = volume_of(key)
         assert volume is not None
         path = self.rng.choice((volume.container_path, "elsewhere"))
@@ -127,7 +127,7 @@ class VolumesModel(Model):
         return reservation_keys.key_of("disk", stack, volume._replace(container_path=path))
 
     def use(self, offer: pb.Offer, left: Resources) -> tuple[pb.Offer.Operation, Resources]:
-        """A task on a volume."""
+        """Launch a task that uses a volume."""
         key = self.rng.choice(sorted(filter(is_volume, left.scalars)))
         whole = Resources({key: left.scalars[key]})
         task = self.world.task(f"t{self._numbers}", offer.agent_id.value)
@@ -139,7 +139,7 @@ class VolumesModel(Model):
     # ---- Operators ---------------------------------------------------------------------
 
     def operate(self) -> None:
-        """An operator does something to a volume, or tries to."""
+        """Attempt a random volume operation as an operator."""
         party: Party = self.rng.choice(self.parties)
         agent_id = party.agent.core.state.agent_id
         there = self.world.cluster.ledger.total(agent_id)
@@ -154,19 +154,19 @@ class VolumesModel(Model):
 
 
 class CalmModel(VolumesModel):
-    """Nothing is lost, so that agents do all that their master takes for done."""
+    """A model without faults, in which agents apply every operation the master assumes done."""
 
     def cut(self, party: Party | None = None) -> None:
         assert party is None, self.world.outbox.closed
 
     def kill_agent(self) -> None:
-        """Not here."""
+        """Do nothing: this model has no faults."""
 
     kill_master = heal = kill_agent
 
 
 class Unwilling(Contents):
-    """Where often a directory cannot be had."""
+    """Volume contents whose directory operations often fail."""
 
     def __init__(self, random_source: random.Random) -> None:
         super().__init__()
@@ -186,19 +186,21 @@ class Unwilling(Contents):
 
 
 class UnwillingModel(VolumesModel):
-    """Agents cannot do what their master takes for done, and more orders rest on that."""
+    """A model in which agents fail operations that the master assumes done and that later commands
+    depend on.
+    """
 
     def agent(self) -> AgentWorld:
         self.contents.append(Unwilling(self.rng))
         return AgentWorld(registered=False, directories=self.contents[-1])
 
     def cut(self, party: Party | None = None) -> None:
-        """Rarely but for what was not done: else little of that would come about."""
+        """Cut streams rarely, except after a failed operation, or few operations would fail."""
         if party is not None or self.rng.random() < 0.2:
             super().cut(party)
 
     def answer(self) -> None:
-        """Often a volume is to be had anew, to be seen in another place, and used at once."""
+        """Answer an offer, often by recreating a volume at another path and using it at once."""
         scheduler = self.rng.choice(self.schedulers)
         offer = next(iter(scheduler.open.values()), None)
         there = Resources.from_proto("offer", offer.resources) if offer is not None else EMPTY
@@ -221,7 +223,7 @@ class UnwillingModel(VolumesModel):
     def say(self, party: Party, effects: list[Effect]) -> None:
         super().say(party, effects)
         if not party.number:
-            # As an agent of an earlier version, which runs tasks on what is there all the same.
+            # Act as an agent of an earlier version, which still runs tasks on the existing volume.
             party.agent.core.state.blocked_volumes.clear()
         self.seen["not done"] += sum(
             isinstance(effect, SendMaster)

@@ -1,4 +1,4 @@
-"""Followers of files whose task is not there yet."""
+"""Following a file whose task has not arrived yet."""
 
 import asyncio
 
@@ -24,7 +24,7 @@ REQUEST = agent_pb2.ReadLogRequest(
 
 @pytest.fixture
 async def stalls(monkeypatch):
-    """Between two looks the whole machine stands still for a minute."""
+    """Simulate a one-minute stall of the whole machine between polls."""
     loop = asyncio.get_running_loop()
     began, looks = loop.time(), []
 
@@ -47,9 +47,7 @@ async def read(made):
 
 
 @pytest.mark.parametrize("late", [1, 3])
-async def test_a_task_that_is_on_its_way_is_waited_for_also_while_nothing_moves(
-    tmp_path, stalls, late
-):
+async def test_follow_waits_for_a_late_task_even_if_the_machine_stalls(tmp_path, stalls, late):
     sandbox = tmp_path.joinpath(*SANDBOX)
     ended = SandboxLocation(SANDBOX, started=True, ended=True)
 
@@ -63,7 +61,7 @@ async def test_a_task_that_is_on_its_way_is_waited_for_also_while_nothing_moves(
     assert await read(service(tmp_path, find)) == b"x"
 
 
-async def test_one_that_never_comes_is_given_up(tmp_path, stalls):
+async def test_follow_raises_not_found_if_the_task_never_arrives(tmp_path, stalls):
     with pytest.raises(NotFound):
         await read(service(tmp_path, lambda _: None))
     assert len(stalls) == UNKNOWN_TASK_POLLS - 1

@@ -18,7 +18,7 @@ from mesos_py.errors import InvalidValue
         ("/files/F/E/C/%252e%252e", ("F", "E", "C", ("%2e%2e",))),
     ],
 )
-def test_what_a_path_names(path, location):
+def test_files_url_is_parsed_into_a_sandbox_location(path, location):
     assert parse_location(path) == location
 
 
@@ -45,12 +45,12 @@ def test_what_a_path_names(path, location):
         "/files/F/E/C/" + "x" * 9000,
     ],
 )
-def test_what_leads_elsewhere_is_refused(path):
+def test_incomplete_or_escaping_files_url_is_rejected(path):
     with pytest.raises(InvalidValue):
         parse_location(path)
 
 
-def test_offsets():
+def test_parse_offset_accepts_only_plain_integers():
     assert [parse_offset(text) for text in (None, "0", "12", "-3")] == [0, 0, 12, -3]
     for text in ("", "-", "x", "1.5", "--1", "9" * 30, "\u0663"):
         with pytest.raises(InvalidValue):

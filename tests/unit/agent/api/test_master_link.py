@@ -1,4 +1,4 @@
-"""What is queued for the master, and how much of it is one message."""
+"""Calls queued for the master, and their batching into messages."""
 
 import asyncio
 from typing import Any
@@ -16,7 +16,7 @@ Call = agent_pb2.Call
 
 
 class Talk:
-    """A conversation that goes on."""
+    """A stub of an open stream."""
 
     def wake(self) -> None: ...
 
@@ -24,8 +24,8 @@ class Talk:
 
 
 @pytest.mark.long
-def test_operations_are_counted_as_large_as_they_are():
-    """A thousand of them, taken for 512 bytes each, were more than one message may be."""
+def test_large_operation_updates_are_batched_below_the_message_size_limit():
+    """Cover a bug: 1,000 operations, estimated at 512 bytes each, exceeded the message limit."""
     someone: Any = None
     link = MasterLink(someone, someone, Backoff(1, 1, lambda: 0.5), "this run")
     link._conversation, link._registered = Talk(), True  # type: ignore[assignment]
@@ -42,7 +42,7 @@ def test_operations_are_counted_as_large_as_they_are():
 
 
 class Asked(StandaloneDetector):
-    """Nobody leads; whether anybody has asked who does."""
+    """A detector that never finds a leader and records whether it was asked."""
 
     def __init__(self) -> None:
         super().__init__([Address("127.0.0.1", 1)])
@@ -54,7 +54,7 @@ class Asked(StandaloneDetector):
 
 
 class Unready:
-    """An agent that has something to write down first."""
+    """An agent that must persist state before it may register."""
 
     def __init__(self) -> None:
         self.waited_for, self.ready = asyncio.Event(), asyncio.Event()
@@ -64,7 +64,7 @@ class Unready:
         await self.ready.wait()
 
 
-async def test_no_master_is_looked_for_before_the_agent_may_register():
+async def test_leader_lookup_waits_until_the_agent_may_register():
     detector, agent = Asked(), Unready()
     link = MasterLink(detector, agent, Backoff(1, 1, lambda: 0.5), "this run")  # type: ignore[arg-type]
     running = asyncio.create_task(link.run())

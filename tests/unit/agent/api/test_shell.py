@@ -1,4 +1,4 @@
-"""The shell around the agent's core: nothing is done that is not written down, but kills."""
+"""The shell around the agent core, which persists state before every effect except kills."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Event = agent_pb2.Event
 
 
 class FullDisk:
-    """A checkpoint that can be written, or not."""
+    """A checkpoint whose writes can be made to fail."""
 
     def __init__(self) -> None:
         self.full = False
@@ -38,7 +38,7 @@ class FullDisk:
 
 
 class Recorder:
-    """Takes whatever it is asked for; `done` has the names of the methods, in order."""
+    """A stub that accepts any call and records the method names in `done`, in order."""
 
     def __init__(self) -> None:
         self.done: list[str] = []
@@ -92,13 +92,13 @@ def kill(task_id: str) -> Event:
     return Event(type=Event.KILL_TASK, kill_task=order)
 
 
-async def test_a_task_is_written_down_before_it_is_launched(shell, disk, launcher):
+async def test_task_is_checkpointed_before_it_is_launched(shell, disk, launcher):
     shell.on_master_events([run("t")])
     assert launcher.done == ["launch"]
     assert disk.count > 0
 
 
-async def test_nothing_is_launched_that_cannot_be_written_down_until_it_can(shell, disk, launcher):
+async def test_launch_waits_until_the_checkpoint_is_writable(shell, disk, launcher):
     disk.full = True
     shell.on_master_events([run("t")])
     assert launcher.done == []
@@ -107,21 +107,21 @@ async def test_nothing_is_launched_that_cannot_be_written_down_until_it_can(shel
     assert launcher.done == ["launch"]
 
 
-async def test_what_fills_the_disk_can_be_killed(shell, disk, launcher):
+async def test_running_task_can_be_killed_while_the_disk_is_full(shell, disk, launcher):
     shell.on_master_events([run("t")])
     disk.full = True
     shell.on_master_events([kill("t")])
     assert launcher.done == ["launch", "kill"]
 
 
-async def test_what_an_operator_has_ended_is_ended(shell, launcher):
+async def test_operator_kill_request_reaches_the_launcher(shell, launcher):
     shell.on_master_events([run("t")])
     (container_id,) = shell.core.state.containers
     shell.kill_requested(container_id, Signal.TERM)
     assert launcher.done == ["launch", "kill"]
 
 
-async def test_a_kill_does_not_overtake_the_launch_that_waits(shell, disk, launcher):
+async def test_kill_is_ordered_after_a_launch_that_waits_for_the_checkpoint(shell, disk, launcher):
     disk.full = True
     shell.on_master_events([run("t"), kill("t")])
     assert launcher.done == []
@@ -130,8 +130,8 @@ async def test_a_kill_does_not_overtake_the_launch_that_waits(shell, disk, launc
     assert launcher.done == ["launch", "kill"]
 
 
-async def test_no_master_is_told_of_reservations_that_are_not_written_down(shell, disk):
-    """Not even in REGISTER: this agent would have promised what its next run forgets."""
+async def test_registration_waits_until_reservations_are_checkpointed(shell, disk):
+    """Keep them out of REGISTER too, or the agent would report what its next run forgets."""
     await shell.may_register()
     disk.full = True
     shell.on_master_events([apply(reserve(amount(by("ads"), cpus=1)))])
@@ -144,8 +144,8 @@ async def test_no_master_is_told_of_reservations_that_are_not_written_down(shell
     assert shell.register_call().register.reserved
 
 
-async def test_an_agent_whose_disk_is_full_of_other_things_can_register(shell, disk):
-    """What it runs can be killed then, which may be what gives room."""
+async def test_agent_may_register_on_a_full_disk_without_pending_reservations(shell, disk):
+    """Allow registration, because killing the agent's tasks may be what frees space."""
     disk.full = True
     shell.on_master_events([run("t")])
     shell.link_lost()
@@ -153,7 +153,7 @@ async def test_an_agent_whose_disk_is_full_of_other_things_can_register(shell, d
 
 
 class Unshown:
-    """Volumes of an agent whose locale cannot say their paths."""
+    """Volumes whose paths cannot be encoded in the agent's locale."""
 
     links = property(lambda self: self)
 
@@ -165,7 +165,7 @@ class Unshown:
     ("volumes", "why"),
     [(None, "does not support persistent volumes"), (Unshown(), "UnicodeEncodeError")],
 )
-async def test_an_executor_is_not_sent_a_task_whose_volume_cannot_be_shown(
+async def test_task_fails_if_its_volume_cannot_be_linked_into_the_sandbox(
     shell, launcher, volumes, why
 ):
     shell._volumes = volumes

@@ -1,4 +1,4 @@
-"""Paths of Mesos' clients: which sandbox they mean, and that they lead nowhere else."""
+"""Virtual paths of Mesos clients, which resolve to a sandbox and never outside it."""
 
 import pytest
 from hypothesis import given
@@ -29,7 +29,7 @@ def place(path):
         (f"{RUN}/.../..x/%2e%2e", Location("F", "e", "c1", ("...", "..x", "%2e%2e"))),
     ],
 )
-def test_a_path_means_a_place(path, location):
+def test_virtual_path_resolves_to_a_sandbox_location(path, location):
     assert place(path) == location
 
 
@@ -53,19 +53,19 @@ def test_a_path_means_a_place(path, location):
         "/frameworks/F\n/executors/e/runs/latest",
     ],
 )
-def test_what_is_in_no_sandbox_is_not_found(path):
+def test_path_outside_any_sandbox_is_not_found(path):
     with pytest.raises(NotFound):
         place(path)
 
 
 @pytest.mark.parametrize("path", [f"{RUN}/..", f"{RUN}/a/../../b", f"{RUN}/a\0b", "/" + "x" * 9000])
-def test_what_leads_out_of_a_sandbox_is_refused(path):
+def test_escaping_or_malformed_sandbox_path_is_rejected(path):
     with pytest.raises(InvalidValue, match="path"):
         place(path)
 
 
 @given(st.lists(st.sampled_from(["..", ".", "", "a", "latest", "c1", "\0", "é"])))
-def test_no_path_leads_upwards(names):
+def test_resolved_path_never_leaves_its_sandbox(names):
     try:
         found = place("/".join([RUN, *names]))
     except MesosPyError:

@@ -1,4 +1,4 @@
-"""What a cleanup reads of the run that it forgets, and what it keeps."""
+"""Cleanup of a previous run: what is read from its checkpoint and what is kept."""
 
 import pytest
 
@@ -31,13 +31,13 @@ def read(work_dir):
         checkpoint.close()
 
 
-def test_a_cleanup_knows_whose_run_it_was_although_something_is_reserved(tmp_path):
-    """It is told no resources, of which anything could be reserved."""
+def test_cleanup_reads_the_agent_id_from_a_checkpoint_with_reservations(tmp_path):
+    """Cover that cleanup is given no resources to which the reservations could apply."""
     write(tmp_path, AGENT, KEPT)
     assert cleanup._read(tmp_path) == ("A1", {})
 
 
-def test_a_cleanup_forgets_the_run_and_keeps_what_is_reserved(tmp_path):
+def test_cleanup_deletes_run_state_and_keeps_reservations_and_volumes(tmp_path):
     volumes = Change(Kind.VOLUMES, VOLUMES_KEY, b"?")
     write(tmp_path, AGENT, KEPT, volumes, Change(Kind.TASK, ("F", "t", "c"), b"?"))
     for _ in range(2):
@@ -45,8 +45,8 @@ def test_a_cleanup_forgets_the_run_and_keeps_what_is_reserved(tmp_path):
         assert read(tmp_path) == [Record(*KEPT), Record(*volumes)]
 
 
-def test_what_is_reserved_stays_also_when_it_cannot_be_read(tmp_path):
-    """The next start says so, instead of giving to all what is somebody's."""
+def test_cleanup_keeps_a_corrupt_reservation_record(tmp_path):
+    """Keep it so that the next start reports it instead of offering reserved resources to all."""
     write(tmp_path, AGENT, KEPT)
     checkpoint = Checkpoint(tmp_path)
     checkpoint._db.execute("UPDATE records SET crc = crc + 1 WHERE kind = 'reserved'")
@@ -56,20 +56,20 @@ def test_what_is_reserved_stays_also_when_it_cannot_be_read(tmp_path):
 
 
 @pytest.mark.parametrize("kept", [True, False], ids=["reserved", "not"])
-def test_who_wants_it_forgets_what_is_reserved_too(tmp_path, kept):
+def test_cleanup_without_keep_reserved_deletes_the_whole_checkpoint(tmp_path, kept):
     write(tmp_path, AGENT, *([KEPT] if kept else []))
     cleanup._forget(tmp_path, keep_reserved=False)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_nothing_is_left_where_nothing_was_reserved(tmp_path):
+def test_cleanup_deletes_a_checkpoint_without_reservations(tmp_path):
     write(tmp_path, AGENT)
     cleanup._forget(tmp_path, keep_reserved=True)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_checkpoint_of_which_nothing_is_readable_stays_and_the_way_out_is_named(tmp_path):
-    """Who knows what was reserved there?"""
+def test_unreadable_checkpoint_is_kept_and_the_error_suggests_recover_forget(tmp_path):
+    """Keep the file, because it may hold reservations."""
     (tmp_path / store.NAME).write_bytes(b"rubbish " * 1000)
     with pytest.raises(
         InvalidValue, match=r"cannot preserve reservations.*not a database.*--recover forget"

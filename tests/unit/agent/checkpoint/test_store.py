@@ -1,4 +1,4 @@
-"""The checkpoint's file: all or nothing, one damaged record, files that are not ours."""
+"""The checkpoint file: atomic writes, corrupt records and foreign files."""
 
 import shutil
 import sqlite3
@@ -28,7 +28,7 @@ def checkpoint(tmp_path):
 
 
 def again(checkpoint: Checkpoint) -> list[Record]:
-    """What the next run reads; this one goes on."""
+    """Return the records that the next run would read, without closing this checkpoint."""
     other = Checkpoint(checkpoint.path.parent)
     try:
         return other.read()
@@ -42,7 +42,7 @@ def damage(checkpoint: Checkpoint, statement: str) -> None:
     db.close()
 
 
-def test_what_was_written_is_read_by_the_next_run(checkpoint):
+def test_written_records_are_read_by_the_next_run(checkpoint):
     checkpoint.write([Change(TASK, ("f", "t", "c"), b"one"), Change(UPDATE, ("f", "t", "0"), b"")])
     assert again(checkpoint) == [
         Record(TASK, ("f", "t", "c"), b"one"),
@@ -50,35 +50,35 @@ def test_what_was_written_is_read_by_the_next_run(checkpoint):
     ]
 
 
-def test_a_later_change_replaces_and_removes(checkpoint):
+def test_later_changes_replace_and_delete_records(checkpoint):
     checkpoint.write([Change(TASK, ("a",), b"1"), Change(TASK, ("b",), b"1")])
     checkpoint.write([Change(TASK, ("a",), b"2"), Change(TASK, ("b",), None)])
     assert again(checkpoint) == [Record(TASK, ("a",), b"2")]
 
 
-def test_removing_what_is_not_there_does_nothing(checkpoint):
+def test_deleting_a_missing_record_is_a_no_op(checkpoint):
     checkpoint.write([Change(TASK, ("a",), None)])
     assert again(checkpoint) == []
 
 
-def test_a_damaged_record_is_known_as_such_and_costs_no_other(checkpoint):
+def test_corrupt_record_is_flagged_and_other_records_stay_readable(checkpoint):
     checkpoint.write([Change(TASK, ("a",), b"1"), Change(TASK, ("b",), b"2")])
     damage(checkpoint, "UPDATE records SET data = x'00' WHERE key = 'a'")
     assert again(checkpoint) == [Record(TASK, ("a",), None), Record(TASK, ("b",), b"2")]
 
 
-def test_a_record_of_another_type_is_damaged(checkpoint):
+def test_record_with_non_blob_data_is_flagged_as_corrupt(checkpoint):
     checkpoint.write([Change(TASK, ("a",), b"1")])
     damage(checkpoint, "UPDATE records SET data = 17")
     assert again(checkpoint) == [Record(TASK, ("a",), None)]
 
 
-def test_records_of_a_kind_that_is_not_known_are_left_alone(checkpoint):
+def test_records_of_an_unknown_kind_are_skipped(checkpoint):
     damage(checkpoint, "INSERT INTO records VALUES ('novelty', 'x', 0, x'00')")
     assert again(checkpoint) == []
 
 
-def test_a_step_that_cannot_be_written_leaves_nothing_of_it(checkpoint):
+def test_failed_write_is_rolled_back_completely(checkpoint):
     checkpoint.write([Change(TASK, ("a",), b"1")])
     # A full disk, as SQLite sees it.
     checkpoint._db.execute("PRAGMA max_page_count = 1")
@@ -90,7 +90,7 @@ def test_a_step_that_cannot_be_written_leaves_nothing_of_it(checkpoint):
     assert len(again(checkpoint)) == 2
 
 
-def test_the_log_is_folded_into_the_file(checkpoint, monkeypatch):
+def test_wal_is_checkpointed_into_the_database_file(checkpoint, monkeypatch):
     monkeypatch.setattr(store, "_WAL_CHECKPOINT_EVERY", 3)
     for number in range(3):
         checkpoint.write([Change(TASK, (str(number),), b"x" * 10_000)])
@@ -99,8 +99,8 @@ def test_the_log_is_folded_into_the_file(checkpoint, monkeypatch):
     assert len(again(checkpoint)) == 3
 
 
-def test_the_log_does_not_grow_for_ever_though_no_fold_finds_all_of_it(checkpoint, monkeypatch):
-    """A reader stands for what is written while the thread folds: it stops there."""
+def test_wal_size_stays_bounded_when_background_checkpoints_are_partial(checkpoint, monkeypatch):
+    """Use an open reader to stop each WAL checkpoint early, as concurrent writes would."""
     monkeypatch.setattr(store, "_WAL_CHECKPOINT_EVERY", 5)
     wal = checkpoint.path.with_name(f"{store.NAME}-wal")
     sizes = []
@@ -118,11 +118,11 @@ def test_the_log_does_not_grow_for_ever_though_no_fold_finds_all_of_it(checkpoin
     assert sizes[-1] == sizes[2]
 
 
-def test_only_its_user_can_read_it(checkpoint):
+def test_checkpoint_file_is_accessible_only_to_its_owner(checkpoint):
     assert checkpoint.path.stat().st_mode & 0o077 == 0
 
 
-def test_another_programs_file_is_not_taken_for_ours(tmp_path):
+def test_foreign_sqlite_database_is_rejected(tmp_path):
     with sqlite3.connect(tmp_path / store.NAME) as db:
         db.execute("CREATE TABLE records (x)")
     db.close()
@@ -130,20 +130,20 @@ def test_another_programs_file_is_not_taken_for_ours(tmp_path):
         Checkpoint(tmp_path)
 
 
-def test_a_later_format_is_refused_by_its_number(checkpoint):
+def test_newer_checkpoint_format_is_rejected_naming_the_version(checkpoint):
     damage(checkpoint, "PRAGMA user_version = 99")
     with pytest.raises(InvalidValue, match="format 99, but this release supports up to 3"):
         Checkpoint(checkpoint.path.parent)
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
-def test_a_file_that_is_rubbish_is_refused_and_the_way_out_named(tmp_path, text):
+def test_garbage_checkpoint_file_is_rejected_with_a_recover_hint(tmp_path, text):
     (tmp_path / store.NAME).write_bytes(text)
     with pytest.raises(InvalidValue, match="--recover"):
         Checkpoint(tmp_path).read()
 
 
-def test_forgetting_leaves_no_file(tmp_path):
+def test_delete_checkpoint_removes_all_files_and_is_idempotent(tmp_path):
     made = Checkpoint(tmp_path)
     made.write([Change(TASK, ("a",), b"1")])
     made.close()
@@ -152,7 +152,7 @@ def test_forgetting_leaves_no_file(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-def test_an_agent_that_was_stopped_keeps_what_is_reserved_and_nothing_else(tmp_path):
+def test_clean_shutdown_keeps_only_reservation_and_volume_records(tmp_path):
     made = Checkpoint(tmp_path)
     kept = Change(Kind.RESERVED, ("reserved",), b"cpus")
     volumes = Change(Kind.VOLUMES, ("volumes",), b"3")
@@ -164,14 +164,14 @@ def test_an_agent_that_was_stopped_keeps_what_is_reserved_and_nothing_else(tmp_p
 
 
 @pytest.mark.parametrize("kept", [[], [Change(Kind.RESERVED, ("reserved",), b"")]])
-def test_an_agent_that_was_stopped_leaves_no_file_where_nothing_is_reserved(tmp_path, kept):
+def test_clean_shutdown_without_reservations_deletes_the_checkpoint(tmp_path, kept):
     made = Checkpoint(tmp_path)
     made.write([Change(Kind.AGENT, ("agent",), b"A1"), *kept])
     made.end()
     assert list(tmp_path.iterdir()) == []
 
 
-def test_an_end_that_cannot_be_written_says_so_and_forgets_nothing(tmp_path):
+def test_failed_shutdown_write_raises_and_keeps_all_records(tmp_path):
     made = Checkpoint(tmp_path)
     made.write([Change(Kind.RESERVED, ("reserved",), b"cpus"), Change(TASK, ("a",), b"1")])
     made._db.execute("PRAGMA query_only = ON")
@@ -184,7 +184,7 @@ def test_an_end_that_cannot_be_written_says_so_and_forgets_nothing(tmp_path):
 
 @pytest.mark.parametrize("format", range(1, store.FORMAT + 1))
 def test_a_checkpoint_of_each_format_is_readable(tmp_path, format, monkeypatch):
-    """Made once by the version that had the format; never made anew."""
+    """Read fixtures written once by the release that had each format. Never regenerate them."""
     monkeypatch.setattr(core, "agent_info", agent_with_disk)
     shutil.copy(FIXTURES / f"checkpoint-format-{format}.sqlite", tmp_path / store.NAME)
     checkpoint = Checkpoint(tmp_path)
@@ -208,7 +208,7 @@ def test_a_checkpoint_of_each_format_is_readable(tmp_path, format, monkeypatch):
 
 
 @pytest.mark.parametrize("kind", [Kind.RESERVED, Kind.OPERATION, Kind.VOLUMES])
-def test_what_outlives_the_machine_is_on_the_platter_when_it_is_written(checkpoint, kind):
+def test_reservation_operation_and_volume_writes_are_fsynced(checkpoint, kind):
     messages: list[str] = []
     checkpoint._db.set_trace_callback(messages.append)
     checkpoint.write([Change(TASK, ("a",), b"1"), Change(kind, ("b",), b"2")])
@@ -222,10 +222,10 @@ def test_what_outlives_the_machine_is_on_the_platter_when_it_is_written(checkpoi
     assert not any("PRAGMA" in statement for statement in messages)
 
 
-def test_with_the_first_reservation_or_volume_older_versions_refuse_the_file(
+def test_first_reservation_or_volume_raises_the_format_version(
     checkpoint,
 ):
-    """They would pass over the record, and give away what is somebody's."""
+    """Lock out older releases, which would skip the record and give away reserved resources."""
 
     def format() -> int:
         return int(checkpoint._db.execute("PRAGMA user_version").fetchone()[0])
@@ -242,21 +242,21 @@ def test_with_the_first_reservation_or_volume_older_versions_refuse_the_file(
     assert len(again(checkpoint)) == 2
     checkpoint.write([Change(Kind.VOLUMES, ("c",), b"3")])
     assert format() == 3
-    # Also when the next run writes of reservations alone.
+    # The format stays when the next run writes only reservations.
     then = Checkpoint(checkpoint.path.parent)
     then.write([Change(Kind.RESERVED, ("b",), b"3")])
     then.close()
     assert format() == 3
 
 
-def test_that_an_operation_is_gone_does_not_wait_for_the_platter(checkpoint):
+def test_deleting_an_operation_record_is_not_fsynced(checkpoint):
     messages: list[str] = []
     checkpoint._db.set_trace_callback(messages.append)
     checkpoint.write([Change(Kind.OPERATION, ("b",), None)])
     assert not any("PRAGMA" in statement for statement in messages)
 
 
-def test_after_a_write_that_failed_others_do_not_wait_for_the_platter(checkpoint):
+def test_synchronous_mode_is_reset_after_a_failed_durable_write(checkpoint):
     checkpoint._db.execute("PRAGMA max_page_count = 1")
     with pytest.raises(CheckpointUnwritable, match="full"):
         checkpoint.write([Change(Kind.RESERVED, ("b",), b"x" * 100_000)])

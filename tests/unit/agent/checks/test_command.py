@@ -1,4 +1,4 @@
-"""Command probes: what the warden is asked, and what its answers mean."""
+"""Command probes: requests to the warden and the meaning of its responses."""
 
 from __future__ import annotations
 
@@ -47,13 +47,13 @@ class Scene:
         self.probes.probe("c", "health", number, asked, timeout_s)
 
     def outcome(self, *detail: Any) -> Outcome:
-        """Of a probe with this answer."""
+        """Return the outcome of a probe that gets this response."""
         self.probe()
         self.probes.on_warden_message("probed", "c.health", list(detail))
         return self.ended[-1][1]
 
 
-def test_a_probe_is_started_as_its_container_was_with_a_mark_of_its_own():
+def test_probe_inherits_the_containers_settings_and_has_its_own_id():
     scene = Scene()
     given = pb.Environment.Variable(name="A", value="2")
     scene.probe(value="look", environment=pb.Environment(variables=[given]))
@@ -66,7 +66,7 @@ def test_a_probe_is_started_as_its_container_was_with_a_mark_of_its_own():
     assert request["env"] == {"PATH": "/bin", "A": "2", "MESOS_CONTAINER_ID": "c.health"}
 
 
-def test_a_probe_without_a_time_has_none_at_the_warden_either():
+def test_probe_without_a_timeout_has_no_time_limit_in_the_warden():
     scene = Scene()
     scene.probe(timeout_s=0)
     assert scene.sent[0][2] == ["c", 0.0]
@@ -81,20 +81,20 @@ def test_a_probe_without_a_time_has_none_at_the_warden_either():
         ((None, "", "no such file"), False, None, "the command could not be run: no such file"),
     ],
 )
-def test_what_an_answer_means(detail, good, value, text):
+def test_probe_exit_status_maps_to_outcome_and_message(detail, good, value, text):
     outcome = Scene().outcome(*detail)
     assert (outcome.good, outcome.value) == (good, value)
     assert text in outcome.text
 
 
-def test_what_was_not_even_tried_says_nothing():
+def test_probe_that_the_warden_could_not_attempt_is_inconclusive():
     scene = Scene()
     scene.probe()
     scene.probes.on_warden_message("unprobed", "c.health", "OSError: Too many open files")
     assert scene.ended == [(1, Outcome(None, None, "OSError: Too many open files"))]
 
 
-def test_the_next_waits_until_the_one_that_was_stopped_is_gone():
+def test_next_probe_waits_until_the_stopped_one_has_exited():
     scene = Scene()
     scene.probe(1)
     scene.probes.stop_probe("c", "health")
@@ -103,12 +103,12 @@ def test_the_next_waits_until_the_one_that_was_stopped_is_gone():
     assert [message[0] for message in scene.sent] == ["probe", "signal"]
     scene.probes.on_warden_message("probed", "c.health", [9, "", ""])
     assert [message[0] for message in scene.sent] == ["probe", "signal", "probe"]
-    assert scene.ended == []  # nobody wants to know of the first
+    assert scene.ended == []  # the stopped probe is not reported
     scene.probes.on_warden_message("probed", "c.health", [0, "", ""])
     assert [number for number, _ in scene.ended] == [2]
 
 
-def test_what_was_to_follow_is_given_up_with_it():
+def test_stop_probe_also_cancels_the_queued_probe():
     scene = Scene()
     scene.probe(1)
     scene.probes.stop_probe("c", "health")
@@ -119,7 +119,7 @@ def test_what_was_to_follow_is_given_up_with_it():
 
 
 @pytest.mark.parametrize(("stopped", "expected"), [(False, [1]), (True, [])])
-def test_with_the_warden_its_probes_are_lost(stopped, expected):
+def test_warden_loss_makes_running_probes_inconclusive_unless_stopped(stopped, expected):
     scene = Scene()
     scene.probe(1)
     scene.probes.on_warden_message("probing", "c.health", 77)
@@ -133,7 +133,7 @@ def test_with_the_warden_its_probes_are_lost(stopped, expected):
     assert scene.sent[-1][0] == "probe"
 
 
-def test_the_one_that_waited_for_its_turn_is_lost_too():
+def test_warden_loss_also_ends_the_queued_probe():
     scene = Scene()
     scene.probe(1)
     scene.probes.stop_probe("c", "health")
@@ -142,7 +142,7 @@ def test_the_one_that_waited_for_its_turn_is_lost_too():
     assert [number for number, _ in scene.ended] == [2]
 
 
-def test_after_a_restart_the_warden_is_asked_to_remember():
+def test_probe_after_agent_restart_leaves_container_settings_to_the_warden():
     scene = Scene(known=False)
     scene.probe()
     request = scene.sent[0][1]
@@ -150,7 +150,7 @@ def test_after_a_restart_the_warden_is_asked_to_remember():
     assert request["env"] == {"MESOS_CONTAINER_ID": "c.health"}
 
 
-def test_only_what_is_checked_by_commands_is_remembered():
+def test_start_settings_are_stored_only_for_containers_with_command_checks():
     scene = Scene(known=False)
     plain, tcp = base(), base()
     scene.probes.about_to_start(plain, [pb.TaskInfo()])

@@ -1,4 +1,4 @@
-"""Command probes of tasks of groups: started as the agent's own executor started the task."""
+"""Command probes of task group members, started the way the default executor starts the task."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ DEFAULT.ClearField("command")
 
 
 class Users:
-    """Who asks is kept waiting until the test says so."""
+    """A fake user lookup that records the names and can be made to fail."""
 
     def __init__(self) -> None:
         self.asked: list[str] = []
@@ -44,7 +44,7 @@ class Users:
 
 
 class SlowUsers(Users):
-    """Their directory does not answer before it may."""
+    """A user lookup that blocks until the test releases it."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -63,14 +63,14 @@ class SlowUsers(Users):
 
 
 class Cgroup(Isolator):
-    """What a further process of the container enters."""
+    """An isolator that gives a joining process a cgroup to enter."""
 
     def join(self, container_id: str, pid: int) -> Preparation:
         return Preparation({"OF_ISOLATOR": "1"}, enter=(f"/cg/{container_id}/{pid}",))
 
 
 class Scene:
-    """A group of one task, a, whose probes go to a list."""
+    """A task group with the single task "a", whose probe requests are recorded."""
 
     def __init__(self) -> None:
         self.world = AgentWorld(default_executor=("/program",), python_path="/modules")
@@ -102,14 +102,14 @@ class Scene:
         self.groups.probe(self.world.container("ex"), kind, number, LOOK, timeout_s)
 
     async def answered(self) -> Outcome:
-        """What the next probe comes to."""
+        """Wait for the next probe outcome and return it."""
         async with asyncio.timeout(WITHIN_S):
             await self.notified.wait()
         self.notified.clear()
         return self.ended[-1][2]
 
     async def asked(self) -> list[Any]:
-        """What the warden was asked, once it was."""
+        """Wait for a request to the warden and return it."""
         async with asyncio.timeout(WITHIN_S):
             await self.flushed.wait()
         return self.sent[-1]
@@ -137,7 +137,7 @@ async def scene() -> AsyncIterator[Scene]:
     await made.isolator_runner.close()
 
 
-async def test_it_runs_as_its_task_does_and_not_as_the_executor(scene):
+async def test_probe_runs_with_the_tasks_settings_not_the_executors(scene):
     scene.run()
     scene.probe()
     what, request, (container_id, limit_s) = await scene.asked()
@@ -156,14 +156,14 @@ async def test_it_runs_as_its_task_does_and_not_as_the_executor(scene):
     assert scene.ended == []
 
 
-async def test_the_user_of_the_command_counts(scene):
+async def test_probe_uses_the_user_of_the_tasks_command(scene):
     scene.run(user="somebody")
     scene.probe()
     await scene.asked()
     assert scene.users.asked == ["somebody"]
 
 
-async def test_its_answer_comes_as_any_probes_does(scene):
+async def test_warden_response_is_reported_as_the_group_probes_outcome(scene):
     scene.run()
     scene.probe(number=3)
     _, request, _ = await scene.asked()
@@ -172,7 +172,7 @@ async def test_its_answer_comes_as_any_probes_does(scene):
     assert (kind, number, outcome.good, outcome.value) == (scene.kind, 3, True, 0)
 
 
-async def test_one_that_cannot_be_started_says_nothing_of_the_task(scene):
+async def test_probe_with_an_unknown_user_is_inconclusive(scene):
     scene.run()
     scene.users.refusal = Refused("user 'x' does not exist")
     scene.probe()
@@ -189,7 +189,7 @@ def slow(scene) -> Iterator[SlowUsers]:
     made.answers.set()
 
 
-async def test_a_user_who_cannot_be_looked_up_in_time_says_nothing_of_the_task(scene, slow):
+async def test_probe_whose_user_lookup_times_out_is_inconclusive(scene, slow):
     scene.run()
     for number in range(1, 4):
         scene.probe(number, timeout_s=0.001)
@@ -201,11 +201,11 @@ async def test_a_user_who_cannot_be_looked_up_in_time_says_nothing_of_the_task(s
     slow.answers.set()
     _, request, _ = await scene.asked()
     assert request["owner"] == (1234, 1235)
-    # Whoever had been given up goes nowhere.
+    # Probes that timed out are never sent to the warden.
     assert slow.most_inside == len(scene.sent) == 1
 
 
-async def test_lookups_leave_threads_to_others(scene, slow):
+async def test_blocked_user_lookups_do_not_exhaust_the_thread_pool(scene, slow):
     health = health_command("true")
     names = [f"u{number}" for number in range(3 * MAX_LOOKUPS)]
     scene.world.run_group(
@@ -226,7 +226,7 @@ async def test_lookups_leave_threads_to_others(scene, slow):
     assert slow.most_inside <= MAX_LOOKUPS
 
 
-async def test_nothing_is_run_as_the_agents_user_for_want_of_another(scene):
+async def test_probe_with_an_unknown_owner_does_not_run_as_the_agents_user(scene):
     scene.run()
     for executor in scene.world.core.state.executors.values():
         executor.framework = Framework(pb.FrameworkInfo(), owner_known=False)
@@ -238,7 +238,7 @@ async def test_nothing_is_run_as_the_agents_user_for_want_of_another(scene):
     assert scene.users.asked == []
 
 
-async def test_one_that_is_stopped_before_it_is_started_never_is(scene):
+async def test_probe_stopped_before_its_start_is_never_started(scene):
     scene.run()
     scene.probe(number=1)
     kind = scene.kind
@@ -250,7 +250,7 @@ async def test_one_that_is_stopped_before_it_is_started_never_is(scene):
     assert [number for _, number, _ in scene.ended] == [2]
 
 
-async def test_one_that_runs_is_killed(scene):
+async def test_stopping_a_running_probe_sends_sigkill(scene):
     scene.run()
     scene.probe()
     _, request, _ = await scene.asked()
@@ -258,7 +258,7 @@ async def test_one_that_runs_is_killed(scene):
     assert scene.sent[-1] == ["signal", request["id"], 9]
 
 
-async def test_those_of_command_tasks_are_the_launchers(scene):
+async def test_command_task_probes_use_the_launchers_start_settings(scene):
     info = command("t", health_check=health_command("true"))
     scene.world.run(info)
     scene.world.started("t")
@@ -278,8 +278,8 @@ async def test_those_of_command_tasks_are_the_launchers(scene):
     assert (request["id"], request["env"]["A"]) == (f"{container_id}.health", "1")
 
 
-async def test_how_the_executor_runs_is_never_kept_for_a_probe(scene):
-    """It runs as the agent does."""
+async def test_default_executors_start_settings_are_never_stored_for_probes(scene):
+    """Never reuse them, because the default executor runs with the agent's privileges."""
     health = health_command("true")
     request: Any = {"id": "c"}
     scene.probes.about_to_start(request, [DEFAULT, for_executor("a", DEFAULT, health_check=health)])

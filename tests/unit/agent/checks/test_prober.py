@@ -1,4 +1,4 @@
-"""Probes that the agent makes itself: against servers of this test."""
+"""HTTP and TCP probes that the agent runs itself, against local test servers."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Scene:
         self.containers = Containers()
         self.ended: list[tuple[str, str, int, Outcome]] = []
         self.notified = asyncio.Event()
-        # The task's first process; one of ours has our network.
+        # The task's first process. Using our own PID gives it our network namespace.
         self.pid = os.getpid()
         self.prober = Prober(lambda _: self.containers, lambda _: self.pid, self)
 
@@ -77,7 +77,7 @@ def port_of(made: socket.socket) -> int:
 
 
 async def answer(listening: socket.socket, *answers: str) -> list[str]:
-    """Answer one request after the other; their first lines."""
+    """Answer one request per response, and return the request lines."""
     loop = asyncio.get_running_loop()
     asked = []
     for each in answers:
@@ -95,7 +95,7 @@ def status(code: int, *headers: str) -> str:
 @pytest.mark.parametrize(
     ("code", "good"), [(200, True), (399, True), (400, False), (404, False), (503, False)]
 )
-async def test_http_is_good_from_200_to_399(scene, listening, code, good):
+async def test_http_probe_succeeds_for_status_200_to_399(scene, listening, code, good):
     serving = asyncio.create_task(answer(listening, status(code)))
     outcome = await scene.outcome(HttpProbe(port_of(listening), "/up?a=%20b"))
     assert (outcome.good, outcome.value) == (good, code)
@@ -103,7 +103,7 @@ async def test_http_is_good_from_200_to_399(scene, listening, code, good):
     assert await serving == ["GET /up?a=%20b HTTP/1.1"]
 
 
-async def test_redirects_are_followed(scene, listening):
+async def test_http_probe_follows_redirects(scene, listening):
     to = f"Location: http://127.0.0.1:{port_of(listening)}/b"
     serving = asyncio.create_task(answer(listening, status(302, to), status(204)))
     outcome = await scene.outcome(HttpProbe(port_of(listening), "/a"))
@@ -111,7 +111,7 @@ async def test_redirects_are_followed(scene, listening):
     assert await serving == ["GET /a HTTP/1.1", "GET /b HTTP/1.1"]
 
 
-async def test_redirects_without_end_have_an_end(scene, listening):
+async def test_http_probe_fails_after_ten_redirects(scene, listening):
     to = f"Location: http://127.0.0.1:{port_of(listening)}/a"
     serving = asyncio.create_task(answer(listening, *[status(302, to)] * 12))
     outcome = await scene.outcome(HttpProbe(port_of(listening), "/a"))
@@ -122,20 +122,20 @@ async def test_redirects_without_end_have_an_end(scene, listening):
 
 
 @pytest.mark.parametrize("data", ["nonsense\r\n\r\n", "HTTP/1.1 200 X\r\nbad header\r\n\r\n", ""])
-async def test_what_is_no_http_is_not_good(scene, listening, data):
-    # One that hangs up is asked once more.
+async def test_http_probe_fails_on_a_malformed_response(scene, listening, data):
+    # The client retries once if the server hangs up.
     serving = asyncio.create_task(answer(listening, data, data))
     outcome = await scene.outcome(HttpProbe(port_of(listening)))
     serving.cancel()
     assert (outcome.good, outcome.value) == (False, None)
 
 
-async def test_tcp(scene, listening):
+async def test_tcp_probe_succeeds_on_a_listening_port(scene, listening):
     outcome = await scene.outcome(TcpProbe(port_of(listening)))
     assert (outcome.good, outcome.value) == (True, 1)
 
 
-async def test_nobody_listens(scene, listening):
+async def test_tcp_probe_fails_on_a_closed_port(scene, listening):
     port = port_of(listening)
     listening.close()
     outcome = await scene.outcome(TcpProbe(port))
@@ -143,7 +143,9 @@ async def test_nobody_listens(scene, listening):
 
 
 @pytest.mark.parametrize("probe", [TcpProbe(80), HttpProbe(80)])
-async def test_no_socket_to_look_with_says_nothing_of_the_task(scene, monkeypatch, probe):
+async def test_probe_is_inconclusive_when_the_agent_runs_out_of_descriptors(
+    scene, monkeypatch, probe
+):
     def no_more(family: int) -> socket.socket:
         raise OSError(errno.EMFILE, "Too many open files")
 
@@ -154,19 +156,19 @@ async def test_no_socket_to_look_with_says_nothing_of_the_task(scene, monkeypatc
 
 
 @pytest.mark.parametrize("probe", [TcpProbe(80), HttpProbe(80)])
-async def test_a_network_that_is_gone_says_nothing_of_the_task(scene, probe):
+async def test_probe_is_inconclusive_when_the_network_namespace_is_gone(scene, probe):
     scene.pid = 2**22 + 1
     outcome = await scene.outcome(probe)
     assert outcome.good is None
     assert f"/proc/{scene.pid}/ns/net" in outcome.text
 
 
-def test_a_socket_of_a_network_that_is_gone_cannot_be_made():
+def test_open_socket_in_a_missing_namespace_raises_probe_unavailable():
     with pytest.raises(dial.ProbeUnavailable, match="/proc/self/ns/none"):
         dial.open_socket(socket.AF_INET, ["/proc/self/ns/none"])
 
 
-async def test_a_fault_of_ours_says_nothing_of_the_task(scene, monkeypatch):
+async def test_probe_is_inconclusive_after_an_internal_error(scene, monkeypatch):
     async def broken(*_: object) -> Outcome:
         raise RuntimeError("a bug")
 
@@ -175,19 +177,19 @@ async def test_a_fault_of_ours_says_nothing_of_the_task(scene, monkeypatch):
     assert outcome == Outcome(None, None, "RuntimeError: a bug")
 
 
-async def test_what_is_stopped_is_not_told(scene, listening):
-    scene.start(HttpProbe(port_of(listening)))  # nobody answers
+async def test_stopped_probe_closes_its_connection_and_is_not_reported(scene, listening):
+    scene.start(HttpProbe(port_of(listening)))  # never answered
     connection, _ = await asyncio.get_running_loop().sock_accept(listening)
     with connection:
         scene.prober.stop(StopProbe("c", "health"))
-        # The agent's end is closed.
+        # Read until the agent closes its end.
         while await asyncio.get_running_loop().sock_recv(connection, 65536):
             pass
     assert scene.ended == []
     assert scene.containers.stopped == []
 
 
-async def test_commands_are_the_containers_affair(scene):
+async def test_command_probes_are_delegated_to_the_containerizer(scene):
     scene.start(CommandProbe(pb.CommandInfo(value="true")))
     scene.prober.stop(StopProbe("c", "health"))
     assert scene.containers.commands == [("c", "health", 5)]

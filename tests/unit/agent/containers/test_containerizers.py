@@ -1,4 +1,4 @@
-"""Who may be named to run containers."""
+"""Validation of containerizer names."""
 
 import dataclasses
 
@@ -10,7 +10,7 @@ from tests.kit.agent.docker_tasks import saved_container
 
 
 @pytest.mark.parametrize("names", [("posix",), ("posix", "docker"), ("docker", "posix")])
-def test_known_ones_are_taken(names):
+def test_known_containerizer_lists_are_accepted(names):
     containerizers.check(names)
 
 
@@ -23,18 +23,18 @@ def test_known_ones_are_taken(names):
         ((), "must include posix"),
     ],
 )
-def test_others_are_refused(names, reason):
+def test_unknown_duplicate_or_posix_less_containerizer_list_is_rejected(names, reason):
     with pytest.raises(InvalidValue, match=reason):
         containerizers.check(names)
 
 
-def test_docker_needs_its_sdk(monkeypatch):
+def test_docker_containerizer_without_the_sdk_gives_an_install_hint(monkeypatch):
     monkeypatch.setattr("importlib.util.find_spec", lambda _: None)
     with pytest.raises(InvalidValue, match=r"pip install 'mesos-py\[docker\]'"):
         containerizers.check(("posix", "docker"))
 
 
-def test_saved_containers_go_to_whom_their_type_says():
+def test_saved_containers_are_split_by_containerizer_type():
     docker, plain = saved_container("d", 1), saved_container("p", 2)
     plain = dataclasses.replace(plain, info=None)
     both = ("posix", "docker")

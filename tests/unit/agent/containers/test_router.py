@@ -1,4 +1,4 @@
-"""Containers go to whom their type says, and orders to whoever has them."""
+"""Routing of launches by container type, and of later commands to the owning launcher."""
 
 from agent.containers.router import Router
 from agent.core.state.effects import Signal
@@ -7,7 +7,7 @@ from tests.kit.agent.docker_tasks import container_spec
 
 
 class Noted:
-    """A launcher that only remembers."""
+    """A launcher that only records its calls."""
 
     def __init__(self) -> None:
         self.orders: list[tuple[str, str]] = []
@@ -32,7 +32,7 @@ class Noted:
         self.flushes += 1
 
 
-def test_each_container_has_its_launcher():
+def test_router_sends_commands_to_the_launcher_that_owns_the_container():
     posix, docker = Noted(), Noted()
     router = Router(posix, docker)
     plain = container_spec(container_id="p")

@@ -1,4 +1,4 @@
-"""DRAIN: everything ends, nothing begins, and an agent that is started again goes on."""
+"""DRAIN: running tasks are killed, new ones are dropped, and draining resumes after a restart."""
 
 import pytest
 
@@ -44,7 +44,7 @@ def running(world, *tasks):
 
 
 def on_executor(world, *task_ids, **info):
-    """A custom executor that runs these tasks."""
+    """Start a custom executor that runs the given tasks."""
     world.run(*(for_executor(each, executor_info(**info)) for each in task_ids))
     world.started("ex")
     world.subscribe("ex")
@@ -63,7 +63,7 @@ def killed(world, task_id, uuid=b"k" * 16):
     ("own_s", "max_s", "grace_s"),
     [(None, None, 3), (60, None, 60), (None, 30, 30), (60, 30, 30), (10, 30, 10), (10, 0, 0)],
 )
-def test_the_drains_grace_replaces_none_and_longer_ones(world, own_s, max_s, grace_s):
+def test_drain_max_grace_period_replaces_unset_and_longer_task_graces(world, own_s, max_s, grace_s):
     running(world, command("t", grace_s=own_s))
     drain(world, max_s)
     container = world.container("t")
@@ -75,7 +75,7 @@ def test_the_drains_grace_replaces_none_and_longer_ones(world, own_s, max_s, gra
     assert world.kills()[-1] == (container, "KILL")
 
 
-def test_every_task_is_killed_and_says_why(world):
+def test_drain_kills_every_task_with_reason_agent_draining(world):
     world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
     running(world, command("a"), command("b"))
     drain(world)
@@ -88,12 +88,12 @@ def test_every_task_is_killed_and_says_why(world):
 
 
 @pytest.mark.parametrize("aware", [False, True])
-def test_when_the_agent_leaves_for_good_its_tasks_are_gone_by_the_operator(world, aware):
+def test_mark_gone_drain_reports_gone_by_operator_if_partition_aware(world, aware):
     capabilities = [CAPABILITY.PARTITION_AWARE] if aware else []
     world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE, *capabilities)
     running(world, command("t"))
     drain(world, mark_gone=True)
-    # It still runs: no end may be told.
+    # The task is still running, so no terminal state may be reported.
     assert world.last("t").state == pb.TASK_KILLING
     world.ended("t", 15)
     world.acknowledge_all("t")
@@ -101,7 +101,7 @@ def test_when_the_agent_leaves_for_good_its_tasks_are_gone_by_the_operator(world
     assert world.last("t").reason == DRAINING
 
 
-def test_a_task_that_fails_or_finishes_meanwhile_says_so(world):
+def test_task_finishing_during_a_drain_has_no_draining_reason(world):
     running(world, command("t"))
     world.run(for_executor("u"))
     world.started("ex")
@@ -112,7 +112,7 @@ def test_a_task_that_fails_or_finishes_meanwhile_says_so(world):
     assert not world.last("u").HasField("reason")
 
 
-def test_a_task_that_is_being_started_is_killed(world):
+def test_drain_kills_a_task_that_is_still_starting(world):
     world.run(command("t"))
     drain(world)
     world.failed("t", "stopped")
@@ -120,7 +120,7 @@ def test_a_task_that_is_being_started_is_killed(world):
     assert (world.last("t").state, world.last("t").reason) == (pb.TASK_KILLED, DRAINING)
 
 
-def test_a_kill_with_a_longer_grace_does_not_outlast_the_drain(world):
+def test_drain_shortens_the_grace_period_of_an_earlier_kill(world):
     running(world, command("t"))
     world.kill("t", grace_s=100)
     drain(world, 5)
@@ -128,7 +128,7 @@ def test_a_kill_with_a_longer_grace_does_not_outlast_the_drain(world):
     assert world.kills()[-1] == (world.container("t"), "KILL")
 
 
-def test_said_again_the_grace_does_not_begin_anew(world):
+def test_repeated_drain_does_not_restart_the_grace_period(world):
     running(world, command("t"))
     drain(world, 10)
     world.advance(6)
@@ -140,7 +140,7 @@ def test_said_again_the_grace_does_not_begin_anew(world):
 # ---- Custom executors ------------------------------------------------------------------------
 
 
-def test_an_executor_is_told_to_kill_its_tasks_within_the_drains_grace(world):
+def test_drain_sends_the_executor_a_kill_with_the_drains_grace_period(world):
     on_executor(world, "t")
     drain(world, 20)
     kill = world.executor_events("ex")[-1]
@@ -148,13 +148,13 @@ def test_an_executor_is_told_to_kill_its_tasks_within_the_drains_grace(world):
     assert kill.kill.kill_policy.grace_period.nanoseconds == 20 * 10**9
 
 
-def test_without_a_grace_the_executor_has_its_own(world):
+def test_drain_without_a_grace_period_sends_kills_without_a_kill_policy(world):
     on_executor(world, "t")
     drain(world)
     assert not world.executor_events("ex")[-1].kill.HasField("kill_policy")
 
 
-def test_its_kills_say_why(world):
+def test_task_killed_by_its_executor_during_drain_has_the_draining_reason(world):
     on_executor(world, "t")
     world.acknowledge_all("t")
     drain(world)
@@ -162,7 +162,7 @@ def test_its_kills_say_why(world):
     assert (world.last("t").state, world.last("t").reason) == (pb.TASK_KILLED, DRAINING)
 
 
-def test_an_executor_without_tasks_is_shut_down(world):
+def test_draining_executor_is_shut_down_after_its_last_task_ends(world):
     on_executor(world, "a", "b")
     drain(world)
     killed(world, "a", b"1" * 16)
@@ -173,7 +173,7 @@ def test_an_executor_without_tasks_is_shut_down(world):
     assert world.kills()[-1] == (world.container("ex"), "KILL")
 
 
-def test_an_idle_executor_is_shut_down_at_once_and_no_later_than_the_grace(world):
+def test_idle_executor_is_shut_down_at_once_and_killed_at_the_drain_grace(world):
     on_executor(world, "t", shutdown_grace_period=pb.DurationInfo(nanoseconds=60 * 10**9))
     killed(world, "t")
     assert "SHUTDOWN" not in world.executor_event_types("ex")
@@ -183,7 +183,7 @@ def test_an_idle_executor_is_shut_down_at_once_and_no_later_than_the_grace(world
     assert world.kills()[-1] == (world.container("ex"), "KILL")
 
 
-def test_an_executor_that_does_not_kill_its_task_is_shut_down_after_the_grace(world):
+def test_executor_ignoring_the_drain_kill_is_shut_down_after_the_grace(world):
     on_executor(world, "t")
     drain(world, 10)
     world.advance(9)
@@ -195,14 +195,14 @@ def test_an_executor_that_does_not_kill_its_task_is_shut_down_after_the_grace(wo
     assert world.kills() == [(world.container("ex"), "KILL")]
 
 
-def test_without_a_grace_nobody_hurries_an_executor(world):
+def test_drain_without_a_grace_period_never_shuts_down_a_busy_executor(world):
     on_executor(world, "t")
     drain(world)
     world.advance(10_000)
     assert "SHUTDOWN" not in world.executor_event_types("ex")
 
 
-def test_a_task_that_its_executor_was_never_sent_is_killed_here(world):
+def test_drain_kills_an_undelivered_task_without_involving_the_executor(world):
     world.run(for_executor("t"))
     world.started("ex")
     drain(world)
@@ -214,7 +214,7 @@ def test_a_task_that_its_executor_was_never_sent_is_killed_here(world):
 
 
 @pytest.mark.parametrize("aware", [False, True])
-def test_a_task_that_arrives_is_dropped(world, aware):
+def test_task_arriving_during_a_drain_is_dropped(world, aware):
     world.framework = framework_info(*([CAPABILITY.PARTITION_AWARE] if aware else []))
     drain(world)
     world.run(command("t"))
@@ -224,7 +224,7 @@ def test_a_task_that_arrives_is_dropped(world, aware):
     assert world.last("t").source == pb.TaskStatus.SOURCE_AGENT
 
 
-def test_an_executor_that_is_not_started_for_it_is_said_to_have_ended(world):
+def test_executor_of_a_task_dropped_by_a_drain_is_reported_as_exited(world):
     drain(world)
     order = Event.RunTasks(
         framework_info=world.framework,
@@ -238,7 +238,7 @@ def test_an_executor_that_is_not_started_for_it_is_said_to_have_ended(world):
     assert exited.status == -1
 
 
-def test_an_executor_that_is_started_is_not(world):
+def test_executor_started_without_a_drain_is_not_reported_as_exited(world):
     order = Event.RunTasks(
         framework_info=world.framework,
         tasks=[for_executor("t")],
@@ -248,14 +248,14 @@ def test_an_executor_that_is_started_is_not(world):
     assert world.calls(agent_pb2.Call.EXECUTOR_EXITED) == []
 
 
-def test_when_it_is_over_tasks_are_welcome(world):
+def test_tasks_are_accepted_again_after_the_drain_is_cancelled(world):
     drain(world)
     end_drain(world)
     running(world, command("t"))
     assert world.core.state.tasks[FRAMEWORK, "t"].state == pb.TASK_RUNNING
 
 
-def test_when_it_is_over_nobody_hurries_an_executor(world):
+def test_cancelling_the_drain_cancels_the_pending_executor_shutdown(world):
     on_executor(world, "t")
     drain(world, 10)
     end_drain(world)
@@ -270,7 +270,7 @@ def registered(world):
     return world.core.register_call("v", 1).register
 
 
-def test_the_master_is_told_whether_the_agent_drains(world):
+def test_registration_reports_whether_the_agent_is_draining(world):
     capabilities = [each.type for each in registered(world).capabilities]
     assert pb.AgentInfo.Capability.AGENT_DRAINING in capabilities
     assert not registered(world).draining
@@ -280,7 +280,7 @@ def test_the_master_is_told_whether_the_agent_drains(world):
     assert not registered(world).draining
 
 
-def test_an_agent_that_is_started_again_goes_on_draining(world):
+def test_restarted_agent_resumes_the_drain_with_the_remaining_grace(world):
     running(world, command("t"))
     drain(world, 30)
     world.advance(20)
@@ -300,11 +300,11 @@ def test_an_agent_that_is_started_again_goes_on_draining(world):
     assert world.last("u").reason == DRAINING
 
 
-def test_one_that_was_killed_before_it_killed_its_tasks_does_so(world):
+def test_agent_that_crashed_right_after_a_drain_kills_its_tasks_on_restart(world):
     running(world, command("t"))
     records = dict(world.records)
     drain(world)
-    # The drain was written, and no more came of it.
+    # Only the drain was checkpointed, none of its effects.
     world.records = {**records, **{k: v for k, v in world.records.items() if "agent" in k[1]}}
     world.restart()
     world.core.on_accepting_executors(world.clock.now())
@@ -312,7 +312,7 @@ def test_one_that_was_killed_before_it_killed_its_tasks_does_so(world):
     assert world.kills() == [(world.container("t"), "TERM")]
 
 
-def test_an_executor_that_comes_back_is_told_again(world):
+def test_drain_kill_is_resent_to_an_executor_after_an_agent_restart(world):
     on_executor(world, "t")
     drain(world, 30)
     world.restart()
@@ -323,7 +323,7 @@ def test_an_executor_that_comes_back_is_told_again(world):
     assert "SHUTDOWN" in world.executor_event_types("ex")
 
 
-def test_an_agent_that_was_taken_back_is_not_draining_after_a_restart(world):
+def test_cancelled_drain_stays_cancelled_after_a_restart(world):
     drain(world)
     end_drain(world)
     world.restart()
@@ -342,7 +342,7 @@ def sent_away(world):
     return [each.reason for each in world.of(MasterShutdown)]
 
 
-def test_an_agent_that_is_sent_away_ends_its_tasks_and_then_itself(world):
+def test_master_shutdown_kills_the_tasks_and_then_stops_the_agent(world):
     running(world, command("t", grace_s=7))
     send_away(world)
     assert world.kills() == [(world.container("t"), "TERM")]
@@ -354,7 +354,7 @@ def test_an_agent_that_is_sent_away_ends_its_tasks_and_then_itself(world):
     assert world.stops() == []
 
 
-def test_sent_away_twice_it_ends_once(world):
+def test_repeated_master_shutdown_stops_the_agent_once(world):
     running(world, command("t"))
     send_away(world)
     send_away(world)
@@ -363,19 +363,19 @@ def test_sent_away_twice_it_ends_once(world):
     assert len(sent_away(world)) == 1
 
 
-def test_an_agent_with_nothing_on_it_ends_at_once(world):
+def test_master_shutdown_stops_an_idle_agent_at_once(world):
     send_away(world)
     assert len(sent_away(world)) == 1
 
 
-def test_tasks_that_arrive_meanwhile_are_dropped(world):
+def test_task_arriving_after_master_shutdown_is_dropped(world):
     running(world, command("t"))
     send_away(world)
     world.run(command("u"))
     assert world.last("u").reason == pb.TaskStatus.REASON_AGENT_REMOVED
 
 
-def test_it_is_still_stopped_by_its_operator(world):
+def test_operator_stop_still_works_after_a_master_shutdown(world):
     send_away(world)
     world.core.on_stop(world.clock.now())
     world.collect()

@@ -1,4 +1,4 @@
-"""What the agent has, as the messages of the operator API."""
+"""The agent's state as operator API messages."""
 
 from agent.core import operator_views
 from mesos_py.v1 import agent_pb2
@@ -10,7 +10,7 @@ def ids(tasks):
     return [each.task_id.value for each in tasks]
 
 
-def test_tasks_by_what_is_to_be_said_of_them():
+def test_tasks_are_grouped_as_queued_launched_terminated_or_completed():
     world = AgentWorld()
     world.run(command("runs"), command("waits"), command("settled"), for_executor("queued"))
     for task_id in ("waits", "settled"):
@@ -33,17 +33,17 @@ def test_tasks_by_what_is_to_be_said_of_them():
         pb.TASK_FINISHED,
     ]
     assert (waits.state, waits.user, waits.agent_id.value) == (pb.TASK_FINISHED, "root", "A1")
-    assert waits.status_update_state == pb.TASK_STARTING  # what is in flight
+    assert waits.status_update_state == pb.TASK_STARTING  # the one in flight
 
 
-def test_a_task_of_a_user_of_its_own():
+def test_task_view_shows_the_commands_user():
     world = AgentWorld()
     world.run(command("t1", command=pb.CommandInfo(value="true", user="nobody")))
     (task,) = operator_views.tasks(world.core.state).launched_tasks
     assert task.user == "nobody"
 
 
-def test_executors_those_of_commands_made_up():
+def test_executor_view_synthesizes_command_executors_and_omits_data():
     world = AgentWorld()
     labels = pb.Labels(labels=[pb.Label(key="a")])
     custom = executor_info(data=b"secret", name="mine")
@@ -60,7 +60,7 @@ def test_executors_those_of_commands_made_up():
     assert [each.executor_info.name for each in found.completed_executors] == ["t2"]
 
 
-def test_what_a_command_is_told_in_confidence_is_not_shown():
+def test_executor_view_hides_the_commands_environment_and_uris():
     world = AgentWorld()
     variable = pb.Environment.Variable(name="PASSWORD", value="secret")
     command_info = pb.CommandInfo(
@@ -76,7 +76,7 @@ def test_what_a_command_is_told_in_confidence_is_not_shown():
     assert task.info.command == command_info
 
 
-def test_a_framework_is_completed_when_nothing_of_it_is_left():
+def test_framework_is_listed_as_completed_after_its_last_task_ends():
     world = AgentWorld()
     world.run(command("t1"), command("t2"))
     world.started("t1")
@@ -92,7 +92,7 @@ def test_a_framework_is_completed_when_nothing_of_it_is_left():
     assert shown() == (0, 1)
 
 
-def test_the_agent_by_its_port_for_http():
+def test_agent_view_reports_the_http_port_and_drain_config():
     world = AgentWorld()
     assert operator_views.agent(world.core.state).agent_info == world.core.state.info
     world.core.state.info.port, world.core.state.info.http_port = 5061, 5051

@@ -56,7 +56,7 @@ def users_of(world, executor_id):
 
 @pytest.mark.parametrize("replace", [update_framework, launch_as])
 @pytest.mark.parametrize("restart", ["never", "before", "after", "from 0.2.0"])
-def test_a_later_framework_info_does_not_change_the_user(world, replace, restart):
+def test_later_framework_info_does_not_change_a_running_containers_user(world, replace, restart):
     if restart == "from 0.2.0":
         world.forget_owners()
     if restart in ("before", "from 0.2.0"):
@@ -71,7 +71,7 @@ def test_a_later_framework_info_does_not_change_the_user(world, replace, restart
     assert (reported.user, reported.principal) == ("daemon", "ann")
 
 
-def test_a_new_container_gets_the_user_of_its_own_launch(world):
+def test_launch_as_a_new_user_does_not_change_existing_containers_users(world):
     launch_as(world, owned("bin", "ann"))
     assert world.specs()[-1].user == "bin"
     owners = world.core.register_call("0", 1).register.owners
@@ -117,7 +117,7 @@ def test_the_user_survives_the_loss_of_the_framework_record(world):
     assert users_of(world, "t1") == {"daemon"}
 
 
-def test_a_task_reports_the_user_of_its_executor_after_that_has_exited():
+def test_task_reports_its_executors_user_after_the_executor_exited():
     world = AgentWorld()
     world.run(for_executor("t", executor_info(command=pb.CommandInfo(value="x", user="bin"))))
     world.started("ex")

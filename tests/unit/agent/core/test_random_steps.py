@@ -1,6 +1,8 @@
-"""Random runs of the agent's core: whatever happens in whatever order, every task that
-was ordered ends exactly once, in order, not before its processes are gone, and in the
-end nothing is left."""
+"""Random runs of the agent core.
+
+For any order of events, every launched task terminates exactly once, with its updates in order and
+not before its processes are gone, and no state is left at the end.
+"""
 
 from __future__ import annotations
 
@@ -38,7 +40,7 @@ from tests.kit.agent.core import (
     status,
 )
 
-# "d" is the agent's own for groups.
+# "d" is the default executor for groups.
 EXECUTORS = st.sampled_from(["x", "y", "d"])
 
 
@@ -60,16 +62,16 @@ class AgentRuns(RuleBasedStateMachine):
         self.world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
         self.connected = True
         self.numbers = iter(range(1, 1_000_000))
-        # Containers by id: "asked", "running"; gone ones are not here.
+        # Container states by ID: "asked" or "running". Exited containers are removed.
         self.containers: dict[str, str] = {}
         self.launched: list[str] = []
         self.owner: dict[str, str] = {}
         self.ordered: set[str] = set()
-        # Per task: uuids in the order of their first sending, and what was acknowledged.
+        # Per task: UUIDs in the order of first sending, and the acknowledged ones.
         self.sent: dict[str, list[bytes]] = {}
         self.state_of: dict[bytes, pb.TaskState.ValueType] = {}
         self.acknowledged: set[bytes] = set()
-        # What custom executors hold, by executor: task ids.
+        # Task IDs held by each custom executor.
         self.held: dict[str, set[str]] = {}
         self.subscribed: set[str] = set()
         # Probes in flight: their numbers by container and kind.
@@ -78,7 +80,7 @@ class AgentRuns(RuleBasedStateMachine):
     # ---- Helpers ---------------------------------------------------------------------
 
     def look(self) -> None:
-        """Take the effects in as a master, executors and containers would."""
+        """Process the effects as the master, executors and containers would."""
         self.world.collect()
         effects, self.world.effects = self.world.effects, []
         for effect in effects:
@@ -112,7 +114,7 @@ class AgentRuns(RuleBasedStateMachine):
         task_id, uuid = update.status.task_id.value, update.status.uuid
         sent = self.sent.setdefault(task_id, [])
         if uuid not in self.state_of:
-            # Only the head is in flight: all before it were acknowledged.
+            # Only the first update is in flight, so all earlier ones were acknowledged.
             assert set(sent) <= self.acknowledged
             assert not any(is_terminal(self.state_of[each]) for each in sent)
             sent.append(uuid)
@@ -189,7 +191,7 @@ class AgentRuns(RuleBasedStateMachine):
 
     @rule(task_id=tasks)
     def run_again(self, task_id):
-        """The same order twice."""
+        """Repeat a launch request."""
         if self.connected and task_id in self.ordered and not self._forgotten(task_id):
             before = list(self.launched)
             self.world.run(command(task_id))
@@ -204,7 +206,7 @@ class AgentRuns(RuleBasedStateMachine):
 
     @rule(task_id=tasks, grace_s=st.sampled_from([None, 0, 1, 10]))
     def kill(self, task_id, grace_s):
-        # A master orders no kill of a task whose acknowledged end it has passed on.
+        # A master never kills a task after forwarding the acknowledgement of its terminal update.
         if self.connected and task_id in self.ordered and not self._forgotten(task_id):
             self.world.kill(task_id, grace_s)
             self.look()
@@ -293,7 +295,7 @@ class AgentRuns(RuleBasedStateMachine):
 
     @rule(data=st.data())
     def acknowledge(self, data):
-        """Whatever was sent, in any order, also again."""
+        """Acknowledge any sent update, in any order and possibly twice."""
         if self.connected and self.state_of:
             task_id = data.draw(st.sampled_from(sorted(self.sent)))
             uuid = data.draw(st.sampled_from(self.sent[task_id]))
@@ -327,7 +329,7 @@ class AgentRuns(RuleBasedStateMachine):
         self.connected = True
         self.world.register()
         self.look()
-        # What is not named is answered for by itself: its end is on the way.
+        # A task missing from the registration has its terminal update pending.
         for task_id in live - named:
             assert ("F1", task_id) in self.world.core.state.updates
 
@@ -358,7 +360,7 @@ class AgentRuns(RuleBasedStateMachine):
         assert {container for container, _ in self.probes} <= set(self.containers)
 
     def teardown(self):
-        """Let everything end: nothing may be left."""
+        """Terminate everything and check that no state is left."""
         if not self.connected:
             self.registers_again()
         self.world.core.on_stop(self.world.clock.now())
@@ -380,7 +382,7 @@ class AgentRuns(RuleBasedStateMachine):
             ]
             for task_id, uuid in pending:
                 self._acknowledge(task_id, uuid)
-            # Acknowledged out of turn while another was in flight: it is sent again.
+            # An update acknowledged out of turn, while another was in flight, is sent again.
             self.world.advance(700)
             self.look()
             for task_id in list(self.sent):

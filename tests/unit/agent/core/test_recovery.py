@@ -1,4 +1,4 @@
-"""The core after kill -9: from its records to where it was, one damaged record apart."""
+"""Recovery of the agent core from its checkpoint after kill -9, including corrupt records."""
 
 import pytest
 
@@ -46,12 +46,12 @@ def test_an_agent_that_never_registered_has_nothing_to_restore():
     assert world.core.state.agent_id == ""
 
 
-def test_the_agent_keeps_its_id(world):
+def test_agent_keeps_its_id_after_a_restart(world):
     restored = world.restart()
     assert restored.info.id.value == registered(world).agent_info.id.value == "A1"
 
 
-def test_a_running_task_goes_on_under_its_pid(world):
+def test_running_task_is_recovered_with_its_pid(world):
     world.run(command("t"))
     world.started("t", pid=77)
     world.acknowledge_all("t")
@@ -66,7 +66,7 @@ def test_a_running_task_goes_on_under_its_pid(world):
     assert world.effects == []
 
 
-def test_a_task_that_ended_meanwhile_is_reported_once_with_its_status(world):
+def test_task_that_exited_during_downtime_is_reported_once_with_its_status(world):
     world.run(command("t"))
     world.started("t")
     world.acknowledge_all("t")
@@ -94,7 +94,7 @@ def test_unacknowledged_updates_are_sent_again_in_order(world):
     assert world.states("t") == ["STARTING", "RUNNING", "FINISHED"]
 
 
-def test_an_update_that_was_acknowledged_does_not_come_again(world):
+def test_acknowledged_update_is_not_resent_after_a_restart(world):
     world.run(command("t"))
     world.acknowledge("t")
     world.started("t")
@@ -103,7 +103,7 @@ def test_an_update_that_was_acknowledged_does_not_come_again(world):
     assert world.states("t") == ["RUNNING"]
 
 
-def test_an_update_is_the_same_one_after_a_restart(world):
+def test_resent_update_keeps_its_uuid_after_a_restart(world):
     world.run(command("t"))
     uuid = world.last("t").uuid
     world.restart()
@@ -111,7 +111,7 @@ def test_an_update_is_the_same_one_after_a_restart(world):
     assert world.last("t").uuid == uuid
 
 
-def test_a_task_is_not_run_twice_when_the_order_comes_again(world):
+def test_duplicate_launch_after_a_restart_does_not_rerun_the_task(world):
     world.run(command("t"))
     world.restart()
     world.register()
@@ -120,7 +120,7 @@ def test_a_task_is_not_run_twice_when_the_order_comes_again(world):
     assert "task is here already" in world.drops()
 
 
-def test_a_task_whose_process_came_to_be_unnoticed_is_running(world):
+def test_task_that_started_during_agent_downtime_is_reported_as_running(world):
     world.run(command("t"))
     world.restart()
     world.register()
@@ -130,7 +130,7 @@ def test_a_task_whose_process_came_to_be_unnoticed_is_running(world):
     assert world.last("t").container_status.executor_pid == 5
 
 
-def test_a_task_that_was_never_started_fails_in_words(world):
+def test_task_never_started_before_the_restart_fails_with_a_message(world):
     world.run(command("t"))
     world.restart()
     world.register()
@@ -140,8 +140,8 @@ def test_a_task_that_was_never_started_fails_in_words(world):
     assert "started anew" in world.last("t").message
 
 
-def test_a_kill_goes_on_with_what_is_left_of_its_grace(world):
-    """TERM may not have gone out any more: it is said again."""
+def test_kill_resumes_with_the_remaining_grace_after_a_restart(world):
+    """Resend SIGTERM, because it may not have been sent before the crash."""
     world.run(command("t", grace_s=60))
     world.started("t")
     world.kill("t")
@@ -160,7 +160,7 @@ def test_a_kill_goes_on_with_what_is_left_of_its_grace(world):
 
 
 @pytest.mark.parametrize("step_s", [3600.0, -3600.0])
-def test_a_step_of_the_wall_clock_changes_nothing_of_the_time_that_is_left(world, step_s):
+def test_wall_clock_step_across_a_restart_does_not_shift_deadlines(world, step_s):
     dying, limited = command("dying", grace_s=60), command("limited")
     limited.max_completion_time.nanoseconds = 100 * 10**9
     for task in (dying, limited):
@@ -181,7 +181,7 @@ def test_a_step_of_the_wall_clock_changes_nothing_of_the_time_that_is_left(world
     assert world.kills()[2:] == [(ended, "KILL")]
 
 
-def test_what_was_to_be_killed_at_once_is_killed_again(world):
+def test_immediate_kill_is_repeated_after_a_restart(world):
     world.run(command("t"))
     world.started("t")
     world.kill("t", grace_s=0)
@@ -190,7 +190,7 @@ def test_what_was_to_be_killed_at_once_is_killed_again(world):
     assert world.kills() == [(container, "KILL")]
 
 
-def test_a_cause_is_told_after_the_restart(world):
+def test_limitation_reason_survives_a_restart(world):
     world.run(command("t"))
     world.started("t")
     limitation = pb.TaskResourceLimitation(resources=Resources.of(mem=64).to_proto())
@@ -208,7 +208,7 @@ def test_a_cause_is_told_after_the_restart(world):
     assert last.limitation == limitation
 
 
-def test_max_completion_time_counts_from_the_launch(world):
+def test_max_completion_time_counts_from_the_launch_across_a_restart(world):
     task = command("t")
     task.max_completion_time.nanoseconds = 100 * 10**9
     world.run(task)
@@ -222,7 +222,7 @@ def test_max_completion_time_counts_from_the_launch(world):
     assert [number for _, number in world.kills()] == ["KILL"]
 
 
-def test_a_framework_that_is_gone_stays_gone(world):
+def test_removed_framework_stays_removed_after_a_restart(world):
     world.run(command("t"))
     world.started("t")
     world.acknowledge_all("t")
@@ -237,7 +237,7 @@ def test_a_framework_that_is_gone_stays_gone(world):
 # ---- Damage -----------------------------------------------------------------------------
 
 
-def test_a_damaged_task_is_ended_and_the_others_go_on(world):
+def test_task_with_a_corrupt_record_is_killed_and_others_keep_running(world):
     world.run(command("a"), command("b"))
     world.started("a")
     world.started("b")
@@ -254,7 +254,7 @@ def test_a_damaged_task_is_ended_and_the_others_go_on(world):
     assert [task.task_id.value for task in registered(world).tasks] == ["b"]
 
 
-def test_a_task_whose_container_is_damaged_is_ended_before_it_is_reported(world):
+def test_task_with_a_corrupt_container_record_is_killed_then_failed(world):
     world.run(command("a"))
     world.started("a")
     world.acknowledge_all("a")
@@ -267,7 +267,7 @@ def test_a_task_whose_container_is_damaged_is_ended_before_it_is_reported(world)
     assert world.states("a") == ["FAILED"]
 
 
-def test_of_a_damaged_task_without_a_container_only_the_id_is_told(world):
+def test_task_with_all_records_corrupt_is_reported_as_lost(world):
     world.run(command("a"))
     world.restart(damaged=[*keys(world, TASK), *keys(world, CONTAINER), *keys(world, UPDATE)])
     world.register()
@@ -276,7 +276,7 @@ def test_of_a_damaged_task_without_a_container_only_the_id_is_told(world):
     assert not keys(world, TASK)
 
 
-def test_a_damaged_task_of_an_executor_is_killed_there(world):
+def test_executor_task_with_a_corrupt_record_is_killed_via_its_executor(world):
     world.run(for_executor("a"))
     world.started("ex")
     world.subscribe("ex")
@@ -286,7 +286,7 @@ def test_a_damaged_task_of_an_executor_is_killed_there(world):
     assert world.executor_event_types("ex") == ["SUBSCRIBED", "KILL"]
 
 
-def test_a_damaged_update_of_an_end_is_made_anew(world):
+def test_corrupt_terminal_update_is_regenerated(world):
     world.run(command("a"))
     world.started("a")
     world.acknowledge_all("a")
@@ -297,19 +297,19 @@ def test_a_damaged_update_of_an_end_is_made_anew(world):
     assert "damaged" in world.last("a").message
 
 
-def test_a_damaged_framework_costs_no_task(world):
+def test_corrupt_framework_record_loses_no_task(world):
     world.run(command("a"))
     world.started("a")
     world.restart(damaged=keys(world, Kind.FRAMEWORK))
     assert [task.task_id.value for task in registered(world).tasks] == ["a"]
 
 
-def test_without_the_agents_own_record_nothing_is_done(world):
+def test_corrupt_agent_record_prevents_recovery(world):
     with pytest.raises(InvalidValue, match="agent record"):
         world.restart(damaged=[(Kind.AGENT, AGENT_KEY)])
 
 
-def test_bytes_that_are_no_message_are_damage():
+def test_unparsable_agent_record_is_rejected_with_a_recover_hint():
     with pytest.raises(InvalidValue, match="--recover"):
         agent_record([Record(Kind.AGENT, AGENT_KEY, b"\xff\xff")])
 
@@ -318,7 +318,7 @@ def test_bytes_that_are_no_message_are_damage():
 
 
 @pytest.mark.parametrize("aware", [False, True])
-def test_after_a_reboot_what_ran_is_gone_and_says_why(aware):
+def test_tasks_are_lost_or_gone_with_a_reboot_message_after_a_reboot(aware):
     world = AgentWorld()
     if aware:
         world.framework = framework_info(CAPABILITY.PARTITION_AWARE)
@@ -346,20 +346,20 @@ def saved(world: AgentWorld):
     return world.core.saved_containers()
 
 
-def test_more_resources_and_more_attributes_are_accepted(world):
+def test_restart_with_an_added_attribute_is_accepted(world):
     attribute = pb.Attribute(name="rack", type=pb.Value.TEXT, text=pb.Value.Text(value="r1"))
     more = changed(attributes=[attribute])
     require_compatible(agent_info(), more, saved(world))
 
 
-def test_fewer_resources_are_accepted_while_what_runs_fits(world):
+def test_restart_with_fewer_resources_is_accepted_if_running_tasks_fit(world):
     less = agent_info()
     del less.resources[:]
     less.resources.extend(Resources.of(cpus=6, mem=10).to_proto())
     require_compatible(agent_info(), less, saved(world))
 
 
-def test_too_few_resources_are_refused_in_plain_words(world):
+def test_restart_with_too_few_resources_for_running_tasks_is_rejected(world):
     less = agent_info()
     del less.resources[:]
     less.resources.extend(Resources.of(cpus=5, mem=1024).to_proto())
@@ -368,7 +368,7 @@ def test_too_few_resources_are_refused_in_plain_words(world):
     require_compatible(agent_info(), less, [])
 
 
-def test_an_attribute_that_placed_a_task_may_not_change(world):
+def test_attributes_cannot_change_or_be_removed_while_tasks_run(world):
     def rack(value):
         text = pb.Value.Text(value=value)
         return changed(attributes=[pb.Attribute(name="rack", type=pb.Value.TEXT, text=text)])
@@ -379,7 +379,7 @@ def test_an_attribute_that_placed_a_task_may_not_change(world):
         require_compatible(rack("r1"), new, [])
 
 
-def test_another_host_name_is_refused_and_the_way_out_is_named(world):
+def test_changed_hostname_is_rejected_with_a_recover_cleanup_hint(world):
     other = agent_info()
     other.hostname = "elsewhere"
     with pytest.raises(InvalidValue, match=r"was 'host'.*--recover cleanup"):
@@ -389,13 +389,13 @@ def test_another_host_name_is_refused_and_the_way_out_is_named(world):
 # ---- What is written --------------------------------------------------------------------
 
 
-def test_a_step_without_changes_writes_nothing(world):
+def test_step_without_state_changes_writes_no_checkpoint_records(world):
     world.collect()
     world.core.on_executor_message((FRAMEWORK, "nobody"), b"")
     assert world.core.take_changes() == []
 
 
-def test_records_are_gone_with_what_they_are_about(world):
+def test_records_of_finished_tasks_and_executors_are_deleted(world):
     world.run(command("t"), for_executor("a", executor_info("ex")))
     world.started("t")
     world.started("ex")
@@ -409,7 +409,7 @@ def test_records_are_gone_with_what_they_are_about(world):
     assert {kind for kind, _ in world.records} <= {Kind.AGENT, Kind.FRAMEWORK}
 
 
-def test_after_a_damaged_update_the_others_keep_their_records(world):
+def test_corrupt_update_record_does_not_affect_later_updates(world):
     world.run(command("t"))
     world.acknowledge("t")
     world.started("t")

@@ -1,4 +1,4 @@
-"""Custom executors over a restart of their agent, and what waits for the checkpoint."""
+"""Custom executors across an agent restart, and timeouts while the checkpoint is unwritable."""
 
 import pytest
 
@@ -16,13 +16,13 @@ def world() -> AgentWorld:
 
 
 def updates(world: AgentWorld) -> list[tuple[str, ...]]:
-    """The keys of the records of updates."""
+    """Return the keys of the update records."""
     return [key for kind, key in world.records if kind is Kind.UPDATE]
 
 
 @pytest.fixture
 def custom(world: AgentWorld) -> AgentWorld:
-    """With an executor that has one task running, and one that it never heard of."""
+    """Restart an agent whose executor has one running task and one undelivered task."""
     world.run(for_executor("a"))
     world.started("ex")
     world.subscribe("ex")
@@ -35,7 +35,7 @@ def custom(world: AgentWorld) -> AgentWorld:
     return world
 
 
-def test_an_executor_that_comes_back_gets_what_it_does_not_have(custom):
+def test_resubscribed_executor_gets_only_its_undelivered_tasks(custom):
     assert custom.subscribe("ex") is None
     launched = [
         each.launch.task.task_id.value
@@ -46,7 +46,7 @@ def test_an_executor_that_comes_back_gets_what_it_does_not_have(custom):
     assert custom.limits() == [str(Resources.of(cpus=2.5))]
 
 
-def test_an_update_that_an_executor_repeats_is_taken_once(custom):
+def test_update_repeated_after_a_restart_is_dropped_as_a_duplicate(custom):
     update = status("a", pb.TASK_RUNNING, b"1" * 16)
     subscribe = executor_pb2.Call.Update(status=update)
     custom.subscribe("ex", unacknowledged_updates=[subscribe])
@@ -54,7 +54,7 @@ def test_an_update_that_an_executor_repeats_is_taken_once(custom):
     assert "update came twice" in custom.drops()
 
 
-def test_an_executor_that_does_not_come_back_is_killed(custom):
+def test_executor_that_does_not_resubscribe_after_a_restart_is_killed(custom):
     custom.advance(10.1)
     assert [number for _, number in custom.kills()] == ["KILL"]
     custom.ended("ex", status=9)
@@ -62,7 +62,7 @@ def test_an_executor_that_does_not_come_back_is_killed(custom):
     assert custom.last("a").reason == custom.last("b").reason == reason
 
 
-def test_the_time_of_executors_begins_when_they_can_connect(custom):
+def test_reregistration_timeout_starts_when_executors_can_connect(custom):
     custom.advance(9)
     custom.core.on_accepting_executors(custom.clock.now())
     custom.advance(9)
@@ -71,7 +71,7 @@ def test_the_time_of_executors_begins_when_they_can_connect(custom):
     assert [number for _, number in custom.kills()] == ["KILL"]
 
 
-def test_while_the_checkpoint_cannot_be_written_nobody_is_judged(custom):
+def test_executor_timeouts_pause_while_the_checkpoint_is_unwritable(custom):
     custom.core.on_checkpoint(writable=False, now=custom.clock.now())
     custom.advance(100)
     assert custom.kills() == []
@@ -82,7 +82,7 @@ def test_while_the_checkpoint_cannot_be_written_nobody_is_judged(custom):
     assert [number for _, number in custom.kills()] == ["KILL"]
 
 
-def test_a_grace_ends_also_while_the_checkpoint_cannot_be_written(world):
+def test_kill_grace_period_expires_while_the_checkpoint_is_unwritable(world):
     world.run(command("t", grace_s=3))
     world.started("t")
     world.kill("t")
@@ -91,7 +91,7 @@ def test_a_grace_ends_also_while_the_checkpoint_cannot_be_written(world):
     assert [number for _, number in world.kills()] == ["TERM", "KILL"]
 
 
-def test_a_kill_of_a_task_reaches_an_executor_that_comes_back(world):
+def test_pending_kill_is_sent_to_an_executor_that_resubscribes(world):
     world.run(for_executor("a"))
     world.started("ex")
     world.subscribe("ex")
@@ -102,7 +102,7 @@ def test_a_kill_of_a_task_reaches_an_executor_that_comes_back(world):
     assert world.executor_event_types("ex") == ["SUBSCRIBED", "KILL"]
 
 
-def test_executors_are_told_for_how_long_to_wait():
+def test_executor_environment_has_the_recovery_timeout_and_backoff():
     world = AgentWorld(recovery_timeout_s=900.0)
     world.framework.checkpoint = True
     world.run(for_executor("a"))
@@ -112,7 +112,7 @@ def test_executors_are_told_for_how_long_to_wait():
     assert environment["MESOS_SUBSCRIPTION_BACKOFF_MAX"] == "2secs"
 
 
-def test_executors_are_not_told_to_wait_for_an_agent_that_ends_its_tasks():
+def test_executor_gets_no_recovery_variables_if_tasks_end_with_the_agent():
     world = AgentWorld()
     world.framework.checkpoint = True
     world.run(for_executor("a"))
@@ -123,7 +123,7 @@ def test_executors_are_not_told_to_wait_for_an_agent_that_ends_its_tasks():
 
 @pytest.mark.long
 @pytest.mark.extended
-def test_the_acknowledged_updates_of_a_task_that_are_remembered_are_bounded(world):
+def test_checkpointed_acknowledged_updates_per_task_are_bounded(world):
     world.run(for_executor("a"))
     world.started("ex")
     world.subscribe("ex")

@@ -1,4 +1,4 @@
-"""What the agent tells a master that it registers with, and what it answers after."""
+"""The agent's registration message, and its responses to the master afterwards."""
 
 from mesos_py.v1 import agent_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -30,7 +30,7 @@ def reconcile(world: AgentWorld, *task_ids: str, partition_aware: bool = False) 
     world.master(Event(type=Event.RECONCILE, reconcile=Event.Reconcile(tasks=expected)))
 
 
-def test_a_new_agent_registers_without_an_id_and_keeps_the_one_that_it_gets():
+def test_new_agent_registers_without_an_id_and_keeps_the_assigned_one():
     world = AgentWorld(registered=False)
     assert register(world).agent_info.id.value == ""
     assert (register(world).version, register(world).protocol_version) == ("1.2", 1)
@@ -38,7 +38,7 @@ def test_a_new_agent_registers_without_an_id_and_keeps_the_one_that_it_gets():
     assert register(world).agent_info.id.value == "A7"
 
 
-def test_a_returning_agent_names_live_tasks_and_those_whose_end_is_unacknowledged():
+def test_reregistration_lists_live_and_unacknowledged_terminal_tasks():
     world = AgentWorld()
     for name in ("runs", "ended", "forgotten"):
         world.run(command(name))
@@ -58,7 +58,7 @@ def test_a_returning_agent_names_live_tasks_and_those_whose_end_is_unacknowledge
     assert [info.id.value for info in register(world).frameworks] == ["F1"]
 
 
-def test_a_task_is_told_with_the_cost_of_its_end():
+def test_registration_includes_a_tasks_revocation_cost():
     world = AgentWorld()
     world.run(command("dear", revocation_cost=0.0), command("plain"))
     reported = {task.task_id.value: task for task in register(world).tasks}
@@ -66,7 +66,7 @@ def test_a_task_is_told_with_the_cost_of_its_end():
     assert not reported["plain"].HasField("revocation_cost")
 
 
-def test_a_task_is_told_with_its_resources_role_labels_and_latest_status():
+def test_registration_includes_task_resources_role_labels_and_status():
     world = AgentWorld()
     labels = pb.Labels(labels=[pb.Label(key="k", value="v")])
     world.framework.roles.append("ads")
@@ -78,12 +78,12 @@ def test_a_task_is_told_with_its_resources_role_labels_and_latest_status():
     assert task.labels == labels
     assert task.kill_policy.grace_period.nanoseconds == 4 * 10**9
     assert task.statuses[-1].container_status.executor_pid == 9
-    # The head is still the first update, the state the newest.
+    # The in-flight update is still the first one, while the state is the latest.
     assert task.status_update_state == pb.TASK_STARTING
     assert task.state == pb.TASK_RUNNING
 
 
-def test_a_task_is_told_with_its_limits():
+def test_registration_includes_a_tasks_limits():
     world = AgentWorld()
     world.run(command("t"))
     task = world.core.state.tasks["F1", "t"]
@@ -91,7 +91,7 @@ def test_a_task_is_told_with_its_limits():
     assert register(world).tasks[0].limits["mem"].value == 64
 
 
-def test_custom_executors_are_named_and_their_queued_tasks_are_staging():
+def test_registration_lists_custom_executors_and_queued_tasks_as_staging():
     world = AgentWorld()
     world.run(for_executor("a"), command("c"))
     call = register(world)
@@ -104,7 +104,7 @@ def test_custom_executors_are_named_and_their_queued_tasks_are_staging():
     assert call.tasks[0].executor_id.value == "ex"
 
 
-def test_what_an_executor_has_sent_with_a_status_is_not_sent_again_at_each_registration():
+def test_registration_omits_the_data_field_of_task_statuses():
     world = AgentWorld()
     world.run(for_executor("a"))
     world.started("ex")
@@ -113,13 +113,13 @@ def test_what_an_executor_has_sent_with_a_status_is_not_sent_again_at_each_regis
     reported = register(world)
     assert reported.tasks[0].statuses[-1].state == pb.TASK_RUNNING
     assert reported.ByteSize() < 10_000
-    # The update itself has it still.
+    # The update itself still carries the data.
     world.core.on_disconnected()
     world.register()
     assert len(world.last("a").data) == 1_000_000
 
 
-def test_tasks_of_a_removed_framework_are_named_until_their_processes_are_gone():
+def test_removed_frameworks_tasks_are_listed_until_their_processes_exit():
     world = AgentWorld()
     world.run(command("t"))
     world.started("t")
@@ -130,7 +130,7 @@ def test_tasks_of_a_removed_framework_are_named_until_their_processes_are_gone()
     assert not register(world).tasks
 
 
-def test_all_heads_are_sent_again_when_the_agent_has_registered_again():
+def test_pending_updates_are_resent_after_reregistration():
     world = AgentWorld()
     world.run(command("a"), command("b"))
     world.core.on_disconnected()
@@ -142,7 +142,7 @@ def test_all_heads_are_sent_again_when_the_agent_has_registered_again():
     assert world.updates("a")[0].latest_state == pb.TASK_RUNNING
 
 
-def test_a_master_that_gives_it_another_id_ends_the_agent():
+def test_agent_stops_if_the_master_assigns_a_different_id():
     world = AgentWorld()
     world.register("A2")
     (stop,) = world.stops()
@@ -150,7 +150,7 @@ def test_a_master_that_gives_it_another_id_ends_the_agent():
     assert "A2" in stop.reason
 
 
-def test_tasks_that_the_master_expects_and_that_never_arrived_are_answered():
+def test_reconciliation_reports_an_unknown_task_as_lost():
     world = AgentWorld()
     world.run(command("here"))
     reconcile(world, "here", "lost")
@@ -165,13 +165,13 @@ def test_tasks_that_the_master_expects_and_that_never_arrived_are_answered():
     assert len(world.core.state.updates) == 1
 
 
-def test_for_a_partition_aware_framework_they_were_dropped():
+def test_reconciliation_reports_dropped_to_a_partition_aware_framework():
     world = AgentWorld()
     reconcile(world, "lost", partition_aware=True)
     assert world.last("lost").state == pb.TASK_DROPPED
 
 
-def test_a_framework_that_changes_is_known_in_its_new_form():
+def test_update_framework_applies_to_known_frameworks_only():
     world = AgentWorld()
     world.run(command("t"))
     world.started("t")
@@ -187,7 +187,7 @@ def test_a_framework_that_changes_is_known_in_its_new_form():
     assert world.drops() == ["update of an unknown framework"]
 
 
-def test_the_heads_of_a_framework_that_subscribed_anew_are_sent_again():
+def test_pending_updates_are_resent_when_the_scheduler_resubscribes():
     world = AgentWorld()
     world.run(command("t"))
     before = len(world.updates("t"))
@@ -199,13 +199,13 @@ def test_the_heads_of_a_framework_that_subscribed_anew_are_sent_again():
     assert len(world.updates("t")) == before
 
 
-def test_an_event_of_a_newer_master_is_ignored():
+def test_unknown_master_event_is_ignored():
     world = AgentWorld()
     world.master(Event(type=99))  # type: ignore[arg-type]
     assert world.drops() == ["unknown event"]
 
 
-def test_an_executors_update_after_the_link_is_back_goes_out_in_order():
+def test_updates_queued_while_disconnected_are_sent_in_order():
     world = AgentWorld()
     world.run(for_executor("a"))
     world.started("ex")
@@ -222,7 +222,7 @@ def test_an_executors_update_after_the_link_is_back_goes_out_in_order():
 # ---- Leaderships ------------------------------------------------------------------------
 
 
-def test_the_newest_leadership_that_gave_orders_is_told_to_whoever_leads():
+def test_registration_reports_the_highest_leader_epoch_seen():
     world = AgentWorld()
     assert register(world).epoch == 0
     for epoch in (5, 4, 0):
@@ -232,7 +232,7 @@ def test_the_newest_leadership_that_gave_orders_is_told_to_whoever_leads():
     assert register(world).epoch == 6
 
 
-def test_the_leadership_is_known_after_a_restart():
+def test_leader_epoch_survives_a_restart():
     world = AgentWorld()
     world.core.on_epoch(5)
     world.run(command("t"))
@@ -240,7 +240,7 @@ def test_the_leadership_is_known_after_a_restart():
     assert register(world).epoch == 5
 
 
-def test_the_first_leadership_is_written_down_with_the_id_that_it_gave():
+def test_first_leader_epoch_is_checkpointed_with_the_agent_id():
     world = AgentWorld(registered=False)
     world.core.on_epoch(5)
     world.register("A7")
@@ -248,7 +248,7 @@ def test_the_first_leadership_is_written_down_with_the_id_that_it_gave():
     assert (register(world).epoch, register(world).agent_info.id.value) == (5, "A7")
 
 
-def test_a_registration_with_the_same_leadership_keeps_it():
+def test_reregistration_keeps_the_checkpointed_leader_epoch():
     world = AgentWorld()
     world.core.on_epoch(5)
     world.register("A1")

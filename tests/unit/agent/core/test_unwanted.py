@@ -1,4 +1,4 @@
-"""Containers of tasks and executors that an operator has ended: TERM is followed by KILL."""
+"""Task and executor containers killed by an operator: SIGTERM, then SIGKILL."""
 
 import pytest
 
@@ -17,7 +17,7 @@ def unwanted(world: AgentWorld, executor_id: str, signal: Signal) -> None:
     world.collect()
 
 
-def test_a_command_that_does_not_end_by_term_is_killed_after_its_grace(world):
+def test_operator_sigterm_escalates_to_sigkill_after_the_grace_period(world):
     world.run(command("t1"), command("t2", grace_s=7))
     for name in ("t1", "t2"):
         world.started(name)
@@ -29,7 +29,7 @@ def test_a_command_that_does_not_end_by_term_is_killed_after_its_grace(world):
     assert world.kills()[3:] == [(world.container("t2"), "KILL")]
 
 
-def test_its_task_ends_as_it_does_for_nobody_has_killed_that(world):
+def test_operator_signal_leaves_the_task_state_to_the_exit_status(world):
     for name, ends, state in (("t1", 0, "FINISHED"), ("t2", 15, "FAILED")):
         world.run(command(name))
         world.started(name)
@@ -42,7 +42,7 @@ def test_its_task_ends_as_it_does_for_nobody_has_killed_that(world):
     assert [signal for _, signal in world.kills()] == ["TERM", "TERM"]
 
 
-def test_kill_is_sent_at_once_also_after_term(world):
+def test_operator_sigkill_is_sent_at_once_even_after_sigterm(world):
     world.run(command("t"))
     world.started("t")
     unwanted(world, "t", Signal.TERM)
@@ -51,10 +51,10 @@ def test_kill_is_sent_at_once_also_after_term(world):
     assert [signal for _, signal in world.kills()] == ["TERM", "KILL"]
 
 
-def test_an_executor_has_the_grace_of_a_shutdown(world):
+def test_operator_sigterm_gives_an_executor_the_shutdown_grace_period(world):
     world.run(for_executor("t"))
     world.started("ex")
-    # As one that has not connected yet: that it does not is no cause of its end any more.
+    # The executor has not subscribed, but the registration timeout no longer applies.
     unwanted(world, "ex", Signal.TERM)
     assert [signal for _, signal in world.kills()] == ["TERM"]
     world.advance(5)
@@ -64,7 +64,7 @@ def test_an_executor_has_the_grace_of_a_shutdown(world):
     assert world.last("t").reason == pb.TaskStatus.REASON_EXECUTOR_TERMINATED
 
 
-def test_one_that_runs_tasks_is_sent_term_itself(world):
+def test_operator_sigterm_goes_directly_to_an_executor_with_tasks(world):
     world.run(for_executor("t"))
     world.started("ex")
     world.subscribe("ex")
@@ -73,7 +73,7 @@ def test_one_that_runs_tasks_is_sent_term_itself(world):
     assert [signal for _, signal in world.kills()] == ["TERM"]
 
 
-def test_of_what_is_not_there_nothing_comes(world):
+def test_operator_kill_of_an_unknown_container_is_dropped(world):
     world.core.on_kill_requested("c9", Signal.KILL, world.clock.now())
     world.collect()
     assert world.kills() == []

@@ -1,4 +1,4 @@
-"""What a task of a group is started with."""
+"""The environment, program and user with which a group task is started."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def task(value="run", **more):
     )
 
 
-def test_a_task_has_what_the_agent_tells_tasks_and_its_own_directory():
+def test_group_task_environment_has_its_own_sandbox_id_and_ports():
     variables = [pb.Environment.Variable(name="A", value="b")]
     given = task(environment=pb.Environment(variables=variables))
     assert description.environment_of(given, INHERITED, EXECUTOR, "10.0.0.1") == {
@@ -51,23 +51,23 @@ def test_a_task_has_what_the_agent_tells_tasks_and_its_own_directory():
     }
 
 
-def test_an_address_of_its_own_is_not_the_agents():
+def test_agent_ip_is_not_exported_if_the_executor_has_its_own_network():
     own = pb.ExecutorInfo(container=pb.ContainerInfo(network_infos=[pb.NetworkInfo()]))
     assert "MESOS_CONTAINER_IP" not in description.environment_of(task(), INHERITED, own, "1.2.3.4")
 
 
-def test_a_command_that_nobody_can_run_is_refused():
+def test_non_shell_command_without_an_executable_is_rejected():
     with pytest.raises(InvalidValue):
         description.program_of(task("", shell=False))
 
 
-def test_its_user_is_the_commands_or_else_the_frameworks():
+def test_command_user_overrides_the_framework_user():
     framework = pb.FrameworkInfo(user="f")
     assert description.user_of(task(), framework) == "f"
     assert description.user_of(task(user="u"), framework) == "u"
 
 
-def test_the_process_is_told_the_limits_of_fetching_but_has_no_cache():
+def test_executor_command_line_passes_fetch_limits_without_a_cache():
     limits = Limits(max_bytes=7, frameworks_home="/h")
     assert limits_of(command_line(limits, "/srv")[-2]) == Limits(
         cache_bytes=0, max_bytes=7, frameworks_home="/h"

@@ -1,4 +1,4 @@
-"""The agent's own executor: what becomes of groups, decided without processes."""
+"""The default executor's task group logic, without real processes."""
 
 import signal
 from dataclasses import dataclass, field
@@ -23,7 +23,7 @@ class Appointment:
 
 @dataclass
 class FakeHost:
-    """Starts nothing; `instead` says what becomes of the start of a task."""
+    """A host that starts no processes. `instead` overrides the start of given tasks."""
 
     reported: list = field(default_factory=list)
     signals: list = field(default_factory=list)
@@ -80,7 +80,7 @@ def groups(host):
     return host.groups
 
 
-def test_a_group_starts_and_each_end_is_its_own(host, groups):
+def test_successful_task_exit_leaves_its_siblings_running(host, groups):
     groups.launch([task("a"), task("b")])
     assert host.states("a") == host.states("b") == ["STARTING", "RUNNING"]
     groups.ended("a", Exit(0))
@@ -89,7 +89,7 @@ def test_a_group_starts_and_each_end_is_its_own(host, groups):
     assert len(groups) == 1
 
 
-def test_one_that_fails_takes_the_others_of_its_group_with_it(host, groups):
+def test_failed_task_kills_the_rest_of_its_group_only(host, groups):
     groups.launch([task("a"), task("b"), task("c", grace_s=7)])
     groups.launch([task("other")])
     groups.ended("a", Exit(3 << 8))
@@ -99,13 +99,13 @@ def test_one_that_fails_takes_the_others_of_its_group_with_it(host, groups):
     assert host.due() == [3.0, 7.0]
     groups.ended("b", Exit(0))
     groups.ended("c", Exit(15))
-    # Killed, whatever it says of itself.
+    # Both are KILLED, whatever their exit status.
     assert host.states("b")[-1] == host.states("c")[-1] == "KILLED"
     assert host.due() == []
     assert host.states("other") == ["STARTING", "RUNNING"]
 
 
-def test_the_kill_of_one_ends_the_group_when_it_has_ended(host, groups):
+def test_siblings_are_killed_only_after_the_killed_task_has_exited(host, groups):
     groups.launch([task("a"), task("b")])
     groups.kill("a", 1.5)
     assert host.signals == [("a", "SIGTERM")]
@@ -115,7 +115,7 @@ def test_the_kill_of_one_ends_the_group_when_it_has_ended(host, groups):
     assert host.signals[1:] == [("b", "SIGTERM")]
 
 
-def test_after_the_grace_it_is_made_to_end(host, groups):
+def test_sigkill_follows_sigterm_after_the_grace_period(host, groups):
     groups.launch([task("a")])
     groups.kill("a", None)
     (force,) = host.appointments
@@ -132,12 +132,12 @@ def test_a_second_kill_may_only_shorten_the_grace(host, groups):
     assert host.signals == [("a", "SIGTERM"), ("a", "SIGKILL")]
 
 
-def test_a_kill_of_an_unknown_task_is_passed_over(host, groups):
+def test_kill_of_an_unknown_task_is_ignored(host, groups):
     groups.kill("gone", 1)
     assert host.signals == []
 
 
-def test_killing_is_told_to_who_wants_to_know(host, groups):
+def test_task_killing_is_reported_once_if_the_framework_supports_it(host, groups):
     groups.reports_killing = True
     groups.launch([task("a")])
     groups.kill("a", None)
@@ -145,7 +145,7 @@ def test_killing_is_told_to_who_wants_to_know(host, groups):
     assert host.states("a") == ["STARTING", "RUNNING", "KILLING"]
 
 
-def test_one_that_cannot_be_started_keeps_those_after_it_from_starting(host, groups):
+def test_start_failure_stops_later_tasks_of_the_group_from_starting(host, groups):
     host.instead["b"] = lambda task_id: groups.failed(task_id, "no such file")
     groups.launch([task("a"), task("b"), task("c")])
     assert host.starts == ["a", "b"]
@@ -156,7 +156,7 @@ def test_one_that_cannot_be_started_keeps_those_after_it_from_starting(host, gro
     assert len(groups) == 0
 
 
-def test_one_that_is_killed_while_it_is_prepared_was_killed(host, groups):
+def test_task_killed_during_preparation_is_reported_as_killed(host, groups):
     host.instead["a"] = lambda _: None
     groups.launch([task("a")])
     groups.kill("a", None)
@@ -164,7 +164,7 @@ def test_one_that_is_killed_while_it_is_prepared_was_killed(host, groups):
     assert host.states("a") == ["STARTING", "KILLED"]
 
 
-def test_one_that_starts_although_it_was_killed_is_ended_at_once(host, groups):
+def test_task_that_starts_after_its_kill_gets_sigkill_at_once(host, groups):
     host.instead["a"] = lambda _: None
     groups.launch([task("a")])
     groups.kill("a", None)
@@ -174,7 +174,7 @@ def test_one_that_starts_although_it_was_killed_is_ended_at_once(host, groups):
     assert host.states("a") == ["STARTING", "RUNNING", "KILLED"]
 
 
-def test_a_shutdown_ends_all_with_its_own_grace(host, groups):
+def test_shutdown_kills_all_tasks_with_the_shutdown_grace_period(host, groups):
     groups.launch([task("a", grace_s=60)])
     groups.launch([task("b")])
     groups.shut_down(2)
@@ -185,10 +185,10 @@ def test_a_shutdown_ends_all_with_its_own_grace(host, groups):
     assert host.last("b") == "Command terminated with signal SIGKILL"
 
 
-def test_the_id_of_a_task_that_has_ended_may_come_again(host, groups):
+def test_reused_task_id_does_not_belong_to_its_former_group(host, groups):
     groups.launch([task("a"), task("b")])
     groups.ended("a", Exit(0))
     groups.launch([task("a")])
-    # That one is not of the first group.
+    # The new "a" is not part of the first group.
     groups.ended("b", Exit(256))
     assert host.signals == []

@@ -1,4 +1,4 @@
-"""Archives that nobody vouches for: what is in them stays beneath the sandbox."""
+"""Extraction of untrusted archives, whose contents must stay inside the sandbox."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Sandbox:
         self.path = path
         path.mkdir()
         self.fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-        # What must not change.
+        # A file outside the sandbox that must not change.
         self.canary = path.parent / "canary"
         self.canary.write_text("unharmed")
 
@@ -107,14 +107,14 @@ def test_a_tar_is_unpacked_with_its_modes_and_links(sandbox, compression):
     root = sandbox.path
     assert (root / "link").read_bytes() == (root / "dir/up").read_bytes() == b"x"
     assert stat.S_IMODE((root / "dir/tool").stat().st_mode) == 0o755
-    # Its owner can always read, write and remove what was fetched for him.
+    # The owner can always read, write and remove fetched files.
     assert stat.S_IMODE((root / "plain").stat().st_mode) == 0o600
     assert stat.S_IMODE((root / "dir").stat().st_mode) == 0o700
     assert (root / "same").stat().st_ino == (root / "plain").stat().st_ino
 
 
 @pytest.mark.parametrize("compression", ["gz", "bz2", "xz", "zst"])
-def test_a_single_file_is_unpacked_beside_it(sandbox, compression):
+def test_compressed_single_file_is_unpacked_without_its_suffix(sandbox, compression):
     data = COMPRESSORS[compression](b"one") + COMPRESSORS[compression](b"two")
     assert sandbox.unpack(data, f"text.{compression}") == 1
     assert (sandbox.path / "text").read_bytes() == b"onetwo"
@@ -148,7 +148,7 @@ def test_a_zip_is_unpacked_with_modes_if_it_has_them(sandbox):
         ("a.TAR", None),
     ],
 )
-def test_what_a_file_is_is_told_by_its_name(name, kind):
+def test_archive_format_is_detected_from_the_file_name(name, kind):
     found = format_of(name)
     assert (found.kind.name if found else None) == kind
 
@@ -164,14 +164,14 @@ def test_what_a_file_is_is_told_by_its_name(name, kind):
         ("/".join(["d"] * 70), "directories deep"),
     ],
 )
-def test_names_that_lead_elsewhere_are_refused(sandbox, name, why):
+def test_absolute_escaping_or_too_deep_entry_names_are_rejected(sandbox, name, why):
     sandbox.refused(tar(member(name)), "a.tar", why)
     sandbox.refused(zipped(name), "a.zip", why)
     sandbox.refused(tar(member(name, tarfile.DIRTYPE)), "a.tar", why)
 
 
 @pytest.mark.parametrize("target", ["/etc", "..", "../canary", "x/../../canary", "x/..", ""])
-def test_links_that_lead_out_are_refused(sandbox, target):
+def test_links_pointing_outside_the_sandbox_are_rejected(sandbox, target):
     links = (tarfile.SYMTYPE, tarfile.LNKTYPE)
     for kind in links:
         info = member("link", kind, linkname=target)
@@ -179,14 +179,14 @@ def test_links_that_lead_out_are_refused(sandbox, target):
     sandbox.refused(zipped("link", target.encode(), stat.S_IFLNK), "a.zip", "leads out")
 
 
-def test_what_passes_through_a_link_is_refused_wherever_it_leads(sandbox):
+def test_entry_path_through_any_symlink_is_rejected(sandbox):
     inside = tar(
         member("dir", tarfile.DIRTYPE, mode=0o755),
         member("link", tarfile.SYMTYPE, linkname="dir"),
         member("link/x"),
     )
     sandbox.refused(inside, "a.tar", "'link' is a link or a file, not a directory")
-    # A link that was there before, as an archive fetched first may leave it.
+    # An existing symlink, as an earlier archive could leave.
     (sandbox.path / "out").symlink_to(sandbox.path.parent)
     sandbox.refused(tar(member("out/canary")), "a.tar", "'out' is a link")
     sandbox.refused(zipped("out/canary"), "a.zip", "'out' is a link")
@@ -203,7 +203,7 @@ def test_a_link_in_the_place_of_a_file_is_replaced_not_followed(sandbox):
     sandbox.check()
 
 
-def test_a_hard_link_is_made_to_regular_files_only(sandbox):
+def test_hard_link_to_a_non_regular_file_is_rejected(sandbox):
     (sandbox.path / "planted").symlink_to(sandbox.canary)
     data = tar(member("x", tarfile.LNKTYPE, linkname="planted"), member("x"))
     sandbox.refused(data, "a.tar", "not a regular file")
@@ -224,7 +224,7 @@ def test_setuid_programs_are_refused(sandbox, mode):
 
 
 @pytest.mark.long
-def test_bombs_are_stopped_at_the_limit(sandbox):
+def test_decompression_bombs_are_stopped_at_the_size_limit(sandbox):
     zeros = bytes(10 << 20)
     for compression in ("gz", "bz2", "xz", "zst"):
         data = COMPRESSORS[compression](tar(member("zeros"), content=zeros))
@@ -233,7 +233,7 @@ def test_bombs_are_stopped_at_the_limit(sandbox):
         sandbox.refused(data, f"a.{compression}", "more than the 100000 bytes", 100_000)
     sandbox.refused(zipped("zeros", zeros), "a.zip", "more than the 100000 bytes", 100_000)
     assert sum(f.stat().st_size for f in sandbox.path.iterdir()) < 1_000_000
-    # Zeros behind the archive's end count as well: to read them takes time.
+    # Zeros after the end of the archive count too, because reading them takes time.
     data = COMPRESSORS["xz"](tar(member("a")) + zeros)
     sandbox.refused(data, "a.tar.xz", "more than the 100000 bytes", 100_000)
 
@@ -241,19 +241,19 @@ def test_bombs_are_stopped_at_the_limit(sandbox):
 @pytest.mark.parametrize(
     "suffix", ["tar", "tar.gz", "tar.xz", "tar.bz2", "tar.zst", "zip", "gz", "zst"]
 )
-def test_what_is_no_archive_is_called_that(sandbox, suffix):
+def test_non_archive_content_is_rejected_as_invalid(sandbox, suffix):
     sandbox.refused(b"<html>not found</html>" * 50, f"a.{suffix}", "is not a valid ")
 
 
 @pytest.mark.parametrize("compression", ["gz", "bz2", "xz", "zst"])
-def test_a_part_of_an_archive_is_called_damaged(sandbox, compression):
+def test_truncated_archive_is_rejected_as_invalid(sandbox, compression):
     content = os.urandom(100_000)
     data = COMPRESSORS[compression](tar(member("a"), content=content))
     for part in (data[: len(data) // 2], data[:-5]):
         sandbox.refused(part, f"a.tar.{compression}", "is not a valid ")
 
 
-def test_names_that_are_no_text_are_kept(sandbox):
+def test_non_utf8_entry_names_are_preserved(sandbox):
     name = b"caf\xe9".decode("utf-8", "surrogateescape")
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", errors="surrogateescape") as archive:

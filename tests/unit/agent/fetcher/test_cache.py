@@ -1,4 +1,4 @@
-"""The cache: who fills, who waits, what is evicted."""
+"""The fetcher cache: shared downloads and eviction."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def key(name: str, user: str = "0") -> Key:
 
 
 class Filler:
-    """Writes so many bytes, once `gate` is open."""
+    """A fill callback that writes `size` bytes once `gate` is set."""
 
     def __init__(self, size: int, *, open: bool = True) -> None:
         self.size = size
@@ -50,7 +50,7 @@ async def got(cache: Cache, name: str, size: int) -> None:
     (await cache.get(key(name), Filler(size))).release()
 
 
-async def test_one_fills_and_the_others_wait(cache):
+async def test_concurrent_requests_share_one_download(cache):
     filler = Filler(10, open=False)
     waiting = [asyncio.create_task(cache.get(key("a"), filler)) for _ in range(5)]
     await asyncio.sleep(0)
@@ -63,14 +63,14 @@ async def test_one_fills_and_the_others_wait(cache):
     assert (cache.hits, cache.misses) == (4, 1)
 
 
-async def test_another_users_file_is_another_file(cache):
+async def test_cache_entries_are_separate_per_user(cache):
     filler = Filler(10)
     for user in ("1", "2"):
         (await cache.get(key("a", user), filler)).release()
     assert filler.times == 2
 
 
-async def test_a_failure_is_everybodys_and_is_not_kept(cache):
+async def test_failed_download_fails_all_waiters_and_is_not_cached(cache):
     filler = Filler(10, open=False)
     filler.error = RuntimeError("404")
     waiting = [asyncio.create_task(cache.get(key("a"), filler)) for _ in range(3)]
@@ -84,7 +84,7 @@ async def test_a_failure_is_everybodys_and_is_not_kept(cache):
     (await cache.get(key("a"), filler)).release()
 
 
-async def test_when_the_filler_is_stopped_the_next_one_fills(cache):
+async def test_waiter_takes_over_when_the_download_is_cancelled(cache):
     first, second = Filler(10, open=False), Filler(20)
     filling = asyncio.create_task(cache.get(key("a"), first))
     await asyncio.sleep(0)
@@ -97,7 +97,7 @@ async def test_when_the_filler_is_stopped_the_next_one_fills(cache):
     assert files(cache) == 1
 
 
-async def test_the_least_recently_used_goes_first(cache):
+async def test_least_recently_used_entry_is_evicted_first(cache):
     for name in ("a", "b", "c"):
         await got(cache, name, 30)
     await got(cache, "a", 30)
@@ -110,7 +110,7 @@ async def test_the_least_recently_used_goes_first(cache):
     assert files(cache) == 3
 
 
-async def test_what_is_in_use_is_not_evicted(cache):
+async def test_entry_in_use_is_not_evicted(cache):
     lease: Lease = await cache.get(key("a"), Filler(60))
     with pytest.raises(NotCacheable):
         await cache.get(key("b"), Filler(60))
@@ -120,14 +120,14 @@ async def test_what_is_in_use_is_not_evicted(cache):
     assert len(cache) == 1
 
 
-async def test_what_is_larger_than_the_cache_has_no_room(cache):
+async def test_file_larger_than_the_cache_is_not_cacheable(cache):
     await got(cache, "small", 10)
     with pytest.raises(NotCacheable):
         await cache.get(key("a"), Filler(101))
     assert files(cache) <= 1
 
 
-async def test_two_that_are_filled_at_once_do_not_get_the_same_room(cache):
+async def test_concurrent_downloads_do_not_overcommit_the_cache(cache):
     first, second = Filler(60, open=False), Filler(60, open=False)
     one = asyncio.create_task(cache.get(key("a"), first))
     two = asyncio.create_task(cache.get(key("b"), second))
@@ -143,7 +143,7 @@ async def test_two_that_are_filled_at_once_do_not_get_the_same_room(cache):
 
 
 @pytest.mark.parametrize("change", ["written", "removed", "longer"])
-async def test_a_file_that_has_changed_is_fetched_again(cache, change):
+async def test_modified_or_removed_cache_file_is_fetched_again(cache, change):
     await got(cache, "a", 10)
     (path,) = cache._directory.iterdir()
     if change == "removed":
@@ -156,7 +156,7 @@ async def test_a_file_that_has_changed_is_fetched_again(cache, change):
     assert filler.times == 1
 
 
-async def test_what_turned_out_to_be_bad_is_not_given_again(cache):
+async def test_discarded_entry_is_fetched_again(cache):
     await got(cache, "a", 10)
     cache.discard(key("a"))
     cache.discard(key("never"))
@@ -166,13 +166,13 @@ async def test_what_turned_out_to_be_bad_is_not_given_again(cache):
     assert filler.times == 1
 
 
-async def test_a_directory_that_cannot_be_written_means_no_cache(cache):
+async def test_unwritable_cache_directory_makes_files_not_cacheable(cache):
     cache._directory.rmdir()
     with pytest.raises(NotCacheable, match="cannot be written"):
         await cache.get(key("a"), Filler(1))
 
 
-async def test_nothing_is_left_from_an_earlier_run(cache, tmp_path):
+async def test_clear_removes_files_of_an_earlier_run(cache, tmp_path):
     await got(cache, "a", 10)
     again = Cache(tmp_path / "cache", 100)
     again.clear()

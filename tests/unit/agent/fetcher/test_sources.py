@@ -1,4 +1,4 @@
-"""What URIs lead to, and what is said when they do not."""
+"""Opening of URIs, and the error messages when that fails."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ def read(uri: str) -> tuple[bytes, int | None]:
     return b"".join(parts), total
 
 
-def test_a_local_file(tmp_path):
+def test_percent_encoded_file_uri_is_read_with_its_size(tmp_path):
     path = tmp_path / "a b%#"
     path.write_bytes(b"x" * 250)
     assert read(f"file://{tmp_path}/a%20b%25%23") == (b"x" * 250, 250)
 
 
 @pytest.mark.parametrize("what", ["missing", "directory", "pipe"])
-def test_what_is_no_file_is_said(tmp_path, what):
+def test_missing_or_non_regular_file_gives_a_clear_error(tmp_path, what):
     path = tmp_path / what
     if what == "directory":
         path.mkdir()
@@ -47,7 +47,7 @@ def test_what_is_no_file_is_said(tmp_path, what):
     assert error_text(caught.value) == expected[what]
 
 
-def test_a_store_of_fsspec():
+def test_fsspec_uri_is_read_and_directories_or_missing_keys_are_errors():
     import fsspec
 
     memory = fsspec.filesystem("memory")
@@ -63,7 +63,7 @@ def test_a_store_of_fsspec():
         memory.rm("/bucket", recursive=True)
 
 
-def test_what_is_not_installed_is_named_with_its_extra(monkeypatch):
+def test_missing_filesystem_package_error_names_the_pip_extra(monkeypatch):
     import fsspec
 
     def missing(scheme: str) -> None:
@@ -74,19 +74,19 @@ def test_what_is_not_installed_is_named_with_its_extra(monkeypatch):
         prepare(["s3a://bucket/key", "file:///etc/hosts"])
 
 
-def test_webhdfs_without_requests_names_its_extra():
+def test_webhdfs_without_requests_suggests_the_pip_extra():
     script = "import sys; sys.modules['requests'] = None; from agent.fetcher import sources; "
     script += "sources.prepare(['webhdfs://namenode/file'])"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
     assert done.stderr.endswith("(install mesos-py[webhdfs] on the agent)\n")
 
 
-def test_every_advised_extra_exists():
+def test_every_suggested_pip_extra_exists_in_pyproject():
     project = tomllib.loads((Path(__file__).parents[4] / "pyproject.toml").read_text())["project"]
     assert set(sources.SCHEMES.values()) - {""} <= set(project["optional-dependencies"])
 
 
-def test_every_scheme_is_one_of_fsspec():
+def test_every_supported_scheme_is_known_to_fsspec():
     import fsspec
 
     assert set(sources.SCHEMES) <= set(fsspec.available_protocols())
@@ -101,5 +101,5 @@ def test_every_scheme_is_one_of_fsspec():
         (RuntimeError(), "RuntimeError"),
     ],
 )
-def test_errors_in_words(error, text):
+def test_error_text_is_a_readable_single_line(error, text):
     assert error_text(error) == text

@@ -1,4 +1,4 @@
-"""URIs as frameworks give them."""
+"""Parsing of the URIs that frameworks supply."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ URI = pb.CommandInfo.URI
         ("hdfs:///user/data", "hdfs:///user/data", ["data"]),
     ],
 )
-def test_where_it_is_and_what_it_is_called(value, uri, target):
+def test_uri_is_normalized_and_its_basename_is_the_target(value, uri, target):
     item = parse_item(URI(value=value), "/home/frameworks")
     assert (item["uri"], item["target"]) == (uri, target)
     assert item["extract"]
@@ -34,12 +34,12 @@ def test_where_it_is_and_what_it_is_called(value, uri, target):
     assert item["checksum"] is None
 
 
-def test_a_plain_path_has_no_escapes():
+def test_plain_path_is_not_percent_decoded():
     item = parse_item(URI(value="/data/100%25#1?"))
     assert path_of(item["uri"]) == "/data/100%25#1?"
 
 
-def test_what_is_executable_is_not_unpacked():
+def test_extraction_is_off_for_executables_and_when_disabled():
     assert not parse_item(URI(value="/a.tgz", executable=True, extract=True))["extract"]
     assert not parse_item(URI(value="/a.tgz", extract=False))["extract"]
 
@@ -50,7 +50,7 @@ def test_an_output_file_may_be_in_a_directory():
 
 
 @pytest.mark.parametrize("kind", ["sha256", "sha512"])
-def test_a_checksum_is_no_part_of_the_uri_or_the_name(kind):
+def test_checksum_fragment_is_parsed_and_stripped_from_uri_and_name(kind):
     digits = "aB" * (32 if kind == "sha256" else 64)
     item = parse_item(URI(value=f"http://h/f#{kind}={digits}"))
     assert item["uri"] == "http://h/f"
@@ -84,7 +84,7 @@ def test_a_checksum_is_no_part_of_the_uri_or_the_name(kind):
         ("relative/path", "no --frameworks-home"),
     ],
 )
-def test_what_cannot_be_fetched_is_refused_in_words(value, why):
+def test_invalid_uri_is_rejected_with_a_reason(value, why):
     with pytest.raises(InvalidValue, match=why):
         parse_item(URI(value=value))
 
@@ -92,7 +92,7 @@ def test_what_cannot_be_fetched_is_refused_in_words(value, why):
 @pytest.mark.parametrize(
     "name", ["/etc/x", "../x", "a/../../x", "a//b", "", "a/", "x\0", "y" * 256]
 )
-def test_an_output_file_elsewhere_is_refused(name):
+def test_invalid_or_escaping_output_file_is_rejected(name):
     with pytest.raises(InvalidValue, match=r"uris\.output_file"):
         parse_item(URI(value="http://h/a", output_file=name))
 
@@ -106,12 +106,12 @@ def test_an_output_file_elsewhere_is_refused(name):
         ("http://[secret@h/a", "http:..."),
     ],
 )
-def test_people_see_no_secrets(uri, text):
+def test_redact_removes_credentials_and_query_from_uris(uri, text):
     assert redact(uri) == text
 
 
 @given(st.text(max_size=60), st.none() | st.text(max_size=60))
-def test_any_text_is_taken_or_refused_and_stays_beneath(value, output_file):
+def test_arbitrary_uri_is_rejected_or_targets_a_path_inside_the_sandbox(value, output_file):
     try:
         item = parse_item(URI(value=value, output_file=output_file), "/home")
     except InvalidValue:

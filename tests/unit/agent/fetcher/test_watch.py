@@ -1,4 +1,4 @@
-"""What the process that fetches says, and what users and operators see of it."""
+"""Messages of the fetch process, and how they are shown to users and operators."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class World:
         return self.watch.on_message(made, at_s)
 
 
-def test_what_was_fetched_is_told_with_amount_and_time():
+def test_completed_fetch_is_logged_with_size_and_duration():
     world = World()
     world.on_message(1.0, what="start")
     assert world.current == ["http://h/a"]
@@ -69,7 +69,7 @@ def test_what_was_fetched_is_told_with_amount_and_time():
     assert world.current[-1] == "http://h/b"
 
 
-def test_what_takes_long_is_mentioned_now_and_then():
+def test_slow_download_progress_is_logged_every_ten_seconds():
     world = World()
     world.on_message(0.0, what="start")
     for tenth in range(1, 251):
@@ -83,14 +83,14 @@ def test_what_takes_long_is_mentioned_now_and_then():
     assert REPORT_INTERVAL_S == 10
 
 
-def test_a_size_alone_is_no_progress():
+def test_announced_size_without_bytes_does_not_count_as_progress():
     world = World()
     assert world.on_message(0.0, what="start")
     assert not world.on_message(0.0, what="bytes", bytes=0, total=100)
     assert world.on_message(0.0, what="bytes", bytes=1)
 
 
-def test_the_cache_is_told_what_is_coming():
+def test_cache_reservation_grows_with_announced_and_received_bytes():
     room = Room(100)
     world = World(room)
     world.on_message(0.0, what="bytes", bytes=0, total=70)
@@ -101,7 +101,7 @@ def test_the_cache_is_told_what_is_coming():
         world.on_message(0.0, what="bytes", bytes=101)
 
 
-def test_the_last_word_decides():
+def test_final_message_determines_success_or_failure():
     world = World()
     world.on_message(0.0, what="done")
     world.watch.check_result("", 0)
@@ -112,7 +112,7 @@ def test_the_last_word_decides():
     assert (caught.value.kind, caught.value.item["shown"]) == ("source", "http://h/b")
 
 
-def test_a_process_without_a_last_word_broke():
+def test_exit_without_a_final_message_is_a_fetch_failure():
     world = World()
     world.on_message(0.0, what="start")
     with pytest.raises(FetchFailed, match=r"exited unexpectedly \(status -9\)"):
@@ -125,5 +125,5 @@ def test_a_process_without_a_last_word_broke():
     ("count", "text"),
     [(0, "0 bytes"), (1023, "1023 bytes"), (1024, "1.0 KB"), (3 << 29, "1.5 GB")],
 )
-def test_sizes(count, text):
+def test_size_text_formats_bytes_kb_and_mb(count, text):
     assert format_size(count) == text

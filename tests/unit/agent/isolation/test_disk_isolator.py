@@ -1,4 +1,4 @@
-"""The disk isolator on real directories: usage, quota, its end."""
+"""The disk isolator on real directories: usage, quota enforcement and cleanup."""
 
 import threading
 from pathlib import Path
@@ -27,7 +27,7 @@ def container(work_dir: Path, resources: Resources, container_id: str = "c1") ->
 
 
 class LimitationRecorder:
-    """What the isolator tells when a limit is exceeded."""
+    """A recorder of the limitations that the isolator reports."""
 
     def __init__(self):
         self.limitations = []
@@ -46,11 +46,11 @@ class LimitationRecorder:
         (Resources.of(disk=0.001), 1048),
     ],
 )
-def test_the_quota_is_the_disk_that_was_given(resources, limit):
+def test_quota_equals_the_allocated_disk_resource(resources, limit):
     assert limit_of(resources) == limit
 
 
-def test_what_is_stored_is_reported_with_its_limit(tmp_path):
+def test_sandbox_usage_is_reported_with_its_limit(tmp_path):
     disk = isolator(tmp_path)
     one = container(tmp_path, Resources.of(disk=5))
     disk.prepare(one)
@@ -64,7 +64,7 @@ def test_what_is_stored_is_reported_with_its_limit(tmp_path):
     assert disk.usage("c1") == {}
 
 
-def test_a_container_above_its_quota_is_told_of_once_with_numbers(tmp_path):
+def test_exceeded_quota_is_reported_once_with_usage_and_limit(tmp_path):
     disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()
     one = container(tmp_path, Resources.of(disk=1))
     disk.prepare(one)
@@ -81,7 +81,7 @@ def test_a_container_above_its_quota_is_told_of_once_with_numbers(tmp_path):
     assert len(recorder.limitations) == 1
 
 
-def test_a_quota_that_is_not_enforced_kills_nobody(tmp_path):
+def test_unenforced_quota_reports_no_limitation(tmp_path):
     disk = isolator(tmp_path)
     one = container(tmp_path, Resources.of(disk=0.1))
     disk.prepare(one)
@@ -102,7 +102,7 @@ def test_without_disk_resources_there_is_no_quota(tmp_path):
     disk.cleanup("c1")
 
 
-def test_a_quota_that_shrinks_below_what_is_stored_holds(tmp_path):
+def test_quota_lowered_below_current_usage_is_enforced(tmp_path):
     disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()
     one = container(tmp_path, Resources.of(disk=10))
     disk.prepare(one)
@@ -114,7 +114,7 @@ def test_a_quota_that_shrinks_below_what_is_stored_holds(tmp_path):
     disk.cleanup("c1")
 
 
-def test_a_sandbox_that_is_gone_or_a_link_is_not_measured_and_not_followed(tmp_path):
+def test_sandbox_replaced_by_a_symlink_is_not_measured(tmp_path):
     outside = tmp_path / "outside"
     outside.mkdir()
     (outside / "big").write_bytes(b"x" * 2 * MB)
@@ -128,7 +128,7 @@ def test_a_sandbox_that_is_gone_or_a_link_is_not_measured_and_not_followed(tmp_p
     disk.cleanup("c1")
 
 
-def test_cleanup_of_what_was_never_prepared_does_nothing(tmp_path):
+def test_calls_for_an_unknown_container_are_no_ops(tmp_path):
     disk = isolator(tmp_path)
     disk.cleanup("nobody")
     disk.update("nobody", Resources.of(disk=1))
@@ -136,7 +136,7 @@ def test_cleanup_of_what_was_never_prepared_does_nothing(tmp_path):
     assert disk.usage("nobody") == {}
 
 
-def test_a_container_that_outlived_its_agent_is_measured_and_held_to_its_quota(tmp_path):
+def test_quota_is_enforced_for_a_recovered_container(tmp_path):
     one = container(tmp_path, Resources.of(disk=1))
     Path(one.sandbox, "data").write_bytes(b"x" * 2 * MB)
     disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()

@@ -1,4 +1,4 @@
-"""Keys that come round in threads: in turn, never twice at a time, never after the end."""
+"""Periodic per-key work in threads: in due order, never concurrent per key, never after removal."""
 
 import threading
 
@@ -10,7 +10,7 @@ from tests.kit.waiting import until
 LIMIT_S = 10.0
 
 
-def test_work_is_called_again_as_long_as_it_says_so():
+def test_work_is_rescheduled_until_it_returns_none():
     calls: list[str] = []
     done = threading.Event()
 
@@ -28,7 +28,7 @@ def test_work_is_called_again_as_long_as_it_says_so():
     assert calls == ["a"] * 3
 
 
-def test_what_is_due_first_comes_first():
+def test_keys_run_in_order_of_their_due_time():
     order: list[str] = []
     busy, go_on = threading.Event(), threading.Event()
 
@@ -41,7 +41,7 @@ def test_what_is_due_first_comes_first():
     rounds = PeriodicWorkers(work, "test", 1)
     rounds.add("first", 0)
     assert busy.wait(LIMIT_S)
-    # The one thread is busy until both are there, however slow this one is.
+    # The only worker stays busy until both keys are added, however slow the test thread is.
     rounds.add("late", 0)
     rounds.add("early", -60)
     go_on.set()
@@ -49,7 +49,7 @@ def test_what_is_due_first_comes_first():
     assert order == ["first", "early", "late"]
 
 
-def test_a_key_that_was_removed_is_not_called_and_its_threads_end():
+def test_removed_keys_are_not_run_and_idle_threads_exit():
     rounds = PeriodicWorkers(pytest.fail, "test-removed", 2)
     rounds.add("a", 3600)
     rounds.add("b", 3600)
@@ -59,7 +59,7 @@ def test_a_key_that_was_removed_is_not_called_and_its_threads_end():
     until(lambda: not any(t.name == "test-removed" for t in threading.enumerate()))
 
 
-def test_a_key_whose_work_runs_is_not_started_a_second_time_beside_it():
+def test_work_for_one_key_never_runs_concurrently():
     entered, leave = threading.Semaphore(0), threading.Semaphore(0)
     inside = []
     most = []
@@ -77,14 +77,14 @@ def test_a_key_whose_work_runs_is_not_started_a_second_time_beside_it():
     rounds.add("a", 0)
     rounds.add("a", 0)
     leave.release()
-    # Asked for while it ran: once more, when that has ended.
+    # A key added while it runs is run once more afterwards.
     assert entered.acquire(timeout=LIMIT_S)
     leave.release()
     until(lambda: len(rounds) == 0)
     assert most == [1, 1]
 
 
-def test_a_key_that_is_removed_while_its_work_runs_does_not_come_again():
+def test_key_removed_while_running_is_not_rescheduled():
     entered, leave = threading.Event(), threading.Event()
     calls: list[str] = []
 
@@ -103,7 +103,7 @@ def test_a_key_that_is_removed_while_its_work_runs_does_not_come_again():
     assert calls == ["a"]
 
 
-def test_different_keys_run_side_by_side_but_no_more_than_there_are_threads():
+def test_different_keys_run_in_parallel_up_to_the_thread_limit():
     entered, leave = threading.Semaphore(0), threading.Event()
 
     def work(key):
@@ -120,7 +120,7 @@ def test_different_keys_run_side_by_side_but_no_more_than_there_are_threads():
     until(lambda: len(rounds) == 0)
 
 
-def test_work_that_raises_stops_nothing_else(capsys):
+def test_exception_in_one_key_does_not_stop_other_keys(capsys):
     done = threading.Event()
 
     def work(key):

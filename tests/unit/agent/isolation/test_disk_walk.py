@@ -1,4 +1,4 @@
-"""Counting what is beneath a directory whose owner means no good."""
+"""Measuring a directory tree whose owner may be hostile."""
 
 import contextlib
 import os
@@ -32,7 +32,7 @@ def used(path: Path) -> int:
 
 
 def du(path: Path) -> int:
-    """What coreutils say."""
+    """Return the size that coreutils' du reports."""
     text = subprocess.run(
         ["du", "--summarize", "--one-file-system", "--block-size=1", str(path)],
         capture_output=True,
@@ -53,7 +53,7 @@ def fill(path: Path, size_kb: int) -> Path:
 
 
 def chain(top: Path, depth: int) -> None:
-    """A directory in a directory, `depth` deep: no path is long enough to name the last."""
+    """Create `depth` nested directories, deeper than any path can name."""
     fd = os.open(top, os.O_RDONLY | os.O_DIRECTORY)
     for _ in range(depth):
         os.mkdir("d", dir_fd=fd)
@@ -68,28 +68,28 @@ def box(tmp_path: Path) -> Iterator[Path]:
     made = tmp_path / "sandbox"
     made.mkdir()
     yield made
-    # Not by shutil: it recurses, and some of these are deep.
+    # Not shutil, which recurses: some of these trees are too deep.
     subprocess.run(["rm", "-rf", str(made)], check=True)
 
 
-def test_an_empty_directory_takes_what_it_takes_itself(box):
+def test_empty_directory_counts_only_its_own_blocks(box):
     assert used(box) == box.stat().st_blocks * 512
 
 
-def test_files_count_by_their_blocks_in_all_directories(box):
+def test_usage_sums_file_blocks_across_subdirectories(box):
     fill(box / "a", 100)
     (box / "sub" / "sub").mkdir(parents=True)
     fill(box / "sub" / "sub" / "b", 50)
     assert used(box) == du(box) >= 150 * KB
 
 
-def test_holes_in_files_take_nothing(box):
+def test_holes_in_sparse_files_are_not_counted(box):
     with (box / "sparse").open("wb") as file:
         file.truncate(1 << 40)
     assert used(box) == du(box) < 1 << 20
 
 
-def test_a_file_with_several_names_counts_once(box):
+def test_hard_linked_file_is_counted_once(box):
     fill(box / "a", 100)
     (box / "sub").mkdir()
     os.link(box / "a", box / "b")
@@ -97,7 +97,7 @@ def test_a_file_with_several_names_counts_once(box):
     assert used(box) == du(box) < 200 * KB
 
 
-def test_links_are_not_followed_wherever_they_lead(box, tmp_path):
+def test_symlinks_are_not_followed(box, tmp_path):
     outside = tmp_path / "outside"
     outside.mkdir()
     fill(outside / "big", 500)
@@ -108,12 +108,12 @@ def test_links_are_not_followed_wherever_they_lead(box, tmp_path):
     assert used(box) == du(box) < 100 * KB
 
 
-def test_pipes_and_sockets_are_not_opened(box):
+def test_fifo_is_counted_without_being_opened(box):
     os.mkfifo(box / "pipe")
     assert used(box) == du(box)
 
 
-def test_names_may_be_anything_a_name_can_be(box):
+def test_non_utf8_and_option_like_file_names_are_counted(box):
     box.joinpath(os.fsdecode(b"\xff\n \xfe")).mkdir()
     fill(box / "-rf", 8)
     assert used(box) == du(box)
@@ -121,7 +121,7 @@ def test_names_may_be_anything_a_name_can_be(box):
 
 @pytest.mark.long
 @pytest.mark.extended
-def test_ten_thousand_directories_deep_needs_few_descriptors(box, monkeypatch):
+def test_walk_ten_thousand_directories_deep_uses_few_descriptors(box, monkeypatch):
     chain(box, 10_000)
     most = 0
     real = os.scandir
@@ -190,10 +190,10 @@ def test_a_directory_that_becomes_a_link_during_the_walk_is_not_followed(
     assert used(box) < 100 * KB
 
 
-def test_a_deep_directory_that_is_moved_out_during_the_walk_leads_nowhere_else(
+def test_deep_directory_moved_mid_walk_does_not_lead_outside_the_sandbox(
     box, tmp_path, monkeypatch
 ):
-    """The way back by ".." would end in a tree that is not the sandbox."""
+    """Cover that returning through ".." would end in a tree outside the sandbox."""
     outside = tmp_path / "outside"
     outside.mkdir()
     fill(outside / "big", 500)
@@ -208,13 +208,13 @@ def test_a_deep_directory_that_is_moved_out_during_the_walk_leads_nowhere_else(
     assert 64 * KB <= found.bytes < 500 * KB + 3 * MAX_OPEN * 4 * KB
 
 
-def test_nobody_wants_to_know_any_more(box):
+def test_walk_raises_stopped_when_the_stop_callback_returns_true(box):
     (box / "sub").mkdir()
     with opened(box) as fd, pytest.raises(Stopped):
         measure_tree(fd, lambda: True)
 
 
-def test_a_directory_without_rights_is_said_to_be_skipped(box, monkeypatch):
+def test_unreadable_directory_is_counted_as_skipped(box, monkeypatch):
     (box / "closed").mkdir()
     fill(box / "closed" / "hidden", 64)
     real = os.open
@@ -240,7 +240,7 @@ STEPS = st.lists(st.tuples(KINDS, st.integers(0, 9), st.integers(0, 40)), max_si
     suppress_health_check=[HealthCheck.function_scoped_fixture],
 )
 @given(steps=STEPS)
-def test_any_tree_is_counted_as_du_counts_it(box, steps):
+def test_measured_size_matches_du_for_any_tree(box, steps):
     top = Path(tempfile.mkdtemp(dir=box))
     places, files = [top], [fill(top / "first", 1)]
     for number, (kind, where, size_kb) in enumerate(steps):

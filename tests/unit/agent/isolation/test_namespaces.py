@@ -1,4 +1,4 @@
-"""Work in threads of their own."""
+"""Running namespace work in a dedicated thread."""
 
 import os
 import threading
@@ -8,16 +8,16 @@ import pytest
 from agent.isolation.network.namespaces import in_thread, own, path_of
 
 
-def test_what_is_done_in_a_thread_is_returned():
+def test_in_thread_returns_the_functions_result():
     assert in_thread(lambda: threading.current_thread().name) == "network-namespace"
 
 
-def test_what_is_raised_in_a_thread_is_raised_here():
+def test_in_thread_propagates_exceptions():
     with pytest.raises(ValueError, match="invalid literal"):
         in_thread(lambda: int("x"))
 
 
-def test_a_namespace_is_found_by_its_path_as_long_as_it_is_held():
+def test_held_namespace_descriptor_can_be_opened_by_its_path():
 
     held = own()
     try:

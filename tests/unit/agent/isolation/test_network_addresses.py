@@ -1,4 +1,4 @@
-"""Ranges of addresses, and who has which."""
+"""Address ranges, and the allocation of addresses to containers."""
 
 from ipaddress import IPv4Address, IPv4Interface, IPv4Network
 
@@ -12,7 +12,7 @@ from mesos_py.errors import InsufficientResources, InvalidValue
 SMALL = IPv4Network("10.0.0.0/29")
 
 
-def test_a_range_is_a_network():
+def test_cidr_range_is_parsed_as_an_ipv4_network():
     assert parse_range("10.213.0.0/16") == IPv4Network("10.213.0.0/16")
 
 
@@ -32,7 +32,7 @@ def test_a_range_is_a_network():
         ("240.0.0.0/16", "special-purpose addresses"),
     ],
 )
-def test_what_is_no_range_is_refused_with_a_reason(text, reason):
+def test_invalid_range_is_rejected_with_a_reason(text, reason):
     with pytest.raises(InvalidValue) as caught:
         parse_range(text)
     assert (caught.value.field, caught.value.value) == ("network-range", text)
@@ -42,21 +42,21 @@ def test_what_is_no_range_is_refused_with_a_reason(text, reason):
 
 
 @given(st.text(max_size=30))
-def test_any_text_is_a_range_or_refused(text):
+def test_arbitrary_text_is_a_valid_range_or_is_rejected(text):
     try:
         assert 12 <= parse_range(text).prefixlen <= 29
     except InvalidValue:
         pass
 
 
-def test_the_gateway_is_the_first_address_and_nobodys():
+def test_first_address_is_the_gateway_and_is_never_allocated():
     pool = Pool(SMALL)
     assert pool.gateway == IPv4Address("10.0.0.1")
     taken = [pool.take(str(n)) for n in range(5)]
     assert taken == [IPv4Address(f"10.0.0.{n}") for n in range(2, 7)]
 
 
-def test_when_all_addresses_are_taken_that_is_said():
+def test_exhausted_pool_raises_insufficient_resources():
     pool = Pool(SMALL)
     for n in range(5):
         pool.take(str(n))
@@ -64,7 +64,7 @@ def test_when_all_addresses_are_taken_that_is_said():
         pool.take("one too many")
 
 
-def test_a_free_address_rests_until_the_others_had_their_turn():
+def test_released_address_is_reused_last():
     pool = Pool(SMALL)
     first = pool.take("a")
     pool.release(first, "a")
@@ -79,7 +79,7 @@ def test_an_address_that_is_held_already_is_not_given_again():
     assert len(pool) == 5
 
 
-def test_nobody_releases_the_address_of_somebody_else():
+def test_only_the_holder_can_release_an_address():
     pool = Pool(SMALL)
     address = pool.take("a")
     pool.release(address, "b")
@@ -99,7 +99,7 @@ def test_nobody_releases_the_address_of_somebody_else():
         ("192.0.2.1/24", False),
     ],
 )
-def test_an_address_of_another_device_in_the_range_is_found(other, overlaps):
+def test_overlap_with_another_devices_address_is_detected(other, overlaps):
     others = [("lo", IPv4Interface("127.0.0.1/8")), ("eth0", IPv4Interface(other))]
     found = overlap(IPv4Network("10.213.0.0/16"), others)
     assert found == (("eth0", IPv4Interface(other)) if overlaps else None)

@@ -1,4 +1,4 @@
-"""ContainerInfo.network_infos: what is understood, and what is refused."""
+"""Parsing and validation of ContainerInfo.network_infos."""
 
 import pytest
 from hypothesis import given
@@ -41,20 +41,20 @@ def refusal(asked: pb.ContainerInfo) -> InvalidValue:
 
 
 @pytest.mark.parametrize("asked", [None, pb.ContainerInfo(), info(), network("host")])
-def test_who_asks_for_nothing_is_in_the_machines_network(asked):
+def test_missing_or_host_network_info_selects_the_host_network(asked):
     assert parse(asked) == HOST
 
 
 @pytest.mark.parametrize("asked", [network(), network(""), network("mesos-py")])
-def test_who_names_no_network_gets_the_agents_own(asked):
+def test_unnamed_network_info_selects_the_agents_bridge(asked):
     assert parse(asked) == NetworkRequest(Kind.BRIDGED)
 
 
-def test_the_network_none_is_nothing_but_loopback():
+def test_network_named_none_selects_loopback_only():
     assert parse(network("none")) == NetworkRequest(Kind.NONE)
 
 
-def test_an_unknown_network_is_refused_with_those_that_there_are():
+def test_unknown_network_is_rejected_listing_the_known_ones():
     error = refusal(network("weave"))
     assert (error.field, error.value) == ("container.network_infos.name", "weave")
     assert error.reason == "is not a known network; choose from: host, mesos-py, none"
@@ -110,18 +110,18 @@ def test_an_unknown_network_is_refused_with_those_that_there_are():
         ),
     ],
 )
-def test_what_cannot_be_is_refused_by_field_and_value(asked, field, value, reason):
+def test_invalid_network_info_is_rejected_naming_field_and_value(asked, field, value, reason):
     error = refusal(asked)
     assert (error.field, error.value) == (f"container.network_infos{field}", value)
     assert reason in error.reason
 
 
-def test_mesos_asks_for_an_address_by_an_empty_one():
+def test_ip_address_entry_without_an_address_is_accepted():
     asked = network(ip_addresses=[pb.NetworkInfo.IPAddress(protocol=pb.NetworkInfo.IPv4)])
     assert parse(asked).kind is Kind.BRIDGED
 
 
-def test_tcp_is_what_is_mapped_by_default_and_the_same_port_may_be_mapped_for_both():
+def test_mapping_defaults_to_tcp_and_a_port_may_map_both_protocols():
     mappings = [
         Mapping(host_port=31000, container_port=80),
         Mapping(host_port=31000, container_port=53, protocol="UDP"),
@@ -132,7 +132,7 @@ def test_tcp_is_what_is_mapped_by_default_and_the_same_port_may_be_mapped_for_bo
     )
 
 
-def test_without_mappings_each_port_leads_to_the_same_number_inside():
+def test_without_mappings_each_port_maps_to_the_same_container_port():
     assert mappings_of(NetworkRequest(Kind.BRIDGED), PORTS) == (
         PortMapping("tcp", 31000, 31000),
         PortMapping("udp", 31000, 31000),
@@ -142,7 +142,7 @@ def test_without_mappings_each_port_leads_to_the_same_number_inside():
     assert mappings_of(NetworkRequest(Kind.BRIDGED), Resources.of(cpus=1)) == ()
 
 
-def test_only_ports_that_the_task_was_given_can_be_mapped():
+def test_only_allocated_ports_can_be_mapped():
     mine = NetworkRequest(Kind.BRIDGED, (PortMapping("tcp", 31001, 80),))
     assert mappings_of(mine, PORTS) == mine.mappings
     other = NetworkRequest(Kind.BRIDGED, (PortMapping("tcp", 31002, 80),))
@@ -164,27 +164,27 @@ def test_only_ports_that_the_task_was_given_can_be_mapped():
         ("32gbit", 32_000_000_000),
     ],
 )
-def test_rates_are_read_exactly(text, bits):
+def test_rate_strings_are_parsed_to_exact_bits_per_second(text, bits):
     assert rate("egress", text) == bits
 
 
 @pytest.mark.parametrize(
     "text", ["", "10", "10mb", "-1mbit", "1e3mbit", "7999bit", "33gbit", "٣mbit"]
 )
-def test_what_is_no_rate_is_refused(text):
+def test_invalid_rate_is_rejected(text):
     with pytest.raises(InvalidValue):
         rate("egress", text)
 
 
 @given(st.text("0123456789.kmgbit/s ", max_size=20))
-def test_any_text_is_a_rate_within_bounds_or_refused(text):
+def test_arbitrary_text_is_a_rate_within_bounds_or_is_rejected(text):
     try:
         assert 8_000 <= rate("egress", text) <= 32_000_000_000
     except InvalidValue:
         pass
 
 
-def test_bandwidth_that_was_given_limits_both_directions_and_labels_limit_further():
+def test_bandwidth_resource_limits_both_directions_and_labels_lower_it():
     given = Resources.of(network_bandwidth=100)
     assert rates_of(NetworkRequest(Kind.BRIDGED), given) == (100_000_000, 100_000_000)
     less = NetworkRequest(Kind.BRIDGED, egress=5_000_000)
@@ -192,13 +192,13 @@ def test_bandwidth_that_was_given_limits_both_directions_and_labels_limit_furthe
     assert rates_of(less, Resources.of(cpus=1)) == (5_000_000, None)
 
 
-def test_labels_cannot_go_beyond_the_bandwidth_that_was_given():
+def test_rate_label_above_the_bandwidth_resource_is_rejected():
     with pytest.raises(InvalidValue, match=r"more than the 1\.5 Mbit/s of network_bandwidth"):
         rates_of(
             NetworkRequest(Kind.BRIDGED, ingress=2_000_000), Resources.of(network_bandwidth=1.5)
         )
 
 
-def test_a_bandwidth_that_no_device_can_hold_to_is_refused():
+def test_bandwidth_below_the_supported_range_is_rejected():
     with pytest.raises(InvalidValue, match="8kbit to 32gbit"):
         rates_of(NetworkRequest(Kind.BRIDGED), Resources.of(network_bandwidth=0.001))

@@ -1,4 +1,4 @@
-"""What the network isolator says where a machine lacks what it needs."""
+"""The network isolator's errors on a host that lacks its prerequisites."""
 
 import pytest
 
@@ -13,11 +13,11 @@ def facts(**flags: object) -> AgentFacts:
     return AgentFacts("A1", "/nowhere", Resources(), flags)
 
 
-def test_it_provides_networks():
+def test_isolator_declares_the_networks_feature():
     assert NetworkIsolator.provides == {NETWORKS}
 
 
-def test_without_the_rights_it_says_what_is_missing(monkeypatch):
+def test_missing_privileges_give_an_error_that_asks_for_root(monkeypatch):
     def refused() -> int:
         raise PermissionError(1, "unshare: Operation not permitted")
 
@@ -30,6 +30,6 @@ def test_without_the_rights_it_says_what_is_missing(monkeypatch):
     )
 
 
-def test_a_range_that_is_none_is_refused_before_anything_is_tried():
+def test_invalid_network_range_is_rejected_at_construction():
     with pytest.raises(InvalidValue, match="network-range"):
         NetworkIsolator(facts(network_range="10.0.0.0/31"))

@@ -1,4 +1,4 @@
-"""The table of nftables as messages: complete, in one piece, and read back as written."""
+"""The nftables table as netlink messages: complete, atomic and read back as written."""
 
 from ipaddress import IPv4Address, IPv4Network
 
@@ -27,16 +27,16 @@ def through_the_wire(message):
     return decoded
 
 
-def test_a_batch_begins_and_ends():
+def test_batch_is_wrapped_in_begin_and_end_messages():
     made = rules.batch(rules.drop_table("t"))
     assert [message["header"]["type"] for message in (made[0], made[-1])] == [0x10, 0x11]
 
 
-def test_a_table_is_removed_whether_it_is_there_or_not():
+def test_drop_table_creates_the_table_first_to_be_idempotent():
     assert kinds(rules.drop_table("t")) == [nft.NFT_MSG_NEWTABLE, nft.NFT_MSG_DELTABLE]
 
 
-def test_a_new_table_takes_the_place_of_the_old_one():
+def test_new_table_replaces_any_existing_table():
     made = rules.new_table("mesos-py/A1", "mpb0", NETWORK, [Entry("tcp", 1, ADDRESS, 2)])
     assert kinds(made) == [
         nft.NFT_MSG_NEWTABLE,
@@ -51,11 +51,11 @@ def test_a_new_table_takes_the_place_of_the_old_one():
         message.encode()
 
 
-def test_nothing_to_add_or_remove_is_no_message():
+def test_adding_or_removing_no_entries_produces_no_messages():
     assert rules.add("t", []) == rules.remove("t", []) == []
 
 
-def test_elements_are_what_nft_would_write():
+def test_set_elements_are_encoded_as_nft_encodes_them():
     (message,) = rules.add("t", [Entry("tcp", 31000, ADDRESS, 80)])
     (element,) = through_the_wire(message).get_attr("NFTA_SET_ELEM_LIST_ELEMENTS")
     key = element.get_attr("NFTA_SET_ELEM_KEY").get_attr("NFTA_DATA_VALUE")
@@ -64,7 +64,7 @@ def test_elements_are_what_nft_would_write():
     assert data == b"\x0a\xd5\x00\x02" + b"\x00\x50\0\0"
 
 
-def test_more_elements_than_one_attribute_holds_are_split():
+def test_large_element_lists_are_split_across_messages():
     many = [Entry("tcp", port, ADDRESS, port) for port in range(1, 2 * rules.CHUNK + 2)]
     assert len(rules.add("t", many)) == len(rules.remove("t", many)) == 3
     for message in rules.add("t", many):
@@ -72,19 +72,19 @@ def test_more_elements_than_one_attribute_holds_are_split():
         assert len(message.data) < 65536
 
 
-def test_mappings_become_entries_of_the_containers_address():
+def test_port_mappings_become_nat_entries_for_the_container_address():
     assert rules.entries([PortMapping("udp", 31000, 53)], ADDRESS) == [
         Entry("udp", 31000, ADDRESS, 53)
     ]
 
 
 @given(st.lists(ENTRY, max_size=20))
-def test_entries_are_read_as_they_were_written(entries):
+def test_nat_entries_round_trip_through_netlink_encoding(entries):
     answers = [through_the_wire(message) for message in rules.add("t", entries)]
     assert rules.read(answers) == entries
 
 
-def test_an_element_of_another_protocol_is_not_ours():
+def test_element_with_an_unknown_protocol_is_ignored():
     (message,) = rules.add("t", [Entry("tcp", 31000, ADDRESS, 80)])
     answer = through_the_wire(message)
     element = answer.get_attr("NFTA_SET_ELEM_LIST_ELEMENTS")[0]

@@ -1,4 +1,4 @@
-"""ContainerInfo.rlimit_info to what setrlimit takes, and what is refused."""
+"""Conversion of ContainerInfo.rlimit_info to setrlimit arguments, and its validation."""
 
 import os
 import resource
@@ -30,17 +30,17 @@ def refusal(asked: pb.RLimitInfo, own: dict[int, int] | None = None) -> InvalidV
     return caught.value
 
 
-def test_every_limit_that_mesos_names_has_a_number_of_the_kernel():
+def test_every_mesos_rlimit_type_maps_to_a_distinct_kernel_number():
     assert set(NUMBERS) == set(RLimit.Type.values()) - {RLimit.UNKNOWN}
     assert len(set(NUMBERS.values())) == len(NUMBERS)
 
 
-def test_soft_and_hard_are_taken_as_they_are():
+def test_soft_and_hard_limits_are_passed_through_unchanged():
     limits = parse(info((RLimit.RLMT_NOFILE, 100, 200), (RLimit.RLMT_CORE, 0, 0)), MOST_FILES, None)
     assert limits == ((resource.RLIMIT_NOFILE, 100, 200), (resource.RLIMIT_CORE, 0, 0))
 
 
-def test_one_more_process_gets_the_limits_of_the_first():
+def test_joining_process_gets_the_rlimits_of_the_main_process():
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     isolator = RlimitsIsolator(AgentFacts("A1", "/", Resources()))
     argv = ["sh", "-c", f"ulimit -S -n {soft - 1} && echo set && exec cat"]
@@ -57,12 +57,12 @@ def test_one_more_process_gets_the_limits_of_the_first():
     assert {number for number, _, _ in own} >= set(NUMBERS.values())
 
 
-def test_neither_soft_nor_hard_means_no_limit():
+def test_rlimit_without_soft_and_hard_values_is_unlimited():
     limits = parse(info((RLimit.RLMT_CORE, None, None)), MOST_FILES, None)
     assert limits == ((resource.RLIMIT_CORE, UNLIMITED, UNLIMITED),)
 
 
-def test_the_kernels_number_for_no_limit_is_understood():
+def test_rlim_infinity_value_means_unlimited():
     limits = parse(info((RLimit.RLMT_STACK, 8, 2**64 - 1)), MOST_FILES, None)
     assert limits == ((resource.RLIMIT_STACK, 8, UNLIMITED),)
 
@@ -78,7 +78,7 @@ def test_the_kernels_number_for_no_limit_is_understood():
         ((RLimit.RLMT_NOFILE, None, None), "-:-", "at most 1000000 (fs.nr_open)"),
     ],
 )
-def test_a_wrong_limit_is_refused_by_name_and_value(limit, value, reason):
+def test_invalid_rlimit_is_rejected_naming_type_and_value(limit, value, reason):
     error = refusal(info(limit))
     assert error.field == f"container.rlimit_info.{RLimit.Type.Name(limit[0])}"
     assert error.value == value
@@ -86,7 +86,7 @@ def test_a_wrong_limit_is_refused_by_name_and_value(limit, value, reason):
 
 
 @pytest.mark.parametrize(("kind", "shown"), [(RLimit.UNKNOWN, "UNKNOWN"), (99, "99")])
-def test_a_limit_that_nobody_knows_is_refused(kind, shown):
+def test_unknown_rlimit_type_is_rejected(kind, shown):
     error = refusal(info((kind, 1, 1)))
     assert (error.value, error.reason) == (shown, "is not a known rlimit")
 
@@ -96,7 +96,7 @@ def test_a_limit_that_is_given_twice_is_refused():
     assert error.reason == "is given twice"
 
 
-def test_without_roots_rights_no_limit_goes_above_the_agents_own():
+def test_non_root_agent_rejects_limits_above_its_own():
     own = {resource.RLIMIT_NPROC: 50, resource.RLIMIT_CPU: UNLIMITED}
     assert parse(info((RLimit.RLMT_NPROC, 9, 50), (RLimit.RLMT_CPU, None, None)), MOST_FILES, own)
     assert "at most 50" in refusal(info((RLimit.RLMT_NPROC, 9, 51)), own).reason
@@ -107,7 +107,7 @@ NUMBER = st.none() | st.integers(0, 2**64 - 1)
 
 
 @given(st.lists(st.tuples(st.integers(0, 40), NUMBER, NUMBER), max_size=5))
-def test_whatever_is_asked_for_is_either_refused_or_fit_for_setrlimit(limits):
+def test_arbitrary_rlimits_are_rejected_or_valid_for_setrlimit(limits):
     try:
         taken = parse(info(*limits), MOST_FILES, None)
     except InvalidValue:

@@ -1,4 +1,4 @@
-"""Isolators at work: what is asked for again, what harms nobody, the order at the end."""
+"""The isolator runner: retries, failure containment and shutdown order."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ LIMITATION = Limitation(
 
 
 class Scripted(Isolator):
-    """Answers what it is told to, in order; the last answer stays."""
+    """An isolator that returns scripted results in order and repeats the last one."""
 
     def __init__(self, name: str = "i", calls: list[tuple[str, str]] | None = None) -> None:
         super().__init__(AgentFacts("A1", "/", Resources()))
@@ -62,7 +62,7 @@ async def closing() -> AsyncIterator[list[IsolatorRunner]]:
         await each.close()
 
 
-async def test_what_a_further_process_needs_is_the_sum_of_all(closing):
+async def test_join_merges_the_preparations_of_all_isolators(closing):
     first, second = Scripted(), Scripted()
     first.needs = Preparation({"A": "1", "B": "1"}, ("g1",), (), ((7, 1, 2),))
     second.needs = Preparation({"B": "2"}, ("g2",), ("n",), ())
@@ -81,14 +81,14 @@ async def ended(isolating: IsolatorRunner) -> Limitation | None:
         return await limitation
 
 
-async def test_the_first_limitation_is_told_with_the_end(closing):
+async def test_end_reports_the_first_limitation_found(closing):
     one, two = Scripted(), Scripted()
     two.ends = [LIMITATION]
     closing.append(IsolatorRunner([one, two]))
     assert await ended(closing[0]) == LIMITATION
 
 
-async def test_what_does_not_end_yet_is_asked_again_until_it_has(closing):
+async def test_end_is_retried_while_an_isolator_is_unavailable(closing):
     one = Scripted()
     one.ends = [Unavailable("hangs"), Unavailable("hangs"), None]
     closing.append(IsolatorRunner([one]))
@@ -96,7 +96,7 @@ async def test_what_does_not_end_yet_is_asked_again_until_it_has(closing):
     assert one.calls == [("i", "end")] * 3
 
 
-async def test_an_isolator_that_fails_does_not_keep_the_task_for_ever(closing):
+async def test_isolator_exception_does_not_block_the_containers_end(closing):
     one, two = Scripted(), Scripted()
     one.ends = [RuntimeError("odd")]
     two.ends = [LIMITATION]
@@ -113,7 +113,7 @@ async def test_a_cleanup_is_repeated_until_it_succeeds(closing):
     assert len(one.calls) == 3
 
 
-async def test_a_kill_asks_all_isolators_to_end_it(closing):
+async def test_kill_calls_end_on_every_isolator(closing):
     one, two = Scripted("one"), Scripted("two")
     one.calls = two.calls
     closing.append(IsolatorRunner([one, two]))
@@ -122,7 +122,7 @@ async def test_a_kill_asks_all_isolators_to_end_it(closing):
     assert one.calls == [("one", "end"), ("two", "end")] * 2
 
 
-async def test_at_the_end_isolators_are_closed_last_made_first_and_nothing_is_repeated():
+async def test_close_runs_in_reverse_order_and_cancels_retries():
     calls: list[tuple[str, str]] = []
     one, two = Scripted("one", calls), Scripted("two", calls)
     one.cleanups = [OSError("in use")]

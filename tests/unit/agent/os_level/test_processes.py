@@ -1,4 +1,4 @@
-"""Whose a process is: what can be told of it, and when it is too early to tell."""
+"""Attribution of processes to containers, including when it cannot be determined yet."""
 
 import os
 import subprocess
@@ -11,7 +11,7 @@ from tests.kit.waiting import until
 
 SLEEP = ["/bin/sleep", "600"]
 
-# A warden whose one container starts two processes, one by each way, and is killed.
+# A warden whose only container starts one process by spawn and one by fork, and is then killed.
 WARDEN = """
 import os, resource, signal, sys
 from agent.os_level.processes import Processes, become_subreaper, children
@@ -49,13 +49,16 @@ def start():
     def start(
         argv: list[str], env: dict[str, str], group: int | None = None
     ) -> subprocess.Popen[bytes]:
-        """`group`: that which it joins in our session, 0 for one of its own."""
+        """Start a process.
+
+        `group` is the process group to join in our session, or 0 for a new one.
+        """
         process = subprocess.Popen(
             argv, env=env, start_new_session=group is None, process_group=group
         )
         started.append(process)
         if argv == SLEEP:
-            # Popen returns in the middle of the exec, when nothing can be told yet.
+            # Popen returns during the exec, before the process can be identified.
             until(lambda: processes._stat(process.pid)[48] != b"0")
         return process
 
@@ -66,13 +69,13 @@ def start():
 
 
 def ended(process: subprocess.Popen[bytes]) -> int:
-    """Wait for its end, and leave it to be reaped."""
+    """Wait for the process to exit without reaping it."""
     os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
     return process.pid
 
 
 def told_by(mine: processes.Processes) -> list[processes.Exited]:
-    """The next that are told to be gone."""
+    """Reap until containers are reported as exited, and return them."""
     reported: list[processes.Exited] = []
 
     def look() -> bool:
@@ -83,29 +86,29 @@ def told_by(mine: processes.Processes) -> list[processes.Exited]:
     return reported
 
 
-def test_a_process_is_known_by_the_container_in_its_environment(start):
+def test_process_is_attributed_by_mesos_container_id_in_its_environment(start):
     process = start(SLEEP, {"A": "x", "MESOS_CONTAINER_ID": "c-1", "B": "y"})
     assert processes.marked_container(process.pid) == "c-1"
 
 
-def test_a_process_of_nobody_belongs_to_no_container(start):
+def test_process_without_a_container_id_belongs_to_no_container(start):
     assert processes.marked_container(start(SLEEP, {"A": "x"}).pid) == ""
 
 
-def test_of_a_process_that_has_ended_it_cannot_be_told_and_never_will(start):
+def test_zombie_process_is_unidentifiable_and_not_waited_for(start):
     pid = ended(start(["/bin/true"], {"MESOS_CONTAINER_ID": "c-1"}))
     assert processes.container_of(pid) is None
     assert processes._identify_timeout_s(pid) == 0
 
 
-def test_of_a_process_without_environment_it_cannot_be_told_and_hardly_ever_will(start):
+def test_process_without_environment_is_unidentified_with_a_short_timeout(start):
     pid = start(SLEEP, {}).pid
     assert processes.container_of(pid) is None
     assert 0 < processes._identify_timeout_s(pid) < 1
 
 
-def test_a_container_is_not_empty_while_it_is_not_clear_whose_a_child_is(start):
-    """The child may be about to leave its own children to us: one more look is due."""
+def test_container_exit_is_deferred_while_a_child_is_unidentified(start):
+    """Rescan once more, because the child's own children may be about to be reparented to us."""
     first = start(["/bin/true"], {"MESOS_CONTAINER_ID": "c-1"})
     stranger = start(["/bin/true"], {"A": "x"})
     mine = processes.Processes(shared=True)
@@ -115,10 +118,10 @@ def test_a_container_is_not_empty_while_it_is_not_clear_whose_a_child_is(start):
     assert mine.reap() == []
     assert mine.needs_rescan
     assert [gone.container_id for gone in mine.reap()] == ["c-1"]
-    first.returncode = 0  # it was reaped past Popen
+    first.returncode = 0  # reaped outside Popen
 
 
-def test_an_id_that_is_given_again_costs_nobody_his_end(start):
+def test_both_exits_are_reported_when_a_container_id_is_reused(start):
     mine = processes.Processes(shared=True)
     first = start(SLEEP, {"MESOS_CONTAINER_ID": "c-1"})
     second = start(["/bin/true"], {"MESOS_CONTAINER_ID": "c-1"})
@@ -131,11 +134,11 @@ def test_an_id_that_is_given_again_costs_nobody_his_end(start):
     assert [each.container_id for each in mine.reap()] == ["c-1"]
     assert len(mine) == 0
     for process in (first, second):
-        process.returncode = 0  # it was reaped past Popen
+        process.returncode = 0  # reaped outside Popen
 
 
-def test_a_stranger_delays_the_end_of_one_container_and_not_of_the_next(start, monkeypatch):
-    """A child of nobody that shows no environment, now or ever."""
+def test_unidentifiable_child_delays_only_the_first_container_exit(start, monkeypatch):
+    """Use a child that belongs to no container and never has an environment."""
     monkeypatch.setattr(processes, "_NO_ENVIRONMENT_S", 0.0)
     start(SLEEP, {})
     mine = processes.Processes(shared=True)
@@ -147,11 +150,11 @@ def test_a_stranger_delays_the_end_of_one_container_and_not_of_the_next(start, m
         looks.append(0)
         while not mine.reap():
             looks[-1] += 1
-        process.returncode = 0  # it was reaped past Popen
+        process.returncode = 0  # reaped outside Popen
     assert looks == [1, 0]
 
 
-def test_in_our_session_a_container_is_known_by_its_group_without_environment(start):
+def test_process_without_environment_is_attributed_by_its_process_group(start):
     first, second = start(SLEEP, {}, 0), start(SLEEP, {}, 0)
     left = start(SLEEP, {}, first.pid)
     mine = processes.Processes(shared=True)
@@ -164,11 +167,11 @@ def test_in_our_session_a_container_is_known_by_its_group_without_environment(st
     assert left.pid not in processes.children()
     assert mine.running() == [("c-2", second.pid)]
     for process in (first, left):
-        process.returncode = 0  # it was reaped past Popen
+        process.returncode = 0  # reaped outside Popen
 
 
-def test_the_end_of_a_container_is_the_end_of_the_groups_in_its_session(tmp_path):
-    """As when the executor of a group of tasks is killed, and they have no environment."""
+def test_container_exit_kills_all_process_groups_in_its_session(tmp_path):
+    """Model a killed task group executor whose tasks have no environment."""
     done = subprocess.run(
         [sys.executable, "-c", WARDEN, str(tmp_path)],
         stdout=subprocess.PIPE,
@@ -178,8 +181,8 @@ def test_the_end_of_a_container_is_the_end_of_the_groups_in_its_session(tmp_path
     assert done.stdout.split() == [b"c-1", b"left:", b"[]"]
 
 
-def test_what_a_running_container_has_left_behind_is_reaped_and_nobody_elses(start):
-    """Also behind one that somebody else waits for, which the kernel names first."""
+def test_reap_collects_container_orphans_but_not_foreign_children(start):
+    """Include orphans queued behind a foreign zombie, which the kernel reports first."""
     somebodys = start(["/bin/true"], {})
     orphans = [start(["/bin/true"], {}) for _ in range(3)]
     first = start(SLEEP, {"MESOS_CONTAINER_ID": "c-1"})
@@ -197,10 +200,10 @@ def test_what_a_running_container_has_left_behind_is_reaped_and_nobody_elses(sta
     assert mine.running() == [("c-1", first.pid)]
     assert somebodys.wait() == 0
     for process in (failed, *orphans):
-        process.returncode = 0  # it was reaped past Popen
+        process.returncode = 0  # reaped outside Popen
 
 
-def test_a_process_leads_its_session_until_it_is_reaped(start):
+def test_leads_session_is_true_for_a_leader_until_it_is_reaped(start):
     leader = start(["/bin/true"], {})
     assert processes.leads_session(ended(leader))
     assert not processes.leads_session(start(SLEEP, {}, 0).pid)
@@ -211,9 +214,7 @@ def test_a_process_leads_its_session_until_it_is_reaped(start):
 @pytest.mark.parametrize(
     ("inherited", "own"), [("-900\n", "0"), ("0\n", "0\n"), ("300\n", "300\n")]
 )
-def test_protection_from_running_out_of_memory_is_given_up_and_nothing_else(
-    tmp_path, inherited, own
-):
+def test_negative_oom_score_is_reset_to_zero_and_others_are_kept(tmp_path, inherited, own):
     score = tmp_path / "oom_score_adj"
     score.write_text(inherited)
     processes.reset_oom_score(str(score))

@@ -1,4 +1,4 @@
-"""Sandboxes: made and opened without ever following a link that a task may have planted."""
+"""Creating and opening sandboxes without following symlinks that a task may have planted."""
 
 import os
 import stat
@@ -20,7 +20,7 @@ def root(tmp_path: Path) -> Iterator[int]:
 
 @pytest.fixture
 def canary(tmp_path: Path) -> Path:
-    """A file outside of all sandboxes that nobody may read or change through one."""
+    """Create a file outside all sandboxes that must not be readable or writable through one."""
     path = tmp_path / "canary"
     path.write_text("secret")
     return path
@@ -30,7 +30,7 @@ def make(root: int, *parts: str) -> int:
     return sandbox.create(root, parts or PARTS, os.getuid(), os.getgid())
 
 
-def test_a_sandbox_is_private_to_its_user_and_latest_names_it(root, tmp_path):
+def test_new_sandbox_has_mode_750_and_the_latest_symlink_points_to_it(root, tmp_path):
     with sandbox.closing(make(root)) as fd:
         assert stat.S_IMODE(os.fstat(fd).st_mode) == 0o750
     assert (tmp_path / "agents/A/runs/latest").readlink() == Path("c1")
@@ -39,12 +39,12 @@ def test_a_sandbox_is_private_to_its_user_and_latest_names_it(root, tmp_path):
     assert sorted(p.name for p in (tmp_path / "agents/A/runs").iterdir()) == ["c1", "c2", "latest"]
 
 
-def test_making_it_twice_is_making_it_once(root):
+def test_sandbox_creation_is_idempotent(root):
     os.close(make(root))
     os.close(make(root))
 
 
-def test_output_is_appended_to(root, tmp_path):
+def test_reopened_output_file_is_appended_to(root, tmp_path):
     with sandbox.closing(make(root)) as fd:
         for text in (b"a", b"b"):
             with sandbox.closing(
@@ -55,7 +55,7 @@ def test_output_is_appended_to(root, tmp_path):
 
 
 @pytest.mark.parametrize("part", ["", ".", "..", "a/b", "/etc", "a\0b"])
-def test_a_name_that_leads_elsewhere_is_refused(root, part):
+def test_invalid_path_component_is_rejected(root, part):
     with pytest.raises(ValueError, match="not a valid path component"):
         make(root, "agents", part)
     with (
@@ -65,7 +65,7 @@ def test_a_name_that_leads_elsewhere_is_refused(root, part):
         sandbox.open_file(fd, [part])
 
 
-def test_a_link_in_place_of_stdout_is_not_written_through(root, tmp_path, canary):
+def test_symlink_in_place_of_stdout_is_not_written_through(root, tmp_path, canary):
     with sandbox.closing(make(root)) as fd:
         (tmp_path / "agents/A/runs/c1/stdout").symlink_to(canary)
         with pytest.raises(OSError, match="symbolic links"):
@@ -73,25 +73,25 @@ def test_a_link_in_place_of_stdout_is_not_written_through(root, tmp_path, canary
     assert canary.read_text() == "secret"
 
 
-def test_a_hard_link_to_somebody_elses_file_is_not_given_away_as_stdout(root, tmp_path, canary):
+def test_stdout_hard_linked_to_another_users_file_is_rejected(root, tmp_path, canary):
     before = canary.stat()
     with sandbox.closing(make(root)) as fd:
         (tmp_path.joinpath(*PARTS) / "stdout").hardlink_to(canary)
         with pytest.raises(PermissionError, match="is a hard link to another user's file"):
             sandbox.open_output(fd, "stdout", os.getuid() + 1, os.getgid())
-        # One that is a link to another of the same user does no harm.
+        # A hard link to a file of the same user is harmless.
         os.close(sandbox.open_output(fd, "stdout", before.st_uid, before.st_gid))
     assert (canary.stat().st_uid, canary.stat().st_gid) == (before.st_uid, before.st_gid)
 
 
-def test_a_pipe_in_place_of_stdout_neither_hangs_nor_is_used(root, tmp_path):
+def test_fifo_in_place_of_stdout_is_rejected_without_blocking(root, tmp_path):
     with sandbox.closing(make(root)) as fd:
         os.mkfifo(tmp_path / "agents/A/runs/c1/stdout")
         with pytest.raises(OSError):  # noqa: PT011  # no reader, or no regular file
             sandbox.open_output(fd, "stdout", os.getuid(), os.getgid())
 
 
-def test_a_link_in_place_of_a_directory_above_is_not_followed(root, tmp_path):
+def test_symlink_in_place_of_a_parent_directory_is_not_followed(root, tmp_path):
     (tmp_path / "agents").mkdir()
     (tmp_path / "elsewhere").mkdir()
     (tmp_path / "agents/A").symlink_to(tmp_path / "elsewhere")
@@ -100,7 +100,7 @@ def test_a_link_in_place_of_a_directory_above_is_not_followed(root, tmp_path):
     assert list((tmp_path / "elsewhere").iterdir()) == []
 
 
-def test_links_are_refused_wherever_they_stand_on_the_path(root, tmp_path, canary):
+def test_open_file_rejects_symlinks_anywhere_in_the_path(root, tmp_path, canary):
     place = tmp_path / "agents/A/runs/c1"
     with sandbox.closing(make(root)) as fd:
         (place / "real").mkdir()
@@ -115,7 +115,7 @@ def test_links_are_refused_wherever_they_stand_on_the_path(root, tmp_path, canar
                 sandbox.open_file(fd, parts)
 
 
-def test_only_regular_files_are_read(root, tmp_path):
+def test_open_file_rejects_directories_and_fifos(root, tmp_path):
     place = tmp_path / "agents/A/runs/c1"
     with sandbox.closing(make(root)) as fd:
         (place / "dir").mkdir()
@@ -126,7 +126,7 @@ def test_only_regular_files_are_read(root, tmp_path):
 
 
 @pytest.mark.needs("root")
-def test_a_hard_link_to_somebody_elses_file_is_not_read(root, tmp_path, canary):
+def test_hard_link_to_another_users_file_is_not_read(root, tmp_path, canary):
     with sandbox.closing(sandbox.create(root, PARTS, 65534, 65534)) as fd:
         os.link(canary, tmp_path / "agents/A/runs/c1/linked")
         with pytest.raises(OSError, match="another user's"):
@@ -143,7 +143,7 @@ def test_a_sandbox_and_its_files_belong_to_the_tasks_user(root, tmp_path):
 
 
 @pytest.mark.needs("root")
-def test_directories_in_a_sandbox_are_made_for_its_owner_and_follow_no_link(root, tmp_path):
+def test_make_directory_sets_the_owner_and_follows_no_symlink(root, tmp_path):
     with sandbox.closing(make(root)) as fd:
         for _ in range(2):
             os.close(sandbox.make_directory(fd, ["a", "b"], 65534, 65534))
@@ -155,7 +155,7 @@ def test_directories_in_a_sandbox_are_made_for_its_owner_and_follow_no_link(root
                 sandbox.make_directory(fd, parts, 65534, 65534)
 
 
-def test_the_race_of_swapping_a_file_for_a_link_never_shows_the_canary(root, tmp_path, canary):
+def test_swapping_a_file_for_a_symlink_never_exposes_the_target(root, tmp_path, canary):
     place = tmp_path / "agents/A/runs/c1"
     with sandbox.closing(make(root)) as fd:
         (place / "plain").write_text("mine")

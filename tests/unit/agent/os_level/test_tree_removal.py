@@ -1,4 +1,4 @@
-"""Removing what tasks leave behind, however odd."""
+"""Removal of arbitrary file trees left by tasks."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def erase(root: int, name: str) -> list[OSError]:
         trash.close()
 
 
-def test_everything_odd_goes(root, tmp_path):
+def test_special_files_odd_names_and_locked_directories_are_removed(root, tmp_path):
     sandbox = tmp_path / "sandbox"
     (sandbox / "dir/dir").mkdir(parents=True)
     (sandbox / "dir/file").write_text("x")
@@ -47,7 +47,7 @@ def test_everything_odd_goes(root, tmp_path):
     assert not list((tmp_path / "trash").iterdir())
 
 
-def test_a_path_is_no_name_to_take(root, tmp_path):
+def test_trash_rejects_names_that_are_not_a_single_path_component(root, tmp_path):
     victim = tmp_path / "elsewhere/victim"
     victim.mkdir(parents=True)
     (tmp_path / "link").symlink_to("elsewhere")
@@ -58,7 +58,7 @@ def test_a_path_is_no_name_to_take(root, tmp_path):
 
 
 @pytest.mark.long
-def test_a_tree_deeper_than_paths_and_descriptors_go(root, tmp_path):
+def test_tree_2000_directories_deep_is_removed(root, tmp_path):
     (tmp_path / "sandbox").mkdir()
     at = os.open(tmp_path / "sandbox", os.O_RDONLY)
     for _ in range(2000):
@@ -72,7 +72,7 @@ def test_a_tree_deeper_than_paths_and_descriptors_go(root, tmp_path):
     assert not list((tmp_path / "trash").iterdir())
 
 
-def test_names_that_are_in_the_trash_already_are_no_obstacle(root, tmp_path):
+def test_name_collision_in_the_trash_does_not_block_removal(root, tmp_path):
     for name in ("0-a", "1-a"):
         (tmp_path / "trash" / name).mkdir(parents=True)
     (tmp_path / "a").mkdir()
@@ -80,12 +80,12 @@ def test_names_that_are_in_the_trash_already_are_no_obstacle(root, tmp_path):
     assert not list((tmp_path / "trash").iterdir())
 
 
-def test_two_that_share_a_trash_neither_take_the_same_name_nor_empty_each_others(root, tmp_path):
+def test_two_trash_users_get_distinct_names_and_empty_only_their_own(root, tmp_path):
     for above in ("a", "b"):
         (tmp_path / above / "same" / "dir").mkdir(parents=True)
     first, second = Trash(root, "trash"), Trash(root, "trash")
     try:
-        # Both have looked for a free name before either takes one.
+        # Both pick a free name before either uses it.
         assert first._free_name("same") != second._free_name("same")
         with sandbox.closing(sandbox.open_directory(root, ["a"])) as fd:
             first.take(fd, "same")
@@ -101,7 +101,7 @@ def test_two_that_share_a_trash_neither_take_the_same_name_nor_empty_each_others
     assert not any((tmp_path / "trash").iterdir())
 
 
-def test_what_was_deep_in_what_was_taken_goes_with_it(root, tmp_path):
+def test_empty_taken_removes_deeply_nested_content(root, tmp_path):
     deepest = tmp_path / "sandbox" / "/".join("d" * 70)
     deepest.mkdir(parents=True)
     (deepest / "file").write_text("x")
@@ -114,7 +114,7 @@ def test_what_was_deep_in_what_was_taken_goes_with_it(root, tmp_path):
     assert not any((tmp_path / "trash").iterdir())
 
 
-def test_what_is_linked_to_stays(root, tmp_path):
+def test_removing_a_symlink_keeps_its_target(root, tmp_path):
     canary = tmp_path / "canary"
     canary.mkdir()
     (canary / "file").write_text("unharmed")
@@ -124,7 +124,7 @@ def test_what_is_linked_to_stays(root, tmp_path):
 
 
 @pytest.mark.needs("root", "chattr")
-def test_immutable_files_of_root_go(root, tmp_path, lacking):
+def test_root_removes_immutable_files(root, tmp_path, lacking):
     import subprocess
 
     sandbox = tmp_path / "sandbox"
@@ -137,6 +137,6 @@ def test_immutable_files_of_root_go(root, tmp_path, lacking):
     assert not list((tmp_path / "trash").iterdir())
 
 
-def test_mounts_are_known(tmp_path):
+def test_mounted_beneath_lists_mount_points_under_a_directory(tmp_path):
     assert "/proc" in mounted_beneath(Path("/"))
     assert mounted_beneath(tmp_path) == set()

@@ -1,4 +1,4 @@
-"""Whom a task's process becomes."""
+"""Lookup of the user that a task's process runs as."""
 
 import os
 import pwd
@@ -11,13 +11,13 @@ from mesos_py.errors import Refused
 ME = pwd.getpwuid(os.geteuid()).pw_name
 
 
-def test_nobody_in_particular_is_the_agent_itself():
+def test_empty_user_name_resolves_to_the_agents_own_user():
     user = Users().known("")
     assert user is not None
     assert (user.uid, user.gid, user.switch) == (os.geteuid(), os.getegid(), None)
 
 
-def test_a_user_is_looked_up_once_and_then_known():
+def test_user_lookup_is_cached():
     users = Users()
     assert users.known(ME) is None
     found = users.find(ME)
@@ -41,7 +41,7 @@ def test_root_may_become_another_user_with_that_users_groups():
     assert entry.pw_gid in groups
 
 
-def test_without_roots_rights_another_user_is_refused(monkeypatch):
+def test_non_root_agent_refuses_to_switch_user(monkeypatch):
     monkeypatch.setattr(os, "geteuid", lambda: 12345)
     with pytest.raises(Refused, match="this agent is not root"):
         Users().find("root")

@@ -1,4 +1,4 @@
-"""Links to volumes: made in sandboxes without following what a task may have planted."""
+"""Volume symlinks, created in sandboxes without following anything that a task may have planted."""
 
 import os
 import stat
@@ -16,7 +16,7 @@ ME = (os.getuid(), os.getgid())
 
 @pytest.fixture
 def place(tmp_path: Path) -> Path:
-    """A sandbox."""
+    """Create a sandbox directory."""
     path = tmp_path / "sandbox"
     path.mkdir()
     return path
@@ -24,7 +24,7 @@ def place(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def outside(tmp_path: Path) -> Path:
-    """A directory that is none of the task's business."""
+    """Create a directory that the task must not reach."""
     path = tmp_path / "outside"
     path.mkdir()
     return path
@@ -46,7 +46,7 @@ def opened(place: Path) -> Iterator[int]:
         ("/".join(["d"] * MAX_DEPTH), ("d",) * MAX_DEPTH),
     ],
 )
-def test_a_path_is_its_names(path, names):
+def test_relative_path_is_split_into_normalized_components(path, names):
     assert split_relative_path("path", path) == names
 
 
@@ -63,7 +63,7 @@ def test_a_path_is_its_names(path, names):
         ("/".join(["d"] * (MAX_DEPTH + 1)), "64 directories"),
     ],
 )
-def test_what_may_lead_elsewhere_is_refused_by_field_and_value(opened, path, why):
+def test_unsafe_path_is_rejected_naming_field_and_value(opened, path, why):
     with pytest.raises(InvalidValue, match=why) as caught:
         split_relative_path("volumes[2].path", path)
     assert (caught.value.field, caught.value.value) == ("volumes[2].path", path)
@@ -74,26 +74,26 @@ def test_what_may_lead_elsewhere_is_refused_by_field_and_value(opened, path, why
 
 
 @pytest.mark.parametrize("path", ["stdout", "./stderr", "tasks", "tasks/t", "containers/c"])
-def test_no_link_takes_the_place_of_what_the_agent_puts_there(opened, place, path):
+def test_volume_link_at_a_path_reserved_for_the_agent_is_rejected(opened, place, path):
     with pytest.raises(InvalidValue, match="reserved for the agent"):
         volume_links.link_volume(opened, path, "/v", *ME)
     assert not list(place.iterdir())
 
 
-def test_a_link_is_made_with_the_directories_above_it(opened, place):
+def test_link_volume_creates_missing_parent_directories(opened, place):
     volume_links.link_volume(opened, "a/b/data", "/volumes/1", *ME)
     assert (place / "a/b/data").readlink() == Path("/volumes/1")
     assert stat.S_IMODE((place / "a/b").stat().st_mode) == 0o755
 
 
-def test_a_link_that_is_there_is_as_good(opened, place):
+def test_link_volume_is_idempotent(opened, place):
     for _ in range(2):
         volume_links.link_volume(opened, "data", "/volumes/1", *ME)
     assert (place / "data").readlink() == Path("/volumes/1")
 
 
 @pytest.mark.parametrize("kind", ["file", "directory", "link", "dangling"])
-def test_what_is_there_already_is_left_as_it_is(opened, place, outside, kind):
+def test_link_volume_rejects_an_existing_path_and_leaves_it_unchanged(opened, place, outside, kind):
     there = place / "data"
     if kind == "file":
         there.write_text("mine")
@@ -110,7 +110,7 @@ def test_what_is_there_already_is_left_as_it_is(opened, place, outside, kind):
 
 @pytest.mark.parametrize("path", ["data/x", "data/x/y"])
 @pytest.mark.parametrize("kind", ["file", "link", "dangling"])
-def test_nothing_is_made_over_a_link_that_a_task_has_planted(opened, place, outside, path, kind):
+def test_path_through_a_planted_symlink_or_file_is_rejected(opened, place, outside, path, kind):
     if kind == "file":
         (place / "data").write_text("mine")
     else:
@@ -122,14 +122,14 @@ def test_nothing_is_made_over_a_link_that_a_task_has_planted(opened, place, outs
     assert not list(outside.iterdir())
 
 
-def test_the_source_is_made_where_it_is_missing(opened, place):
+def test_make_source_creates_a_missing_directory(opened, place):
     for _ in range(2):
         volume_links.make_source(opened, "shared/logs", *ME)
     assert stat.S_IMODE((place / "shared/logs").stat().st_mode) == 0o755
 
 
 @pytest.mark.parametrize("kind", ["file", "link", "dangling"])
-def test_a_source_that_is_there_is_not_looked_into(opened, place, outside, kind):
+def test_make_source_leaves_an_existing_file_or_symlink_unchanged(opened, place, outside, kind):
     there = place / "data"
     if kind == "file":
         there.write_text("mine")
@@ -141,7 +141,7 @@ def test_a_source_that_is_there_is_not_looked_into(opened, place, outside, kind)
     assert not list(outside.iterdir())
 
 
-def test_a_name_that_no_file_can_have_is_refused_in_words(opened):
+def test_overlong_file_name_is_rejected_with_a_clear_error(opened):
     with pytest.raises(InvalidValue, match="cannot be created: File name too long"):
         volume_links.link_volume(opened, "x" * 300, "/v", *ME)
 
@@ -150,12 +150,12 @@ def volume(container_path: str, path: str, *, of_parent: bool = False) -> Link:
     return Link("volumes[3]", "volumes[3].path", container_path, path, of_parent)
 
 
-def test_volumes_lead_into_the_own_sandbox_or_the_parents(opened, place, tmp_path, outside):
+def test_volume_links_point_into_the_own_or_the_parents_sandbox(opened, place, tmp_path, outside):
     own = volume_links.SandboxDir(opened, str(place), *ME)
     with sandbox.open_root(str(outside)) as fd:
         parent = volume_links.SandboxDir(fd, str(outside), *ME)
         links = [volume("mine", "a/b"), volume("x/ours", "./shared/", of_parent=True)]
-        for _ in range(2):  # a start that has come as far as this may be repeated
+        for _ in range(2):  # a start may be repeated after this step
             volume_links.link_all(links, own, parent)
     assert (place / "mine").readlink() == place / "a/b"
     assert (place / "x/ours").readlink() == outside / "shared"
@@ -163,13 +163,13 @@ def test_volumes_lead_into_the_own_sandbox_or_the_parents(opened, place, tmp_pat
     assert (outside / "shared/file").read_text() == "seen"
 
 
-def test_a_volume_that_is_what_it_leads_to_is_refused(opened, place):
+def test_volume_that_links_to_itself_is_rejected(opened, place):
     own = volume_links.SandboxDir(opened, str(place), *ME)
     with pytest.raises(InvalidValue, match=r"volumes\[3\]\.container_path: 'data': already exists"):
         volume_links.link_all([volume("data", "data")], own)
 
 
-def test_a_volume_whose_path_a_task_has_made_a_link_is_refused(opened, place, outside):
+def test_volume_source_behind_a_planted_symlink_is_rejected(opened, place, outside):
     (place / "a").symlink_to(outside)
     own = volume_links.SandboxDir(opened, str(place), *ME)
     with pytest.raises(InvalidValue, match=r"volumes\[3\]\.path: 'a/b': traverses a link"):
@@ -187,7 +187,7 @@ needs_root = pytest.mark.usefixtures("root")
 
 
 @needs_root
-def test_what_is_made_belongs_to_the_task_and_what_was_there_to_whom_it_did(opened, place):
+def test_new_directories_belong_to_the_task_and_existing_ones_keep_owners(opened, place):
     (place / "old").mkdir()
     os.chown(place / "old", 4711, 4712)
     volume_links.link_volume(opened, "old/new/data", "/v", 1234, 1235)
@@ -198,12 +198,13 @@ def test_what_is_made_belongs_to_the_task_and_what_was_there_to_whom_it_did(open
     }
     assert owners["old"] == (4711, 4712)
     assert owners["old/new"] == owners["old/source"] == (1234, 1235)
-    # To give away a name in a task's directory is to give away what the task puts there.
+    # The link is not chowned: the task could swap it for another file, which would be chowned
+    # instead.
     assert owners["old/new/data"] == (os.geteuid(), os.getegid())
 
 
 @needs_root
-def test_a_directory_whose_group_is_inherited_is_given_away_all_the_same(opened, place):
+def test_new_directory_under_a_setgid_parent_is_chowned_to_the_task(opened, place):
     place.chmod(0o2770)
     volume_links.make_source(opened, "data", 1234, 1235)
     found = (place / "data").stat()
@@ -212,7 +213,7 @@ def test_a_directory_whose_group_is_inherited_is_given_away_all_the_same(opened,
 
 @needs_root
 @pytest.mark.parametrize(("owner", "mode"), [(4711, 0o700), (0, 0o777), (0, 0o755)])
-def test_a_directory_that_was_put_in_the_place_of_a_new_one_is_not_given_away(
+def test_directory_swapped_in_after_mkdir_is_not_chowned(
     opened, place, outside, monkeypatch, owner, mode
 ):
     os.chown(outside, owner, owner)

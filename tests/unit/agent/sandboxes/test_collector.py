@@ -1,4 +1,4 @@
-"""Which sandboxes go, and when."""
+"""Garbage collection of sandboxes: which are removed, and when."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class World:
     def __init__(self, work_dir: Path, **limits: float) -> None:
         self.work_dir = work_dir
         self.live: set[str] = set()
-        # What the disk says, one after the other; the last one stays.
+        # Successive disk usage readings; the last one repeats.
         self.usages = [0.0]
         self.removals = Removals(work_dir / "sandboxes" / "removed")
         self.metrics = Metrics()
@@ -68,17 +68,17 @@ def world(tmp_path: Path) -> World:
 @pytest.mark.parametrize(
     ("usage", "limit"), [(0.0, 6.3), (0.4, 3.5), (0.9, 0.0), (0.95, 0.0), (1.0, 0.0)]
 )
-def test_the_fuller_the_disk_the_younger_they_go(usage, limit):
+def test_age_limit_falls_as_disk_usage_rises(usage, limit):
     assert age_limit_s(Limits(gc_delay_s=7 * DAY), usage) == pytest.approx(limit * DAY)
 
 
-def test_how_old_they_may_get_is_a_number_for_operators(world):
+def test_current_age_limit_is_exported_as_a_metric(world):
     world.usages = [0.4]
     limit_s = world.metrics.snapshot()["sandbox_age_limit_seconds"]
     assert limit_s == pytest.approx(3.5 * DAY)
 
 
-def test_old_ones_go_and_what_leads_to_them(world):
+def test_expired_sandbox_is_removed_with_its_empty_parent_directories(world):
     world.sandbox("old", 7 * DAY)
     world.sandbox("young", 6 * DAY)
     assert world.sweep() == 1
@@ -92,7 +92,7 @@ def test_old_ones_go_and_what_leads_to_them(world):
     assert world.sweep() == 0
 
 
-def test_pressure_makes_them_go_sooner(world):
+def test_disk_pressure_removes_sandboxes_sooner(world):
     world.sandbox("a", 2 * DAY)
     world.usages = [0.5]
     assert world.sweep() == 0
@@ -100,7 +100,7 @@ def test_pressure_makes_them_go_sooner(world):
     assert world.sweep() == 1
 
 
-def test_live_ones_stay_however_old_and_full(world):
+def test_live_sandbox_is_kept_regardless_of_age_and_disk_usage(world):
     world.sandbox("live", 100 * DAY)
     world.sandbox("dead", 0)
     world.live.add("live")
@@ -109,7 +109,7 @@ def test_live_ones_stay_however_old_and_full(world):
     assert world.left() == {"live"}
 
 
-def test_one_that_becomes_live_meanwhile_stays(world):
+def test_sandbox_that_becomes_live_during_the_sweep_is_kept(world):
     world.sandbox("a", 100 * DAY)
     asked = []
 
@@ -122,13 +122,13 @@ def test_one_that_becomes_live_meanwhile_stays(world):
     assert world.left() == {"a"}
 
 
-def test_another_agents_and_an_earlier_ones_are_collected_too(world):
+def test_sandboxes_of_earlier_agent_ids_are_collected(world):
     world.sandbox("a", 7 * DAY, agent_id="before-the-reboot")
     assert world.sweep() == 1
     assert not list((world.work_dir / "agents/before-the-reboot").iterdir())
 
 
-def test_the_newer_run_of_an_executor_keeps_its_link(world):
+def test_removing_an_old_run_keeps_the_latest_symlink_of_a_newer_one(world):
     old = world.sandbox("old", 7 * DAY)
     new = old.with_name("new")
     new.mkdir()
@@ -140,13 +140,13 @@ def test_the_newer_run_of_an_executor_keeps_its_link(world):
     assert latest.readlink() == Path("new")
 
 
-def test_output_that_is_written_late_makes_it_young(world):
+def test_recent_output_resets_the_sandbox_age(world):
     sandbox = world.sandbox("a", 100 * DAY)
     os.utime(sandbox / "stdout", (NOW, NOW))
     assert world.sweep() == 0
 
 
-def test_the_end_is_noted_in_the_sandbox_itself(world):
+def test_container_exit_updates_the_sandbox_mtime(world):
     sandbox = world.sandbox("a", 100 * DAY)
     world.collector.ended(tuple(sandbox.relative_to(world.work_dir).parts))
     world.collector.ended(("agents", "A1", "never", "made"))
@@ -154,7 +154,7 @@ def test_the_end_is_noted_in_the_sandbox_itself(world):
     assert abs(sandbox.stat().st_mtime - time.time()) < 3600
 
 
-def test_a_time_in_the_far_future_does_not_keep_it_for_ever(world):
+def test_future_mtime_does_not_keep_a_sandbox_forever(world):
     sandbox = world.sandbox("a", -1000 * DAY)
     assert world.sweep() == 0
     assert abs(sandbox.stat().st_mtime - time.time()) < 3600
@@ -163,13 +163,13 @@ def test_a_time_in_the_far_future_does_not_keep_it_for_ever(world):
     assert world.sweep() == 1
 
 
-def test_what_is_published_goes_last(world):
+def test_sandbox_with_published_files_is_removed_last_under_pressure(world):
     for name in ("plain", "shuffle"):
         world.sandbox(name, DAY)
     shuffle = next(world.work_dir.glob("agents/*/frameworks/*/executors/*/runs/shuffle"))
     (shuffle / "published").mkdir()
     world.age(shuffle, DAY)
-    # Full, but after the first one has gone there is room.
+    # The disk is full until the first sandbox is removed.
     world.usages = [0.95, 0.5]
     assert world.sweep() == 1
     assert world.left() == {"shuffle"}
@@ -177,14 +177,14 @@ def test_what_is_published_goes_last(world):
     assert world.sweep() == 1
 
 
-def test_what_is_published_goes_for_its_age_too(world):
+def test_sandbox_with_published_files_still_expires_by_age(world):
     sandbox = world.sandbox("a")
     (sandbox / "published").mkdir()
     world.age(sandbox, 7 * DAY)
     assert world.sweep() == 1
 
 
-def test_between_two_looks_at_everything_only_what_has_ended_is_looked_at(tmp_path):
+def test_between_rescans_only_known_and_ended_sandboxes_are_considered(tmp_path):
     world = World(tmp_path, rescan_s=3600)
     old = world.sandbox("old", 1)
     world.sweep()
@@ -196,7 +196,7 @@ def test_between_two_looks_at_everything_only_what_has_ended_is_looked_at(tmp_pa
     world.collector.ended(tuple(gone.relative_to(tmp_path).parts))
     world.collector._touch_exited()
     shutil.rmtree(gone)
-    # Written to after all.
+    # Written to after the scan.
     os.utime(old / "stdout", (NOW + 10, NOW + 10))
     world.usages = [1.0]
     later = time.time() + 10
@@ -206,7 +206,7 @@ def test_between_two_looks_at_everything_only_what_has_ended_is_looked_at(tmp_pa
     assert unseen.is_dir()
 
 
-def test_links_are_not_followed(world, tmp_path):
+def test_sweep_does_not_follow_symlinks(world, tmp_path):
     canary = tmp_path / "canary"
     canary.mkdir()
     (canary / "file").write_text("unharmed")
@@ -214,7 +214,7 @@ def test_links_are_not_followed(world, tmp_path):
     (sandbox / "out").symlink_to(canary)
     (sandbox / "file").hardlink_to(canary / "file")
     world.age(sandbox, 7 * DAY)
-    # Links in the place of sandboxes, executors and agents are no sandboxes.
+    # Symlinks in place of sandboxes, executors and agents are not sandboxes.
     (sandbox.parent / "link").symlink_to(canary)
     (world.work_dir / "agents/A1/frameworks/link").symlink_to(canary)
     (world.work_dir / "agents/link").symlink_to(world.work_dir / "agents/A1")
@@ -223,7 +223,7 @@ def test_links_are_not_followed(world, tmp_path):
     assert (canary / "file").read_text() == "unharmed"
 
 
-def test_one_that_cannot_be_moved_is_counted_and_harms_no_other(world, monkeypatch):
+def test_failed_removal_is_counted_and_does_not_block_others(world, monkeypatch):
     world.sandbox("a", 8 * DAY)
     world.sandbox("b", 7 * DAY)
     monkeypatch.setattr(
@@ -235,15 +235,15 @@ def test_one_that_cannot_be_moved_is_counted_and_harms_no_other(world, monkeypat
     assert world.metrics.snapshot()["sandbox_removals_failed_total"] == 1
 
 
-def test_what_an_agent_that_ended_had_in_its_trash_goes_with_the_next_sweep(world):
+def test_trash_left_by_an_earlier_run_is_emptied_by_the_next_sweep(world):
     (world.work_dir / "trash/0-old/deep").mkdir(parents=True)
     world.sweep()
     assert not list((world.work_dir / "trash").iterdir())
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_who_asks_while_one_is_moved_away_is_told_that_it_was_removed(world, monkeypatch, fails):
-    """The reader that found no sandbox, and no word of a removal either: between the two."""
+def test_removal_is_recorded_before_the_move_and_undone_if_it_fails(world, monkeypatch, fails):
+    """Cover a reader that would otherwise find neither the sandbox nor a record of its removal."""
     world.sandbox("old", 7 * DAY)
     reported = []
 

@@ -73,7 +73,7 @@ def test_an_owner_without_a_name_is_shown_by_number(sandbox, fd, monkeypatch):
     assert (found.uid, found.gid) == (str(owner.st_uid), str(owner.st_gid))
 
 
-def test_the_limit_keeps_the_first_names(sandbox, fd):
+def test_listing_limit_keeps_the_alphabetically_first_names(sandbox, fd):
     touch(sandbox, "d", "b", ".hidden", "c", "a")
     assert paths(list_directory("", fd, 3)) == [".hidden", "a", "b"]
 
@@ -159,7 +159,7 @@ async def test_a_path_that_could_leave_the_sandbox_is_invalid(sandbox, list_file
 
 
 @pytest.mark.parametrize("path", ["outside", "outside/agents", "inside", "file", "pipe"])
-async def test_only_real_directories_are_listed(sandbox, list_files, tmp_path, path):
+async def test_listing_a_file_fifo_or_symlink_is_rejected(sandbox, list_files, tmp_path, path):
     (sandbox / "a").mkdir()
     (sandbox / "outside").symlink_to(tmp_path)
     (sandbox / "inside").symlink_to("a")
@@ -175,6 +175,6 @@ async def test_a_missing_directory_or_task_is_not_found(list_files):
         assert (code, name in message) == (Code.NOT_FOUND, True), message
 
 
-async def test_a_task_id_cannot_leave_the_work_directory(list_files):
+async def test_task_id_with_path_traversal_is_rejected(list_files):
     code, message = await failure(list_files(task_id="../t"))
     assert (code, message.startswith("task_id: ")) == (Code.INVALID_ARGUMENT, True), message

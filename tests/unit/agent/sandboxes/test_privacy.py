@@ -27,7 +27,7 @@ def modes(work_dir):
 
 
 @pytest.mark.parametrize("existing", [True, False])
-def test_existing_and_new_parents_cannot_be_listed(tmp_path, existing):
+def test_existing_and_new_parent_directories_get_mode_711(tmp_path, existing):
     tmp_path.chmod(0o755)
     if existing:
         populate(tmp_path, "old")
@@ -38,7 +38,7 @@ def test_existing_and_new_parents_cannot_be_listed(tmp_path, existing):
     assert stat.S_IMODE((tmp_path / "sandboxes").stat().st_mode) == 0o700
 
 
-def test_a_private_work_directory_is_not_opened_up(tmp_path):
+def test_private_work_directory_keeps_its_mode(tmp_path):
     tmp_path.chmod(0o700)
     hide_ids(str(tmp_path))
     assert stat.S_IMODE(tmp_path.stat().st_mode) == 0o700

@@ -1,4 +1,4 @@
-"""Logs that are rotated under those who write and read them."""
+"""Log rotation with concurrent writers and readers."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class Log:
         os.close(self.directory)
 
     def write(self, lines: int) -> None:
-        """Each line is ten bytes, and says where it begins."""
+        """Write ten-byte lines that each contain their own offset."""
         for _ in range(lines):
             os.write(self.fd, b"%09d\n" % self.written)
             self.written += 10
@@ -45,7 +45,7 @@ class Log:
         return LogFile(self.directory, ["stdout"], cuts)
 
     def all(self, at: int = 0, *, known: bool = True) -> tuple[int, bytes]:
-        """From where, and what."""
+        """Return the first available offset and all data from there on."""
         file = self.reader(known=known)
         try:
             first, data = file.read(at, 100_000)
@@ -65,7 +65,10 @@ class Log:
 
 @pytest.fixture(params=["collapsed", "truncated"])
 def log(tmp_path: Path, request, monkeypatch) -> Iterator[Log]:
-    """With and without the help of the file system (where it has none, twice without)."""
+    """Provide a log rotated with and without FALLOC_FL_COLLAPSE_RANGE.
+
+    On a file system that lacks it, both variants truncate.
+    """
     if request.param == "truncated":
         monkeypatch.setattr(rotation, "_collapse", lambda fd, length: False)
     made = Log(tmp_path)
@@ -77,7 +80,7 @@ def text(start: int, end: int) -> bytes:
     return b"".join(b"%09d\n" % at for at in range(start, end, 10))
 
 
-def test_what_was_written_moves_into_a_part_and_readers_see_no_seam(log):
+def test_readers_see_a_continuous_log_across_rotation(log):
     log.write(1500)
     log.rotate()
     assert log.size("stdout") < 5_000
@@ -90,7 +93,7 @@ def test_what_was_written_moves_into_a_part_and_readers_see_no_seam(log):
     assert sorted(each.name for each in log.path.iterdir()) == ["stdout", "stdout.1"]
 
 
-def test_only_so_many_parts_are_kept_and_a_reader_goes_on_with_what_is_there(log):
+def test_old_parts_are_deleted_and_readers_start_at_the_oldest_kept_byte(log):
     for _ in range(5):
         log.write(1500)
         log.rotate()
@@ -104,7 +107,7 @@ def test_only_so_many_parts_are_kept_and_a_reader_goes_on_with_what_is_there(log
     file.close()
 
 
-def test_a_follower_neither_misses_nor_repeats_a_line(log):
+def test_log_follower_neither_misses_nor_repeats_a_line_across_rotations(log):
     file = log.reader()
     seen = b""
     for step in range(40):
@@ -124,9 +127,7 @@ def test_a_follower_neither_misses_nor_repeats_a_line(log):
     assert seen == text(0, log.written)
 
 
-def test_a_task_that_writes_all_the_time_loses_nothing_where_the_front_is_cut_off(
-    tmp_path, lacking
-):
+def test_continuous_writer_loses_nothing_with_collapse_range_rotation(tmp_path, lacking):
     log = Log(tmp_path)
     log.write(1000)
     if not rotation._collapse(log.fd, 4096):
@@ -135,7 +136,7 @@ def test_a_task_that_writes_all_the_time_loses_nothing_where_the_front_is_cut_of
     os.ftruncate(log.fd, 0)
     log.written = 0
     stop = threading.Event()
-    # Wide enough that nothing has to go before it is read.
+    # Large enough that nothing is deleted before it is read.
     limits = Limits(max_bytes=300_000, max_parts=20)
 
     file = log.reader()
@@ -143,8 +144,8 @@ def test_a_task_that_writes_all_the_time_loses_nothing_where_the_front_is_cut_of
 
     def write() -> None:
         while not stop.is_set() and log.written < 3_000_000:
-            # A part holds twice the size at which a log is rotated: while nobody rotates,
-            # which may take any time, no more than that comes together.
+            # A part holds twice the rotation size. Throttle the writer so that no more accumulates,
+            # however long rotation is delayed.
             if log.written - len(seen) < limits.max_bytes // 3:
                 log.write(50)
             else:
@@ -168,7 +169,7 @@ def test_a_task_that_writes_all_the_time_loses_nothing_where_the_front_is_cut_of
     assert bytes(seen) == text(0, log.written)
 
 
-def test_another_run_of_the_agent_finds_the_parts_and_counts_on(log, lacking):
+def test_restarted_agent_recovers_log_offsets_from_rotated_parts(log, lacking):
     for _ in range(3):
         log.write(1500)
         log.rotate()
@@ -182,7 +183,7 @@ def test_another_run_of_the_agent_finds_the_parts_and_counts_on(log, lacking):
     assert data == text(0, log.written)[first:]
 
 
-def test_files_of_the_task_that_are_called_like_parts_are_none(log):
+def test_task_files_named_like_rotated_parts_are_ignored(log):
     (log.path / "stdout.1").write_text("not a log")
     log.write(3)
     assert log.all(known=False) == (0, text(0, 30))
@@ -190,7 +191,7 @@ def test_files_of_the_task_that_are_called_like_parts_are_none(log):
     assert log.all(known=False) == (0, text(0, 30))
 
 
-def test_a_log_that_grew_much_too_fast_keeps_its_newest(log):
+def test_oversized_log_keeps_only_its_newest_output(log):
     log.write(10_000)
     log.rotate()
     assert log.size("stdout.1") <= 2 * LIMITS.max_bytes + 4096
@@ -199,7 +200,7 @@ def test_a_log_that_grew_much_too_fast_keeps_its_newest(log):
     assert log.all(0)[0] == first
 
 
-def test_what_a_task_itself_cuts_off_is_no_rotation(log):
+def test_truncation_by_the_task_is_not_treated_as_rotation(log):
     log.write(10)
     os.ftruncate(log.fd, 0)
     os.write(log.fd, b"new\n")
@@ -207,7 +208,7 @@ def test_what_a_task_itself_cuts_off_is_no_rotation(log):
 
 
 @pytest.mark.parametrize("planted", ["link", "hard link", "directory", "pipe"])
-def test_a_planted_log_is_left_alone(tmp_path, planted):
+def test_link_directory_or_fifo_in_place_of_a_log_is_not_rotated(tmp_path, planted):
     canary = tmp_path / "canary"
     canary.write_bytes(b"c" * 20_000)
     sandbox = tmp_path / "sandbox"
@@ -227,11 +228,11 @@ def test_a_planted_log_is_left_alone(tmp_path, planted):
         made.sweep({"c": ("sandbox",)})
     assert canary.read_bytes() == b"c" * 20_000
     assert not (sandbox / "stdout.1").exists()
-    # The other one is rotated all the same.
+    # stderr is still rotated.
     assert (sandbox / "stderr.1").exists()
 
 
-def test_planted_parts_are_replaced_not_followed(log, tmp_path):
+def test_symlinks_in_place_of_rotated_parts_are_replaced_not_followed(log, tmp_path):
     canary = tmp_path.parent / "canary"
     canary.write_text("unharmed")
     for name in ("stdout.1", "stdout.2", ".rotating-stdout"):
@@ -244,7 +245,7 @@ def test_planted_parts_are_replaced_not_followed(log, tmp_path):
     canary.unlink()
 
 
-def test_a_part_that_cannot_be_made_costs_no_line(log):
+def test_failed_rotation_loses_no_output(log):
     (log.path / "stdout.1").mkdir()
     (log.path / "stdout.2").mkdir()
     (log.path / "stdout.2/full").touch()
@@ -256,7 +257,7 @@ def test_a_part_that_cannot_be_made_costs_no_line(log):
     assert log.all() == (0, text(0, 15_000))
 
 
-def test_a_sweep_looks_at_all_and_touches_only_what_is_too_large(tmp_path):
+def test_sweep_rotates_only_logs_over_the_size_limit(tmp_path):
     for name, size in (("small", 10_000), ("large", 10_001)):
         (tmp_path / name).mkdir()
         (tmp_path / name / "stdout").write_bytes(b"x" * size)
@@ -269,7 +270,7 @@ def test_a_sweep_looks_at_all_and_touches_only_what_is_too_large(tmp_path):
 
 
 @pytest.mark.parametrize("parts", [1, 3])
-def test_bursts_do_not_leave_more_than_the_cap(log, parts):
+def test_total_log_size_stays_within_the_cap_after_bursts(log, parts):
     limits = Limits(max_bytes=16_384, max_parts=parts)
     for lines in (20_000, 3000, 9000, 5000):
         log.write(lines)

@@ -1,4 +1,4 @@
-"""The collector: isolators first, processes for what they do not know, once for all."""
+"""The usage collector: isolator statistics first, then process sampling, one shared run."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ CGROUPS = {"cpu_user_seconds": 1.0, "cpu_system_seconds": 2.0, "memory_rss_bytes
 
 
 class Source:
-    """Isolators: what they know by container, or an error; `None`: no answer."""
+    """Fake isolators with statistics or an error per container. `None` means that they hang."""
 
     def __init__(self) -> None:
         self.numbers: dict[str, Any] = {}
@@ -62,7 +62,7 @@ async def scene() -> AsyncIterator[Scene]:
     await made.collector.close()
 
 
-async def test_what_isolators_count_is_not_looked_for_among_processes(scene):
+async def test_processes_are_sampled_only_for_containers_without_isolator_stats(scene):
     scene.source.numbers[scene.run("counted", 7)] = CGROUPS
     plain = scene.run("plain", 8)
     found = await scene.collect()
@@ -72,7 +72,7 @@ async def test_what_isolators_count_is_not_looked_for_among_processes(scene):
     assert found["plain"].resource_statistics.mem_total_bytes == 9
 
 
-async def test_an_isolator_that_counts_some_things_is_added_to_and_counts_first(scene):
+async def test_partial_isolator_stats_override_and_merge_with_process_samples(scene):
     container = scene.run("t", 7)
     scene.source.numbers[container] = {"pids": 5, "disk_bytes": 6}
     found = await scene.collect()
@@ -81,14 +81,14 @@ async def test_an_isolator_that_counts_some_things_is_added_to_and_counts_first(
     assert statistics.mem_total_bytes == 9
 
 
-async def test_what_is_not_started_yet_is_listed_without_numbers(scene):
+async def test_unstarted_container_is_listed_without_statistics(scene):
     scene.world.run(command("t"))
     found = await scene.collect()
     assert not found["t"].HasField("resource_statistics")
     assert scene.sampled == []
 
 
-async def test_who_asks_meanwhile_gets_the_same_answer(scene):
+async def test_concurrent_collect_calls_share_one_result(scene):
     scene.run("t", 7)
     first, second = await asyncio.gather(scene.collector.collect(), scene.collector.collect())
     assert first is second
@@ -97,7 +97,7 @@ async def test_who_asks_meanwhile_gets_the_same_answer(scene):
     assert len(scene.source.asked) == 2
 
 
-async def test_an_isolator_that_fails_or_hangs_hides_no_other_number(scene, monkeypatch):
+async def test_failing_or_hanging_isolator_falls_back_to_process_sampling(scene, monkeypatch):
     monkeypatch.setattr(collecting, "ISOLATOR_TIMEOUT_S", 0.01)
     slow, broken = scene.run("slow", 7), scene.run("broken", 8)
     scene.source.numbers = {slow: None, broken: RuntimeError("no such group")}
@@ -107,10 +107,10 @@ async def test_an_isolator_that_fails_or_hangs_hides_no_other_number(scene, monk
         "broken": 1,
     }
     await scene.collect()
-    assert scene.source.asked.count(slow) == 1  # not asked again while it has not answered
+    assert scene.source.asked.count(slow) == 1  # not asked again while a call is pending
 
 
-async def test_who_gives_up_waiting_spoils_it_for_nobody(scene):
+async def test_cancelled_caller_does_not_break_collection_for_others(scene):
     scene.run("t", 7)
     waiting = asyncio.create_task(scene.collector.collect())
     await asyncio.sleep(0)
@@ -118,7 +118,7 @@ async def test_who_gives_up_waiting_spoils_it_for_nobody(scene):
     assert len(await scene.collector.collect()) == 1
 
 
-async def test_a_custom_executors_container_is_that_of_its_tasks(scene):
+async def test_custom_executor_container_lists_its_tasks_and_total_resources(scene):
     scene.world.run(for_executor("t1", executor_info("x")), for_executor("t2", executor_info("x")))
     scene.world.started("x", 5)
     container = (await scene.collect())["x"]
@@ -126,4 +126,4 @@ async def test_a_custom_executors_container_is_that_of_its_tasks(scene):
     assert [each.value for each in container.task_ids] == ["t1", "t2"]
     assert container.container_status.executor_pid == 5
     (cpus,) = [each.scalar.value for each in container.resources if each.name == "cpus"]
-    assert cpus == 2.5  # its own and theirs
+    assert cpus == 2.5  # executor + tasks

@@ -25,7 +25,7 @@ def container(
 
 
 def samples(*containers: Container) -> dict[tuple[str, str], tuple[dict[str, str], float, str]]:
-    """By name and container: labels, value, type."""
+    """Return labels, value and type, keyed by metric name and container."""
     text = rendered(families(containers)).decode()
     return {
         (sample.name, sample.labels["container"]): (sample.labels, sample.value, family.type)
@@ -34,7 +34,7 @@ def samples(*containers: Container) -> dict[tuple[str, str], tuple[dict[str, str
     }
 
 
-def test_each_container_has_its_series_with_all_four_labels():
+def test_container_series_have_framework_executor_task_and_container_labels():
     found = samples(
         container("c1", "t1", memory_bytes=5, cpu_user_seconds=0.5), container("c2", "t2", pids=3)
     )
@@ -50,23 +50,23 @@ def test_each_container_has_its_series_with_all_four_labels():
     }
 
 
-def test_a_custom_executors_container_is_that_of_no_one_task():
+def test_custom_executor_series_has_an_empty_task_label():
     found = samples(container("c", "t1", "t2", custom=True, executor="x", pids=1))
     assert found["mesos_py_container_pids", "c"][0]["task"] == ""
     assert found["mesos_py_container_pids", "c"][0]["executor"] == "x"
 
 
-def test_ids_with_quotes_and_ends_of_lines_break_nothing():
+def test_quotes_and_newlines_in_ids_are_escaped_in_labels():
     odd = 'a"b\\c\nd'
     found = samples(container("c", odd, pids=1))
     assert found["mesos_py_container_pids", "c"][0]["task"] == odd
 
 
-def test_other_isolators_numbers_have_series_if_their_names_can_be():
+def test_custom_statistics_are_exported_only_with_valid_metric_names():
     odd: dict[str, Any] = {"gpu_busy_seconds": 2, "no name": 3, "": 4}
     found = samples(container("c", "t", **odd))
     assert [name for name, _ in found] == ["mesos_py_container_gpu_busy_seconds"]
 
 
-def test_no_containers_no_series():
+def test_no_containers_render_no_series():
     assert rendered(families([])) == b""

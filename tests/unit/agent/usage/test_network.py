@@ -68,18 +68,18 @@ def host(monkeypatch, tmp_path):
         (["203.0.113.9", "0.0.0.0"], "wan0"),
     ],
 )
-def test_default_interface(addresses, expected):
+def test_default_interface_has_the_agent_address_or_the_default_route(addresses, expected):
     assert default_interface(addresses) == expected
 
 
-def test_unknown_interface_lists_the_available_ones():
+def test_unknown_interface_error_lists_the_available_ones():
     check_interface(None)
     check_interface("eth0")
     with pytest.raises(InvalidValue, match=r"network-interface.*eth9.*eth0, eth1, lo, wan0"):
         check_interface("eth9")
 
 
-async def test_counter_reset_and_missing_interface(host):
+async def test_sampling_resumes_after_a_counter_reset_or_missing_interface(host):
     reports = []
     sampler = NetworkSampler("eth0", [], None, reports.append)
     for megabytes in (10, 11, 1, 3, None, 50, 53):
@@ -112,7 +112,9 @@ async def test_host_without_a_suitable_interface_has_no_usage():
     ("flag", "error", "expected"),
     [(None, None, 1000), (250, None, 250), (0, None, 0), (None, PermissionError(), 0)],
 )
-async def test_link_speed(host, flag, error, expected):
+async def test_link_speed_comes_from_the_flag_or_the_interface_or_is_zero(
+    host, flag, error, expected
+):
     host.stats_error = error
     reports = []
     sampler = NetworkSampler("eth0", [], flag, reports.append)

@@ -36,7 +36,7 @@ def test_incomparable_samples_give_no_rate(change):
         (0, 5, 0, True),
     ],
 )
-def test_threshold(direction, speed, old, new, expected):
+def test_rate_change_is_reported_only_above_the_threshold(direction, speed, old, new, expected):
     reported, current = (NetworkUsage(speed_mbps=speed, **{direction: r}) for r in (old, new))
     assert should_report(reported, current) == expected
 

@@ -1,4 +1,4 @@
-"""Usage by processes: those of this test, told apart by session and environment."""
+"""Usage from process sampling, with the test's processes attributed by session and environment."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CHILD = "import os\nif os.fork() == 0: os.setsid()\n" + START
 
 @pytest.fixture
 def start() -> Iterator[Callable[[str, str], int]]:
-    """Start a container's first process; its pid, once it runs."""
+    """Start a container's first process and return its PID once it runs."""
     running: list[subprocess.Popen[bytes]] = []
 
     def begin(container_id: str, program: str) -> int:
@@ -39,7 +39,7 @@ def start() -> Iterator[Callable[[str, str], int]]:
         process.communicate()
 
 
-def test_each_container_has_its_own_processes_and_no_other(start):
+def test_sample_attributes_each_process_to_its_own_container(start):
     leaders = {"c1": start("c1", START), "c2": start("c2", CHILD)}
     found = sample(leaders)
     assert {cid: numbers["pids"] for cid, numbers in found.items()} == {"c1": 1, "c2": 2}
@@ -49,18 +49,18 @@ def test_each_container_has_its_own_processes_and_no_other(start):
         assert numbers["cpu_user_seconds"] >= 0
 
 
-def test_a_probe_counts_as_its_containers(start):
+def test_probe_process_is_counted_toward_its_container(start):
     leaders = {"c1": start("c1", START)}
     start("c1.health", START)
     start("c9", START)
     assert sample(leaders)["c1"]["pids"] == 2
 
 
-def test_a_container_without_processes_has_no_numbers(start):
+def test_container_without_processes_has_no_statistics(start):
     pid = start("c1", START)
     assert sample({}) == {}
     assert "c9" not in sample({"c1": pid, "c9": 2**22 + 1})
 
 
-def test_processes_that_have_just_ended_are_passed_over():
+def test_exited_processes_are_skipped():
     assert total([2**22 + 1])["pids"] == 0

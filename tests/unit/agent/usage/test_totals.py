@@ -39,7 +39,7 @@ def test_cpu_usage_is_the_growth_of_user_and_system_time():
     assert cpus(before, after, after) == [1.5, 0]
 
 
-def test_a_new_container_counts_from_zero():
+def test_cpu_time_of_a_new_container_is_counted_from_zero():
     assert cpus([], [container("a", 5)]) == [0.5]
 
 
@@ -67,14 +67,14 @@ def test_memory_is_the_resident_size_or_else_the_total():
 
 
 @pytest.mark.parametrize("now_s", [5.0, 4.0])
-def test_there_is_no_usage_unless_time_has_passed(now_s):
+def test_no_usage_is_reported_unless_time_has_advanced(now_s):
     totals = Totals()
     totals.add([container("a", 1)], 5.0)
     assert totals.add([container("a", 2)], now_s) is None
 
 
 class Collector:
-    """Returns or raises the given results, and then blocks."""
+    """A collector that returns or raises the given results and then blocks."""
 
     def __init__(self, *results):
         self.results = list(results)

@@ -1,7 +1,7 @@
-"""The agent dies before or after each thing that an operation does to the disk.
+"""Agent crashes before or after each disk write of a volume operation.
 
-Whatever it had written down then, its next run has: the volumes of the checkpoint are there
-with what was in them, and of the others nothing is in anybody's way.
+The next run has whatever was checkpointed: those volumes exist with their contents, and no
+leftovers of other volumes are in the way.
 """
 
 import itertools
@@ -19,8 +19,8 @@ from tests.kit.master.reserving import create, destroy
 WRITES = ("mkdir", "rename", "rmdir", "fsync", "unlink")
 BOTH = ads_volume() + ads_volume("v2")
 
-# What there is before, what is done in one step, and what there is after: by each volume
-# whether what was in it at first is in it still.
+# The initial operations, the operations of one step, and the resulting volumes, each with whether
+# it still has its original contents.
 CASES = {
     "create": ([], [create(BOTH)], {"v1": False, "v2": False}),
     "destroy": ([create(BOTH)], [destroy(BOTH)], {}),
@@ -45,16 +45,16 @@ CASES = {
 
 
 class Died(BaseException):
-    """kill -9."""
+    """A simulated kill -9."""
 
 
 class Fate:
-    """Of the agent: it dies at one of its writes."""
+    """A simulated agent crash at a chosen disk write."""
 
     def __init__(self, monkeypatch):
         self._left = None
         self._after = False
-        # What it waits for would take minutes in all.
+        # Real fsyncs would take minutes in total.
         monkeypatch.setattr(os, "fsync", lambda fd: None)
         for name in WRITES:
             monkeypatch.setattr(os, name, self._mortal(getattr(os, name)))
@@ -74,7 +74,7 @@ class Fate:
         return call
 
     def meets(self, action, number, *, after):
-        """Whether it dies at that write before the action is done."""
+        """Run the action and return whether it crashed at the given write."""
         self._left, self._after = number, after
         try:
             action()
@@ -92,7 +92,7 @@ def fate(monkeypatch):
 
 
 class Machine:
-    """An agent and its disk; what was in its volumes at first is "kept"."""
+    """An agent and its disk. Each initial volume contains a file named "kept"."""
 
     def __init__(self, work_dir, before):
         work_dir.mkdir()
@@ -106,7 +106,7 @@ class Machine:
         self.records = dict(self.world.records)
 
     def do(self, infos):
-        """What the shell does: an order, the checkpoint, and what follows from it."""
+        """Act as the shell: handle the operations, write the checkpoint and run the effects."""
         self.world.order(*infos)
         self.world.collect()
         for effect in self.world.effects:
@@ -122,7 +122,7 @@ class Machine:
         return self.world.records != self.records
 
     def found(self):
-        """The volumes, each with whether what was in it is."""
+        """Return each volume with whether it still has its original contents."""
         known = {key.volume_id for key in self.world.core.saved_volumes()[0]}
         places = {each.name for each in self.roles.glob("*/*")}
         assert places == known
@@ -130,7 +130,7 @@ class Machine:
 
 
 def settled(machine, after):
-    """The agent has come back: it has what its checkpoint says, and goes on with it."""
+    """Check that the restarted agent matches its checkpoint and can continue from it."""
     assert machine.found() == (after if machine.written else machine.first)
     assert machine.store.erase(()) == []
     for name in (".destroyed", ".trash"):
@@ -148,7 +148,7 @@ def settled(machine, after):
 @pytest.mark.parametrize("case", CASES)
 @pytest.mark.long
 @pytest.mark.extended_except("after")
-def test_the_agent_dies_at_any_of_its_writes(fate, tmp_path, case, after):
+def test_volumes_match_the_checkpoint_after_a_crash_at_any_write(fate, tmp_path, case, after):
     before, infos, then = CASES[case]
     written = set()
     for number in itertools.count():
@@ -159,7 +159,7 @@ def test_the_agent_dies_at_any_of_its_writes(fate, tmp_path, case, after):
         written.add(machine.written)
         settled(machine, then)
     settled(machine, then)
-    # It died on both sides of the checkpoint, where there is something to do on both.
+    # The crashes hit both sides of the checkpoint write, where both sides have work to do.
     assert number > 3
     assert False in written
 
@@ -167,7 +167,7 @@ def test_the_agent_dies_at_any_of_its_writes(fate, tmp_path, case, after):
 @pytest.mark.parametrize("case", ["destroy one", "anew and away"])
 @pytest.mark.long
 @pytest.mark.extended
-def test_the_agent_dies_at_any_write_of_the_start_after_that_too(fate, tmp_path, case):
+def test_volumes_match_the_checkpoint_after_a_second_crash_in_recovery(fate, tmp_path, case):
     before, infos, then = CASES[case]
     for first in itertools.count():
         for second in itertools.count():
@@ -182,8 +182,8 @@ def test_the_agent_dies_at_any_write_of_the_start_after_that_too(fate, tmp_path,
             break
 
 
-def test_a_volume_outlives_an_agent_that_could_not_write_that_it_is_destroyed(fate, tmp_path):
-    """And what was made in its place, of which nothing is written either."""
+def test_volume_is_restored_if_its_destruction_was_not_checkpointed(fate, tmp_path):
+    """Also discard its replacement, which was not checkpointed either."""
     machine = Machine(tmp_path / "x", [create(ads_volume())])
     machine.world.order(destroy(ads_volume()), create(ads_volume()))
     assert not (machine.roles / "ads/v1/kept").exists()

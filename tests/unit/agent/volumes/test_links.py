@@ -1,4 +1,4 @@
-"""Volumes in sandboxes: linked, given to who uses them, and let go."""
+"""Volume links in sandboxes: creation, ownership and removal."""
 
 import os
 
@@ -32,7 +32,7 @@ def volume(tmp_path):
     return tmp_path / "volumes/roles/ads/v1"
 
 
-def test_what_is_written_through_the_link_is_in_the_volume(links, here, volume):
+def test_data_written_through_the_link_stays_in_the_volume_after_unlink(links, here, volume):
     links.link_beneath([USE], PARTS)
     links.link_beneath([USE], PARTS)
     (here / "deep/data/file").write_text("x")
@@ -42,7 +42,7 @@ def test_what_is_written_through_the_link_is_in_the_volume(links, here, volume):
     assert (volume / "file").read_text() == "x"
 
 
-def test_the_volume_belongs_to_whom_the_sandbox_does_and_what_is_in_it_stays(
+def test_linking_chowns_the_volume_root_to_the_sandbox_owner_not_its_files(
     links, here, volume, lacking
 ):
     if os.getuid() != 0:
@@ -55,7 +55,7 @@ def test_the_volume_belongs_to_whom_the_sandbox_does_and_what_is_in_it_stays(
     assert (volume / "file").stat().st_uid == 0
 
 
-def test_what_a_task_has_put_there_is_neither_followed_nor_removed(links, here, tmp_path):
+def test_symlink_planted_by_a_task_is_neither_followed_nor_removed(links, here, tmp_path):
     elsewhere = tmp_path / "elsewhere"
     elsewhere.mkdir()
     (here / "deep").symlink_to(elsewhere)
@@ -66,7 +66,7 @@ def test_what_a_task_has_put_there_is_neither_followed_nor_removed(links, here, 
     assert (elsewhere / "data").is_symlink()
 
 
-def test_a_link_that_leads_elsewhere_by_now_stays(links, here, tmp_path):
+def test_unlink_keeps_a_link_that_now_points_elsewhere(links, here, tmp_path):
     links.link_beneath([USE], PARTS)
     (here / "deep/data").unlink()
     (here / "deep/data").symlink_to(tmp_path)
@@ -76,7 +76,7 @@ def test_a_link_that_leads_elsewhere_by_now_stays(links, here, tmp_path):
         links.link_beneath([USE], PARTS)
 
 
-def test_a_volume_or_a_sandbox_that_is_not_there_is_said(links, volume):
+def test_missing_volume_or_sandbox_raises_a_descriptive_error(links, volume):
     with pytest.raises(Unavailable, match=r"the sandbox runs/c2 cannot be opened: No such"):
         links.link_beneath([USE], ("runs", "c2"))
     volume.rmdir()
@@ -84,7 +84,7 @@ def test_a_volume_or_a_sandbox_that_is_not_there_is_said(links, volume):
         links.link_beneath([USE], PARTS)
 
 
-def test_the_directory_of_the_agent_may_be_named_otherwise_after_a_restart(tmp_path):
+def test_links_are_recognized_when_the_work_dir_is_reached_by_another_path(tmp_path):
     real, named = tmp_path / "real", tmp_path / "named"
     real.mkdir()
     named.symlink_to(real)

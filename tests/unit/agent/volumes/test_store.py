@@ -1,4 +1,4 @@
-"""Directories of volumes: made, put aside, put back, erased; and what is never touched."""
+"""Volume directories: creation, moving aside, restoring and erasing, and what is never touched."""
 
 import errno
 import itertools
@@ -28,7 +28,7 @@ def place(tmp_path):
     return tmp_path / "volumes/roles/ads/v1"
 
 
-def test_a_volume_is_a_directory_of_its_own_for_each_role(store, tmp_path, place):
+def test_each_volume_gets_a_directory_under_its_role(store, tmp_path, place):
     store.create([KEY, BELOW])
     assert place.is_dir()
     assert (tmp_path / "volumes/roles/ads x/v1").is_dir()
@@ -36,7 +36,7 @@ def test_a_volume_is_a_directory_of_its_own_for_each_role(store, tmp_path, place
     assert store.recover({KEY, BELOW}, 1) == []
 
 
-def test_where_there_was_never_a_volume_nothing_is_made(store, tmp_path):
+def test_store_creates_no_directories_until_the_first_volume(store, tmp_path):
     assert store.recover(set(), 0) == []
     assert store.erase([0]) == []
     assert list(tmp_path.iterdir()) == []
@@ -45,14 +45,14 @@ def test_where_there_was_never_a_volume_nothing_is_made(store, tmp_path):
     assert store.used
 
 
-def test_what_an_agent_left_empty_when_it_died_is_taken_anew(store, place):
+def test_empty_leftover_directory_is_reused_with_its_mode_reset(store, place):
     place.mkdir(parents=True)
     place.chmod(0o777)
     store.create([KEY])
     assert place.stat().st_mode & 0o777 == 0o750
 
 
-def test_what_is_there_of_somebody_is_neither_taken_nor_lost(store, tmp_path, place):
+def test_create_rejects_a_non_empty_directory_and_keeps_its_data(store, tmp_path, place):
     place.mkdir(parents=True)
     (place / "kept").write_text("x")
     with pytest.raises(Conflict, match=r"volumes/roles/ads/v1 already exists.*remove it"):
@@ -64,13 +64,13 @@ def test_what_is_there_of_somebody_is_neither_taken_nor_lost(store, tmp_path, pl
     assert (place / "kept").read_text() == "x"
 
 
-def test_a_place_that_cannot_be_made_is_said(store, tmp_path):
+def test_uncreatable_volume_directory_raises_a_descriptive_error(store, tmp_path):
     (tmp_path / "volumes").write_text("")
     with pytest.raises(Unavailable, match=r"'v1' of the role 'ads' cannot be created: Not a dir"):
         store.create([KEY])
 
 
-def test_links_are_not_followed_to_where_a_volume_would_be(store, tmp_path):
+def test_create_does_not_follow_a_symlinked_role_directory(store, tmp_path):
     (tmp_path / "elsewhere").mkdir()
     (tmp_path / "volumes/roles").mkdir(parents=True)
     (tmp_path / "volumes/roles/ads").symlink_to(tmp_path / "elsewhere")
@@ -79,7 +79,7 @@ def test_links_are_not_followed_to_where_a_volume_would_be(store, tmp_path):
     assert list((tmp_path / "elsewhere").iterdir()) == []
 
 
-def test_the_directory_of_all_may_be_on_another_disk(store, tmp_path):
+def test_volumes_root_may_be_a_symlink_to_another_disk(store, tmp_path):
     (tmp_path / "disk").mkdir()
     (tmp_path / "volumes").symlink_to(tmp_path / "disk")
     store.create([KEY])
@@ -90,7 +90,7 @@ def test_the_directory_of_all_may_be_on_another_disk(store, tmp_path):
     assert not (tmp_path / "disk/roles/ads/v1").exists()
 
 
-def test_what_is_destroyed_is_erased_with_all_that_is_in_it(store, tmp_path, place):
+def test_erase_deletes_a_destroyed_volume_but_not_its_replacement(store, tmp_path, place):
     outside = tmp_path / "outside"
     outside.mkdir()
     (outside / "kept").write_text("x")
@@ -109,7 +109,7 @@ def test_what_is_destroyed_is_erased_with_all_that_is_in_it(store, tmp_path, pla
         assert list((tmp_path / "volumes" / name).iterdir()) == []
 
 
-def test_what_is_not_written_down_as_destroyed_is_not_erased(store, tmp_path, place):
+def test_volume_whose_destruction_is_not_checkpointed_is_not_erased(store, tmp_path, place):
     store.create([KEY, BELOW])
     (place / "kept").write_text("x")
     store.destroy([BELOW], 3)
@@ -119,8 +119,8 @@ def test_what_is_not_written_down_as_destroyed_is_not_erased(store, tmp_path, pl
     assert (place / "kept").read_text() == "x"
 
 
-def test_many_volumes_wait_for_the_platter_once(store, monkeypatch):
-    """Some ten milliseconds for each held up an agent for half a minute."""
+def test_many_volumes_share_a_few_fsyncs(store, monkeypatch):
+    """Cover a bug: about ten milliseconds per volume stalled an agent for half a minute."""
     synced: list[int] = []
     monkeypatch.setattr(os, "fsync", synced.append)
     keys = [VolumeKey("ads", f"v{number}") for number in range(100)]
@@ -130,7 +130,7 @@ def test_many_volumes_wait_for_the_platter_once(store, monkeypatch):
     assert len(synced) < 12
 
 
-def test_of_what_is_not_brought_to_the_platter_nothing_is_left(store, place, monkeypatch):
+def test_fsync_failure_rolls_back_create_and_destroy(store, place, monkeypatch):
     count = itertools.count()
 
     def first_alone(fd):
@@ -150,14 +150,14 @@ def test_of_what_is_not_brought_to_the_platter_nothing_is_left(store, place, mon
     assert place.exists()
 
 
-def test_one_that_is_gone_already_can_be_destroyed(store, place):
+def test_volume_whose_directory_is_missing_can_be_destroyed(store, place):
     store.create([KEY])
     place.rmdir()
     store.destroy([KEY], 2)
     assert store.recover(set(), 2) == []
 
 
-def test_of_two_the_first_comes_back_when_the_second_cannot_be_put_aside(store, place, monkeypatch):
+def test_failed_destroy_of_two_volumes_restores_the_first(store, place, monkeypatch):
     store.create([KEY, BELOW])
     (place / "kept").write_text("x")
     rename, count = os.rename, iter(range(10))
@@ -174,10 +174,10 @@ def test_of_two_the_first_comes_back_when_the_second_cannot_be_put_aside(store, 
     assert store.recover({KEY, BELOW}, 1) == []
 
 
-def test_one_that_could_not_be_put_back_is_not_erased_by_later_operations(
+def test_volume_that_failed_to_roll_back_is_not_erased_by_later_operations(
     store, place, monkeypatch
 ):
-    """The disk failed twice, and what is in the checkpoint is not the volume's end."""
+    """Cover two disk failures in a row, where the checkpoint does not record the destruction."""
     store.create([KEY, BELOW])
     (place / "kept").write_text("x")
     rename, count = os.rename, itertools.count()
@@ -199,8 +199,8 @@ def test_one_that_could_not_be_put_back_is_not_erased_by_later_operations(
 
 
 @pytest.mark.parametrize("instead", ["nothing", "file", "link"])
-def test_a_volume_without_its_directory_keeps_the_agent_from_starting(store, place, instead):
-    """Its tasks would go on with nothing, and nobody would know what was lost, and why."""
+def test_missing_volume_directory_prevents_agent_start(store, place, instead):
+    """Refuse to start, or tasks would run on an empty volume and the data loss go unnoticed."""
     store.create([KEY, BELOW])
     place.rmdir()
     if instead == "file":
@@ -213,21 +213,21 @@ def test_a_volume_without_its_directory_keeps_the_agent_from_starting(store, pla
     assert "create an empty directory" in error.value.message
 
 
-def test_an_operator_may_go_on_without_what_was_in_it(store, place):
+def test_recovery_accepts_an_empty_directory_recreated_by_the_operator(store, place):
     store.create([KEY])
     place.rmdir()
     place.mkdir()
     assert store.recover({KEY}, 1) == []
 
 
-def test_all_of_them_are_missing_when_their_disk_is_not_mounted(store, tmp_path):
+def test_recovery_error_counts_missing_volumes_and_lists_the_first_few(store, tmp_path):
     keys = {VolumeKey("ads", f"v{number}") for number in range(8)}
     with pytest.raises(InvalidValue, match=r"8 missing.* and 3 more") as error:
         store.recover(keys, 1)
     assert str(tmp_path / "volumes/roles/ads/v0") in error.value.message
 
 
-def test_empty_directories_of_nobody_go_and_others_are_told(store, tmp_path, place):
+def test_recovery_removes_empty_unknown_directories_and_reports_others(store, tmp_path, place):
     store.create([KEY])
     for name in ("v2", "v3"):
         (place.parent / name).mkdir()
@@ -236,7 +236,7 @@ def test_empty_directories_of_nobody_go_and_others_are_told(store, tmp_path, pla
     assert sorted(each.name for each in place.parent.iterdir()) == ["v1", "v3"]
 
 
-def test_what_cannot_be_erased_is_counted_and_tried_again(store, tmp_path, place, monkeypatch):
+def test_failed_erase_is_counted_and_retried(store, tmp_path, place, monkeypatch):
     store.create([KEY])
     (place / "file").write_text("x")
     store.destroy([KEY], 1)
@@ -253,8 +253,8 @@ def test_what_cannot_be_erased_is_counted_and_tried_again(store, tmp_path, place
     assert not list((tmp_path / "volumes/.trash").iterdir())
 
 
-def test_erasing_goes_on_with_what_was_asked_for_meanwhile(monkeypatch):
-    """Of one thread; nobody waits for it."""
+def test_erase_requests_made_during_an_erase_are_batched_afterwards(monkeypatch):
+    """Use a single background thread that no caller waits for."""
     asked, go_on, begun = [], threading.Event(), threading.Event()
 
     class Slow:
@@ -275,8 +275,10 @@ def test_erasing_goes_on_with_what_was_asked_for_meanwhile(monkeypatch):
 
 
 @pytest.mark.parametrize("below", ["", "/mnt/deep"])
-def test_what_is_mounted_in_a_volume_keeps_it(store, tmp_path, place, monkeypatch, below):
-    """Also of the same file system: it is not the volume's."""
+def test_mount_point_inside_a_volume_blocks_its_destruction(
+    store, tmp_path, place, monkeypatch, below
+):
+    """Include mounts of the same file system, whose data does not belong to the volume."""
     store.create([KEY, BELOW])
     monkeypatch.setattr(volume_store, "mounted_beneath", lambda _path: {f"{place}{below}"})
     with pytest.raises(Conflict, match=rf"volumes/roles/ads/v1{below} is a mount; unmount it"):
@@ -286,7 +288,7 @@ def test_what_is_mounted_in_a_volume_keeps_it(store, tmp_path, place, monkeypatc
     assert not (tmp_path / "volumes/roles/ads x/v1").exists()
 
 
-def test_what_was_mounted_since_is_not_erased(store, tmp_path, place, monkeypatch):
+def test_mount_appearing_after_destroy_is_not_erased(store, tmp_path, place, monkeypatch):
     store.create([KEY])
     (place / "kept").write_text("x")
     store.destroy([KEY], 1)
@@ -300,14 +302,14 @@ def test_what_was_mounted_since_is_not_erased(store, tmp_path, place, monkeypatc
     assert not list(tmp_path.rglob("kept"))
 
 
-def test_a_long_name_that_is_not_ascii_is_thrown_away_at_the_start(store):
+def test_destroyed_volume_with_a_long_non_ascii_id_is_removed_at_recovery(store):
     key = VolumeKey("ads", "é" * 127)
     store.create([key])
     store.destroy([key], 1)
     assert store.recover(set(), 1) == []
 
 
-def test_what_fails_after_it_was_put_aside_is_put_back(store, place, monkeypatch):
+def test_fsync_failure_after_the_rename_restores_the_volume(store, place, monkeypatch):
     store.create([KEY])
     (place / "kept").write_text("x")
     renamed: list[object] = []
@@ -331,7 +333,7 @@ def test_what_fails_after_it_was_put_aside_is_put_back(store, place, monkeypatch
 
 
 @pytest.mark.parametrize("mode", [0o000, 0o555])
-def test_whatever_its_bits_are_it_is_there_and_can_be_destroyed(store, place, mode):
+def test_volume_with_restrictive_permissions_is_recovered_and_destroyed(store, place, mode):
     store.create([KEY])
     place.chmod(mode)
     assert store.recover({KEY}, 0) == []
@@ -339,7 +341,7 @@ def test_whatever_its_bits_are_it_is_there_and_can_be_destroyed(store, place, mo
     assert not place.exists()
 
 
-def test_what_root_does_not_let_be_moved_is_moved_nevertheless(store, place, monkeypatch):
+def test_destroy_retries_a_denied_rename_after_making_it_removable(store, place, monkeypatch):
     store.create([KEY])
     softened: list[str] = []
     rename = os.rename
@@ -356,7 +358,7 @@ def test_what_root_does_not_let_be_moved_is_moved_nevertheless(store, place, mon
     assert not place.exists()
 
 
-def test_a_disk_that_is_read_only_is_not_said_to_be_in_the_way(store, place, monkeypatch):
+def test_read_only_file_system_is_reported_as_such_not_as_a_conflict(store, place, monkeypatch):
     place.parent.mkdir(parents=True)
 
     def read_only(*_args, **_places):
@@ -368,7 +370,7 @@ def test_a_disk_that_is_read_only_is_not_said_to_be_in_the_way(store, place, mon
 
 
 @pytest.mark.parametrize("umask", [0o022, 0o027, 0o077])
-def test_whatever_the_umask_of_the_agent_users_get_to_their_volumes(store, tmp_path, place, umask):
+def test_volume_directory_modes_do_not_depend_on_the_umask(store, tmp_path, place, umask):
     before = os.umask(umask)
     try:
         store.create([KEY])

@@ -1,7 +1,7 @@
 from frameworks.common.attempts import Attempts
 
 
-def test_numbers_are_given_once_also_after_those_of_a_predecessor():
+def test_attempt_numbers_continue_after_those_of_a_predecessor():
     attempts = Attempts()
     assert attempts.begin("a") == 0
     attempts.seen(4, "b")
@@ -9,7 +9,7 @@ def test_numbers_are_given_once_also_after_those_of_a_predecessor():
     assert attempts.running == {0: "a", 4: "b", 5: "c"}
 
 
-def test_only_failures_count_and_make_the_agent_one_to_avoid():
+def test_only_failed_attempts_count_and_mark_their_agent():
     attempts = Attempts()
     for how in ("lost", "preempted", "killed", None):
         attempts.ended(attempts.begin("a"), how)
@@ -20,7 +20,7 @@ def test_only_failures_count_and_make_the_agent_one_to_avoid():
     assert (attempts.failures, sorted(attempts.failed_on)) == (1, ["a", "b"])
 
 
-def test_an_attempt_ends_once():
+def test_duplicate_or_unknown_attempt_end_is_not_counted():
     attempts = Attempts()
     number = attempts.begin("a")
     attempts.ended(number, "failed")

@@ -4,7 +4,7 @@ from frameworks.common.commits import Commits
 from mesos_py.errors import InternalError
 
 
-def test_the_first_that_asks_is_the_one_and_stays_it():
+def test_first_attempt_to_request_the_commit_wins():
     commits = Commits()
     assert commits.choose(7, 1)
     assert not commits.choose(7, 0)
@@ -26,7 +26,7 @@ def test_only_the_chosen_attempt_can_be_confirmed():
     assert not commits.confirmed(7)
 
 
-def test_a_void_choice_leaves_room_for_another_one():
+def test_voiding_the_chosen_attempt_lets_another_commit():
     commits = Commits()
     commits.choose(7, 1)
     commits.confirm(7, 1)

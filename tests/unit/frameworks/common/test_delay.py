@@ -1,7 +1,7 @@
 from frameworks.common.delay import Delay
 
 
-def test_who_lets_offers_pass_gets_less_choosy_level_by_level():
+def test_skipping_offers_relaxes_locality_from_host_to_rack_to_any():
     delay = Delay(1.0, 2.0)
     assert delay.allowed(100.0) == "host"
     assert delay.skipped(100.0) == 1.0
@@ -12,19 +12,19 @@ def test_who_lets_offers_pass_gets_less_choosy_level_by_level():
     assert delay.skipped(103.0) == 0.0
 
 
-def test_time_without_offers_is_no_wait():
+def test_locality_wait_does_not_start_until_an_offer_is_skipped():
     delay = Delay(1.0, 1.0)
     assert delay.allowed(1000.0) == "host"
 
 
-def test_without_racks_there_is_one_wait():
+def test_without_racks_locality_relaxes_from_host_directly_to_any():
     delay = Delay(1.0, 2.0)
     delay.skipped(0.0, racks=False)
     assert delay.allowed(0.9, racks=False) == "host"
     assert delay.allowed(1.0, racks=False) == "any"
 
 
-def test_a_level_that_was_settled_for_stays_until_a_better_one():
+def test_allowed_locality_stays_at_the_level_of_the_last_launch():
     delay = Delay(1.0, 2.0)
     delay.launched("any")
     assert delay.allowed(0.0) == "any"
@@ -36,7 +36,7 @@ def test_a_level_that_was_settled_for_stays_until_a_better_one():
     assert delay.allowed(2.0) == "host"
 
 
-def test_a_launch_ends_the_wait():
+def test_launch_resets_the_locality_wait():
     delay = Delay(1.0, 1.0)
     delay.skipped(0.0)
     delay.launched("host")
@@ -44,6 +44,6 @@ def test_a_launch_ends_the_wait():
     assert delay.skipped(5.0) == 1.0
 
 
-def test_waits_of_nothing_are_none():
+def test_zero_locality_waits_allow_any_host_at_once():
     delay = Delay(0.0, 0.0)
     assert delay.allowed(0.0) == "any"

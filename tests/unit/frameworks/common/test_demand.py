@@ -6,7 +6,7 @@ def needs(count):
     return lambda: [Need("task", Resources.of(cpus=1), count)] if count else []
 
 
-def test_changes_are_sent_at_once_and_then_at_a_limited_rate():
+def test_demand_changes_are_sent_at_once_and_then_rate_limited():
     sent = []
     reporter = DemandReporter(lambda found: sent.append(sum(need.count for need in found)))
     assert reporter.update(needs(0), 10) is None
@@ -18,7 +18,7 @@ def test_changes_are_sent_at_once_and_then_at_a_limited_rate():
     assert sent == [0, 3, 1, 0]
 
 
-def test_a_change_that_is_small_beside_the_backlog_is_deferred():
+def test_demand_change_that_is_small_relative_to_the_backlog_is_deferred():
     def backlog(running, waiting):
         return lambda: [*needs(running)(), Need("waiting", Resources.of(cpus=1), waiting)]
 

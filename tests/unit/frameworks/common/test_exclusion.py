@@ -1,7 +1,7 @@
 from frameworks.common.exclusion import ExclusionList
 
 
-def test_an_agent_is_excluded_for_a_while_after_so_many_failures():
+def test_agent_is_excluded_temporarily_after_reaching_the_failure_limit():
     blame = ExclusionList(limit=2, window_s=60.0)
     assert not blame.failed("a", 0.0)
     assert not blame
@@ -15,7 +15,7 @@ def test_an_agent_is_excluded_for_a_while_after_so_many_failures():
     assert blame.agents() == set()
 
 
-def test_failures_of_long_ago_do_not_count():
+def test_failures_outside_the_window_do_not_count_toward_exclusion():
     blame = ExclusionList(limit=2, window_s=60.0)
     blame.failed("a", 0.0)
     assert not blame.failed("a", 61.0)
@@ -23,7 +23,7 @@ def test_failures_of_long_ago_do_not_count():
     assert blame.failed("a", 62.0)
 
 
-def test_after_an_exclusion_it_begins_anew():
+def test_failure_count_resets_when_an_exclusion_expires():
     blame = ExclusionList(limit=2, window_s=60.0)
     blame.failed("a", 0.0)
     blame.failed("a", 1.0)
@@ -40,8 +40,8 @@ def test_exclusions_can_be_lifted():
     assert blame.excluded("b", 1.0)
 
 
-def test_failures_at_once_are_one():
-    """A worker ends with all that ran in it; its agent says so of one after the other."""
+def test_near_simultaneous_failures_count_as_one():
+    """Model a worker that dies with all its attempts, which its agent reports one by one."""
     blame = ExclusionList(limit=2, window_s=60.0)
     for number in range(16):
         assert not blame.failed("a", 1.0 + number / 100)

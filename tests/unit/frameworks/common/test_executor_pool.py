@@ -28,7 +28,7 @@ SHAPE = ExecutorSize(slots=2, mem_mb=900, overhead_mb=100)
 
 
 class Scene:
-    """A fleet at a time, and offers for it."""
+    """An executor pool with a clock and helpers for offers."""
 
     def __init__(self, **rules: Any) -> None:
         self.pool = ExecutorPool("job", SHAPE, PoolRules(**{"max_size": 100, **rules}))
@@ -69,14 +69,14 @@ def scene() -> Scene:
     return Scene(backoff_first_s=0)
 
 
-def test_without_work_nothing_is_wanted_and_offers_go_back(scene):
+def test_pool_without_work_declines_and_suppresses_offers(scene):
     offer = scene.offer()
     orders = scene.schedule()
     assert orders == PoolCommands(declined=[offer], needs_offers=False)
-    assert scene.schedule() == PoolCommands()  # said once
+    assert scene.schedule() == PoolCommands()  # sent once
 
 
-def test_as_many_are_started_as_the_tasks_need_and_room_allows(scene):
+def test_executors_start_as_far_as_demand_and_offers_allow(scene):
     scene.pool.request_slots(5)
     assert scene.schedule().needs_offers is True
     assert scene.started(cpus=4, mem=2999) == ["job-1", "job-2"]
@@ -90,7 +90,7 @@ def test_as_many_are_started_as_the_tasks_need_and_room_allows(scene):
     assert scene.pool.needs(scene.now_s) == [Need("executors", SHAPE.resources, 3)]
 
 
-def test_they_are_spread_over_agents(scene):
+def test_executors_are_spread_across_agents(scene):
     scene.pool.request_slots(8)
     for agent in "abc":
         scene.offer(agent, cpus=8, mem=8000)
@@ -98,7 +98,7 @@ def test_they_are_spread_over_agents(scene):
     assert sorted(agents) == ["a", "a", "b", "c"]
 
 
-def test_offers_for_short_tasks_and_of_unknown_kind_are_declined(scene):
+def test_offers_limited_to_short_tasks_are_declined(scene):
     scene.pool.request_slots(2)
     short = Offer(hostname="h")
     short.max_task_duration.nanoseconds = 10**12
@@ -108,17 +108,17 @@ def test_offers_for_short_tasks_and_of_unknown_kind_are_declined(scene):
     assert scene.schedule().declined == ["short"]
 
 
-def test_a_rescinded_offer_and_those_of_a_lost_master_are_not_used(scene):
+def test_rescinded_offers_and_offers_from_a_lost_master_are_not_used(scene):
     scene.pool.request_slots(2)
     scene.schedule()
     scene.pool.rescinded(scene.offer())
     assert scene.schedule() == PoolCommands()
     scene.offer()
     scene.pool.disconnected()
-    assert scene.schedule() == PoolCommands(needs_offers=True)  # a new master has not heard it
+    assert scene.schedule() == PoolCommands(needs_offers=True)  # resent for the new master
 
 
-def test_one_that_joins_is_not_started_again_and_one_unknown_is_turned_away(scene):
+def test_known_executor_joins_and_an_unknown_one_is_rejected(scene):
     scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     assert scene.join(executor_id)
@@ -131,7 +131,7 @@ def test_one_that_joins_is_not_started_again_and_one_unknown_is_turned_away(scen
     ("state", "lost", "blame"),
     [(TASK_FAILED, False, True), (TASK_LOST, True, False), (TASK_UNREACHABLE, True, False)],
 )
-def test_what_has_ended_is_told_once_with_what_is_lost(scene, state, lost, blame):
+def test_executor_loss_is_reported_once_with_output_loss_and_blame_flags(scene, state, lost, blame):
     scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     scene.join(executor_id)
@@ -141,28 +141,28 @@ def test_what_has_ended_is_told_once_with_what_is_lost(scene, state, lost, blame
     assert gone.reason.startswith("job-1 on host-a: ")
     assert gone.reason.endswith(": why it is so")
     assert scene.status(executor_id, state) == PoolCommands()
-    assert scene.schedule().needs_offers is True  # another one is wanted
+    assert scene.schedule().needs_offers is True  # needs a replacement
 
 
-def test_one_that_was_dropped_is_killed_and_nobodys_fault(scene):
+def test_dropped_executor_is_killed_without_blaming_its_agent(scene):
     scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     scene.join(executor_id)
     assert scene.pool.drop(executor_id, scene.now_s).kills == [(executor_id, "a")]
     assert scene.pool.drop(executor_id, scene.now_s) == PoolCommands()
-    assert not scene.join(executor_id)  # its hello crossed the order
+    assert not scene.join(executor_id)  # its hello raced the kill
     orders = scene.status(executor_id, TASK_KILLED)
     assert orders.gone == [LostExecutor(executor_id, "was asked to shut down", False, False)]
 
 
-def test_a_task_of_an_agent_that_comes_back_is_killed(scene):
+def test_unreachable_executor_that_reappears_is_killed(scene):
     scene.pool.request_slots(2)
     (executor_id,) = scene.started()
     scene.status(executor_id, TASK_UNREACHABLE)
     assert scene.status(executor_id, TASK_RUNNING).kills == [(executor_id, "a")]
 
 
-def test_executors_that_end_as_they_start_are_given_up_with_the_last_reason(scene):
+def test_repeated_start_failures_are_fatal_and_report_the_last_reason(scene):
     scene.pool.request_slots(2)
     for count in range(1, MAX_FAILED_STARTS + 1):
         (executor_id,) = scene.started()
@@ -172,7 +172,7 @@ def test_executors_that_end_as_they_start_are_given_up_with_the_last_reason(scen
     assert f"mesos-py logs {executor_id}" in orders.fatal_error
 
 
-def test_those_that_fail_together_count_once(scene):
+def test_executors_failing_to_start_together_count_as_one_failure(scene):
     scene.pool.request_slots(100)
     for _ in range(MAX_FAILED_STARTS - 1):
         together = scene.started(cpus=20, mem=10_000)
@@ -182,7 +182,7 @@ def test_those_that_fail_together_count_once(scene):
     assert scene.status(first, TASK_FAILED).fatal_error
 
 
-def test_failed_starts_are_forgiven_where_one_has_joined(scene):
+def test_start_failures_are_not_fatal_once_an_executor_has_joined(scene):
     scene.pool.request_slots(4)
     (first,) = scene.started()
     scene.join(first)
@@ -191,7 +191,7 @@ def test_failed_starts_are_forgiven_where_one_has_joined(scene):
         assert not scene.status(executor_id, TASK_FAILED).fatal_error
 
 
-def test_one_that_does_not_call_is_ended_and_counts_as_failed():
+def test_executor_that_does_not_register_in_time_is_killed_and_retried():
     scene = Scene(start_s=30, backoff_first_s=10)
     scene.pool.request_slots(2)
     (executor_id,) = scene.started()
@@ -199,12 +199,12 @@ def test_one_that_does_not_call_is_ended_and_counts_as_failed():
     assert scene.schedule(after_s=29) == PoolCommands()
     assert scene.schedule(after_s=1).kills == [(executor_id, "a")]
     assert "did not register within 30 s; retrying in 10 s" in scene.pool.waiting(scene.now_s)
-    assert scene.started() == []  # not at once
+    assert scene.started() == []  # backing off
     scene.now_s += 10
     assert scene.started() == ["job-2"]
 
 
-def test_what_is_waited_for_is_said_with_numbers(scene):
+def test_waiting_message_gives_the_executor_count_and_size(scene):
     scene.pool.request_slots(3)
     assert scene.pool.waiting(scene.now_s) == (
         "2 more executors are needed, each with 2 cpus and 1000 MB: no offer is large enough"
@@ -213,7 +213,7 @@ def test_what_is_waited_for_is_said_with_numbers(scene):
     assert scene.pool.waiting(scene.now_s) == "2 executors are starting"
 
 
-def test_no_more_than_allowed_also_while_some_are_ending():
+def test_max_size_counts_executors_that_are_still_terminating():
     scene = Scene(max_size=1)
     scene.pool.request_slots(10)
     (executor_id,) = scene.started(cpus=8, mem=8000)
@@ -223,7 +223,7 @@ def test_no_more_than_allowed_also_while_some_are_ending():
     assert scene.started() == ["job-2"]
 
 
-def test_room_that_is_wanted_back_is_left(scene):
+def test_revocation_request_marks_the_named_executor_as_leaving(scene):
     scene.pool.request_slots(4)
     first, _ = scene.started(cpus=4, mem=2000)
     asked = AskedBack("o", "a", SHAPE.resources, (first, "other"), 5.0, "for others", "*")

@@ -11,11 +11,11 @@ def turns(order, *jobs):
 JOBS = [(1, "low", 4.0), (2, "normal", 2.0), (3, "high", 6.0), (4, "normal", 1.0)]
 
 
-def test_fair_is_who_holds_least_for_its_weight():
+def test_fair_order_sorts_jobs_by_weighted_usage():
     assert list(turns("fair", *JOBS)) == [4, 2, 3, 1]
 
 
-def test_of_equal_shares_who_holds_least_within_them_is_first():
+def test_fair_order_breaks_ties_by_the_secondary_usage():
     made = JobQueue("fair")
     made.add(1, "normal", 2.0, 2)
     made.add(2, "normal", 2.0, 1)
@@ -23,15 +23,15 @@ def test_of_equal_shares_who_holds_least_within_them_is_first():
     assert list(made) == [3, 2, 1]
 
 
-def test_fifo_is_who_came_first():
+def test_fifo_order_sorts_jobs_by_submission():
     assert list(turns("fifo", *reversed(JOBS))) == [1, 2, 3, 4]
 
 
-def test_priority_is_the_highest_then_who_came_first():
+def test_priority_order_sorts_by_priority_then_submission():
     assert list(turns("priority", *JOBS)) == [3, 2, 4, 1]
 
 
-def test_a_turn_changes_with_what_a_job_holds():
+def test_readding_a_job_with_more_usage_moves_it_back():
     made = turns("fair", (1, "normal", 0.0), (2, "normal", 0.0))
     assert list(made) == [1, 2]
     made.remove(1)
@@ -40,7 +40,7 @@ def test_a_turn_changes_with_what_a_job_holds():
     assert list(made) == [2, 1]
 
 
-def test_shares_come_out_by_weight():
+def test_fair_order_converges_to_shares_proportional_to_weight():
     held = {1: 0.0, 2: 0.0}
     made = turns("fair", (1, "high", 0.0), (2, "normal", 0.0))
     for _ in range(30):

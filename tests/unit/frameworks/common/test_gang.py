@@ -1,4 +1,4 @@
-"""All or nothing: what is held, when it is given back, where slots go."""
+"""Gang allocation: holding offers, releasing them and placing slots."""
 
 import pytest
 
@@ -40,7 +40,7 @@ def slots_of(gang: Gang) -> dict[str, int] | None:
 # --- being complete ---------------------------------------------------------------------------
 
 
-def test_nothing_is_complete_before_all_slots_have_room():
+def test_gang_is_incomplete_until_all_slots_fit():
     gang = gang_with(ask(3), ("a", 2))
     assert gang.complete() is None
     gang.offered(GangOffer("p", "b", room(1)), 0.5, 1.0)
@@ -57,21 +57,21 @@ def test_offers_of_one_agent_add_up():
     assert (share.agent_id, share.offer_ids, share.slots) == ("a", ("o1", "o2"), 3)
 
 
-def test_what_brings_no_slot_is_not_held():
+def test_offer_that_adds_no_slot_is_not_held():
     gang = gang_with(ask(4, per_agent=2), ("a", 2))
     assert not gang.offered(GangOffer("p", "a", room(5)), 0.0, 1.0)
     assert not gang.offered(GangOffer("q", "b", Resources.of(mem=1000)), 0.0, 1.0)
     assert gang.held == 2
 
 
-def test_amounts_beyond_the_ask_and_ports_do_not_matter():
+def test_surplus_resources_and_ports_in_an_offer_are_ignored():
     gang = Gang(ask(1))
     more = Resources.of(cpus=1, mem=100, disk=5, ports=[(1, 9)])
     assert gang.offered(GangOffer("o", "a", more), 0.0, 1.0)
     assert slots_of(gang) == {"a": 1}
 
 
-def test_an_offer_that_has_gone_counts_no_more():
+def test_withdrawn_offer_no_longer_counts_toward_the_gang():
     gang = gang_with(ask(2), ("a", 1), ("b", 1))
     assert gang.gone("o0")
     assert not gang.gone("o0")
@@ -81,7 +81,7 @@ def test_an_offer_that_has_gone_counts_no_more():
 # --- giving back ------------------------------------------------------------------------------
 
 
-def test_all_is_given_back_after_the_time_that_began_with_the_first():
+def test_all_held_offers_are_released_at_the_first_offers_deadline():
     gang = Gang(ask(3))
     gang.offered(GangOffer("o1", "a", room(1)), 10.0, 1.5)
     gang.offered(GangOffer("o2", "b", room(1)), 11.0, 9.0)
@@ -91,7 +91,7 @@ def test_all_is_given_back_after_the_time_that_began_with_the_first():
     assert (gang.held, gang.due_s) == (0, None)
 
 
-def test_the_time_begins_anew_with_what_comes_after():
+def test_hold_deadline_restarts_with_the_next_offer_after_all_are_gone():
     gang = gang_with(ask(3), ("a", 1))
     gang.gone("o0")
     assert not gang.due(99.0)
@@ -102,25 +102,25 @@ def test_the_time_begins_anew_with_what_comes_after():
 # --- placement --------------------------------------------------------------------------------
 
 
-def test_pack_takes_few_agents_and_the_smallest_that_suffices_last():
+def test_pack_uses_the_fewest_agents_and_ends_with_the_smallest_fit():
     assert packed({"a": 2, "b": 8, "c": 3}, 4) == {"b": 4}
     assert packed({"a": 2, "b": 8, "c": 3}, 10) == {"b": 8, "a": 2}
     assert packed({"a": 2, "b": 8, "c": 3}, 11) == {"b": 8, "c": 3}
 
 
-def test_spread_takes_all_in_turn():
+def test_spread_assigns_slots_round_robin():
     assert spread({"a": 1, "b": 4, "c": 4}, 6) == {"a": 1, "b": 3, "c": 2}
     assert spread({"a": 4, "b": 4, "c": 4}, 2) == {"a": 1, "b": 1}
 
 
-def test_one_per_agent_is_one_per_agent():
+def test_one_per_agent_placement_needs_a_distinct_agent_for_each_slot():
     gang = gang_with(ask(2, placement=Placement.ONE_PER_AGENT), ("a", 4))
     assert gang.complete() is None
     gang.offered(GangOffer("p", "b", room(4)), 0.0, 1.0)
     assert slots_of(gang) == {"a": 1, "b": 1}
 
 
-def test_at_most_so_many_of_an_agent():
+def test_per_agent_limit_caps_the_slots_on_each_agent():
     assert slots_of(gang_with(ask(4, per_agent=2), ("a", 9))) is None
     assert slots_of(gang_with(ask(4, per_agent=2), ("a", 9), ("b", 9))) == {"a": 2, "b": 2}
 
@@ -128,7 +128,7 @@ def test_at_most_so_many_of_an_agent():
 # --- what can never be ------------------------------------------------------------------------
 
 
-def test_what_no_empty_cluster_has_room_for_is_told_with_numbers():
+def test_never_fits_explains_a_gang_too_large_for_the_empty_cluster():
     assert never_fits(ask(4), [room(2), room(2)]) == ""
     reported = never_fits(ask(5), [room(2), room(2)])
     assert reported == "needs 5 x (cpus:1;mem:100); 2 agents have room for 4 when empty"
@@ -139,7 +139,7 @@ def test_what_no_empty_cluster_has_room_for_is_told_with_numbers():
     assert "0 agents have room for 0" in never_fits(ask(1), [])
 
 
-def test_more_than_a_limit_is_told_with_numbers():
+def test_exceeds_limit_explains_a_gang_above_the_resource_limit():
     assert exceeds_limit(ask(4), Resources.of(cpus=4), "it has") == ""
     assert (
         exceeds_limit(ask(4), Resources.of(cpus=3.5), "it has") == "needs 4 cpus in all; it has 3.5"
@@ -148,18 +148,18 @@ def test_more_than_a_limit_is_told_with_numbers():
 
 
 @pytest.mark.parametrize("wrong", [{"slots": 0}, {"slots": 1, "per_agent": 0}])
-def test_an_ask_for_nothing_is_refused(wrong):
+def test_gang_request_with_zero_slots_or_per_agent_is_rejected(wrong):
     with pytest.raises(InvalidValue, match=next(reversed(wrong))):
         GangRequest(each=SLOT, **wrong)
 
 
-def test_an_ask_for_ports_is_refused():
+def test_gang_request_with_ports_is_rejected():
     with pytest.raises(InvalidValue, match="each"):
         GangRequest(1, Resources.of(cpus=1, ports=[(1, 2)]))
 
 
 @pytest.mark.parametrize(("per_agent", "declared"), [(None, 0), (2, 2), (9, 0)])
-def test_need_is_a_gang_with_the_limit_per_agent(per_agent, declared):
+def test_declared_need_is_a_gang_with_its_effective_per_agent_limit(per_agent, declared):
     need = GangRequest(4, Resources.of(cpus=1), per_agent).need("rank")
     assert (need.count, need.gang, need.per_agent) == (4, True, declared)
 

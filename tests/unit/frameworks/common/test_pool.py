@@ -20,7 +20,7 @@ def ids(members: list[Member]) -> list[str]:
     return [member.task_id for member in members]
 
 
-def test_a_member_goes_through_its_phases():
+def test_member_moves_from_starting_to_serving_draining_and_ending():
     pool = pool_of()
     member = pool.begin("t", "a", "h", SIZE, 1.0)
     assert (member.phase, member.since_s, member.served_s) == (Phase.STARTING, 1.0, None)
@@ -35,7 +35,7 @@ def test_a_member_goes_through_its_phases():
     assert pool.failures("a") == 0
 
 
-def test_what_comes_late_or_twice_changes_nothing():
+def test_late_or_duplicate_transitions_are_ignored():
     pool = pool_of()
     serving(pool, "t")
     assert not pool.mark_serving("t", 1.0)
@@ -54,28 +54,28 @@ def test_what_comes_late_or_twice_changes_nothing():
     assert pool.get("t") is None
 
 
-def test_an_id_is_used_once():
+def test_duplicate_task_id_is_rejected():
     pool = pool_of()
     pool.begin("t", "a", "h", SIZE, 0.0)
     with pytest.raises(InvalidValue, match="task_id"):
         pool.begin("t", "b", "h", SIZE, 0.0)
 
 
-def test_how_many_are_missing():
+def test_missing_count_respects_min_size_max_size_and_leaving_members():
     pool = pool_of(min_size=1, max_size=4)
     assert pool.missing(0, 0.0) == 1
     assert pool.missing(9, 0.0) == 4
     serving(pool, "s", "d", "e")
     pool.drain("d", 0.0)
     pool.ending("e", 0.0)
-    # One serves, and two that do not count towards what is wanted have room still.
+    # One member serves. The other two do not count toward the target but still occupy the pool.
     assert pool.missing(2, 0.0) == 1
     assert pool.missing(4, 0.0) == 1
     pool.ended("e", 0.0)
     assert pool.missing(4, 0.0) == 2
 
 
-def test_who_goes_first():
+def test_surplus_lists_starting_then_idle_then_youngest_busy_members():
     pool = pool_of(min_size=1)
     serving(pool, "old", "idle", "idler", at_s=0.0)
     serving(pool, "young", at_s=5.0)
@@ -90,7 +90,7 @@ def test_who_goes_first():
     assert pool.surplus(6) == []
 
 
-def test_idle_members_are_not_needed_after_a_time():
+def test_idle_members_become_unneeded_after_the_idle_timeout():
     pool = pool_of(idle_s=30.0)
     serving(pool, "a", "b", "c")
     pool.set_busy("b", True, 10.0)
@@ -104,13 +104,13 @@ def test_idle_members_are_not_needed_after_a_time():
     assert ids(pool.unneeded(50.0)) == ["c"]
 
 
-def test_the_least_number_stays_however_idle():
+def test_min_size_members_are_kept_even_when_idle():
     pool = pool_of(min_size=2, idle_s=0.0)
     serving(pool, "a", "b", "c")
     assert ids(pool.unneeded(1.0)) == ["a"]
 
 
-def test_one_that_is_taken_back_has_its_idle_time_again():
+def test_resuming_a_draining_member_restarts_its_idle_timer():
     pool = pool_of(idle_s=30.0)
     serving(pool, "a")
     pool.drain("a", 30.0)
@@ -120,7 +120,7 @@ def test_one_that_is_taken_back_has_its_idle_time_again():
     assert not pool.resume("a", 62.0)
 
 
-def test_a_busy_one_that_is_taken_back_is_busy():
+def test_resumed_busy_member_stays_busy():
     pool = pool_of(idle_s=30.0)
     serving(pool, "a")
     pool.set_busy("a", True, 1.0)
@@ -129,7 +129,7 @@ def test_a_busy_one_that_is_taken_back_is_busy():
     assert pool.unneeded(100.0) == []
 
 
-def test_who_does_not_serve_in_time_is_given_up_and_counts_as_failed():
+def test_member_that_misses_the_start_timeout_counts_as_one_failure():
     pool = pool_of(start_s=10.0, backoff_first_s=2.0)
     pool.begin("t", "a", "h", SIZE, 0.0)
     assert pool.overdue(9.9) == []
@@ -137,13 +137,13 @@ def test_who_does_not_serve_in_time_is_given_up_and_counts_as_failed():
     assert pool.give_up("t", 10.0)
     assert pool.overdue(11.0) == []
     assert not pool.allows("a", 11.9)
-    # Its end is no second failure.
+    # Its exit does not count as a second failure.
     pool.ended("t", 11.0)
     assert pool.failures("a") == 1
     assert pool.allows("a", 12.0)
 
 
-def test_an_agent_where_members_die_at_once_is_left_alone_longer_and_longer():
+def test_agent_with_crashing_members_gets_capped_exponential_backoff():
     pool = pool_of(backoff_first_s=2.0, backoff_cap_s=10.0)
     serving(pool, "settled")
     now_s, pauses = 100.0, []
@@ -158,12 +158,12 @@ def test_an_agent_where_members_die_at_once_is_left_alone_longer_and_longer():
         pauses.append(until_s - now_s)
         now_s = until_s
     assert pauses == [2.0, 4.0, 8.0, 10.0, 10.0]
-    # Another one is as good as ever.
+    # Other agents are unaffected.
     assert pool.allows("good", now_s)
     assert pool.missing(9, now_s) == 8
 
 
-def test_where_nothing_serves_all_wait_after_failures():
+def test_whole_pool_backs_off_after_failures_while_no_member_serves():
     pool = pool_of(backoff_first_s=2.0)
     pool.begin("t", "a", "h", SIZE, 0.0)
     pool.ended("t", 0.0)
@@ -175,7 +175,7 @@ def test_where_nothing_serves_all_wait_after_failures():
     assert pool.paused_until_s(2.0) == 6.0
 
 
-def test_ends_that_are_no_failures():
+def test_lost_long_lived_and_stopped_members_do_not_count_as_failures():
     pool = pool_of(settled_s=30.0)
     pool.begin("lost", "a", "h", SIZE, 0.0)
     pool.ended("lost", 0.0, fault=False)
@@ -188,7 +188,7 @@ def test_ends_that_are_no_failures():
     assert pool.missing(1, 30.0) == 1
 
 
-def test_a_failure_long_after_the_last_begins_a_new_row():
+def test_backoff_resets_after_a_long_time_without_failures():
     backoff = Backoff(first_s=2.0, cap_s=10.0)
     backoff.failed(0.0)
     backoff.failed(2.0)
@@ -197,14 +197,14 @@ def test_a_failure_long_after_the_last_begins_a_new_row():
     assert (backoff.failures, backoff.until_s) == (1, 18.1)
 
 
-def test_a_row_of_any_length_has_a_pause():
+def test_backoff_stays_capped_after_thousands_of_failures():
     backoff = Backoff(first_s=2.0, cap_s=10.0)
     for _ in range(2000):
         backoff.failed(backoff.until_s)
     assert backoff.until_s < 20_000
 
 
-def test_agents_that_failed_long_ago_are_forgotten():
+def test_old_agent_failures_are_forgotten():
     pool = pool_of(backoff_first_s=1.0, backoff_cap_s=10.0)
     for number in range(100):
         pool.begin("t", f"agent-{number}", "h", SIZE, number * 100.0)
@@ -212,7 +212,7 @@ def test_agents_that_failed_long_ago_are_forgotten():
     assert sum(pool.failures(f"agent-{number}") for number in range(100)) == 1
 
 
-def test_one_per_agent_also_while_it_ends():
+def test_one_per_agent_counts_members_that_are_still_ending():
     pool = pool_of(one_per_agent=True)
     pool.begin("t", "a", "h", SIZE, 0.0)
     pool.ending("t", 1.0)
@@ -222,7 +222,7 @@ def test_one_per_agent_also_while_it_ends():
     assert pool.allows("a", 2.0)
 
 
-def test_members_of_a_predecessor_are_taken_over():
+def test_adopted_members_count_toward_the_pool_and_can_become_idle():
     pool = pool_of(max_size=1)
     for name, phase in (("s", Phase.SERVING), ("d", Phase.DRAINING)):
         pool.adopt(Member(name, "a", "h", SIZE, phase, 5.0, served_s=5.0, idle_since_s=5.0))
@@ -231,7 +231,7 @@ def test_members_of_a_predecessor_are_taken_over():
     assert ids(pool.unneeded(35.0)) == ["s"]
 
 
-def test_when_to_look_again():
+def test_wake_time_is_the_next_start_or_idle_deadline():
     pool = pool_of(start_s=60.0, idle_s=30.0)
     assert pool.wake_s(0.0) is None
     pool.begin("t", "a", "h", SIZE, 0.0)
@@ -251,6 +251,6 @@ def test_when_to_look_again():
         ({"idle_s": float("nan")}, "idle_s"),
     ],
 )
-def test_rules_that_cannot_be(rules, named):
+def test_invalid_pool_rules_are_rejected_naming_the_field(rules, named):
     with pytest.raises(InvalidValue, match=named):
         pool_of(**rules)

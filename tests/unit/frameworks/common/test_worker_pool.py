@@ -87,7 +87,7 @@ def test_a_worker_that_the_engine_lost_is_replaced_unless_it_returns():
     ("state", "backs_off"),
     [(TASK_KILLING, False), (TASK_FINISHED, False), (TASK_LOST, False), (TASK_FAILED, True)],
 )
-def test_only_a_failure_delays_the_replacement(state, backs_off):
+def test_only_task_failed_delays_the_workers_replacement(state, backs_off):
     scene = Scene(1)
     scene.offer()
     scene.observe({"w-1": False})
@@ -118,7 +118,7 @@ def test_revocation_and_maintenance_retire_each_worker_once():
     assert scene.offer("c") == (["w-4", "w-5"], [])
 
 
-def test_idle_workers_are_needed_only_until_they_have_started():
+def test_idle_workers_count_as_demand_only_during_startup_or_recent_work():
     scene = Scene(3)
     assert scene.needed() == 3
     scene.offer()
@@ -132,7 +132,7 @@ def test_idle_workers_are_needed_only_until_they_have_started():
     assert scene.needed() == 0
 
 
-def test_a_stated_need_replaces_the_estimate():
+def test_explicit_needed_count_overrides_the_estimate():
     scene = Scene()
     scene.pool.scale(3, needed=2)
     scene.offer()
@@ -154,7 +154,7 @@ def test_a_revoked_idle_worker_is_replaced_after_a_growing_pause_or_for_new_work
     assert (scene.needed(), scene.offer()) == (1, (["w-4"], []))
 
 
-def test_the_target_is_bounded():
+def test_target_is_capped_at_max_workers():
     assert Scene(10**9).pool.target == MAX_WORKERS
 
 

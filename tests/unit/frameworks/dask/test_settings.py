@@ -13,7 +13,7 @@ from mesos_py import InvalidValue, Resources
     ("cpus", "mem", "threads", "mem_mb"),
     [(1, 1024, 1, 1024), (0.5, "512", 1, 512), (2.5, "4GiB", 2, 4096), (1, "1GB", 1, 954)],
 )
-def test_threads_and_memory_follow_the_task(cpus, mem, threads, mem_mb):
+def test_worker_threads_and_memory_limit_follow_the_task_resources(cpus, mem, threads, mem_mb):
     size = settings.worker_size(cpus, mem)
     nanny = settings.worker_settings(size, {}, Security(), private=False)["nanny"]
     assert size.resources == Resources.of(cpus=cpus, mem=mem_mb)
@@ -62,7 +62,7 @@ def test_encryption_cannot_be_turned_off_on_a_secure_cluster():
             settings.choose_security(weak, True)
 
 
-def test_a_missing_package_comes_with_advice(monkeypatch):
+def test_missing_dask_package_raises_with_an_install_hint(monkeypatch):
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
     with pytest.raises(ImportError, match=r"pip install 'mesos-py\[dask\]'"):
         _ = frameworks.dask.MesosCluster

@@ -62,7 +62,7 @@ def service(tmp_path):
         yield Service(tmp_path, stack)
 
 
-def test_a_restart_keeps_every_task_as_it_was(service):
+def test_restart_preserves_task_states_and_explanations(service):
     job = service.submit("my job!", instances=4, priority=2)
     service.run()
     service.cell.end(f"{job}.0", TASK_FAILED).exit_status.exit_code = 3
@@ -120,7 +120,7 @@ def test_kills_and_preemptions_that_were_never_sent_are_repeated(service):
 
 
 @pytest.mark.parametrize("failure", [SolverFailed("late"), ZeroDivisionError("late")])
-def test_a_failed_round_loses_no_job(service, failure):
+def test_failed_solver_round_loses_no_job(service, failure):
     service.kernel, service.wins = "off", {}
     service.submit("j", instances=2)
     service.failure = failure
@@ -191,7 +191,7 @@ def test_newer_and_damaged_databases_are_left_unchanged(tmp_path):
         (tmp_path / FILE).write_text("not a database" * 100)
 
 
-def test_a_restored_task_keeps_its_priority_if_its_agent_returns_late(service):
+def test_restored_task_keeps_its_priority_if_its_agent_reregisters_late(service):
     service.cell.add("b", "cpus:1")
     service.submit("high", priority=5, restartable=True, instances=3)
     service.run()

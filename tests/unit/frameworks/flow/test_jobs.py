@@ -8,13 +8,13 @@ from mesos_py.errors import InvalidValue
 from tests.kit.flow.cell import reads
 
 
-def test_defaults_units_and_task_lists():
+def test_parse_job_applies_defaults_units_and_task_lists():
     job = parse_job({"command": "true", "mem": "2GB", "tasks": [{}, {"inputs": reads("1g", "a")}]})
     assert (job.instances, str(job.needs), job.restartable) == (2, "cpus:1;mem:2048", False)
     assert job.tasks[1].inputs == (Input(("a",), 1024.0),)
 
 
-def test_joined_emoji_and_whole_numbers_with_a_point_are_valid():
+def test_joined_emoji_names_and_integral_floats_are_accepted():
     job = parse_job({"command": "true", "name": "\U0001f469\u200d\U0001f52c", "priority": 2.0})
     assert (len(job.name), repr(job.priority)) == (3, "2")
 
@@ -59,7 +59,7 @@ def test_joined_emoji_and_whole_numbers_with_a_point_are_valid():
         ({"tasks": [{"inputs": reads(1, "a ")}]}, "tasks[0].inputs[0].hosts[0]", "space"),
     ],
 )
-def test_errors_name_the_field(fields, field, reason):
+def test_invalid_job_field_is_rejected_naming_the_field_and_reason(fields, field, reason):
     with pytest.raises(InvalidValue) as caught:
         parse_job({"command": "true", **fields})
     assert caught.value.field == field

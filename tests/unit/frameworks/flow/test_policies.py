@@ -21,14 +21,14 @@ def occupy(cell, host, **amounts):
 
 
 @pytest.mark.parametrize("policy", [Spread, Quincy, NetworkAware, Policy])
-def test_equal_agents_get_equal_shares(policy):
+def test_identical_agents_get_equal_task_counts(policy):
     cell = Cell(policy(), a="cpus:8", b="cpus:8", c="cpus:8", d="cpus:8")
     cell.submit("j", instances=8)
     cell.settle()
     assert cell.counts() == {"a": 2, "b": 2, "c": 2, "d": 2}
 
 
-def test_spreading_counts_agent_sizes_and_other_frameworks():
+def test_spread_accounts_for_agent_size_and_other_frameworks_usage():
     cell = Cell(Spread(), a="cpus:4;mem:512", b="cpus:12;mem:1536", c="cpus:4;mem:512")
     occupy(cell, "c", cpus=2, mem=256)
     cell.submit("j", instances=8)
@@ -36,7 +36,7 @@ def test_spreading_counts_agent_sizes_and_other_frameworks():
     assert cell.counts() == {"a": 2, "b": 6}
 
 
-def test_equal_tasks_are_one_row_and_only_the_cheapest_slots_remain():
+def test_flow_network_merges_equal_tasks_and_keeps_the_cheapest_slots():
     cell = Cell(Spread(), **{f"a{n}": "cpus:100" for n in range(200)})
     cell.submit("j", instances=30, cpus=0.01, mem=1)
     cell.round()
@@ -45,7 +45,7 @@ def test_equal_tasks_are_one_row_and_only_the_cheapest_slots_remain():
     assert network.slots.capacity.tolist() == [1] * 30
 
 
-def test_every_resource_limits_the_fit():
+def test_placement_respects_every_resource_type():
     cell = Cell(
         Spread(), a="cpus:8;mem:300;fpga:9", b="cpus:8;fpga:1", c="cpus:8", d="cpus:1;fpga:9"
     )
@@ -66,7 +66,7 @@ def test_inactive_and_excluded_agents_are_not_used():
 
 
 @pytest.mark.parametrize("policy", [Spread, Quincy])
-def test_priority_and_then_age_decide_across_sizes(policy):
+def test_tasks_of_mixed_sizes_start_by_priority_and_then_by_age(policy):
     cell = Cell(policy(), a="cpus:5")
     cell.submit("urgent-small", priority=9)
     cell.submit("old-small", instances=1)
@@ -77,7 +77,7 @@ def test_priority_and_then_age_decide_across_sizes(policy):
     assert set(cell.places()) == {"urgent-small.0", "urgent-large.0", "old-small.0"}
 
 
-def test_quincy_arcs_cost_the_transfer():
+def test_quincy_arc_costs_equal_the_data_transfer_cost():
     cell = Cell(Quincy(), a1="cpus:1", a2="cpus:1", b1="cpus:1", c1="cpus:1")
     inputs = reads("3GB", "a1") + reads("1GB", "a2", "b1") + reads("100MB", "c1")
     job = cell.submit("j", inputs=inputs)
@@ -97,14 +97,14 @@ def test_quincy_finds_the_optimum_where_greedy_placement_fails():
     assert cell.places() == {"first.0": "b", "second.0": "c", "third.0": "a"}
 
 
-def test_quincy_falls_back_to_the_rack():
+def test_quincy_prefers_the_same_rack_when_the_data_host_is_full():
     cell = Cell(Quincy(), a1="cpus:1", a2="cpus:1", b1="cpus:9")
     cell.submit("j", instances=3, inputs=reads("1GB", "a1"))
     cell.settle()
     assert cell.counts() == {"a1": 1, "a2": 1, "b1": 1}
 
 
-def test_agents_with_one_host_name_share_its_data_and_local_aliases_work():
+def test_agents_sharing_a_hostname_are_both_local_to_its_data():
     cell = Cell(Quincy(), x="cpus:1", y="cpus:1", z="cpus:9")
     cell.agents["x"].info.hostname = cell.agents["y"].info.hostname = "127.50.0.2"
     cell.submit("j", instances=2, inputs=reads("1GB", "agent-2", "127.50.0.2"))
@@ -123,7 +123,7 @@ def test_only_restartable_tasks_under_a_preempting_policy_are_killed(restartable
     assert set(cell.running) == {"low.0", "low.1"}
 
 
-def test_the_youngest_task_is_preempted_and_returns_without_using_a_retry():
+def test_youngest_task_is_preempted_and_restarted_without_using_a_retry():
     cell = Cell(Quincy(), a="cpus:2")
     cell.submit("old", restartable=True)
     cell.settle()
@@ -174,7 +174,7 @@ def test_a_task_that_has_waited_long_enough_preempts_a_new_one():
     assert set(cell.running) == {"large.0"}
 
 
-def test_resources_are_held_while_the_victim_exits():
+def test_resources_are_held_for_the_preemptor_while_the_victim_exits():
     cell = Cell(Quincy(), a="cpus:2")
     cell.submit("low", restartable=True, cpus=1.5)
     cell.settle()
@@ -208,7 +208,7 @@ def test_a_hold_expires_if_another_framework_takes_the_resources():
 
 
 @pytest.mark.parametrize(("size", "host"), [("6GB", "b"), ("6.01GB", "a")])
-def test_a_task_migrates_only_if_that_saves_more_than_its_restart(size, host):
+def test_task_migrates_only_if_the_saving_exceeds_its_restart_cost(size, host):
     cell = Cell(Quincy(), a="cpus:1", b="cpus:1")
     cell.submit("blocker", hosts=["a"])
     cell.submit("j", restartable=True, inputs=reads(size, "a"))
@@ -220,7 +220,7 @@ def test_a_task_migrates_only_if_that_saves_more_than_its_restart(size, host):
     assert cell.queue.migrations == (host == "a")
 
 
-def test_equal_costs_never_migrate_even_if_restarts_are_free():
+def test_tasks_never_migrate_between_equal_cost_agents():
     class Restless(Quincy):
         def restart_costs(self, running_s):
             return 0 * running_s
@@ -234,7 +234,7 @@ def test_equal_costs_never_migrate_even_if_restarts_are_free():
     assert cell.queue.migrations == cell.queue.preemptions == 0
 
 
-def test_tasks_get_arcs_to_agents_that_join_later():
+def test_waiting_and_running_tasks_use_data_local_agents_that_join_later():
     cell = Cell(Quincy(), a="cpus:1")
     cell.submit("running", restartable=True, inputs=reads("1TB", "b"))
     cell.settle()
@@ -265,7 +265,7 @@ def test_network_placement_avoids_busy_links_and_never_overbooks_one():
     assert cell.counts() == {"b": 5, "c": 5}
 
 
-def test_a_finished_tasks_traffic_is_free_before_the_next_measurement():
+def test_finished_tasks_bandwidth_is_released_before_the_next_measurement():
     cell = Cell(NetworkAware(), a="cpus:9")
     cell.report_network("a", 300, 1000)
     cell.submit("j", instances=3, bandwidth=600)
@@ -279,7 +279,7 @@ def test_a_finished_tasks_traffic_is_free_before_the_next_measurement():
     assert list(cell.running) == ["j.1"]
 
 
-def test_traffic_that_outlasts_a_task_belongs_to_someone_else():
+def test_traffic_that_outlasts_a_task_counts_as_background_traffic():
     cell = Cell(NetworkAware(), a="cpus:9")
     cell.report_network("a", 0, 1000)
     cell.submit("idle", bandwidth=900)
@@ -295,7 +295,7 @@ def test_traffic_that_outlasts_a_task_belongs_to_someone_else():
     assert not cell.running
 
 
-def test_links_of_unknown_speed_limit_nothing():
+def test_link_of_unknown_speed_imposes_no_bandwidth_limit():
     cell = Cell(NetworkAware(), a="cpus:4", b="cpus:4")
     cell.report_network("a", 50_000, 0)
     cell.submit("j", instances=6, bandwidth=100)

@@ -33,7 +33,7 @@ def reject(cell, reason):
     cell.queue.on_result(result, cell.now_s)
 
 
-def test_claims_carry_the_job_and_each_tasks_own_variables(cell):
+def test_claims_carry_the_jobs_command_and_per_task_variables(cell):
     cell.submit(
         "j",
         command=["tee", "/dev/stderr", "$(x)"],
@@ -71,7 +71,7 @@ def test_commits_are_limited_in_claims_bytes_and_number(monkeypatch):
     assert [len(each.message.claims) for each in transactions] == [7] * (queue.MAX_OPEN_COMMITS - 2)
 
 
-def test_unanswered_claims_count_against_the_agent(cell):
+def test_unanswered_claims_count_against_the_agents_capacity(cell):
     cell.submit("first", instances=2)
     assert schedule(cell)
     cell.submit("second")
@@ -125,7 +125,9 @@ def test_failures_are_retried_after_a_pause(cell):
         ({}, TASK_KILLED, TaskStatus.REASON_CONTAINER_PREEMPTED, True),
     ],
 )
-def test_which_exits_start_the_task_again(cell, fields, state, reason, again):
+def test_restart_after_exit_depends_on_state_reason_retries_and_restartable(
+    cell, fields, state, reason, again
+):
     job = cell.submit("j", **fields)
     cell.settle()
     status = cell.end("j.0", state)
@@ -147,7 +149,7 @@ def test_a_lost_task_that_reappears_is_killed(cell):
     assert cell.queue.take_kills() == [("j.0", "a")]
 
 
-def test_a_victim_that_finishes_first_is_not_repeated(cell):
+def test_preemption_victim_that_finishes_first_is_not_rerun(cell):
     low = cell.submit("low", restartable=True, cpus=2)
     cell.settle()
     cell.submit("urgent", priority=1, cpus=2)
@@ -166,7 +168,7 @@ def test_a_job_can_be_killed_while_its_commit_is_open(cell):
     assert (cell.state(job)["state"], cell.running) == ("killed", {})
 
 
-def test_tables_stay_small_over_many_jobs(cell):
+def test_planner_tables_stay_bounded_over_many_jobs(cell):
     for number in range(1200):
         job = cell.submit("j", mem=number + 1, inputs=reads("1GB", "a"))
         if number % 50 == 0:
@@ -206,7 +208,7 @@ def test_explain_names_the_costs_of_a_placement():
         ({"hosts": ["z"]}, "no agent named in `hosts` is active and open to this framework's role"),
     ],
 )
-def test_explain_names_what_a_task_waits_for(cell, fields, reason):
+def test_explain_gives_the_reason_why_a_task_is_waiting(cell, fields, reason):
     cell.submit("fixed")
     cell.submit("low", restartable=True)
     cell.settle()
@@ -218,7 +220,7 @@ def test_explain_names_what_a_task_waits_for(cell, fields, reason):
     ]
 
 
-def test_likely_mistakes_get_warnings(cell):
+def test_unknown_hosts_and_oversized_tasks_produce_warnings(cell):
     job = cell.submit("j", hosts=["a", "x"], tasks=[{"inputs": reads(1, "y")}], gpus=1)
     cell.round()
     assert warnings_for(job.spec, cell.queue.planner.machines) == [

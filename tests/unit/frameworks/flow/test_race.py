@@ -26,7 +26,7 @@ def solver():
     assert set(psutil.Process().children()) <= before
 
 
-def test_or_tools_serves_until_the_kernel_is_ready(solver, monkeypatch):
+def test_or_tools_solves_until_the_incremental_kernel_is_compiled(solver, monkeypatch):
     compiled, load_kernel = threading.Event(), race.load_kernel
     monkeypatch.setattr(race, "load_kernel", lambda: compiled.wait() and load_kernel())
     solver.compile()
@@ -39,7 +39,7 @@ def test_or_tools_serves_until_the_kernel_is_ready(solver, monkeypatch):
     assert solver.wins == {"ortools": 1, "incremental": 1}
 
 
-def test_or_tools_serves_if_the_kernel_cannot_be_loaded(solver, monkeypatch):
+def test_or_tools_solves_if_the_incremental_kernel_cannot_be_loaded(solver, monkeypatch):
     monkeypatch.setattr(race, "start_module", lambda *_: __import__("no_such_compiler"))
     solver.compile(block=True)
     assert (solver(NETWORK, 0).cost, solver.kernel) == (COST, "failed")
@@ -63,7 +63,7 @@ def test_or_tools_overtakes_a_slow_kernel_and_stops_it(solver, monkeypatch):
     assert [flag.tolist() for flag in flags] == [[True]]
 
 
-def test_the_kernel_wins_against_a_stuck_process(solver, monkeypatch):
+def test_incremental_kernel_wins_and_kills_a_stuck_solver_process(solver, monkeypatch):
     expected, racing = incremental.solve(NETWORK, ints()), threading.Event()
     start, process = solver._start_from_scratch, solver._process
     monkeypatch.setattr(incremental, "solve", lambda *_: racing.wait() and expected)
@@ -74,7 +74,7 @@ def test_the_kernel_wins_against_a_stuck_process(solver, monkeypatch):
     assert not process.alive
 
 
-def test_a_late_or_killed_process_is_replaced(solver):
+def test_timed_out_or_killed_solver_process_is_replaced(solver):
     os.kill(solver._process.pid, signal.SIGSTOP)
     solver._timeout_s = 0.05
     with pytest.raises(SolverFailed, match=r"no result within 0\.05 s"):
@@ -85,7 +85,7 @@ def test_a_late_or_killed_process_is_replaced(solver):
     assert solver(NETWORK, 0).cost == COST
 
 
-def test_a_crash_in_the_process_is_reported(solver):
+def test_solver_process_crash_is_reported_and_the_next_solve_succeeds(solver):
     with pytest.raises(SolverFailed, match="ortools: the solver process ended with exit code 1"):
         solver(None, 0)
     assert solver(NETWORK, 0).cost == COST

@@ -63,7 +63,7 @@ def test_large_task_starts_once_the_tasks_before_it_have_ended(policy, priority)
     assert list(cell.running) == ["big.0"]
 
 
-def test_hold_lets_higher_priorities_pass():
+def test_higher_priority_task_may_use_held_resources():
     cell = busy()
     cell.submit("big", cpus=4, priority=5)
     end_one(cell, "small")
@@ -72,7 +72,7 @@ def test_hold_lets_higher_priorities_pass():
     assert running(cell, "urgent")
 
 
-def test_tasks_kept_out_of_a_hold_use_other_machines_and_surplus_resources():
+def test_tasks_blocked_by_a_hold_use_other_machines_and_surplus_resources():
     cell = Cell(Spread(), a="cpus:8;gpus:1", b="cpus:1")
     cell.submit("first", gpus=1)
     cell.settle()
@@ -82,7 +82,7 @@ def test_tasks_kept_out_of_a_hold_use_other_machines_and_surplus_resources():
     assert cell.counts("small") == {"a": 3, "b": 1}
 
 
-def test_only_tasks_that_end_in_time_backfill_a_hold():
+def test_only_tasks_ending_before_the_held_start_are_backfilled():
     cell = busy(time_limit="100s")
     big = cell.submit("big", cpus=4, priority=1)
     cell.settle(10)
@@ -96,7 +96,7 @@ def test_only_tasks_that_end_in_time_backfill_a_hold():
 
 
 @pytest.mark.parametrize("foreign", [False, True])
-def test_hold_is_given_up_behind_a_task_that_never_ends(foreign):
+def test_hold_is_abandoned_if_a_blocking_task_never_ends(foreign):
     cell = Cell(Quincy(), a="cpus:4")
     if foreign:
         take(cell, "a", "cpus:1")
@@ -113,7 +113,7 @@ def test_hold_is_given_up_behind_a_task_that_never_ends(foreign):
         assert len(running(cell, "small")) == 3
 
 
-def test_second_hold_outlasts_tasks_that_are_longer_than_the_first():
+def test_large_task_does_not_starve_when_tasks_outlast_its_first_hold():
     cell = busy()
     cell.submit("big", cpus=4, priority=1)
     for _ in range(8):
@@ -124,7 +124,7 @@ def test_second_hold_outlasts_tasks_that_are_longer_than_the_first():
     pytest.fail("the large task starved")
 
 
-def test_unplaceable_task_holds_nothing():
+def test_unplaceable_task_holds_no_resources():
     cell = busy()
     cell.submit("huge", cpus=5, priority=9)
     cell.submit("typo", cpus=4, priority=9, hosts=["nowhere"])
@@ -143,7 +143,7 @@ def test_jobs_of_equal_priority_split_free_slots_by_dominant_share():
     assert [len(running(cell, job)) for job in ("old", "new", "wide")] == [4, 4, 2]
 
 
-def test_freed_slots_go_to_the_job_that_holds_less_but_not_past_a_higher_priority():
+def test_freed_slots_go_by_priority_and_then_to_the_job_with_less_share():
     cell = busy()
     cell.settle(86_400)
     cell.submit("new", instances=100)
@@ -156,7 +156,7 @@ def test_freed_slots_go_to_the_job_that_holds_less_but_not_past_a_higher_priorit
     assert len(running(cell, "high")) == 4
 
 
-def test_turn_of_a_job_goes_to_its_task_with_local_data():
+def test_slot_granted_to_a_job_goes_to_its_data_local_task():
     cell = Cell(Quincy(), a="cpus:1", b="cpus:1")
     cell.submit("other", instances=10)
     cell.settle()
@@ -181,7 +181,7 @@ def test_overloaded_cell_with_several_task_sizes_migrates_no_task():
     assert sum(driver.churn(10).migrated for _ in range(20)) == 0
 
 
-def test_task_that_started_by_its_share_is_not_preempted_by_the_older_job():
+def test_task_started_by_fair_share_is_not_preempted_by_an_older_job():
     cell = busy()
     cell.settle(1000)
     cell.submit("new", restartable=True)
@@ -222,7 +222,7 @@ def contended(**mover):
 
 
 @pytest.mark.parametrize(("size", "host"), [("50GB", "a"), ("500GB", "b")])
-def test_contended_slot_goes_to_a_running_task_only_for_a_large_gain(size, host):
+def test_running_task_migrates_to_a_contended_slot_only_for_a_large_gain(size, host):
     cell = contended(inputs=reads(size, "b"))
     cell.submit("other", instances=10)
     end_one(cell, "filler")
@@ -230,7 +230,7 @@ def test_contended_slot_goes_to_a_running_task_only_for_a_large_gain(size, host)
 
 
 @pytest.mark.parametrize(("priority", "migrations"), [(0, 0), (1, 1)])
-def test_task_tied_to_a_host_causes_a_migration_by_priority_but_not_by_share(priority, migrations):
+def test_host_pinned_task_forces_a_migration_by_priority_but_not_by_share(priority, migrations):
     cell = contended(priority=priority)
     for _ in range(3):
         end_one(cell, "filler")
@@ -240,7 +240,7 @@ def test_task_tied_to_a_host_causes_a_migration_by_priority_but_not_by_share(pri
     assert len(running(cell, "tied")) == migrations
 
 
-def test_task_tied_to_a_host_causes_a_migration_to_an_idle_slot():
+def test_host_pinned_task_makes_another_task_migrate_to_an_idle_slot():
     cell = Cell(Quincy(), a="cpus:2")
     cell.submit("mover", restartable=True)
     cell.submit("tied", hosts=["a"], instances=2)
@@ -272,7 +272,7 @@ def test_open_commits_take_distinct_reservations_of_the_role():
     assert claimed == ["cpus(edge):1", "cpus:1"]
 
 
-def test_task_with_a_shorter_limit_is_tried_where_the_master_refused_another():
+def test_shorter_time_limit_is_tried_on_an_agent_that_refused_a_longer_one():
     cell = Cell(Quincy(), a="cpus:4")
     cell.settle()
     cell.queue.planner.avoid("a", cell.now_s, 60.0)
@@ -299,7 +299,7 @@ def test_needs_list_running_tasks_and_then_waiting_ones_by_priority():
     ]
 
 
-def test_needs_leave_out_what_the_queue_would_not_launch():
+def test_declared_needs_omit_tasks_and_agents_the_queue_would_not_use():
     cell = Cell(NetworkAware(), a="cpus:4", b="cpus:1")
     cell.submit("failing", name="failing", retries=9, hosts=["b"])
     for _ in range(4):

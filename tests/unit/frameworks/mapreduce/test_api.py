@@ -1,4 +1,4 @@
-"""Jobs as Python code asks for them: what is checked before anything runs."""
+"""The Python job API: validation before anything runs."""
 
 import threading
 from pathlib import Path
@@ -42,7 +42,7 @@ def refused(**more):
     return caught.value
 
 
-def test_functions_are_packed_and_come_back():
+def test_mapper_and_combiner_functions_are_serialized():
     options, programs = made(combiner=total)
     assert options.reduces == 1
     assert list(functions.unpacked(programs.mapper.function)("a b")) == [("a", 1), ("b", 1)]
@@ -50,7 +50,7 @@ def test_functions_are_packed_and_come_back():
     assert not programs.mapper.command
 
 
-def test_commands_and_functions_go_together():
+def test_command_mapper_can_be_combined_with_a_function_reducer():
     _, programs = made(mapper="cat", reducer=total)
     assert programs.mapper.command == "cat"
     assert programs.reducer.function
@@ -74,28 +74,28 @@ def test_values_of_properties_may_be_numbers_and_booleans():
     assert options.conf["mapreduce.job.name"] == "n"
 
 
-def test_inputs_are_one_or_several_texts_or_paths():
+def test_inputs_accept_strings_paths_and_lists():
     assert made(inputs="a,b/*")[0].inputs == ["a", "b/*"]
     assert made(inputs=[Path("a"), "b"])[0].inputs == ["a", "b"]
     assert made(inputs=Path("a"))[0].inputs == ["a"]
 
 
 @pytest.mark.parametrize("name", ["mapper", "inputs", "output"])
-def test_what_must_be_given_is_named(name):
+def test_empty_required_argument_is_named_in_the_error(name):
     assert refused(**{name: ""}).field == name
 
 
-def test_an_argument_that_there_is_not_is_refused():
+def test_unknown_argument_is_rejected():
     assert refused(mappper=words).field == "mappper"
 
 
 @pytest.mark.parametrize("work", [3, ["cat"]])
-def test_what_is_neither_function_nor_command_is_refused(work):
+def test_mapper_or_reducer_must_be_a_function_or_a_command(work):
     assert refused(mapper=work).field == "mapper"
     assert refused(reducer=work).field == "reducer"
 
 
-def test_what_cannot_be_sent_is_named_by_its_name_in_the_function():
+def test_unpicklable_closure_variable_is_named_in_the_error():
     lock = threading.Lock()
 
     def bad(line):
@@ -107,7 +107,7 @@ def test_what_cannot_be_sent_is_named_by_its_name_in_the_function():
     assert "create lock inside the function" in error.reason
 
 
-def test_files_have_names_as_in_hadoops_options():
+def test_shipped_files_use_hadoop_fragment_names_and_must_be_unique():
     options, _ = made(files=["a/b.py", "c#d"], archives=["x.zip#x"])
     assert [(each.name, each.archive) for each in options.shipped] == [
         ("b.py", False),
@@ -124,7 +124,7 @@ def test_a_bad_partitioner_is_refused():
 # ---- Where -----------------------------------------------------------------------------------
 
 
-def test_one_place_at_a_time():
+def test_conflicting_or_invalid_target_options_are_rejected():
     with pytest.raises(InvalidValue) as caught:
         Target(local=2, master="m:1")
     assert caught.value.field == "local"
@@ -134,7 +134,7 @@ def test_one_place_at_a_time():
         Target(local=1, state="s")
 
 
-def test_the_environment_counts_where_nothing_is_given(monkeypatch):
+def test_target_falls_back_to_environment_variables(monkeypatch):
     for name in ("MESOS_PY_MAPREDUCE_LOCAL", "MESOS_PY_MAPREDUCE_TRACKER", "MESOS_PY_MASTER"):
         monkeypatch.delenv(name, raising=False)
     assert from_environment(Target()).master == "127.0.0.1:5060,127.0.0.1:5050"

@@ -1,4 +1,4 @@
-"""Hadoop properties and options take effect, are reported or are refused."""
+"""Hadoop properties and options: applied, warned about or rejected."""
 
 import pytest
 
@@ -25,7 +25,7 @@ def parse(*words):
         "mapreduce.partition.keycomparator.options=-n",
     ],
 )
-def test_a_property_without_effect_is_reported(setting):
+def test_property_without_effect_produces_a_warning(setting):
     name, value = setting.split("=")
     (warning,) = parse("-D", setting).warnings
     assert warning.startswith(name)
@@ -45,24 +45,24 @@ def test_a_property_without_effect_is_reported(setting):
         "mapreduce.shuffle.ssl.enabled=true",
     ],
 )
-def test_an_unsupported_property_that_matters_is_refused(setting):
+def test_unsupported_property_that_changes_behavior_is_rejected(setting):
     with pytest.raises(InvalidValue) as caught:
         parse("-D", setting)
     assert caught.value.field == setting.partition("=")[0]
 
 
 @pytest.mark.parametrize("words", ["-reducer aggregate", "-D mapred.textoutputformat.separator=,"])
-def test_raw_records_refuse_what_they_cannot_apply(words):
+def test_raw_record_mode_rejects_incompatible_options(words):
     with pytest.raises(InvalidValue, match="records=raw"):
         parse("-D", "mesos.streaming.records=raw", *words.split())
 
 
 @pytest.mark.parametrize("option", sorted(streaming_options.IGNORED))
-def test_an_option_without_effect_is_reported(option):
+def test_ignored_option_produces_a_warning(option):
     assert parse(option, "x").warnings[0].startswith(option)
 
 
-def test_supported_and_private_properties_are_silent():
+def test_supported_and_user_properties_produce_no_warnings():
     options = parse("-D", "my.own=1", "-D", "mapred.job.map.memory.mb=2GB", "-io", "text")
     assert options.warnings == []
     assert conf.MAP_MEMORY_MB.of(options.conf) == 2048
@@ -86,6 +86,6 @@ def test_an_invalid_conf_file_is_refused(tmp_path, text):
         parse("-conf", str(tmp_path / "c"))
 
 
-def test_a_missing_extra_says_what_to_install():
+def test_missing_extra_error_names_the_package_to_install():
     with pytest.raises(MesosPyError, match=r"mesos-py\[mapreduce\]"), explain_missing_extra():
         raise ModuleNotFoundError(name="numpy")

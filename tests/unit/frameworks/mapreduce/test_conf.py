@@ -1,4 +1,4 @@
-"""Properties of jobs: types, defaults, older names, and what is refused."""
+"""Job properties: types, defaults, deprecated names and validation."""
 
 import pytest
 
@@ -6,7 +6,7 @@ from frameworks.mapreduce import conf
 from mesos_py.errors import InvalidValue
 
 
-def test_every_property_has_a_default_that_it_takes_itself():
+def test_every_property_accepts_its_own_default():
     for each in conf.ALL.values():
         assert each.of({}) == each.default
         assert each.help.endswith(".")
@@ -16,21 +16,21 @@ def test_every_property_has_a_default_that_it_takes_itself():
             assert each.of({each.name: given}) == each.default
 
 
-def test_older_names_lead_to_the_present_ones_and_to_one_each():
+def test_each_deprecated_name_maps_to_one_current_property():
     assert conf.DEPRECATED["mapred.reduce.tasks"] == "mapreduce.job.reduces"
     assert not set(conf.DEPRECATED) & set(conf.ALL)
     assert set(conf.DEPRECATED.values()) <= set(conf.ALL)
     assert sum(len(each.old) for each in conf.ALL.values()) == len(conf.DEPRECATED)
 
 
-def test_what_is_given_is_kept_by_its_present_name():
+def test_normalize_renames_deprecated_properties():
     given = {"mapred.reduce.tasks": "3", "my.own": "x", "mapreduce.job.name": "n"}
     found = conf.normalize(given)
     assert found == {"mapreduce.job.reduces": "3", "my.own": "x", "mapreduce.job.name": "n"}
     assert conf.REDUCES.of(found) == 3
 
 
-def test_both_names_may_be_given_if_they_agree():
+def test_deprecated_and_current_names_must_have_the_same_value():
     both = {"mapred.reduce.tasks": "3", "mapreduce.job.reduces": "3"}
     assert conf.normalize(both) == {"mapreduce.job.reduces": "3"}
     with pytest.raises(InvalidValue, match=r"contradicts mapred|contradicts mapreduce"):
@@ -53,13 +53,13 @@ def test_both_names_may_be_given_if_they_agree():
         ("mapred.reduce.tasks", "many", "an integer"),
     ],
 )
-def test_a_wrong_value_is_named_with_its_property(name, text, why):
+def test_invalid_value_error_names_the_property_and_reason(name, text, why):
     with pytest.raises(InvalidValue, match=conf.DEPRECATED.get(name, name)) as caught:
         conf.normalize({name: text})
     assert caught.value.value == text
     assert why in caught.value.message
 
 
-def test_words_and_flags_are_taken_in_any_case():
+def test_enum_and_boolean_values_are_case_insensitive():
     assert conf.PRIORITY.of({"mapreduce.job.priority": "HIGH"}) == "high"
     assert conf.MAP_SPECULATIVE.of({"mapreduce.map.speculative": "False"}) is False

@@ -35,12 +35,12 @@ VALUES = st.recursive(
 
 
 @given(KEYS, KEYS)
-def test_keys_are_written_alike_exactly_if_they_are_equal(one, other):
+def test_keys_encode_identically_if_and_only_if_they_are_equal(one, other):
     assert (functions.encoded_key(one) == functions.encoded_key(other)) == (one == other)
 
 
 @given(KEYS)
-def test_a_key_comes_back_equal_from_one_field_of_a_line(key):
+def test_keys_round_trip_without_tabs_or_newlines(key):
     data = functions.encoded_key(key)
     assert b"\t" not in data
     assert b"\n" not in data
@@ -48,7 +48,7 @@ def test_a_key_comes_back_equal_from_one_field_of_a_line(key):
 
 
 @given(VALUES)
-def test_a_value_comes_back_as_it_was_with_its_types(value):
+def test_values_round_trip_with_their_types(value):
     data = functions.encoded_value(value)
     assert b"\n" not in data
     assert b"\t" not in data
@@ -57,19 +57,19 @@ def test_a_value_comes_back_as_it_was_with_its_types(value):
 
 
 @given(st.binary())
-def test_a_line_of_any_bytes_can_be_a_key(data):
+def test_surrogate_escaped_bytes_round_trip_as_a_key(data):
     text = data.decode("utf-8", "surrogateescape")
     assert functions.decoded_key(functions.encoded_key(text)) == text
 
 
-def test_plain_text_is_written_as_it_is_so_that_keys_are_in_the_order_of_their_text():
+def test_plain_strings_are_encoded_verbatim():
     assert functions.encoded_key("Zoë") == "Zoë".encode()
     assert functions.encoded_value("3") == b"3"
     assert functions.encoded_value(3) == b"\\=3"
 
 
 @pytest.mark.parametrize("same", [(1, 1.0, True), (0, -0.0, False), ((1, "a"), (True, "a"))])
-def test_numbers_that_are_equal_are_one_key(same):
+def test_equal_numbers_encode_to_the_same_key(same):
     assert len({functions.encoded_key(key) for key in same}) == 1
 
 
@@ -84,18 +84,18 @@ def test_numbers_that_are_equal_are_one_key(same):
         (object(), "object"),
     ],
 )
-def test_a_key_that_is_not_the_same_everywhere_is_refused_with_its_class(key, named):
+def test_key_without_a_stable_encoding_is_rejected_with_its_type(key, named):
     for write in (functions.encoded_key, lambda key: functions.text_line(key, 1)):
         with pytest.raises(InvalidValue, match=named):
             write(key)
 
 
-def test_text_that_has_no_bytes_is_refused():
+def test_key_with_a_lone_surrogate_is_rejected():
     with pytest.raises(InvalidValue, match="UTF-8"):
         functions.encoded_key("\ud800")
 
 
-def test_other_values_are_pickled():
+def test_values_of_other_types_are_pickled():
     value = Fraction(1, 3)
     assert functions.decoded_value(functions.encoded_value(value)) == value
     with pytest.raises(InvalidValue, match="generator"):
@@ -103,7 +103,7 @@ def test_other_values_are_pickled():
 
 
 @pytest.mark.parametrize("data", [b"\\=", b"\\={", b"\\*!", b"\\*YQ"])
-def test_what_no_function_wrote_is_said(data):
+def test_decoding_a_malformed_value_raises_invalid_value(data):
     with pytest.raises(InvalidValue, match="was not written by a function"):
         functions.decoded_value(data)
 
@@ -122,17 +122,17 @@ def test_what_no_function_wrote_is_said(data):
         ((True, True), b"1\ttrue\n"),
     ],
 )
-def test_lines_for_commands_and_the_output(record, line):
+def test_text_line_formats_records_as_tab_separated_text(record, line):
     assert functions.text_line(*record) == line
 
 
-def test_a_value_without_a_text_is_refused():
+def test_text_line_rejects_a_value_without_a_text_form():
     with pytest.raises(InvalidValue, match="Fraction"):
         functions.text_line("a", Fraction(1, 2))
 
 
 @pytest.mark.long
-def test_keys_are_written_alike_whatever_the_hash_seed():
+def test_key_encoding_is_independent_of_the_hash_seed():
     program = (
         "from frameworks.mapreduce import functions as f\n"
         "keys = ['a', b'a', None, 1, 1.0, True, ('x', b'y', (2.0, None)), 'é', 2.5]\n"
@@ -151,7 +151,7 @@ def test_keys_are_written_alike_whatever_the_hash_seed():
     assert len(expected) == 1
 
 
-def test_a_function_of_the_main_program_goes_along_by_value():
+def test_local_closure_is_serialized_by_value():
     limit = 3
 
     def mapper(line):
@@ -160,7 +160,7 @@ def test_a_function_of_the_main_program_goes_along_by_value():
     assert list(functions.unpacked(functions.packed(mapper))("abcdef")) == [("abc", 1)]
 
 
-def test_what_cannot_be_sent_is_said():
+def test_non_callable_or_unpicklable_function_is_rejected():
     with pytest.raises(InvalidValue, match="is not callable"):
         functions.packed("no function")  # type: ignore[arg-type]
     lock = threading.Lock()
@@ -168,7 +168,7 @@ def test_what_cannot_be_sent_is_said():
         functions.packed(lock.locked)
 
 
-def test_reports_are_lines_on_stderr(capsys):
+def test_counters_and_status_are_written_as_reporter_lines_to_stderr(capsys):
     functions.count("words", "seen")
     functions.count("words", "seen", 5)
     functions.set_status("two\nlines")

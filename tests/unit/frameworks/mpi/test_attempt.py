@@ -19,7 +19,9 @@ from frameworks.mpi.core.job import Host, Job
         pytest.param("n" * 20, 3, None, id="never reachable"),
     ],
 )
-async def test_agent_loss(responses, launcher_fails_during, lost_at):
+async def test_agent_is_declared_lost_only_after_enough_failed_probes(
+    responses, launcher_fails_during, lost_at
+):
     job = Job([Host("A", "a", "t", 1)], start_timeout_s=60, now_s=0)
     probe_now = asyncio.Event()
     second = -1

@@ -1,4 +1,4 @@
-"""What launchers say, and how they are told what to do."""
+"""Launcher command lines and the parsing of launcher output."""
 
 import subprocess
 
@@ -17,7 +17,7 @@ LAUNCH = Launch(
 )
 
 
-def test_launchers_are_told_hosts_in_order_and_the_address_that_all_reach(monkeypatch):
+def test_launcher_argv_lists_hosts_in_order_and_the_launcher_address(monkeypatch):
     monkeypatch.setattr(Mpich, "program", lambda self: "mpiexec")
     monkeypatch.setattr(OpenMpi, "program", lambda self: "mpirun")
     argv = " ".join(Mpich().argv(LAUNCH))
@@ -32,7 +32,7 @@ def state(text: str) -> bytes:
     return b"[host:12] [[7,0],0] ACTIVATE " + text.encode() + b" AT ../odls.c:1746\n"
 
 
-def test_mpich_prints_what_is_to_be_run_where():
+def test_mpich_launch_line_is_parsed_into_a_proxy_command():
     line = b"HYDRA_LAUNCH: /usr/bin/hydra_pmi_proxy --control-port h:1 --proxy-id 1 \n"
     command = "/usr/bin/hydra_pmi_proxy --control-port h:1 --proxy-id 1"
     assert Mpich().printed(line) == Proxy(1, command)
@@ -46,27 +46,27 @@ def test_mpich_prints_what_is_to_be_run_where():
         (state("PROC [[7,1],3] STATE ABORTED BY SIGNAL"), None, 3),
         (state("PROC [[7,1],3] STATE EXITED WITH NON-ZERO STATUS"), None, 3),
         (state("PROC [[7,1],3] STATE CALLED ABORT"), None, 3),
-        # Its own end of it, not what it has seen.
+        # The launcher killed this rank itself; it did not observe a failure.
         (state("PROC [[7,1],3] STATE KILLED BY INTERNAL COMMAND"), None, None),
-        # A proxy's, which is no rank.
+        # The state of a proxy, not of a rank.
         (state("PROC [[7,0],3] STATE ABORTED BY SIGNAL"), None, None),
         (state("JOB [7,1] STATE SYNC REGISTERED"), None, None),
     ],
 )
-def test_open_mpi_tells_of_ranks(line, entered, failed):
+def test_open_mpi_state_lines_identify_initialized_and_failed_ranks(line, entered, failed):
     backend = OpenMpi()
     assert backend.is_state(line)
     assert (backend.entered(line), backend.failed(line)) == (entered, failed)
 
 
-def test_what_a_rank_says_is_not_the_launchers_word():
+def test_rank_output_is_not_mistaken_for_a_launcher_state_line():
     line = b"[1,3]<stderr>:" + state("PROC [[7,1],3] STATE ABORTED BY SIGNAL")
     backend = OpenMpi()
     assert not backend.is_state(line)
     assert (backend.entered(line), backend.failed(line)) == (None, None)
 
 
-def test_open_mpi_asks_by_its_agent_for_hosts_that_no_resolver_knows():
+def test_open_mpi_launch_request_for_a_placeholder_host_becomes_a_proxy():
     words = ["orted", "-mca", "ess", "env", "-mca", "oob_tcp_if_include", '"192.0.2.9/32"']
     asked = OpenMpi().asked("mesos-py-1", words)
     assert asked == Proxy(1, 'export TMPDIR="$PWD"; orted -mca ess env')

@@ -1,4 +1,4 @@
-"""What `mesos-py mpi run` makes of its options."""
+"""Option parsing of `mesos-py mpi run`."""
 
 from pathlib import Path
 from typing import Any
@@ -17,19 +17,19 @@ def settings(*words: str) -> Any:
     return build_settings(options.pop("master") or "m:1", options)
 
 
-def test_what_follows_the_program_is_its_own():
+def test_arguments_after_the_program_are_passed_to_the_program():
     made = settings("--ppn", "1", "/bin/ring", "-n", "9", "--file", "no")
     assert made.program == ("/bin/ring", "-n", "9", "--file", "no")
     assert (made.request.slots, made.request.per_agent, made.name) == (2, 1, "ring")
 
 
-def test_variables_are_given_or_taken_from_here(monkeypatch):
+def test_env_option_sets_a_value_or_copies_it_from_the_environment(monkeypatch):
     monkeypatch.setenv("HERE", "there")
     made = settings("-e", "HERE", "-e", "A=b=c", "-e", "EMPTY=", "true")
     assert made.env == {"HERE": "there", "A": "b=c", "EMPTY": ""}
 
 
-def test_files_are_named_as_they_are_called_not_as_what_they_lead_to(tmp_path):
+def test_file_option_keeps_the_symlink_name_not_the_target_name(tmp_path):
     (tmp_path / "real").write_text("x")
     (tmp_path / "link").symlink_to("real")
     made = settings("--file", str(tmp_path / "link"), "./link")
@@ -52,13 +52,13 @@ def test_files_are_named_as_they_are_called_not_as_what_they_lead_to(tmp_path):
         (("--uri", "", "true"), "--uri"),
     ],
 )
-def test_what_cannot_be_is_told_with_its_option(words, expected):
+def test_invalid_option_value_is_rejected_with_an_explanation(words, expected):
     with pytest.raises(InvalidValue) as raised:
         settings(*words)
     assert expected in str(raised.value)
 
 
-def test_two_files_of_the_same_name_are_one_too_many(tmp_path):
+def test_two_files_with_the_same_name_are_rejected(tmp_path):
     (tmp_path / "sub").mkdir()
     files = [tmp_path / "ring", tmp_path / "sub" / "ring"]
     for file in files:
@@ -67,6 +67,6 @@ def test_two_files_of_the_same_name_are_one_too_many(tmp_path):
         settings("--file", str(files[0]), "--file", str(files[1]), "./ring")
 
 
-def test_a_program_may_be_relative_to_a_directory_that_is_named():
+def test_relative_program_is_allowed_with_wdir_or_image():
     assert settings("--wdir", "/shared", "./ring").directory == "/shared"
     assert Path(settings("--image", "ring:1", "bin/ring").program[0]).name == "ring"

@@ -57,7 +57,7 @@ def test_open_mpi_reports_mpi_init_and_the_failed_rank(version):
 
 
 @each_open_mpi
-def test_a_trace_is_split_from_an_unterminated_line(version):
+def test_state_trace_is_split_from_unterminated_output(version):
     trace = launcher_lines(version, "success.stderr")[0]
     assert detect(version).split_state(b"[50%] " + trace) == (b"[50%] ", trace)
 
@@ -79,18 +79,18 @@ def test_hydra_prints_proxy_commands_and_tagged_output(version):
         (Mpich(), "HYDRA build details:\n Version: 1.4.1p1", "1.4.1p1 is not supported: MPICH 3.0"),
     ],
 )
-def test_an_unsupported_version_is_named(backend, text, message):
+def test_unsupported_launcher_version_is_named_in_the_error(backend, text, message):
     with pytest.raises(MesosPyError, match=message):
         backend.for_version(text)
 
 
-def test_untested_versions_are_tried():
+def test_untested_launcher_versions_are_accepted():
     assert type(OpenMpi().for_version("mpirun (Open MPI) 6.0.0a1")) is OpenMpi5
     assert type(Mpich().for_version("HYDRA build details:\n Version: 12.0")) is Mpich
     assert type(Mpich().for_version("A vendor's launcher, Version 2.3")) is Mpich
 
 
-def test_prted_gets_a_home_and_its_own_name_but_not_the_launchers_interface():
+def test_prted_command_sets_home_and_drops_the_launchers_interface():
     words = ["prted", "--prtemca", "ess", '"env"', "--prtemca", "prte_if_include", '"eth0"']
     proxy = OpenMpi5().asked("mesos-py-3", words)
     assert proxy is not None

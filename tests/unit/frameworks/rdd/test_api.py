@@ -1,4 +1,4 @@
-"""The API's first steps, on a plain runner of one process."""
+"""Basic API tests on a plain single-process runner."""
 
 import gc
 from collections.abc import Iterator
@@ -17,13 +17,13 @@ def sc() -> Iterator[SparkContext]:
         yield context
 
 
-def test_words_are_counted(sc):
+def test_word_count_job_returns_the_right_counts(sc):
     lines = sc.parallelize(["a b a", "", "b a"], 2)
     words = lines.flatMap(str.split).map(lambda word: (word, 1))
     assert dict(words.reduceByKey(lambda a, b: a + b).collect()) == {"a": 3, "b": 2}
 
 
-def test_lineage_is_indented_where_a_shuffle_is(sc):
+def test_debug_string_indents_the_lineage_at_a_shuffle(sc):
     pairs = sc.parallelize([1, 2], 2).map(lambda x: (x, x)).reduceByKey(min, 3)
     shapes = [line.split("[")[0] for line in pairs.toDebugString().decode().splitlines()]
     assert shapes == [
@@ -33,7 +33,7 @@ def test_lineage_is_indented_where_a_shuffle_is(sc):
     ]
 
 
-def test_a_data_set_in_a_task_is_refused_with_a_lesson(sc):
+def test_using_an_rdd_or_context_in_a_task_raises_a_driver_only_error(sc):
     other = sc.parallelize([1])
     with pytest.raises(NotPicklable, match="only the driver can call transformations and actions"):
         sc.parallelize([1]).map(lambda x: other.count()).collect()
@@ -41,7 +41,7 @@ def test_a_data_set_in_a_task_is_refused_with_a_lesson(sc):
         sc.parallelize([1]).map(lambda x: sc.appName).collect()
 
 
-def test_a_key_without_a_hash_that_lasts_is_named(sc):
+def test_key_without_a_stable_hash_fails_the_job_naming_its_type(sc):
     class Thing:
         pass
 
@@ -55,7 +55,7 @@ def _value(shared, _):
     return shared.value
 
 
-def test_what_nobody_holds_any_more_is_sent_no_more():
+def test_unreferenced_broadcasts_are_released():
     runner = PlainRunner()
     with SparkContext("local[2]", "tests", runner=runner) as sc:
         for step in range(3):
@@ -66,13 +66,13 @@ def test_what_nobody_holds_any_more_is_sent_no_more():
         assert list(runner.shared) == [2]
 
 
-def test_there_is_one_context_at_a_time(sc):
+def test_second_active_context_is_rejected(sc):
     with pytest.raises(ValueError, match="multiple SparkContexts"):
         SparkContext("local", "second", runner=PlainRunner())
     assert SparkContext.getOrCreate() is sc
 
 
-def test_a_stop_iteration_of_the_users_ends_no_partition_in_silence(sc):
+def test_stop_iteration_in_a_user_function_fails_the_job(sc):
     def stops(x):
         raise StopIteration
 

@@ -10,7 +10,7 @@ from frameworks.rdd.submission import CONF_VARIABLE
 
 @pytest.fixture
 def become(monkeypatch):
-    """What the command would have become."""
+    """Record the argv and environment that the command would have passed to execve."""
     for name in ("SPARK_HOME", "SPARK_CONF_DIR", "PYSPARK_PYTHON", "PYSPARK_DRIVER_PYTHON"):
         monkeypatch.delenv(name, raising=False)
     seen = []
@@ -24,7 +24,7 @@ def run(*words: str) -> tuple[int, str]:
     return result.exit_code, result.output + error
 
 
-def test_submit_becomes_the_program_with_its_properties(become, tmp_path):
+def test_submit_execs_the_launcher_with_options_as_properties(become, tmp_path):
     script, module = tmp_path / "job.py", tmp_path / "helper.py"
     script.write_text("")
     module.write_text("")
@@ -53,7 +53,7 @@ def test_submit_becomes_the_program_with_its_properties(become, tmp_path):
     assert str(tmp_path) not in env.get("PYTHONPATH", "")
 
 
-def test_options_go_before_properties_and_those_before_the_file(become, tmp_path):
+def test_options_and_conf_flags_override_the_properties_file(become, tmp_path):
     path = tmp_path / "conf"
     path.write_text("spark.mesos.role a\nspark.app.name of-file\nspark.cores.max 3\n")
     words = ["--properties-file", str(path), "--role", "b", "-c", "spark.cores.max=4"]
@@ -85,21 +85,21 @@ def test_options_go_before_properties_and_those_before_the_file(become, tmp_path
         (("-c", "spark.x=" + "x" * 125_000), "in total"),
     ],
 )
-def test_a_wrong_option_is_named_and_nothing_is_started(become, words, expected):
+def test_invalid_option_is_named_and_nothing_is_started(become, words, expected):
     code, output = run("shell", *words)
     assert code != 0
     assert expected in output
     assert become == []
 
 
-def test_a_script_that_is_not_there_is_said(become):
+def test_missing_script_is_a_usage_error(become):
     code, output = run("submit", "absent.py")
     assert code == 2
     assert "absent.py" in output
     assert become == []
 
 
-def test_a_missing_extra_is_named(become, monkeypatch):
+def test_missing_extra_error_names_the_package_to_install(become, monkeypatch):
     monkeypatch.setitem(sys.modules, "cloudpickle", None)
     assert "pip install 'mesos-py[rdd]'" in run("shell")[1]
     assert become == []
@@ -116,7 +116,7 @@ def test_executor_memory_takes_a_fraction(become):
     assert json.loads(become[0][1][CONF_VARIABLE])["spark.executor.memory"] == "1536m"
 
 
-def test_spark_defaults_are_loaded_or_reported(become, tmp_path, monkeypatch):
+def test_spark_defaults_load_only_with_the_flag_and_warn_otherwise(become, tmp_path, monkeypatch):
     (tmp_path / "spark-defaults.conf").write_text("spark.cores.max 3")
     monkeypatch.setenv("SPARK_CONF_DIR", str(tmp_path))
     assert "is read only with --load-spark-defaults" in run("shell")[1]

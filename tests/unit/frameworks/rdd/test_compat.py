@@ -30,7 +30,7 @@ def test_every_exported_name_resolves(hook):
 
 
 @pytest.mark.parametrize("line", ["import pyspark.ml.linalg", "from pyspark.sql import Window"])
-def test_unsupported_imports_are_explained(hook, line):
+def test_unsupported_pyspark_imports_raise_an_explanatory_error(hook, line):
     with pytest.raises(ImportError, match="implements the RDD API"):
         exec(line, {})
 
@@ -48,6 +48,6 @@ def test_unsupported_imports_are_explained(hook, line):
         "spark.read.text(path).rdd.toDF()",
     ],
 )
-def test_dataframe_calls_are_explained(call):
+def test_dataframe_calls_raise_unsupported(call):
     with SparkContext(runner=PlainRunner()) as sc, pytest.raises(Unsupported, match="DataFrames"):
         eval(call, {"spark": SparkSession(sc), "path": __file__})

@@ -1,5 +1,7 @@
-"""The documented behaviour of every operator, on a plain runner of one process; the same is
-tested on real executors in tests/integration/rdd/test_conformance.py."""
+"""The documented behaviour of every operator, on a plain single-process runner.
+
+tests/integration/rdd/test_conformance.py runs the same tests on real executors.
+"""
 
 from collections.abc import Iterator
 

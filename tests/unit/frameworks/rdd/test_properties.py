@@ -14,27 +14,27 @@ from mesos_py.errors import InvalidValue
         ("70 MB", 70 << 20),
     ],
 )
-def test_memory_is_given_as_for_spark(text, size):
+def test_executor_memory_accepts_spark_size_syntax(text, size):
     conf = {"spark.executor.memory": text}
     assert properties.EXECUTOR_MEMORY.of(conf) == size
 
 
 @pytest.mark.parametrize("text", ["", "much", "-1g", "1.5g", "1x", "63m"])
-def test_what_is_no_memory_is_refused_by_name_and_value(text):
+def test_invalid_executor_memory_is_rejected_with_name_and_value(text):
     with pytest.raises(InvalidValue, match=r"spark\.executor\.memory") as caught:
         properties.EXECUTOR_MEMORY.of({"spark.executor.memory": text})
     assert caught.value.fields["value"] == text
 
 
 @pytest.mark.parametrize("each", properties.ALL, ids=lambda each: each.name)
-def test_defaults_are_values_that_may_be_given(each):
+def test_every_property_accepts_its_own_default(each):
     text = each.kind.show(each.default)
     assert each.of({each.name: text}) == each.default
     assert each.of({}) == each.default
     assert each.help
 
 
-def test_the_environment_of_executors_is_taken_by_its_prefix():
+def test_executor_environment_comes_from_executor_env_properties():
     conf = {"spark.executorEnv.A": "1", "spark.executorEnv.": "x", "spark.app.name": "n"}
     assert properties.executor_environment(conf) == {"A": "1"}
 
@@ -52,5 +52,5 @@ def test_the_environment_of_executors_is_taken_by_its_prefix():
         (properties.FILES, "a, b,,", ("a", "b")),
     ],
 )
-def test_spark_value_syntax(each, text, value):
+def test_properties_parse_spark_size_time_and_list_syntax(each, text, value):
     assert each.of({each.name: text}) == value

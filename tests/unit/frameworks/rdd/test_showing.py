@@ -1,4 +1,4 @@
-"""Bars on a terminal, the status page, and the rules that properties make."""
+"""Terminal progress bars, the status page, and scheduler options from properties."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ from tests.kit.rdd.world import World, raised
 
 
 def busy() -> World:
-    """A job with one task done, one failed, and one that runs; another that was cancelled."""
+    """Return a world with a job that has a finished, a failed and a running task, plus a cancelled
+    job.
+    """
     world = World()
     world.join("a", "<h1>", 2)
     kept = world.mapped(world.source(3))
@@ -54,7 +56,7 @@ def bars_on(terminal: io.StringIO) -> ProgressBars:
     return ProgressBars(Console(file=terminal, force_terminal=True, width=120, color_system=None))
 
 
-def test_each_stage_that_runs_has_a_line_until_it_ends(terminal):
+def test_each_running_stage_gets_a_progress_bar(terminal):
     bars = bars_on(terminal)
     bars.show(())
     assert terminal.getvalue() == ""
@@ -70,7 +72,7 @@ def test_each_stage_that_runs_has_a_line_until_it_ends(terminal):
     assert "stage 9 [bold]x" in shown
 
 
-def test_a_program_may_have_closed_its_streams(terminal, monkeypatch):
+def test_progress_bars_tolerate_missing_stdout_and_stderr(terminal, monkeypatch):
     monkeypatch.setattr("sys.stdout", None)
     bars = bars_on(terminal)
     bars.show(stages(busy()))
@@ -81,7 +83,7 @@ def test_a_program_may_have_closed_its_streams(terminal, monkeypatch):
 
 
 @pytest.mark.long
-def test_bars_end_with_the_engine_and_when_they_are_stopped(terminal):
+def test_progress_thread_exits_with_the_engine_and_stop_is_idempotent(terminal):
     (stage,) = stages(busy())
     asked = threading.Event()
 
@@ -105,7 +107,7 @@ def test_bars_end_with_the_engine_and_when_they_are_stopped(terminal):
 
 
 @pytest.mark.long
-def test_what_was_asked_before_a_job_ended_is_not_shown_after_it(terminal):
+def test_stale_progress_is_not_drawn_after_the_job_ends(terminal):
     (stage,) = stages(busy())
     asked, go_on, again = threading.Event(), threading.Event(), threading.Event()
 
@@ -130,7 +132,7 @@ def test_what_was_asked_before_a_job_ended_is_not_shown_after_it(terminal):
 # ---- The page --------------------------------------------------------------------------------
 
 
-def test_everything_is_on_the_page_and_nothing_of_it_is_markup():
+def test_status_page_shows_all_details_html_escaped():
     world = busy()
     shown = html("<title>", world.core.view(2.0))
     for text in (
@@ -166,7 +168,7 @@ def get(url: str) -> tuple[int, str]:
             return error.code, error.read().decode()
 
 
-def test_the_page_is_served_and_its_parts_as_json(page):
+def test_status_server_serves_the_html_page_and_json_api(page):
     world = busy()
     views = [world.core.view(1.0)]
 
@@ -195,14 +197,14 @@ def test_the_page_is_served_and_its_parts_as_json(page):
         stop.join()
 
 
-def test_a_page_that_nobody_calls_ends_too(page):
+def test_status_server_stops_cleanly_without_any_request(page):
     page.start(lambda: busy().core.view(0.0))
     page.stop()
     page.stop()
     StatusServer("test", "127.0.0.1", 0).stop()
 
 
-def test_the_next_port_is_taken_and_without_any_there_is_no_page(page, caplog):
+def test_status_server_skips_a_busy_port_and_warns_if_it_cannot_bind(page, caplog):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         page._port = port
@@ -218,7 +220,7 @@ def test_the_next_port_is_taken_and_without_any_there_is_no_page(page, caplog):
 # ---- Rules -----------------------------------------------------------------------------------
 
 
-def test_properties_make_rules():
+def test_spark_properties_map_to_scheduler_options():
     rules = scheduler_options(
         {
             "spark.task.maxFailures": "7",

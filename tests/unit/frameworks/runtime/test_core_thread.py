@@ -12,7 +12,7 @@ from mesos_py.errors import NotFound, Unavailable
 
 
 class World:
-    """settled: what had been done by the end of each round."""
+    """A test harness; `settled` lists the work done in each round."""
 
     def __init__(self) -> None:
         self.done: list[str] = []
@@ -44,7 +44,7 @@ def world() -> Iterator[World]:
     world.rounds.join()
 
 
-def test_what_waits_is_done_in_order_in_one_round(world):
+def test_queued_calls_run_in_order_in_one_round(world):
     for word in ("a", "b", "c"):
         world.rounds.post(lambda word=word: world.done.append(word))
     last = world.rounds.ask(lambda: world.done.append("d"))
@@ -53,13 +53,13 @@ def test_what_waits_is_done_in_order_in_one_round(world):
     assert world.settled == [["a", "b", "c", "d"]]
 
 
-def test_an_answer_comes_when_its_round_is_settled(world):
+def test_call_returns_only_after_its_round_is_settled(world):
     world.rounds.start()
     assert world.rounds.call(lambda: world.done.append("a") or 7, 30) == 7
     assert world.settled == [["a"]]
 
 
-def test_a_refusal_goes_to_who_asked_and_ends_nothing(world):
+def test_call_error_goes_to_the_caller_and_the_thread_keeps_running(world):
     world.rounds.start()
 
     def refuse() -> None:
@@ -70,7 +70,7 @@ def test_a_refusal_goes_to_who_asked_and_ends_nothing(world):
     assert world.rounds.call(lambda: 1, 30) == 1
 
 
-def test_a_round_comes_when_it_is_due(world):
+def test_thread_wakes_after_the_delay_that_settle_returns(world):
     rounds = threading.Semaphore(0)
 
     def settle() -> float | None:
@@ -84,7 +84,7 @@ def test_a_round_comes_when_it_is_due(world):
 
 
 @pytest.mark.parametrize("where", ["settle", "post"])
-def test_a_fault_ends_it_and_everybody_who_waits_is_told(world, where):
+def test_unexpected_error_stops_the_thread_and_fails_all_waiters(world, where):
     fault = ValueError("broken")
     if where == "settle":
         world.fault = fault
@@ -104,7 +104,7 @@ def test_a_fault_ends_it_and_everybody_who_waits_is_told(world, where):
         world.rounds.call(lambda: 1, 30)
 
 
-def test_what_was_put_before_the_end_is_done_and_nothing_after_it(world):
+def test_calls_queued_before_stop_run_and_later_ones_do_not(world):
     world.rounds.start()
     before = world.rounds.ask(lambda: 1)
     world.rounds.stop()

@@ -16,5 +16,5 @@ from frameworks.runtime import exit_status
         (-35, "was killed by signal 35 (real-time signal 1)"),
     ],
 )
-def test_exits_in_words(code, words):
+def test_describe_exit_explains_exit_codes_and_signals(code, words):
     assert exit_status.describe_exit(code) == words

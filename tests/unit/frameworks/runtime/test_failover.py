@@ -10,7 +10,7 @@ from mesos_py.errors import NotFound
 
 
 class NewLeader:
-    """Its only agent re-registers at the third query, with the framework "known"."""
+    """A master whose only agent re-registers at the third query, bringing the framework `known`."""
 
     def __init__(self):
         self.queries = 0

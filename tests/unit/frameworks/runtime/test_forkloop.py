@@ -13,7 +13,7 @@ from frameworks.runtime.forkloop import ForkLoop
 
 @pytest.fixture
 def link():
-    """As signals were before."""
+    """Yield a socket pair, and restore the signal handling afterwards."""
     handler = signal.getsignal(signal.SIGCHLD)
     ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     with ours, theirs:
@@ -22,7 +22,7 @@ def link():
     signal.signal(signal.SIGCHLD, handler)
 
 
-def test_orders_are_obeyed_and_children_reaped_until_the_other_end_is_closed(link):
+def test_loop_handles_commands_and_sigchld_until_the_peer_closes(link):
     ours, theirs = link
     loop: ForkLoop[int] = ForkLoop(theirs)
     seen: list[bytes | str] = []

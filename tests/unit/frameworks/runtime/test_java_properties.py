@@ -6,7 +6,7 @@ from frameworks.runtime.java_properties import format_properties, read_propertie
 from mesos_py.errors import InvalidValue
 
 
-def test_a_file_of_properties_is_read_as_spark_reads_it(tmp_path):
+def test_properties_file_is_parsed_as_spark_parses_it(tmp_path):
     path = tmp_path / "defaults.conf"
     path.write_text(
         "# of ours\n\nspark.app.name   my name \nspark.executor.cores=4\n"
@@ -21,7 +21,7 @@ def test_a_file_of_properties_is_read_as_spark_reads_it(tmp_path):
     }
 
 
-def test_a_line_without_a_name_is_named(tmp_path):
+def test_line_without_a_key_is_reported_with_its_line_number(tmp_path):
     path = tmp_path / "defaults.conf"
     path.write_text("spark.app.name n\n = x\n")
     with pytest.raises(InvalidValue, match=r"defaults\.conf:2"):
@@ -30,7 +30,9 @@ def test_a_line_without_a_name_is_named(tmp_path):
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize("newline", ["\n", "\r\n", "\r"])
-def test_java_properties_syntax(tmp_path, encoding, newline):
+def test_escapes_and_continuations_parse_in_any_encoding_and_newline_style(
+    tmp_path, encoding, newline
+):
     lines = ["a 1,\\", "  #2", "! no\\", r"b\ c\:d = =\u00e9\ud83d\ude00\\", r"e x\ty", "f g\\"]
     path = tmp_path / "conf"
     path.write_text(newline.join(lines), encoding)
@@ -39,7 +41,7 @@ def test_java_properties_syntax(tmp_path, encoding, newline):
 
 
 @pytest.mark.parametrize("content", [rb"a \u12", rb"a \ud800", b"a \xff"])
-def test_invalid_characters_name_the_file(tmp_path, content):
+def test_invalid_escapes_and_bytes_are_rejected(tmp_path, content):
     path = tmp_path / "conf"
     path.write_bytes(content)
     with pytest.raises(InvalidValue, match="invalid"):

@@ -5,7 +5,7 @@ import stat
 from frameworks.runtime.private_files import create_log
 
 
-def test_a_new_log_replaces_a_readable_one(tmp_path):
+def test_create_log_replaces_a_world_readable_file_with_a_private_one(tmp_path):
     path = tmp_path / "log"
     path.write_text("old")
     path.chmod(0o644)

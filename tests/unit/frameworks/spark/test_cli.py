@@ -89,12 +89,12 @@ def state(tmp_path):
         ({"java": "1.8.0_392"}, "Java 8 .* too old. Spark 4.1.0 needs Java 17 or newer"),
     ],
 )
-def test_old_versions_are_named(tmp_path, versions, advice):
+def test_too_old_spark_or_java_version_is_named_in_the_error(tmp_path, versions, advice):
     with pytest.raises(MesosPyError, match=advice):
         find_installation(install(tmp_path, **versions))
 
 
-def test_missing_software_comes_with_advice(tmp_path, monkeypatch):
+def test_missing_spark_or_java_error_gives_installation_advice(tmp_path, monkeypatch):
     environ = install(tmp_path, spark="3.5.1", java="1.8.0")
     on_path = {"SPARK_HOME": environ["SPARK_HOME"], "PATH": str(tmp_path / "java/bin")}
     assert find_installation(on_path) == find_installation(environ)
@@ -129,7 +129,7 @@ def test_properties_have_the_precedence_of_spark_submit(run, tmp_path):
     assert run("submit", *options, "x.py")[0] == expected
 
 
-def test_properties_of_sparks_old_mesos_mode_are_reported(run, caplog):
+def test_legacy_spark_mesos_properties_log_a_warning(run, caplog):
     run("submit", "-c", "spark.mesos.coarse=true", "-c", "spark.mesos.role=a", "x.py")
     assert caplog.messages == ["property has no effect name=spark.mesos.coarse"]
 
@@ -146,7 +146,7 @@ def test_properties_of_sparks_old_mesos_mode_are_reported(run, caplog):
         ["up", "--min-workers", "101"],
     ],
 )
-def test_invalid_options_are_named(run, args):
+def test_invalid_option_error_names_the_option_and_value(run, args):
     with pytest.raises(InvalidValue) as caught:
         run(*args)
     assert (caught.value.field, str(caught.value.value)) == tuple(args[1:3])
@@ -179,7 +179,7 @@ def test_status_shows_why_an_application_cannot_run(run, state):
     assert json.loads(run("status", "--json"))[0]["applications"][0]["problem"] == "too large"
 
 
-def test_the_status_of_a_killed_cluster_is_not_trusted(run, state):
+def test_stale_status_of_a_killed_cluster_is_reported_as_not_running(run, state):
     (state / "lock").unlink()
     (state / "lock").touch()
     for name in ("status", "down"):
@@ -193,7 +193,7 @@ def test_a_newer_status_format_is_refused(run, state):
         run("status")
 
 
-def test_up_does_not_replace_the_files_of_another_directory(run, tmp_path):
+def test_up_refuses_a_state_directory_with_foreign_files(run, tmp_path):
     own = write(tmp_path / "project/env.sh", "mine")
     with pytest.raises(InvalidValue, match=r"contains env\.sh"):
         run("up", "--state-dir", str(own.parent))

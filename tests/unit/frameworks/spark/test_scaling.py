@@ -20,7 +20,7 @@ def worker(name, *, busy=False, host=None, memory_mb=1024):
     ("executors_left", "cores_left", "count"),
     [(0, None, 1), (3, None, 4), (None, None, 10), (None, 3, 3), (5, 2, 2), (99, 0, 1)],
 )
-def test_demand_is_the_busy_workers_plus_what_applications_lack(executors_left, cores_left, count):
+def test_demand_is_busy_workers_plus_unmet_application_requests(executors_left, cores_left, count):
     requests = {APP: Request(1, executors_left, cores_left)}
     decision = scaler().decide([worker("a", busy=True)], requests, 0)
     assert (decision.count, decision.needed, decision.retire) == (count, count, [])
@@ -36,7 +36,7 @@ def test_idle_workers_retire_after_the_timeout(minimum):
     assert (decision.count, len(decision.retire)) == (minimum, 2 - minimum)
 
 
-def test_work_restarts_the_idle_timeout():
+def test_busy_worker_resets_its_idle_timeout():
     subject = scaler()
     for now_s, busy in ((0, False), (5, True), (10, False), (19, False)):
         assert subject.decide([worker("a", busy=busy)], {}, now_s).retire == []
@@ -51,7 +51,7 @@ def test_an_idle_worker_stays_revocable_while_its_host_may_hold_shuffle_output()
     assert subject.decide(workers[:2], {}, SHARED_HOST_IDLE_S).retire == ["b"]
 
 
-def test_a_larger_heap_is_reported_or_replaces_small_workers():
+def test_larger_heap_request_is_reported_unfit_or_replaces_small_workers():
     requests = {Application("app-1", "job", 0, 4096): Request(0, 2, None)}
     fixed = scaler().decide([], requests, 0)
     assert (fixed.count, fixed.heap_mb) == (0, 1024)
@@ -60,7 +60,7 @@ def test_a_larger_heap_is_reported_or_replaces_small_workers():
     assert (grown.count, grown.heap_mb, grown.retire, grown.unfit) == (2, 4096, ["small"], {})
 
 
-def test_an_application_that_leaves_a_worker_unused_stops_counting():
+def test_application_that_leaves_a_worker_unused_no_longer_adds_demand():
     subject, requests = scaler(), {APP: Request(0, None, None)}
     assert subject.decide([worker("a")], requests, 0).count == 10
     decision = subject.decide([worker("a")], requests, UNFIT_AFTER_S)
@@ -77,7 +77,7 @@ def test_an_unusable_remainder_of_cores_is_ignored_until_an_executor_is_lost():
     assert subject.decide([], {APP: Request(0, None, 3)}, 20).count == 2
 
 
-def test_waiting_for_resources_is_not_mistaken_for_not_fitting():
+def test_application_waiting_for_workers_is_not_reported_unfit():
     subject, requests = scaler(), {APP: Request(0, 1, None)}
     # The two pages are read at different times, so one poll can show a free worker.
     subject.decide([worker("a")], requests, 0)

@@ -19,7 +19,7 @@ def cluster_conf(conf, *, secure=False, release=(4, 3)):
         ({"memory.offHeap.enabled": "true", "memory.offHeap.size": "1g"}, 1, 2048 + 384),
     ],
 )
-def test_a_task_covers_the_executor_and_the_worker_daemon(conf, cpus, mem):
+def test_task_resources_cover_the_executor_and_the_worker_daemon(conf, cpus, mem):
     sizing = settings.Sizing.of({f"spark.{name}": value for name, value in conf.items()})
     expected = Resources.of(cpus=cpus, mem=mem + settings.DAEMON_MB)
     assert sizing.task_size(sizing.heap_mb).resources == expected
@@ -31,7 +31,7 @@ def test_the_users_properties_override_the_defaults():
     assert cluster_conf({name: "false"})[name] == "false"
 
 
-def test_a_number_of_executors_becomes_a_limit_on_cores():
+def test_executor_instances_is_converted_to_cores_max():
     conf = cluster_conf({"spark.executor.instances": "3", "spark.executor.cores": "2"})
     assert (conf["spark.cores.max"], conf["spark.dynamicAllocation.initialExecutors"]) == ("6", "3")
 
@@ -46,7 +46,7 @@ def test_a_secure_cluster_turns_on_authentication_and_encryption():
     assert "generated" not in daemons.values()
 
 
-def test_gcm_is_used_only_where_it_works():
+def test_gcm_cipher_is_enabled_only_on_spark_versions_that_support_it():
     name = "spark.network.crypto.cipher"
     assert cluster_conf({}, secure=True)[name] == "AES/GCM/NoPadding"
     assert name not in cluster_conf({}, secure=True, release=(4, 0))
@@ -64,7 +64,7 @@ def test_gcm_is_used_only_where_it_works():
         ("spark.shuffle.service.enabled", "true"),
     ],
 )
-def test_invalid_properties_are_named(name, value):
+def test_invalid_property_error_names_the_property_and_value(name, value):
     with pytest.raises(InvalidValue) as caught:
         cluster_conf({name: value}, secure=True)
     assert (caught.value.field, caught.value.value) == (name, value)

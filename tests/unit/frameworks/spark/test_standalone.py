@@ -6,7 +6,7 @@ from frameworks.spark.standalone import SparkMaster
 from mesos_py.errors import Unavailable
 
 
-def test_the_main_page_in_place_of_the_state_means_not_ready(tmp_path, monkeypatch):
+def test_html_response_instead_of_json_state_raises_unavailable(tmp_path, monkeypatch):
     master = SparkMaster(None, tmp_path, "127.0.0.1", 0, private=False)
     monkeypatch.setattr(master, "_get", lambda path: '<!DOCTYPE html><html data-bs-theme="light">')
     with pytest.raises(Unavailable, match="got an HTML page"):

@@ -7,7 +7,7 @@ from mesos_py import InvalidValue
 
 @pytest.fixture
 def served(monkeypatch):
-    """The options that a wrapper would have been started with."""
+    """Record the options that the wrapper would have been started with."""
     seen = []
     monkeypatch.setattr(
         "frameworks.torque.lifecycle.serve", lambda options, ready: seen.append(options)
@@ -25,7 +25,9 @@ def served(monkeypatch):
         (("--master", "h:3"), {"MESOS_PY_MASTER": "h:1", "MESOS_PY_TORQUE_MASTER": "h:2"}, "h:3"),
     ],
 )
-def test_the_master_is_found_where_all_commands_look(served, tmp_path, words, environment, master):
+def test_master_comes_from_the_option_then_environment_then_default(
+    served, tmp_path, words, environment, master
+):
     none = {"MESOS_PY_MASTER": None, "MESOS_PY_TORQUE_MASTER": None}
     argv = ["up", "--state-dir", str(tmp_path / "s"), *words]
     result = CliRunner().invoke(command, argv, env={**none, **environment})
@@ -34,7 +36,7 @@ def test_the_master_is_found_where_all_commands_look(served, tmp_path, words, en
     assert options.master == master
 
 
-def test_job_memory_takes_units(served, tmp_path):
+def test_job_memory_option_accepts_size_units(served, tmp_path):
     CliRunner().invoke(command, ["up", "--state-dir", str(tmp_path), "--job-mem-mb", "2GB"])
     assert str(served[0].job_mem_mb) == "2048"
 

@@ -13,7 +13,7 @@ def declared(scene):
     return [(need.resources.scalar("cpus"), need.count, need.gang) for need in scene.cluster.needs]
 
 
-def test_a_job_declares_its_missing_nodes_as_a_gang_after_the_running_ones(tmp_path):
+def test_missing_nodes_of_a_job_are_declared_as_a_gang_after_running_nodes(tmp_path):
     scene = Scene(tmp_path)
     scene.idle_node()
     assert declared(scene) == []
@@ -30,13 +30,13 @@ def test_needs_stay_within_the_share_and_the_node_limit(tmp_path):
     assert declared(scene) == [(2, 2, True), (1, 2, False)]
 
 
-def test_slots_are_declared_in_no_more_nodes_than_may_start(tmp_path):
+def test_packable_slots_are_declared_within_the_node_limit(tmp_path):
     scene = Scene(tmp_path)
     scene.batch.submit("1", nodes=8, packable=True)
     assert declared(scene) == [(2, 4, True)]
 
 
-def test_with_one_node_per_agent_a_gang_avoids_the_agents_that_have_one(tmp_path):
+def test_gang_avoids_agents_with_a_node_when_limited_to_one_per_agent(tmp_path):
     scene = Scene(tmp_path, one_per_agent=True)
     scene.batch.runs("1", scene.node())
     scene.batch.submit("2", nodes=2)
@@ -62,7 +62,7 @@ def test_reserved_resources_are_used_first_and_do_not_count_against_the_share(tm
     (task,) = scene.cluster.launched
     taken = Resources.from_proto("task", task.resources)
     assert taken == Resources.parse_reserved("cpus(edge):2;cpus:1;mem:110")
-    # One CPU of the share is left, also for the next wrapper.
+    # One CPU of the share is left, even after the wrapper restarts.
     scene.restart()
     scene.batch.submit("2", count=2, mem_mb=100)
     scene.round()
@@ -71,7 +71,7 @@ def test_reserved_resources_are_used_first_and_do_not_count_against_the_share(tm
     assert Resources.from_proto("task", task.resources).scalar("cpus") == 1
 
 
-def test_a_job_that_outlasts_a_node_gets_another_one_also_after_a_restart(tmp_path):
+def test_job_longer_than_a_nodes_deadline_gets_a_new_node_even_after_restart(tmp_path):
     scene = Scene(tmp_path)
     scene.batch.submit("1", walltime_s=60.0)
     scene.round()

@@ -21,7 +21,7 @@ def scene(tmp_path) -> Scene:
     return Scene(tmp_path)
 
 
-def test_without_jobs_nothing_is_wanted(scene):
+def test_offers_are_declined_when_there_are_no_jobs(scene):
     scene.offer()
     scene.round()
     assert not scene.cluster.wants
@@ -29,7 +29,7 @@ def test_without_jobs_nothing_is_wanted(scene):
     assert scene.cluster.launched == []
 
 
-def test_a_job_has_a_node_started_that_fits(scene):
+def test_queued_job_launches_a_node_of_matching_size(scene):
     scene.batch.submit("1", cpus=2, mem_mb=300)
     scene.round()
     assert scene.cluster.wants
@@ -40,14 +40,14 @@ def test_a_job_has_a_node_started_that_fits(scene):
     assert task.task_id.value == "a-n1"
     assert Resources.from_proto("task", task.resources) == Resources.of(cpus=2, mem=310)
     assert list(scene.book.nodes) == ["a-n1"]
-    # The node is on its way: nothing more is wanted.
+    # The node is starting, so no more offers are needed.
     scene.round()
     assert not scene.cluster.wants
     assert scene.cluster.waiting == []
 
 
-def test_offers_that_do_together_are_had_together(scene):
-    """One comes when the other has just been refused."""
+def test_new_offer_revives_a_declined_one_when_a_job_needs_both(scene):
+    """Send the second offer just after the first one was declined."""
     scene.batch.submit("1", nodes=2, cpus=2)
     scene.round()
     scene.offer("a", cpus=2)
@@ -65,14 +65,16 @@ def test_offers_that_do_together_are_had_together(scene):
 
 @pytest.mark.parametrize(("cpus", "mem"), [(0.5, 4000), (1, 4000), (4, 305)])
 def test_an_offer_that_fits_no_node_is_declined_at_once(scene, cpus, mem):
-    """Holding it would raise the dominant share, and starve the job on a busy cluster."""
+    """Guard against holding it, which raises the dominant share and starves the job on a busy
+    cluster.
+    """
     scene.batch.submit("1", nodes=2, cpus=2, mem_mb=300)
     scene.round()
     scene.offer("a", cpus=2, mem=310)
     scene.offer("b", cpus=cpus, mem=mem)
     assert scene.cluster.declined == ["offer-2"]
     scene.round(after_s=3.0)
-    # It is no reason to ask for the expired offer again.
+    # A useless offer does not trigger a revive for the expired one.
     revived = scene.cluster.revived
     scene.offer("c", cpus=cpus, mem=mem)
     assert scene.cluster.declined == ["offer-2", "offer-1", "offer-3"]
@@ -92,7 +94,7 @@ def test_a_smaller_job_revives_offers_that_were_too_small(scene):
     assert len(scene.cluster.launched) == 1
 
 
-def test_where_time_is_short_only_jobs_go_that_end_before(scene):
+def test_time_limited_offer_is_used_only_for_jobs_that_finish_in_time(scene):
     scene.batch.submit("1", walltime_s=600.0)
     scene.round()
     scene.offer(most_s=610)
@@ -101,7 +103,7 @@ def test_where_time_is_short_only_jobs_go_that_end_before(scene):
     scene.offer(most_s=620)
     scene.round()
     assert scene.batch.lives == {"a-n1": 600.0}
-    # Where that cannot be seen to, such offers are of no use.
+    # Such offers are unusable if the batch server cannot enforce the deadline.
     scene.batch.keeps_time = False
     scene.batch.submit("2", cpus=3, walltime_s=1.0)
     scene.round()
@@ -110,7 +112,7 @@ def test_where_time_is_short_only_jobs_go_that_end_before(scene):
     assert len(scene.cluster.launched) == 1
 
 
-def test_idle_nodes_are_drained_before_they_are_ended(scene):
+def test_idle_nodes_are_drained_before_they_are_killed(scene):
     name = scene.idle_node()
     scene.round(after_s=9.0)
     assert scene.batch.known[name].state == "up"
@@ -128,7 +130,7 @@ def test_idle_nodes_are_drained_before_they_are_ended(scene):
     assert scene.engine.view.nodes == []
 
 
-def test_a_job_that_slips_in_is_not_killed(scene):
+def test_draining_node_is_not_killed_while_a_late_job_runs_on_it(scene):
     name = scene.idle_node()
     scene.batch.submit("2")
     scene.batch.runs("2", name)
@@ -140,7 +142,7 @@ def test_a_job_that_slips_in_is_not_killed(scene):
     assert scene.cluster.killed == [name]
 
 
-def test_a_node_that_is_being_drained_is_taken_back_for_a_job(scene):
+def test_draining_node_is_resumed_for_a_new_job(scene):
     name = scene.node()
     scene.batch.runs("1", name)
     scene.batch.change(name, state="draining")
@@ -151,7 +153,7 @@ def test_a_node_that_is_being_drained_is_taken_back_for_a_job(scene):
     assert scene.cluster.killed == []
 
 
-def test_a_drain_that_the_server_has_forgotten_is_said_again(scene):
+def test_drain_is_reissued_if_the_batch_server_forgets_it(scene):
     name = scene.idle_node()
     scene.round(after_s=10.0)
     scene.batch.change(name, state="up")
@@ -159,14 +161,14 @@ def test_a_drain_that_the_server_has_forgotten_is_said_again(scene):
     assert scene.batch.known[name].state == "draining"
 
 
-def test_a_node_for_which_a_job_waits_is_not_idle(scene):
+def test_node_needed_by_a_queued_job_is_not_drained(scene):
     name = scene.idle_node()
     scene.batch.submit("2")
     scene.round(after_s=60.0)
     assert scene.batch.known[name].state == "up"
 
 
-def test_the_least_number_of_nodes_is_there_without_jobs(tmp_path):
+def test_min_nodes_keeps_nodes_running_without_jobs(tmp_path):
     scene = Scene(tmp_path, min_nodes=2)
     scene.round()
     scene.offer("a")
@@ -180,7 +182,7 @@ def test_the_least_number_of_nodes_is_there_without_jobs(tmp_path):
     assert scene.cluster.killed == []
 
 
-def test_nothing_beyond_the_guaranteed_share(scene):
+def test_nodes_are_not_launched_beyond_the_guaranteed_share(scene):
     scene.cluster.share = Resources.of(cpus=1, mem=1000)
     scene.batch.submit("1", cpus=1)
     scene.batch.submit("2", cpus=1)
@@ -191,7 +193,7 @@ def test_nothing_beyond_the_guaranteed_share(scene):
     assert "0 cpus and 890 MB of the guaranteed share are left" in scene.engine.view.waits_for
 
 
-def test_with_nothing_guaranteed_nothing_is_started(scene):
+def test_no_node_is_launched_without_a_guaranteed_share(scene):
     scene.cluster.share = Resources()
     scene.batch.submit("1")
     scene.round()
@@ -201,8 +203,8 @@ def test_with_nothing_guaranteed_nothing_is_started(scene):
     assert "role * has none" in scene.engine.view.waits_for
 
 
-def test_who_waits_is_told_what_for(scene):
-    """What the master has found, as long as there is one."""
+def test_view_explains_what_queued_jobs_are_waiting_for(scene):
+    """Show the master's explanation for as long as a master is connected."""
     scene.batch.submit("1")
     scene.round()
     assert scene.engine.needs_cluster_info
@@ -218,7 +220,7 @@ def test_who_waits_is_told_what_for(scene):
     assert not scene.engine.needs_cluster_info
 
 
-def test_the_master_is_asked_again_for_jobs_that_cannot_run(scene):
+def test_cluster_info_keeps_being_requested_while_a_job_is_infeasible(scene):
     scene.engine.cluster_info = ClusterInfo([Size(1, 4000)])
     scene.batch.submit("1", cpus=2)
     scene.round()
@@ -241,11 +243,11 @@ def role(name: str, **limits: float) -> Role:
         ([role("a/b", cpus=4), role("a", cpus=3, mem=10)], Size(3, 10)),
     ],
 )
-def test_a_role_is_limited_by_those_above_it(roles, limit):
+def test_role_limit_includes_the_limits_of_ancestor_roles(roles, limit):
     assert role_limit("a/b", roles) == limit
 
 
-def test_beyond_the_guarantee_when_told_so(tmp_path):
+def test_beyond_guarantee_option_launches_nodes_without_a_share(tmp_path):
     scene = Scene(tmp_path, beyond_guarantee=True)
     scene.cluster.share = Resources()
     scene.batch.submit("1")
@@ -255,7 +257,7 @@ def test_beyond_the_guarantee_when_told_so(tmp_path):
     assert len(scene.cluster.launched) == 1
 
 
-def test_a_job_that_can_never_run_is_told_and_starts_nothing(scene):
+def test_infeasible_job_gets_a_comment_and_requests_no_offers(scene):
     scene.engine.cluster_info = ClusterInfo([Size(4, 4000)])
     scene.batch.submit("1", cpus=5)
     scene.round()
@@ -263,14 +265,14 @@ def test_a_job_that_can_never_run_is_told_and_starts_nothing(scene):
     why = "asks for 5 cpus on a node, the largest agent has 4"
     assert scene.batch.notes == {"1": f"mesos-py: {why}"}
     assert scene.engine.view.never == {"1": why}
-    # A larger agent comes.
+    # A larger agent joins.
     scene.engine.cluster_info = ClusterInfo()
     scene.round()
     assert scene.batch.notes == {"1": ""}
     assert scene.cluster.wants
 
 
-def test_notes_of_others_are_left_alone(scene):
+def test_job_comments_written_by_others_are_preserved(scene):
     scene.batch.submit("1")
     scene.batch.tell("1", "ask me before you hold it")
     scene.round()
@@ -278,7 +280,7 @@ def test_notes_of_others_are_left_alone(scene):
 
 
 @pytest.mark.parametrize("state", [TASK_LOST, TASK_FAILED, TASK_DROPPED])
-def test_a_node_whose_task_has_ended_is_lost_once(scene, state):
+def test_node_whose_task_terminated_is_removed_exactly_once(scene, state):
     name = scene.node()
     scene.batch.runs("1", name)
     scene.status(name, state)
@@ -289,7 +291,7 @@ def test_a_node_whose_task_has_ended_is_lost_once(scene, state):
     assert scene.book.nodes == {}
 
 
-def test_where_nodes_die_at_once_there_is_a_pause(scene):
+def test_repeated_node_failures_pause_launches(scene):
     scene.batch.submit("1")
     scene.round()
     for number in range(1, 30):
@@ -304,7 +306,7 @@ def test_where_nodes_die_at_once_there_is_a_pause(scene):
     assert not scene.cluster.wants
 
 
-def test_a_node_that_does_not_come_in_time_is_given_up(scene):
+def test_node_that_does_not_register_in_time_is_killed(scene):
     scene.batch.submit("1")
     scene.round()
     scene.offer()
@@ -315,7 +317,7 @@ def test_a_node_that_does_not_come_in_time_is_given_up(scene):
     assert scene.cluster.killed == ["a-n1"]
 
 
-def test_a_node_that_the_server_does_not_hear_any_more_is_ended(scene):
+def test_node_that_stays_down_is_killed_after_a_timeout(scene):
     name = scene.node()
     scene.batch.change(name, state="down")
     scene.round()
@@ -325,19 +327,19 @@ def test_a_node_that_the_server_does_not_hear_any_more_is_ended(scene):
     assert scene.cluster.killed == [name]
 
 
-def test_the_next_wrapper_goes_on_with_what_is_there(scene):
+def test_restarted_wrapper_reconciles_and_keeps_existing_nodes(scene):
     name = scene.node()
     scene.batch.runs("1", name)
     scene.restart()
     assert scene.book.framework_id == "framework-1"
-    # All that the master knows, and each one by name.
+    # An implicit reconciliation, then an explicit one for each node.
     scene.round()
     assert scene.cluster.asked == [([], False), ([(name, "a")], True)]
     scene.status(name, TASK_RUNNING)
     scene.round()
     assert scene.batch.lost == []
     assert [view.phase for view in scene.engine.view.nodes] == ["serving"]
-    # Numbers are not used again.
+    # Node numbers are not reused.
     scene.batch.submit("2", cpus=3)
     scene.round()
     scene.offer("b")
@@ -345,8 +347,8 @@ def test_the_next_wrapper_goes_on_with_what_is_there(scene):
     assert [task.task_id.value for task in scene.cluster.launched] == ["b-n2"]
 
 
-def test_a_launch_that_was_never_made_is_forgotten(scene):
-    """The wrapper was killed between the book and the launch."""
+def test_recorded_node_that_was_never_launched_is_forgotten_after_restart(scene):
+    """Simulate a wrapper killed between writing the state file and launching."""
     scene.batch.submit("1")
     scene.round()
     scene.offer()
@@ -359,7 +361,7 @@ def test_a_launch_that_was_never_made_is_forgotten(scene):
     assert scene.cluster.wants
 
 
-def test_a_task_that_is_no_node_is_killed(scene):
+def test_task_of_an_unknown_node_is_killed(scene):
     scene.status("stray", TASK_RUNNING)
     assert scene.cluster.killed == ["stray"]
     scene.status("stray", TASK_KILLED)
@@ -373,7 +375,7 @@ def test_a_node_without_a_task_is_removed(scene):
     assert scene.batch.lost == ["old-n7"]
 
 
-def test_a_server_that_has_ended_is_started_again_but_not_in_a_loop(scene):
+def test_dead_batch_server_is_restarted_with_a_delay_between_tries(scene):
     scene.batch.is_alive = False
     scene.batch.broken = "no space left"
     scene.round()
@@ -387,14 +389,14 @@ def test_a_server_that_has_ended_is_started_again_but_not_in_a_loop(scene):
     assert scene.engine.view.problem == ""
 
 
-def test_a_server_that_does_not_answer_costs_a_round(scene):
+def test_unresponsive_batch_server_is_reported_but_not_restarted(scene):
     scene.batch.broken = "Unable to contact slurm controller"
     scene.round()
     assert scene.engine.view.problem == "Unable to contact slurm controller"
     assert scene.batch.starts == 0
 
 
-def test_a_new_subscription_makes_offers_void(scene):
+def test_resubscribing_discards_held_offers(scene):
     scene.batch.submit("1")
     scene.round()
     scene.offer()
@@ -408,8 +410,8 @@ def test_a_new_subscription_makes_offers_void(scene):
 @pytest.mark.parametrize("after_s", [0.2, 3.0])
 @pytest.mark.long
 @pytest.mark.extended_except("3.0-True")
-def test_nodes_that_die_at_once_are_not_started_in_a_loop(scene, after_s, come_first):
-    """Whatever agents they are on, and also if they are there for a moment."""
+def test_crashing_nodes_are_relaunched_with_exponential_backoff(scene, after_s, come_first):
+    """Back off on any agent, even if the nodes register briefly before they fail."""
     scene.batch.submit("1")
     began_s = scene.now_s
     while scene.now_s < began_s + 300:
@@ -425,7 +427,7 @@ def test_nodes_that_die_at_once_are_not_started_in_a_loop(scene, after_s, come_f
     assert 7 <= len(scene.cluster.launched) <= 8
 
 
-def test_a_damaged_book_is_an_error(scene):
+def test_corrupt_state_file_is_an_error(scene):
     scene.path.write_text('{"framework_id": "x"')
     with pytest.raises(MesosPyError, match="is damaged"):
         scene.restart()
@@ -442,5 +444,5 @@ def test_a_damaged_book_is_an_error(scene):
         ("x" * 80, f"{'x' * 30}-n1"),
     ],
 )
-def test_names_of_nodes(hostname, name):
+def test_node_name_is_derived_from_the_sanitized_hostname(hostname, name):
     assert node_name(hostname, 1) == name

@@ -31,7 +31,7 @@ def node(state: str = "free", properties: str = "mesospy,host7-n3", there: str =
     return read_nodes(f"<Data>{text}</Data>")
 
 
-def test_a_job():
+def test_job_id_name_owner_and_state_are_parsed():
     assert job() == Job("12.server.example.org", "hello", "ann", "waiting")
 
 
@@ -52,7 +52,7 @@ def test_a_job():
         ("2:ppn=4", "<procs>5</procs>", (4, 4, 0, None)),
     ],
 )
-def test_what_jobs_ask_for(nodes, more, expected):
+def test_resource_list_is_parsed_into_nodes_cpus_memory_and_walltime(nodes, more, expected):
     read = job(nodes=nodes, more=more)
     assert (read.nodes, read.cpus, read.mem_mb, read.walltime_s) == expected
 
@@ -61,15 +61,15 @@ def test_what_jobs_ask_for(nodes, more, expected):
     ("letter", "state"),
     [("Q", "waiting"), ("H", "held"), ("W", "held"), ("R", "running"), ("E", "running")],
 )
-def test_states_of_jobs(letter, state):
+def test_job_state_letters_map_to_waiting_held_or_running(letter, state):
     assert job(letter).state == state
 
 
-def test_jobs_that_have_ended_are_not_there():
+def test_completed_jobs_are_omitted():
     assert jobs(JOB.format(id=1, state="C", nodes="1", more="")) == []
 
 
-def test_no_jobs_is_no_text():
+def test_empty_qstat_output_gives_no_jobs():
     assert read_jobs("") == []
     assert read_jobs("<Data></Data>") == []
 
@@ -83,7 +83,7 @@ def test_no_jobs_is_no_text():
         ({"more": "<mem>much</mem>"}, "invalid memory size 'much'"),
     ],
 )
-def test_one_job_that_makes_no_sense_is_left_out(fields, why, caplog):
+def test_malformed_job_is_skipped_with_a_warning(fields, why, caplog):
     odd = JOB.format(**{"id": 1, "state": "Q", "nodes": "1", "more": "", **fields})
     with caplog.at_level(logging.WARNING, logger="mesos_py"):
         read = jobs(odd, JOB.format(id=2, state="Q", nodes="1", more=""))
@@ -92,17 +92,17 @@ def test_one_job_that_makes_no_sense_is_left_out(fields, why, caplog):
 
 
 @pytest.mark.parametrize("text", ["qstat: cannot connect to server", "<Data>", "<data></data>"])
-def test_what_is_no_answer(text):
+def test_unparsable_qstat_output_raises_batch_error(text):
     with pytest.raises(BatchError, match="qstat -x"):
         read_jobs(text)
 
 
-def test_a_node():
+def test_free_node_is_parsed_with_its_cpus_and_memory():
     free = Node("host7-n3", "up", 4, 2048, 4, 2048, busy=False)
     assert node() == [("host7.example.org", free, [])]
 
 
-def test_nodes_of_other_people_are_not_ours():
+def test_nodes_without_our_properties_are_ignored():
     assert node(properties="big") == []
     assert node(properties="") == []
     assert node(properties="mesospy") == []
@@ -116,12 +116,12 @@ def test_nodes_of_other_people_are_not_ours():
         "0,2/12.server+3/13.server",
     ],
 )
-def test_a_node_with_jobs(there):
+def test_node_job_list_gives_free_cpus_and_job_ids(there):
     ((_, seen, jobs_there),) = node(state="job-exclusive", there=there)
     assert (seen.free_cpus, seen.busy, jobs_there) == (1, True, ["12.server", "13.server"])
 
 
-def test_commas_between_processors():
+def test_comma_separated_processor_ranges_belong_to_one_job():
     ((_, seen, jobs_there),) = node(there="0-1,3/12.server")
     assert (seen.free_cpus, jobs_there) == (1, ["12.server"])
 
@@ -139,11 +139,11 @@ def test_commas_between_processors():
         ("", "down"),
     ],
 )
-def test_states_of_nodes(state, expected):
+def test_node_states_map_to_up_draining_or_down(state, expected):
     ((_, seen, _),) = node(state=state)
     assert seen.state == expected
 
 
-def test_jobs_of_a_node_that_make_no_sense():
+def test_malformed_node_job_list_raises_batch_error():
     with pytest.raises(BatchError, match="invalid job list"):
         node(there="12.server")

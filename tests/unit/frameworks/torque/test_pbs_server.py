@@ -42,7 +42,7 @@ class Fake:
         (self.directory / f"{name}.fails").write_text(text)
 
     def calls(self) -> list[str]:
-        """Those that change something."""
+        """Return the calls that change something."""
         path = self.directory / "calls"
         lines = path.read_text().splitlines() if path.exists() else []
         return [line for line in lines if not line.endswith(" -x")]
@@ -53,13 +53,13 @@ def torque(tmp_path) -> Fake:
     return Fake(tmp_path)
 
 
-def test_without_jobs_and_nodes(torque):
+def test_empty_server_reports_no_jobs_and_no_nodes(torque):
     torque.fails("pbsnodes", reply("pbsnodes-empty.err"))
     assert torque.server.jobs() == []
     assert torque.server.nodes() == []
 
 
-def test_a_node_is_made_once(torque):
+def test_node_registration_is_idempotent(torque):
     torque.fails("pbsnodes", reply("pbsnodes-empty.err"))
     torque.server.register("host7-n3", Size(4, 100), "host7.example.org", None)
     made = "qmgr -c create node host7.example.org np=4,properties='mesospy,host7-n3'"
@@ -70,7 +70,7 @@ def test_a_node_is_made_once(torque):
     assert torque.calls() == [made]
 
 
-def test_it_is_drained_and_taken_back_by_its_host(torque):
+def test_drain_and_resume_address_the_node_by_hostname(torque):
     torque.says("pbsnodes", NODE.format(state="free", jobs=""))
     torque.server.drain("host7-n3", "idle")
     torque.server.resume("host7-n3")
@@ -78,7 +78,7 @@ def test_it_is_drained_and_taken_back_by_its_host(torque):
     assert torque.calls() == ["pbsnodes -o host7.example.org", "pbsnodes -c host7.example.org"]
 
 
-def test_jobs_of_a_node_that_is_gone_begin_anew(torque):
+def test_jobs_of_a_lost_node_are_rerun(torque):
     torque.says("pbsnodes", reply("pbsnodes.xml"))
     assert [node.free_cpus for node in torque.server.nodes()] == [3]
     torque.server.lose("host7-n3", "gone")
@@ -86,7 +86,7 @@ def test_jobs_of_a_node_that_is_gone_begin_anew(torque):
     assert torque.calls() == [*reruns, "qmgr -c delete node host7.example.org"]
 
 
-def test_or_are_closed_if_they_must_not(torque):
+def test_non_rerunnable_jobs_of_a_lost_node_are_purged(torque):
     torque.says("pbsnodes", NODE.format(state="down", jobs="0/12.server"))
     torque.fails("qrerun", reply("qrerun-not-rerunnable.err"))
     torque.fails("qdel", reply("qdel-unknown.err"))
@@ -94,7 +94,7 @@ def test_or_are_closed_if_they_must_not(torque):
     assert torque.calls()[1:] == ["qdel -p 12.server", "qmgr -c delete node host7.example.org"]
 
 
-def test_what_is_not_found_is_no_error(torque):
+def test_unknown_job_and_node_errors_are_ignored(torque):
     torque.says("pbsnodes", NODE.format(state="down", jobs="0/12.server"))
     torque.fails("qrerun", reply("qrerun-unknown.err"))
     torque.fails("qmgr", reply("qmgr-unknown-node.err"))
@@ -103,7 +103,7 @@ def test_what_is_not_found_is_no_error(torque):
     torque.server.tell("12.server", "asks for too much")
 
 
-def test_another_failure_is_one(torque):
+def test_connection_failure_raises_batch_error(torque):
     torque.fails("pbsnodes", "pbsnodes: cannot connect to server")
     torque.fails("qmgr", "qmgr: cannot connect to server")
     with pytest.raises(BatchError, match="cannot connect"):
@@ -113,7 +113,7 @@ def test_another_failure_is_one(torque):
     assert not torque.server.alive()
 
 
-def test_array_members_and_processor_requests_are_sized(torque):
+def test_array_members_and_procs_requests_get_the_right_sizes(torque):
     torque.says("qstat", reply("qstat.xml"))
     torque.says("qstat-t", reply("qstat-t.xml"))
     waiting = [job for job in torque.server.jobs() if job.state == "waiting"]
@@ -132,7 +132,7 @@ def test_array_members_and_processor_requests_are_sized(torque):
         ("PBSPro_13.1.0", "OpenPBS or PBS Professional PBSPro_13.1.0"),
     ],
 )
-def test_an_unsupported_server_is_named(torque, version, named):
+def test_unsupported_server_version_is_named_in_the_error(torque, version, named):
     torque.says("qmgr", reply("list-server.txt"))
     torque.server.start()
     torque.says("qmgr", reply("list-server.txt").replace("6.1.3", version))

@@ -21,37 +21,37 @@ def starts(made: Plan) -> list[tuple[str, int, int]]:
     return [(s.capacity.hostname, s.size.cpus, s.size.mem_mb) for s in made.starts]
 
 
-def test_nothing_waits_nothing_starts():
+def test_plan_is_empty_without_waiting_jobs():
     made = planned([], rooms=[room("a", 4)])
     assert made == Plan()
 
 
-def test_jobs_share_a_node_that_grows_with_them():
+def test_jobs_share_one_new_node_sized_for_all_of_them():
     jobs = [job("1", cpus=1), job("2", cpus=2)]
     made = planned(jobs, rooms=[room("a", 4), room("b", 4)])
     assert starts(made) == [("a", 3, 200)]
     assert made.unplaced == []
 
 
-def test_nodes_that_are_there_come_first():
+def test_existing_nodes_are_used_before_new_ones():
     made = planned([job("1"), job("2")], there={"n": Size(1, 100)}, rooms=[room("a", 1)])
     assert made.used == {"n"}
     assert starts(made) == [("a", 1, 100)]
 
 
-def test_a_job_on_several_nodes_gets_different_ones():
+def test_multi_node_job_gets_distinct_nodes():
     made = planned([job(nodes=3)], there={"n": Size(8, 800)}, rooms=[room("a", 4), room("b", 4)])
     assert made.used == {"n"}
     assert starts(made) == [("a", 1, 100), ("b", 1, 100)]
 
 
-def test_on_few_agents_it_gets_several_on_one():
+def test_multi_node_job_gets_several_nodes_per_agent_when_agents_are_few():
     made = planned([job(nodes=3)], rooms=[room("a", 4), room("b", 1)])
     assert starts(made) == [("a", 1, 100), ("b", 1, 100), ("a", 1, 100)]
 
 
-def test_all_or_nothing():
-    """What does not fit takes nothing from the jobs behind it."""
+def test_job_that_does_not_fully_fit_reserves_nothing():
+    """Check that an unplaced job takes nothing from the jobs behind it."""
     jobs = [job("big", nodes=3, cpus=2), job("small", cpus=4)]
     made = planned(jobs, there={"n": Size(1, 800)}, rooms=[room("a", 4)])
     assert [each.job_id for each in made.unplaced] == ["big"]
@@ -59,25 +59,25 @@ def test_all_or_nothing():
     assert starts(made) == [("a", 4, 100)]
 
 
-def test_of_equal_jobs_that_do_not_fit_only_one_is_tried():
+def test_thousands_of_identical_oversized_jobs_all_stay_unplaced():
     jobs = [job(str(number), cpus=9) for number in range(5000)]
     made = planned(jobs, rooms=[room("a", 8)])
     assert len(made.unplaced) == 5000
 
 
-def test_an_array_takes_what_there_is():
+def test_array_job_is_placed_partially_on_the_available_capacity():
     made = planned([job(count=10)], rooms=[room("a", 4)])
     assert starts(made) == [("a", 4, 400)]
     assert len(made.unplaced) == 1
 
 
-def test_never_more_nodes_than_may_be():
+def test_job_needing_more_than_the_node_limit_is_not_placed():
     made = planned([job("1", nodes=2)], rooms=[room("a", 4)], nodes=1)
     assert starts(made) == []
     assert len(made.unplaced) == 1
 
 
-def test_never_above_the_share_overhead_included():
+def test_plan_stays_within_the_share_including_node_overhead():
     rooms = [room("a", 4), room("b", 4)]
     limits = {"size": Size(8, 250), "overhead": Size(0, 50)}
     made = planned([job("1", nodes=2)], rooms=rooms, **limits)
@@ -93,7 +93,7 @@ def test_overhead_is_taken_from_the_offer():
     assert made.unplaced != []
 
 
-def test_where_only_one_can_be_it_takes_all():
+def test_node_takes_the_whole_offer_when_limited_to_one_per_agent():
     rooms = [room("a", 4, 1000), room("b", 4, 1000)]
     limits = {"one_per_agent": True, "overhead": Size(0, 48), "size": Size(6, 10_000)}
     made = planned([job("1", nodes=2)], rooms=rooms, **limits)
@@ -102,14 +102,14 @@ def test_where_only_one_can_be_it_takes_all():
     assert starts(made) == []
 
 
-def test_only_jobs_that_end_in_time_go_where_time_is_short():
+def test_time_limited_offer_takes_only_jobs_that_finish_in_time():
     rooms = [room("short", 4, most_s=600.0)]
     assert starts(planned([job()], rooms=rooms)) == []
     assert starts(planned([job(walltime_s=601.0)], rooms=rooms)) == []
     assert starts(planned([job(walltime_s=600.0)], rooms=rooms)) == [("short", 1, 100)]
 
 
-def test_slots_share_nodes_and_are_placed_all_or_none():
+def test_packable_slots_share_nodes_and_are_placed_all_or_none():
     rooms = [room("a", 4), room("b", 4)]
     fits, too_large = job(nodes=6, packable=True), job(nodes=9, packable=True)
     made = planned([too_large, fits], rooms=rooms, one_per_agent=True)

@@ -24,7 +24,7 @@ def test_a_child_is_found_before_its_command_line_is_readable(tmp_path, monkeypa
     assert own.find() is None
 
 
-def test_an_adopted_daemon_has_ended_even_if_nobody_reaps_it(tmp_path):
+def test_unreaped_adopted_daemon_counts_as_stopped(tmp_path):
     parent, adopter = daemon(tmp_path), daemon(tmp_path)
     parent.start()
     try:

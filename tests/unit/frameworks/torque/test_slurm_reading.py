@@ -1,4 +1,4 @@
-"""What Slurm 22.05 has said, as it was recorded; shortened to what is of use."""
+"""Recorded Slurm 22.05 output, reduced to the relevant fields."""
 
 import json
 import logging
@@ -57,13 +57,13 @@ def node(**changes) -> Node:
     return read
 
 
-def test_a_job_that_waits_for_nodes():
+def test_pending_job_is_parsed_with_its_reason():
     assert job() == Job(
         "8", "hello", "root", "waiting", cpus=4, why="ReqNodeNotAvail, UnavailableNodes:room"
     )
 
 
-def test_what_jobs_ask_for():
+def test_job_resources_array_size_and_comment_are_parsed():
     asked = job(node_count=3, cpus=7, memory_per_cpu=20, time_limit=10)
     assert (asked.nodes, asked.cpus, asked.mem_mb, asked.walltime_s) == (3, 3, 60, 600.0)
     assert job(cpus=4, memory_per_node=30).mem_mb == 30
@@ -95,19 +95,19 @@ def test_what_jobs_ask_for():
         ("COMPLETING", "None", "running"),
     ],
 )
-def test_states_of_jobs(state, reason, expected):
+def test_job_state_and_reason_map_to_waiting_held_or_running(state, reason, expected):
     assert job(job_state=state, state_reason=reason, state_description="").state == expected
 
 
 @pytest.mark.parametrize(
     "state", ["COMPLETED", "CANCELLED", "FAILED", "TIMEOUT", "NODE_FAIL", "PREEMPTED", "DEADLINE"]
 )
-def test_jobs_that_have_ended_are_not_there(state):
-    # One that was cancelled before it ran has no number of cpus any more.
+def test_finished_jobs_are_omitted(state):
+    # A job that was cancelled before it ran has no CPU count any more.
     assert read_jobs(answer("jobs", {**PENDING, "job_state": state, "cpus": None})) == []
 
 
-def test_the_most_urgent_come_first_and_among_equals_the_elder():
+def test_jobs_are_sorted_by_priority_and_then_by_age():
     records = [
         {**PENDING, "job_id": number, "priority": priority}
         for number, priority in ((1, 5), (2, 7), (3, 5))
@@ -115,7 +115,7 @@ def test_the_most_urgent_come_first_and_among_equals_the_elder():
     assert [read.job_id for read in read_jobs(answer("jobs", *records))] == ["2", "1", "3"]
 
 
-def test_one_job_that_makes_no_sense_is_left_out(caplog):
+def test_malformed_job_is_skipped_with_a_warning(caplog):
     records = [{**PENDING, "cpus": None}, {**PENDING, "job_id": 9}]
     with caplog.at_level(logging.WARNING, logger="mesos_py"):
         assert [read.job_id for read in read_jobs(answer("jobs", *records))] == ["9"]
@@ -131,11 +131,11 @@ def test_one_job_that_makes_no_sense_is_left_out(caplog):
         "{}",
         '{"errors": [], "jobs": 3}',
         '{"errors": [], "jobs": [3]}',
-        # As `sinfo --json` has said while slurmctld was busy.
+        # `sinfo --json` returned this while slurmctld was busy.
         answer("jobs", errors=[{"error": "Unspecified error", "errno": -1}]),
     ],
 )
-def test_what_is_no_answer(text):
+def test_unparsable_squeue_output_raises_batch_error(text):
     with pytest.raises(BatchError, match="squeue --json"):
         read_jobs(text)
 
@@ -144,15 +144,15 @@ def test_what_is_no_answer(text):
     ("text", "count"),
     [("", 1), ("7", 1), ("1-10", 10), ("1-10%2", 10), ("0,3,5-7", 5), ("0-8:4", 3), ("1-5,...", 5)],
 )
-def test_sizes_of_arrays(text, count):
+def test_array_size_counts_the_tasks_in_an_array_expression(text, count):
     assert array_size(text) == count
 
 
-def test_an_idle_node():
+def test_idle_node_is_parsed_as_up_with_all_resources_free():
     assert node() == Node("one-n2", "up", 2, 64, 2, 64, busy=False)
 
 
-def test_a_node_with_a_job():
+def test_node_with_a_job_is_busy_with_reduced_free_resources():
     seen = node(state="mixed", alloc_cpus=1, alloc_memory=40)
     assert (seen.state, seen.free_cpus, seen.free_mem_mb, seen.busy) == ("up", 1, 24, True)
     assert node(state_flags=["COMPLETING"]).busy
@@ -172,11 +172,11 @@ def test_a_node_with_a_job():
         ("allocated", [], "up"),
     ],
 )
-def test_states_of_nodes(state, flags, expected):
+def test_node_state_and_flags_map_to_up_draining_or_down(state, flags, expected):
     assert node(state=state, state_flags=flags).state == expected
 
 
-def test_the_node_that_stands_for_others_is_none():
+def test_placeholder_node_is_detected_and_omitted():
     text = answer("nodes", {**IDLE, "name": "room", "state": "down"}, IDLE)
     assert [read.name for read in read_nodes(text)] == ["one-n2"]
     assert has_placeholder_node(text)

@@ -22,7 +22,7 @@ def recorded(version: str, name: str) -> str:
 
 
 @each_version
-def test_recorded_jobs(version):
+def test_recorded_job_output_parses_on_each_version(version):
     assert [replace(job, why="") for job in read_jobs(recorded(version, "jobs.json"))] == [
         Job("1", "running", "root", "running", 1, 1, 100, 600.0),
         Job("2", "wide", "root", "waiting", 3, 4, 80, 5400.0, note="mesos-py: a comment"),
@@ -32,7 +32,7 @@ def test_recorded_jobs(version):
 
 
 @each_version
-def test_recorded_nodes(version):
+def test_recorded_node_output_parses_on_each_version(version):
     text = recorded(version, "nodes.json")
     assert has_placeholder_node(text)
     assert read_nodes(text) == [
@@ -67,7 +67,7 @@ def test_job_flags_take_precedence_over_the_base_state(state, expected):
         ("slurm 31.05.1", "scontrol", True),
     ],
 )
-def test_version_differences(text, command, ports):
+def test_version_selects_the_node_command_and_node_port_support(text, command, ports):
     version = parse_version(text)
     assert (version.nodes_command[0], version.uses_node_ports) == (command, ports)
 
@@ -75,7 +75,7 @@ def test_version_differences(text, command, ports):
 @pytest.mark.parametrize(
     ("text", "named"), [("slurm-wlm 21.08.5", "Slurm 21.08.5 is not supported"), ("oops", "'oops'")]
 )
-def test_an_unsupported_version_is_named(text, named):
+def test_unsupported_slurm_version_is_named_in_the_error(text, named):
     with pytest.raises(BatchError, match=rf"{named}.*Slurm 22\.05 or later"):
         parse_version(text)
 

@@ -32,13 +32,13 @@ def verdict(job, **bounds) -> str:
         ({"cpus": 2, "nodes": 4}, {}, "the cluster has room for 3"),
     ],
 )
-def test_what_can_never_run(job, bounds, why):
+def test_infeasible_job_gets_a_reason_and_a_feasible_one_does_not(job, bounds, why):
     message = verdict(job, **bounds)
     assert why in message
     assert bool(message) == bool(why)
 
 
-def test_what_is_not_known_is_no_verdict():
+def test_unknown_agents_or_share_do_not_make_a_job_infeasible():
     assert verdict({"cpus": 5}, agents=None) == ""
     assert verdict({"cpus": 5}, agents=[]) == ""
     assert verdict({"cpus": 4}, share=None) == ""

@@ -7,7 +7,7 @@ from frameworks.torque.views import View, read
 from mesos_py import MesosPyError
 
 
-def test_a_view_knows_whether_its_wrapper_runs(tmp_path):
+def test_view_round_trips_and_reports_its_wrapper_as_running(tmp_path):
     path = tmp_path / "status.json"
     View(running=2, never={"7": "too large"}).write(path)
     view = read(path)
@@ -15,7 +15,7 @@ def test_a_view_knows_whether_its_wrapper_runs(tmp_path):
     assert view.wrapper_running
 
 
-def test_another_process_with_its_number_is_not_the_wrapper(tmp_path):
+def test_reused_pid_is_not_mistaken_for_the_wrapper(tmp_path):
     path = tmp_path / "status.json"
     View().write(path)
     view = read(path)
@@ -23,7 +23,7 @@ def test_another_process_with_its_number_is_not_the_wrapper(tmp_path):
     assert not view.wrapper_running
 
 
-def test_a_wrapper_that_has_ended_serves_nobody():
+def test_exited_wrapper_is_reported_as_not_running():
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
     assert not View(pid=ended.pid, since_s=1.0).wrapper_running
@@ -31,13 +31,13 @@ def test_a_wrapper_that_has_ended_serves_nobody():
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"nodes": [{}]}', '{"nodes": [], "other": 1}'])
-def test_what_is_no_view_is_an_error(tmp_path, text):
+def test_corrupt_status_file_is_an_error(tmp_path, text):
     path = tmp_path / "status.json"
     path.write_text(text)
     with pytest.raises(MesosPyError, match="is damaged"):
         read(path)
 
 
-def test_without_a_view_nothing_was_brought_up(tmp_path):
+def test_missing_status_file_reports_no_batch_server(tmp_path):
     with pytest.raises(MesosPyError, match="no batch server found"):
         read(tmp_path / "status.json")

@@ -1,4 +1,4 @@
-"""Where agents are, without a master that answers."""
+"""Agent address lookup when the master is unreachable."""
 
 import pytest
 
@@ -8,15 +8,15 @@ from mesos_py.errors import Unavailable
 NOBODY = "127.0.0.1:1"
 
 
-async def test_a_name_that_means_something_will_do():
+async def test_address_falls_back_to_resolving_the_hostname():
     assert await ClusterQueries(NOBODY).address("agent-1", "localhost") in ("127.0.0.1", "::1")
     assert await ClusterQueries(NOBODY).address("agent-1", "10.0.0.7") == "10.0.0.7"
 
 
-async def test_a_name_that_means_nothing_is_said():
+async def test_unresolvable_hostname_raises_unavailable():
     with pytest.raises(Unavailable, match=r"cannot resolve 'no such host\.invalid'"):
         await ClusterQueries(NOBODY).address("agent-1", "no such host.invalid")
 
 
-async def test_without_a_master_there_are_no_reasons():
+async def test_wait_reasons_are_empty_when_the_master_is_unreachable():
     assert await ClusterQueries(NOBODY).reasons("framework-1") == []

@@ -1,4 +1,4 @@
-"""What `mesos-py webfarm up` makes of what it is told, and the example that says so."""
+"""Option handling of `mesos-py webfarm up`, and the example configuration."""
 
 from pathlib import Path
 
@@ -15,7 +15,7 @@ def flags(**given: object) -> FarmFlags:
     return config.load(FarmFlags, ENV_PREFIX, command_line=given)
 
 
-def test_the_example_is_a_farm():
+def test_example_config_loads_with_the_expected_settings():
     configured = config.load(FarmFlags, ENV_PREFIX, config_text=EXAMPLE.read_text())
     limits, front = configured.limits(), configured.front()
     assert (limits.minimum, limits.maximum, limits.target) == (1, 4, 50)
@@ -23,24 +23,24 @@ def test_the_example_is_a_farm():
     assert (front.bind, front.port) == ("127.0.0.1", 8080)
 
 
-def test_there_are_slots_for_the_old_and_the_new():
+def test_haproxy_has_enough_slots_for_old_and_new_instances():
     assert flags(max="8").front().slots == 64
     assert flags(max="100", batch="10").front().slots == 220
 
 
-def test_what_haproxy_and_apache_ask_for_is_the_same():
+def test_haproxy_and_apache_share_the_health_check_path():
     configured = flags(check_path="/ok", log_requests=True)
     assert configured.front().check_path == configured.apache().check_path == "/ok"
     assert configured.front().log_requests
 
 
-def test_more_servers_at_least_than_at_most_are_refused_by_name():
+def test_min_above_max_is_rejected():
     with pytest.raises(InvalidValue) as caught:
         flags(min="5", max="2").limits()
     assert caught.value.field == "max"
 
 
-def test_rules_have_what_was_said():
+def test_resource_timeout_and_batch_flags_reach_the_farm_rules():
     rules = flags(cpus="0.25", mem="64", drain="7s", start="9s", batch="3").rules()
     assert rules.each.scalars == {"cpus": 250, "mem": 64000}
     assert (rules.drain_s, rules.start_s, rules.batch) == (7, 9, 3)
@@ -59,5 +59,5 @@ def test_text_that_haproxy_would_read_as_syntax_is_refused(name, value):
     assert caught.value.field == "--" + name.replace("_", "-")
 
 
-def test_memory_takes_units():
+def test_mem_flag_accepts_size_units():
     assert flags(mem="2GB").rules().each.scalar("mem") == 2048

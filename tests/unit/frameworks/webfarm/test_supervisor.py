@@ -1,4 +1,4 @@
-"""A balancer that ends is started again, however often that takes."""
+"""Restarts of a balancer that exits, however many tries they take."""
 
 import asyncio
 
@@ -9,8 +9,10 @@ from tests.kit.webfarm.alternatives import ListBalancer
 
 
 class Mortal(ListBalancer):
-    """Ends so often; of its starts the first ones fail.  `done`: it has ended for the last time,
-    and was started again."""
+    """A balancer that exits `deaths` times and whose first `failures` starts fail.
+
+    `done` is set once it has restarted after its last exit.
+    """
 
     def __init__(self, deaths, failures=0):
         super().__init__()
@@ -26,7 +28,7 @@ class Mortal(ListBalancer):
         return False
 
     async def died(self):
-        # One that did not start is dead still.
+        # A balancer that failed to start is still dead.
         if 0 < self.starts <= self.failures:
             return
         if self.deaths:
@@ -46,13 +48,13 @@ async def guarded(balancer):
     return report
 
 
-async def test_each_end_is_counted():
+async def test_each_balancer_restart_is_counted():
     report = await guarded(Mortal(deaths=2))
     assert report.balancer_restarts == 2
     assert report.last_error == ""
 
 
-async def test_the_time_in_which_it_does_not_start_counts_and_why_is_said():
+async def test_failed_restart_adds_downtime_and_sets_the_last_error():
     balancer = Mortal(deaths=1, failures=1)
     report = await guarded(balancer)
     assert balancer.starts == 2

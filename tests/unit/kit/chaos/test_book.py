@@ -1,4 +1,4 @@
-"""What the workload has still to do, as its ledger says."""
+"""The workload's remaining work, according to its ledger."""
 
 from __future__ import annotations
 
@@ -23,30 +23,30 @@ def test_work_is_done_when_an_attempt_has_finished():
     assert book.finished
 
 
-def test_an_attempt_that_ended_otherwise_is_followed_by_another_one_with_an_id_of_its_own():
+def test_lost_attempt_is_followed_by_one_with_a_new_id():
     book = WorkloadState(works(1, 0))
     book.enter([launch("short0"), update("short0.1", "LOST")])
     assert book.next_work() == ("short0", "short0.2")
     book.enter([launch("short0", 2)])
-    # Late news of the first attempt changes nothing.
+    # A late update for the first attempt changes nothing.
     book.enter([update("short0.1", "LOST")])
     assert not book.wants_offers
 
 
-def test_what_is_unreachable_is_waited_for():
+def test_unreachable_attempt_is_awaited_and_not_relaunched():
     book = WorkloadState(works(1, 0))
     book.enter([launch("short0"), update("short0.1", "UNREACHABLE")])
     assert not book.wants_offers
     assert not book.finished
 
 
-def test_what_was_not_heard_of_is_known():
+def test_attempts_without_a_recent_update_are_listed():
     book = WorkloadState(works(2, 0))
     book.enter([launch("short0"), launch("short1"), update("short1.1", "RUNNING", at=5.0)])
     assert book.stale_attempts(3.0) == [("short0.1", "A1")]
 
 
-def test_enough_is_what_was_begun():
+def test_enough_entry_limits_the_work_to_what_was_already_started():
     book = WorkloadState(works(3, 0))
     book.enter([launch("short0"), launch("short1"), update("short1.1", "GONE")])
     book.enter([{"at": 3.0, "kind": "enough"}])
@@ -55,7 +55,7 @@ def test_enough_is_what_was_begun():
     assert not book.wants_offers
 
 
-def test_a_line_that_was_not_written_to_its_end_was_never_there(tmp_path):
+def test_torn_last_ledger_line_is_ignored(tmp_path):
     path = tmp_path / "ledger"
     first = LedgerFile(path)
     first.write([{"at": 1.0, "kind": "done"}])

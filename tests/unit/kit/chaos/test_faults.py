@@ -1,4 +1,4 @@
-"""A seed says what is done to a cluster."""
+"""Fault schedules generated from a seed."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ ROSTER = Roster(
 )
 
 
-def test_the_same_seed_gives_the_same_schedule_and_another_one_another():
+def test_fault_schedule_is_determined_by_the_seed():
     assert schedule(7, ROSTER, 60) == schedule(7, ROSTER, 60)
     assert schedule(7, ROSTER, 60) != schedule(8, ROSTER, 60)
 
 
-def test_every_fault_comes_up_and_only_for_those_that_can_have_it():
+def test_every_fault_is_scheduled_and_only_on_valid_targets():
     steps = [step for seed in range(100) for step in schedule(seed, ROSTER, 60)]
     assert {step.fault for step in steps} == set(FAULTS)
     for step in steps:
@@ -25,7 +25,7 @@ def test_every_fault_comes_up_and_only_for_those_that_can_have_it():
         assert 0 < step.at_s < step.until_s or step.fault == "restart"
 
 
-def test_a_daemon_that_is_down_is_not_taken_down_once_more():
+def test_outages_of_the_same_daemon_do_not_overlap():
     for seed in range(100):
         until: dict[tuple[str, ...], float] = {}
         for step in schedule(seed, ROSTER, 60):
@@ -42,5 +42,5 @@ def test_a_daemon_that_is_down_is_not_taken_down_once_more():
         (Drop(per_thousand=50), "numgen random mod 1000 < 50 counter drop"),
     ],
 )
-def test_what_vanishes_is_a_rule(drop, rule):
+def test_packet_drop_is_rendered_as_an_nftables_rule(drop, rule):
     assert f"    meta protocol ip {rule}\n" in table([drop])

@@ -27,7 +27,7 @@ def why(h: AllocatorHarness, framework_id: str = "f") -> str:
     return h.allocator.waiting().get(framework_id, "")
 
 
-def test_what_is_not_there_in_the_cluster_is_named_with_both_amounts():
+def test_need_above_cluster_capacity_is_explained_with_both_totals():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:3", 2))
@@ -36,7 +36,7 @@ def test_what_is_not_there_in_the_cluster_is_named_with_both_amounts():
     )
 
 
-def test_what_is_there_but_on_no_one_agent_is_named():
+def test_need_that_fits_no_single_agent_is_named_in_the_wait_reason():
     h = harness()
     for name in "ab":
         h.agent(name, "cpus:2;mem:100")
@@ -52,14 +52,14 @@ def test_what_is_there_but_on_no_one_agent_is_named():
         ("cpus:4;mem:100;gpus:1", {}),
     ],
 )
-def test_an_agent_that_it_may_not_use_does_not_count(resources, fields):
+def test_ineligible_agents_do_not_count_for_admission(resources, fields):
     h = harness()
     h.agent("a", resources)
     h.framework("f", needs=needs("cpus:1"), **fields)
     assert "do not fit" in why(h)
 
 
-def test_an_inactive_agent_does_not_count_until_it_is_back():
+def test_inactive_agent_does_not_count_for_admission_until_reactivated():
     h = harness()
     h.agent("a", "cpus:4;mem:100", active=False)
     h.framework("f", needs=needs("cpus:1"))
@@ -68,7 +68,7 @@ def test_an_inactive_agent_does_not_count_until_it_is_back():
     assert why(h) == ""
 
 
-def test_a_need_pinned_to_an_agent_counts_there_only_and_is_placed_first():
+def test_pinned_need_counts_only_on_its_agent_and_is_placed_first():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.agent("b", "cpus:4;mem:100")
@@ -76,12 +76,12 @@ def test_a_need_pinned_to_an_agent_counts_there_only_and_is_placed_first():
     h.framework("g", needs=needs("cpus:4", agent_id="a"))
     h.framework("x", needs=needs("cpus:1", agent_id="nowhere"))
     h.cycle()
-    # f was put on a at first, and makes way.
+    # `f` was first placed on agent a, and is moved.
     assert set(h.allocator.waiting()) == {"x"}
     assert "cpus" in h.allocator.waiting()["x"]
 
 
-def test_the_kind_matters_not_the_amount_alone():
+def test_admission_checks_specific_ports_not_just_quantities():
     h = harness()
     h.agent("a", "cpus:4;mem:100;ports:[1-4]")
     h.framework("f", needs=needs("cpus:1;ports:[9-9]"))
@@ -92,7 +92,7 @@ def test_the_kind_matters_not_the_amount_alone():
     assert "1 of 2" in why(h)
 
 
-def test_the_limit_of_the_role_or_one_above_it_counts():
+def test_admission_respects_the_limit_of_an_ancestor_role():
     h = harness(top=RolePolicy(limit={"cpus": 3000}))
     h.agent("a", "cpus:9;mem:100")
     h.framework("f", "top/x", needs=needs("cpus:2", role="top/x"))
@@ -103,7 +103,7 @@ def test_the_limit_of_the_role_or_one_above_it_counts():
     assert why(h, "g") == ""
 
 
-def test_what_others_are_guaranteed_is_not_given_away():
+def test_admission_leaves_capacity_for_other_roles_guarantees():
     h = harness(r=RolePolicy(guarantee={"cpus": 3000}))
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", "other", needs=needs("cpus:2", role="other"))
@@ -112,7 +112,7 @@ def test_what_others_are_guaranteed_is_not_given_away():
     assert why(h, "g") == "", "what it needs is inside what its role is guaranteed"
 
 
-def test_a_reserved_agent_counts_for_its_role_only_and_is_used_first():
+def test_dedicated_agent_counts_only_for_its_role_and_is_used_first():
     h = harness(r=RolePolicy(agents=frozenset({"mine"})))
     h.agent("a", "cpus:4;mem:100")
     h.agent("mine", "cpus:4;mem:100")
@@ -123,7 +123,7 @@ def test_a_reserved_agent_counts_for_its_role_only_and_is_used_first():
     assert set(h.allocator.waiting()) == {"x"}
 
 
-def test_a_later_and_smaller_one_is_let_in_before_one_that_does_not_fit():
+def test_later_smaller_framework_is_admitted_ahead_of_one_that_does_not_fit():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:5"))
@@ -132,7 +132,7 @@ def test_a_later_and_smaller_one_is_let_in_before_one_that_does_not_fit():
     assert winners(h.held) == [("g", "a")]
 
 
-def test_it_is_said_how_many_were_admitted_before():
+def test_wait_reason_counts_the_frameworks_admitted_earlier():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.agent("b", "cpus:4;mem:100")
@@ -141,7 +141,7 @@ def test_it_is_said_how_many_were_admitted_before():
     assert why(h, "g").endswith("given the needs of 1 framework admitted earlier")
 
 
-def test_lower_needs_keep_it_in_and_higher_ones_are_judged_anew():
+def test_reduced_needs_stay_admitted_and_increased_needs_are_rechecked():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:1", 4))
@@ -154,11 +154,11 @@ def test_lower_needs_keep_it_in_and_higher_ones_are_judged_anew():
     assert why(h)
 
 
-def test_judging_again_changes_nothing_for_those_who_wait_and_can_be_explained():
+def test_not_admitted_explanation_is_the_same_before_and_after_a_cycle():
     h = harness()
     h.agent("a", "cpus:4;mem:100")
     h.framework("f", needs=needs("cpus:9"))
-    # Asked before the first cycle, when nobody has been judged yet.
+    # Explain before the first cycle, when no admission decision has been made.
     (skip,) = h.allocator.explain("f", h.cluster, h.now_s)
     assert skip.code == "not-admitted"
     assert why(h, "b") == ""
@@ -167,7 +167,7 @@ def test_judging_again_changes_nothing_for_those_who_wait_and_can_be_explained()
 
 
 class CountingConstraint(Constraint):
-    """Lets everything pass, and counts how often it was asked."""
+    """A constraint that allows every host and counts its evaluations."""
 
     asked = 0
 
@@ -176,7 +176,7 @@ class CountingConstraint(Constraint):
         return True
 
 
-def test_a_constraint_is_tried_once_on_each_agent_however_many_needs_there_are():
+def test_constraint_is_evaluated_per_agent_not_per_need():
     h = harness()
     for number in range(20):
         h.agent(f"a{number}", "cpus:4;mem:100")
@@ -184,11 +184,11 @@ def test_a_constraint_is_tried_once_on_each_agent_however_many_needs_there_are()
     CountingConstraint.asked = 0
     h.framework("f", needs=many, constraints={"*": CountingConstraint(((),))})
     assert why(h) == ""
-    # The offers that it is sent then ask, and so does the harness, which checks them.
+    # The offers that follow also evaluate it, as does the harness that checks them.
     assert CountingConstraint.asked <= 3 * 20
 
 
-def test_a_guarantee_that_reservations_cover_takes_nothing_from_others():
+def test_guarantee_covered_by_reservations_does_not_block_admission_of_others():
     options = AllocatorOptions(policies={"a": RolePolicy(guarantee={"cpus": 4000})})
     h = AllocatorHarness(DrfAllocator(options), options)
     h.agent("one", "cpus(a/x):4;mem(a/x):10")

@@ -1,4 +1,4 @@
-"""Whoever was held back is asked again as soon as there is more for him."""
+"""Reconsideration of held-back frameworks as soon as more is available to them."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from mesos_py.testing.allocator_harness import AllocatorHarness, only_hosts
 LACKING = RolePolicy(guarantee={"cpus": 4000})
 
 
-# The cycle begins with another agent each.
+# Each seed starts the cycle with a different agent.
 @pytest.mark.parametrize("seed", range(2))
 @pytest.mark.parametrize("make", [DrfAllocator, LotteryAllocator, PriorityAllocator])
 @pytest.mark.parametrize(
@@ -23,16 +23,15 @@ LACKING = RolePolicy(guarantee={"cpus": 4000})
         pytest.param("cpus:2;mem:64", RolePolicy(agents=frozenset({"two"})), id="of its agents"),
     ],
 )
-def test_what_one_lacks_no_more_goes_in_that_cycle_to_who_had_his_part_before(
-    two, above, make, seed
-):
+def test_headroom_released_by_a_met_guarantee_is_offered_in_the_same_cycle(two, above, make, seed):
     options = AllocatorOptions(policies={"a": above, "a/x": LACKING}, seed=seed)
     h = AllocatorHarness(make(options), options)
     h.framework("guaranteed", "a/x", constraints={"a/x": only_hosts("two")})
     h.framework("other", "b")
     h.agent("one", "cpus:6;mem:640")
     h.agent("two", two)
-    # Of the six the other may have two while four are lacking, and two more when two are.
+    # Of the six CPUs, `other` may have two while four of the guarantee are unmet, and two more once
+    # only two are.
     found = {one.framework_id: one.resources for one in h.cycle()}
     assert found["other"] == Resources.parse("cpus:4;mem:640")
     assert found["guaranteed"].plain == Resources.parse("cpus:2;mem:64")

@@ -15,14 +15,14 @@ def harness(**options) -> AllocatorHarness:
     return AllocatorHarness(DrfAllocator(chosen), chosen)
 
 
-def test_works_without_options():
+def test_default_allocator_offers_an_agent_to_a_framework():
     h = AllocatorHarness(DrfAllocator())
     h.agent("a")
     h.framework("f")
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_the_first_who_can_use_an_agent_gets_everything_there():
+def test_first_eligible_framework_is_offered_the_whole_agent():
     h = harness()
     h.framework("f")
     h.framework("g")
@@ -31,7 +31,7 @@ def test_the_first_who_can_use_an_agent_gets_everything_there():
     assert grant.resources == Resources.parse("cpus:64;mem:1000;ports:[1-9];names:{x,y}")
 
 
-def test_unfair_resources_do_not_count():
+def test_resources_marked_unfair_do_not_count_towards_the_dominant_share():
     for unfair, second in ((frozenset(), "g"), (frozenset({"gpus"}), "f")):
         h = harness(unfair=unfair)
         h.agent("a", "cpus:1;gpus:8")
@@ -44,7 +44,7 @@ def test_unfair_resources_do_not_count():
         assert grant.framework_id == second
 
 
-def test_a_changed_weight_counts_from_the_next_cycle():
+def test_changed_weight_takes_effect_in_the_next_cycle():
     h = harness()
     h.framework("f", "r")
     h.framework("g", "s")
@@ -58,7 +58,7 @@ def test_a_changed_weight_counts_from_the_next_cycle():
     assert [name for name, _ in winners(h.cycle())] == ["f", "f", "f", "f"]
 
 
-def test_one_who_used_part_of_its_offer_is_no_decliner():
+def test_partly_used_offer_does_not_count_as_a_decline():
     h = harness()
     h.agent("a", "cpus:4;mem:400")
     h.framework("f")
@@ -70,12 +70,12 @@ def test_one_who_used_part_of_its_offer_is_no_decliner():
     assert grant.framework_id == "g"
     h.decline(grant, seconds=0)
     h.give_back(task)
-    # Both hold nothing, g was asked last and did not want it.
+    # Both hold nothing; g got the last offer and declined it.
     (grant,) = h.cycle()
     assert grant.framework_id == "f"
 
 
-def test_a_grant_ends_the_memory_of_a_decline():
+def test_accepted_offer_clears_the_decline_penalty():
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -87,12 +87,12 @@ def test_a_grant_ends_the_memory_of_a_decline():
     (grant,) = h.cycle()
     assert grant.framework_id == "f"
     h.give_back(grant)
-    # f used all of it and is done; g's last word is still that it wants nothing.
+    # f used the whole offer and has finished; g's last response is still a decline.
     (grant,) = h.cycle()
     assert grant.framework_id == "f"
 
 
-def test_revive_ends_the_memory_of_a_decline():
+def test_revive_clears_the_decline_penalty():
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -106,7 +106,7 @@ def test_revive_ends_the_memory_of_a_decline():
 
 
 @pytest.mark.parametrize("until_s", [math.nan, math.inf, -1.0])
-def test_odd_ends_of_refusals_do_no_harm(until_s):
+def test_nan_or_past_filter_expiry_blocks_nothing_and_infinite_blocks_forever(until_s):
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -118,7 +118,7 @@ def test_odd_ends_of_refusals_do_no_harm(until_s):
     assert len(h.allocator.allocate(h.cluster, h.now_s)) == (0 if until_s == math.inf else 1)
 
 
-def test_among_equals_not_always_the_same_agent_goes_to_the_same_framework():
+def test_agent_assignment_varies_among_equally_ranked_frameworks():
     h = harness()
     h.framework("f")
     h.framework("g")
@@ -134,7 +134,7 @@ def test_among_equals_not_always_the_same_agent_goes_to_the_same_framework():
     assert got_big == {"f", "g"}
 
 
-def test_a_second_cycle_without_an_event_looks_at_nothing():
+def test_cycle_without_events_does_not_read_the_cluster():
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -142,7 +142,7 @@ def test_a_second_cycle_without_an_event_looks_at_nothing():
     assert h.allocator.allocate(None, h.now_s) == []  # type: ignore[arg-type]
 
 
-def test_next_wake_is_none_where_nothing_can_end():
+def test_next_wake_is_none_without_an_active_filter():
     h = harness()
     h.framework("f")
     h.agent("a")
@@ -153,7 +153,7 @@ def test_next_wake_is_none_where_nothing_can_end():
     assert h.allocator.next_wake_s() is None
 
 
-def test_one_who_went_quiet_after_it_woke_is_not_looked_at():
+def test_revive_followed_by_suppress_does_not_trigger_allocation_work():
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -164,7 +164,7 @@ def test_one_who_went_quiet_after_it_woke_is_not_looked_at():
     assert h.allocator.allocate(None, h.now_s) == []  # type: ignore[arg-type]
 
 
-def test_a_wake_up_of_one_does_not_hide_another_whose_refusal_ends_on_the_same_agent():
+def test_filter_expiry_of_one_framework_does_not_mask_anothers_revive():
     h = harness()
     h.agent("a", "cpus:4")
     h.framework("f")
@@ -172,7 +172,7 @@ def test_a_wake_up_of_one_does_not_hide_another_whose_refusal_ends_on_the_same_a
     for seconds in (5, 1000):
         (grant,) = h.cycle()
         h.decline(grant, seconds)
-    # f has refused even more until later, and still cannot use it when the first ends.
+    # f has further filters, and still cannot use the agent when the first one expires.
     h.allocator.tell(Refusal("f", "*", "a", Resources.of(cpus=4, mem=1), h.now_s + 3))
     h.allocator.tell(Refusal("f", "*", "a", Resources.of(cpus=5), h.now_s + 4))
     assert h.cycle() == []
@@ -181,7 +181,7 @@ def test_a_wake_up_of_one_does_not_hide_another_whose_refusal_ends_on_the_same_a
     assert winners(h.cycle()) == [("g", "a")]
 
 
-def test_a_refusal_that_had_to_be_forgotten_blocks_no_more_in_the_very_next_cycle():
+def test_evicted_filter_stops_blocking_in_the_next_cycle():
     h = harness()
     h.agent("a", "cpus:4")
     h.framework("f")
@@ -193,13 +193,13 @@ def test_a_refusal_that_had_to_be_forgotten_blocks_no_more_in_the_very_next_cycl
     assert [grant.framework_id for grant in h.allocator.allocate(h.cluster, h.now_s)] == ["f"]
 
 
-def test_events_of_a_kind_that_it_does_not_know_are_ignored():
+def test_unknown_event_types_are_ignored():
     h = harness()
     h.allocator.tell(object())  # type: ignore[arg-type]
     assert h.cycle() == []
 
 
-def test_a_refusal_that_was_forgotten_for_a_framework_that_left_harms_nobody():
+def test_evicted_filter_of_a_removed_framework_is_harmless():
     h = harness()
     h.agent("a", "cpus:4")
     h.framework("f")

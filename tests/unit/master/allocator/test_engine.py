@@ -1,4 +1,6 @@
-"""What all allocators share: a cycle looks at so many agents and leaves the rest."""
+"""The engine shared by all allocators: a cycle examines a limited number of agents and defers the
+rest.
+"""
 
 import math
 
@@ -21,7 +23,7 @@ def h():
     return made
 
 
-def test_many_changes_are_for_several_cycles_that_follow_at_once(h):
+def test_many_changed_agents_are_spread_over_back_to_back_cycles(h):
     h.framework("f")
     sizes = []
     while True:
@@ -32,17 +34,17 @@ def test_many_changes_are_for_several_cycles_that_follow_at_once(h):
     assert sizes == [MAX_AGENTS, MAX_AGENTS, 10]
 
 
-def test_what_is_left_for_later_is_for_those_who_come_meanwhile_too(h):
+def test_deferred_agents_are_also_offered_to_newly_added_frameworks(h):
     h.framework("f")
     h.cycle()
     h.framework("g")
     grants = h.cycle() + h.cycle()
     assert {grant.framework_id for grant in grants} == {"f", "g"}
-    # The newcomer had nothing, and gets agents until it has as much.
+    # The new framework held nothing, and gets agents until it has caught up.
     assert abs(sum(1 if g.framework_id == "g" else -1 for g in h.held)) <= 1
 
 
-def test_an_agent_that_goes_meanwhile_is_not_offered(h):
+def test_deferred_agent_that_is_removed_is_not_offered(h):
     h.framework("f")
     offered = {grant.agent_id for grant in h.cycle()}
     left = next(f"a{n}" for n in range(MANY) if f"a{n}" not in offered)
@@ -52,7 +54,7 @@ def test_an_agent_that_goes_meanwhile_is_not_offered(h):
     assert left not in later
 
 
-def test_who_wakes_up_is_looked_at_on_all_agents_that_are_left(h):
+def test_new_frameworks_are_offered_all_unallocated_agents_over_several_cycles(h):
     h.framework("f", constraints={"*": only_hosts("nowhere")})
     for _ in range(3):
         assert h.cycle() == []
@@ -63,13 +65,13 @@ def test_who_wakes_up_is_looked_at_on_all_agents_that_are_left(h):
     assert h.left_out() == []
 
 
-def test_one_more_who_wakes_up_meanwhile_is_looked_at_beside_the_first(h):
+def test_framework_added_during_a_deferred_scan_is_offered_all_agents(h):
     nowhere = {"*": only_hosts("nowhere")}
     h.framework("f", constraints=nowhere)
     for _ in range(3):
         h.cycle()
     h.change_framework("f", constraints={"*": only_hosts("elsewhere")})
-    assert h.cycle() == []  # the rest is for later, for this framework only
+    assert h.cycle() == []  # the rest is deferred, for this framework only
     h.framework("g")
     grants = [grant for _ in range(4) for grant in h.cycle()]
     assert len(grants) == MANY

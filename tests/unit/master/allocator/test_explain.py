@@ -16,7 +16,7 @@ def explained_skips(h: AllocatorHarness, framework_id: str = "f") -> list[Skip]:
     return h.allocator.explain(framework_id, h.cluster, h.now_s)
 
 
-def test_a_decline_is_told_with_the_time_that_is_left():
+def test_explain_reports_a_decline_filter_with_its_remaining_time():
     h = harness()
     h.framework("f")
     h.agent("a")
@@ -31,7 +31,7 @@ def test_a_decline_is_told_with_the_time_that_is_left():
     ]
 
 
-def test_a_constraint_is_told_with_its_text():
+def test_explain_quotes_the_excluding_constraint():
     h = harness()
     h.framework("f", constraints={"*": only_hosts("b", "c")})
     h.agent("a")
@@ -40,7 +40,7 @@ def test_a_constraint_is_told_with_its_text():
     assert "hostname equals b or hostname equals c" in skip.message
 
 
-def test_too_small_is_told_with_what_is_free_and_what_is_wanted():
+def test_explain_reports_free_resources_and_the_minimum_offer():
     h = harness(min_offer=(Resources.of(cpus=2), Resources.of(mem=64)))
     h.framework("f")
     h.agent("a", "cpus:1;mem:32")
@@ -48,7 +48,7 @@ def test_too_small_is_told_with_what_is_free_and_what_is_wanted():
     assert skip.message == "a: cpus:1;mem:32 is free; the minimum offer is cpus:2 or mem:64"
 
 
-def test_nothing_free_is_told_with_who_holds_most():
+def test_explain_names_the_largest_holders_when_nothing_is_free():
     h = harness()
     h.framework("f")
     h.framework("g")
@@ -67,7 +67,7 @@ def test_nothing_free_is_told_with_who_holds_most():
     assert "'G' (g) cpus:" in skips[0].message
 
 
-def test_outranked_is_told_with_the_shares_of_frameworks():
+def test_outranked_explanation_compares_framework_shares():
     h = harness()
     h.framework("f")
     h.agent("a", "cpus:2;mem:100")
@@ -80,7 +80,7 @@ def test_outranked_is_told_with_the_shares_of_frameworks():
     assert explained_skips(h, "g") == []
 
 
-def test_outranked_is_told_with_the_shares_of_roles():
+def test_outranked_explanation_compares_role_shares():
     h = harness(policies={"r": RolePolicy(weight=2.0)})
     h.framework("f", "r")
     h.agent("a")
@@ -91,7 +91,7 @@ def test_outranked_is_told_with_the_shares_of_roles():
     assert "framework 'G' (g) in role 's' comes first: share 0.000 against 0.250" in skip.message
 
 
-def test_outranked_at_equal_shares_says_so():
+def test_outranked_explanation_mentions_equal_shares():
     h = harness()
     h.framework("f")
     h.framework("e")
@@ -100,7 +100,7 @@ def test_outranked_at_equal_shares_says_so():
     assert "the same share, 0.000" in skip.message
 
 
-def test_many_agents_with_one_reason_are_told_together():
+def test_explain_groups_agents_with_the_same_reason():
     h = harness()
     h.framework("f", constraints={"*": only_hosts("nowhere")})
     for number in range(50):
@@ -110,7 +110,7 @@ def test_many_agents_with_one_reason_are_told_together():
     assert skip.agent_id == ""
 
 
-def test_many_reasons_of_one_kind_are_counted():
+def test_explain_truncates_many_similar_reasons_with_a_count():
     h = harness()
     h.framework("f", min_free={"*": [Resources.of(cpus=1000)]})
     for number in range(50):
@@ -120,7 +120,7 @@ def test_many_reasons_of_one_kind_are_counted():
     assert skips[-1] == Skip("too-small", "30 more agents for similar reasons")
 
 
-def test_the_rest_is_counted_in_agents():
+def test_explain_overflow_line_counts_agents_not_reasons():
     h = harness()
     h.framework("f", min_free={"*": [Resources.of(cpus=1000)]})
     for number in range(25):
@@ -130,7 +130,7 @@ def test_the_rest_is_counted_in_agents():
     assert explained_skips(h)[-1].message.startswith("15 more agents")
 
 
-def test_roles_are_named_where_there_are_several():
+def test_explain_names_the_role_for_a_multi_role_framework():
     h = harness()
     h.framework("f", "r", "s", suppressed=frozenset({"s"}))
     h.agent("a")
@@ -142,14 +142,14 @@ def test_roles_are_named_where_there_are_several():
     assert "role 'r': declined" in second.message
 
 
-def test_reasons_that_do_not_depend_on_the_role_are_told_once():
+def test_explain_reports_role_independent_reasons_once():
     h = harness()
     h.framework("f", "r", "s")
     h.agent("a", active=False)
     assert [skip.code for skip in explained_skips(h)] == ["inactive"]
 
 
-def test_gpus_are_told():
+def test_explain_reports_gpu_only_agents():
     h = harness()
     h.framework("f")
     h.agent("a", "cpus:1;gpus:2")
@@ -157,7 +157,7 @@ def test_gpus_are_told():
     assert skip.code == "gpu-only"
 
 
-def test_a_broken_record_is_told():
+def test_explain_reports_a_raising_constraint_without_recording_a_failure():
     h = harness()
     h.framework("f", constraints={"*": RaisingConstraint(())})
     h.agent("a")
@@ -167,7 +167,7 @@ def test_a_broken_record_is_told():
     assert h.allocator.failures() == {}
 
 
-def test_a_view_that_fails_for_an_agent_or_a_holder_is_told_and_survived():
+def test_explain_survives_cluster_view_errors_and_reports_them():
     class Flaky:
         def __init__(self, cluster):
             self.cluster = cluster
@@ -195,7 +195,7 @@ def test_a_view_that_fails_for_an_agent_or_a_holder_is_told_and_survived():
     assert {skip.code: skip.agent_id for skip in skips} == {"nothing-free": "a", "error": "b"}
 
 
-def test_one_that_would_get_something_elsewhere_waits_for_nothing():
+def test_explain_is_empty_for_a_framework_that_would_get_another_agent():
     h = harness()
     h.framework("e")
     h.framework("f")
@@ -212,7 +212,7 @@ def test_messages_hold_no_line_breaks_and_no_object_addresses():
         assert not re.search(r"\n|0x[0-9a-f]{6}", skip.message)
 
 
-def test_each_time_that_somebody_is_passed_over_is_counted_by_its_reason():
+def test_skipped_offers_are_counted_by_role_and_reason():
     h = harness()
     h.framework("picky", "r", "s", constraints={"r": only_hosts("elsewhere")})
     h.framework("busy", "t")
@@ -236,7 +236,7 @@ def test_each_time_that_somebody_is_passed_over_is_counted_by_its_reason():
     assert list(h.allocator.passed_over("nobody")) == []
 
 
-def test_an_explanation_counts_nothing():
+def test_explain_does_not_change_the_skip_counters():
     h = harness()
     h.framework("picky", constraints={"*": only_hosts("elsewhere")})
     h.agent("a")
@@ -245,7 +245,7 @@ def test_an_explanation_counts_nothing():
     assert list(h.allocator.passed_over("picky")) == []
 
 
-def test_an_agent_that_does_not_answer_is_told_apart_from_one_that_may_not_be_offered():
+def test_explain_reports_an_unreachable_agent_as_unreachable_not_inactive():
     h = harness()
     h.agent("gone")
     h.framework("f")

@@ -8,7 +8,7 @@ class Mute(Exception):
         raise RuntimeError("no text either")
 
 
-def test_counts_and_keeps_the_last_reason():
+def test_failures_are_counted_and_keep_the_last_reason():
     failures = Failures()
     failures.record("f", ValueError("first"))
     failures.record("f", KeyError("second"))
@@ -17,19 +17,19 @@ def test_counts_and_keeps_the_last_reason():
     assert failures.of("f") is None
 
 
-def test_an_exception_that_cannot_be_shown_is_counted_all_the_same():
+def test_exception_with_a_broken_str_is_still_counted():
     failures = Failures()
     failures.record("f", Mute())
     assert failures.all()["f"].count == 1
 
 
-def test_long_reasons_are_cut():
+def test_long_failure_reasons_are_truncated():
     failures = Failures()
     failures.record("f", ValueError("x" * 10_000))
     assert len(failures.all()["f"].reason) < 300
 
 
-def test_who_failed_is_tried_again_once_and_later():
+def test_failed_frameworks_are_retried_once_after_a_delay():
     failures = Failures()
     contender, other = Contender("f", "r"), Contender("g", "r")
     failures.retry_later([contender], 100.0)

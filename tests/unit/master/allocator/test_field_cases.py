@@ -1,4 +1,4 @@
-"""Faults that people met in systems of this kind, as they would show in the allocator."""
+"""Known faults of similar systems, as they would appear in the allocator."""
 
 import random
 
@@ -34,7 +34,7 @@ def harness(**options) -> AllocatorHarness:
 
 
 class Counting:
-    """A view that counts how often it was asked what is free somewhere."""
+    """A cluster view that counts the queries for free resources."""
 
     def __init__(self, h: AllocatorHarness) -> None:
         self.cluster = h.cluster
@@ -49,7 +49,7 @@ class Counting:
 
 
 def answered(h: AllocatorHarness, busy: str = "busy") -> Grant | None:
-    """One cycle; everybody but `busy` declines at once with the default filter."""
+    """Run one cycle in which all frameworks but `busy` decline at once with the default filter."""
     h.advance(WINDOW_S)
     h.cycle()
     for grant in list(h.held):
@@ -65,7 +65,7 @@ def cycles_until_offered(h: AllocatorHarness, busy: str = "busy") -> int:
 
 @pytest.mark.parametrize("own_roles", [False, True])
 @pytest.mark.parametrize("seed", range(5))
-def test_idle_frameworks_absorb_cycles_a_newcomer_with_work_waits(seed, own_roles):
+def test_idle_frameworks_delay_a_new_framework_by_at_most_two_cycles(seed, own_roles):
     h = harness(seed=seed)
     h.agent("a")
     for number in range(10):
@@ -80,7 +80,7 @@ def test_idle_frameworks_absorb_cycles_a_newcomer_with_work_waits(seed, own_role
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.long
 @pytest.mark.extended
-def test_idle_frameworks_absorb_cycles_one_that_worked_a_moment_ago_waits(seed, own_roles):
+def test_idle_frameworks_delay_a_recently_busy_framework_by_at_most_two_cycles(seed, own_roles):
     rng = random.Random(seed)
     h = harness(seed=seed)
     h.agent("a")
@@ -90,8 +90,8 @@ def test_idle_frameworks_absorb_cycles_one_that_worked_a_moment_ago_waits(seed, 
         answered(h)
     h.framework("busy", "r")
     for _ in range(300):
-        # It works through one short task after the other, while the filters of the
-        # others run out again and again and they are asked about the rest.
+        # It runs one short task after another, while the others' filters keep expiring and they are
+        # offered the rest.
         assert cycles_until_offered(h) <= 2
         task = h.use(h.held[0], "cpus:1;mem:128")
         for _ in range(rng.randint(0, 8)):
@@ -101,7 +101,7 @@ def test_idle_frameworks_absorb_cycles_one_that_worked_a_moment_ago_waits(seed, 
         h.give_back(task)
 
 
-def test_idle_frameworks_with_shorter_and_shorter_filters_still_let_one_with_work_in():
+def test_idle_frameworks_with_zero_second_filters_do_not_starve_a_busy_one():
     h = harness()
     h.agent("a")
     for number in range(10):
@@ -119,7 +119,7 @@ def test_idle_frameworks_with_shorter_and_shorter_filters_still_let_one_with_wor
 
 
 @pytest.mark.long
-def test_revive_racing_an_offer_in_flight():
+def test_revive_racing_an_in_flight_offer_gets_an_offer_within_two_cycles():
     for seed in range(200):
         race(seed)
 
@@ -133,7 +133,7 @@ def race(seed: int) -> None:
     h.framework("busy")
     while not any(grant.framework_id == "busy" for grant in h.held):
         answered(h)
-    # Its decline and its revive are on the way, in this order; cycles fall in between.
+    # Its decline and its revive are in flight, in this order, with cycles in between.
     (in_flight,) = h.held
     for _ in range(rng.randint(0, 3)):
         answered(h)
@@ -148,7 +148,7 @@ def race(seed: int) -> None:
     assert cycles_until_offered(h) <= 2
 
 
-def test_revive_comes_before_the_decline_of_an_older_offer_of_somebody_else():
+def test_revived_framework_gets_the_agent_once_another_declines_it():
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -160,7 +160,7 @@ def test_revive_comes_before_the_decline_of_an_older_offer_of_somebody_else():
     assert winners(h.cycle()) == [("g", "a")]
 
 
-def test_a_silent_framework_whose_offer_expires_is_asked_after_the_one_that_waits():
+def test_expired_offer_goes_to_the_waiting_framework_next():
     h = harness()
     h.agent("a")
     h.framework("waits")
@@ -169,7 +169,7 @@ def test_a_silent_framework_whose_offer_expires_is_asked_after_the_one_that_wait
     (offer,) = h.cycle()
     assert offer.framework_id == "silent"
     h.advance(5)
-    # The master tells of the expiry as of a refusal that blocks nothing.
+    # The master reports the expiry as a decline with a zero-length filter.
     h.decline(offer, seconds=0)
     assert winners(h.cycle()) == [("waits", "a")]
 
@@ -178,8 +178,8 @@ def test_a_silent_framework_whose_offer_expires_is_asked_after_the_one_that_wait
     "roles", [("r", "r"), ("r", "s"), ("r/x", "r/y"), ("r", "r/y"), ("r/x", "r"), ("r/x", "s/y/z")]
 )
 @pytest.mark.parametrize("kind", [DrfAllocator, PriorityAllocator])
-def test_shares_not_recomputed_after_each_grant(kind, roles):
-    """4 equal slots, A holds 2; A wants 1 more, B wants 2: both go to B."""
+def test_new_agents_go_to_the_framework_with_the_lower_share_until_even(kind, roles):
+    """Check 4 equal slots where A holds 2 and wants 1 more and B wants 2: both go to B."""
     h = AllocatorHarness(kind())
     for number in range(2):
         h.agent(f"a{number}", "cpus:1;mem:100")
@@ -191,7 +191,7 @@ def test_shares_not_recomputed_after_each_grant(kind, roles):
     assert [name for name, _ in winners(h.cycle())] == ["b", "b"]
 
 
-def test_grants_of_one_cycle_count_at_once():
+def test_shares_are_updated_after_each_grant_within_a_cycle():
     h = harness()
     h.framework("a")
     h.framework("b")
@@ -211,7 +211,7 @@ def test_weights_two_to_one_give_shares_two_to_one():
     assert h.allocator.shares(h.cluster) == {"heavy": 1 / 3, "light": 1 / 3}
 
 
-def test_a_suppressed_framework_gets_none_however_poor_it_is():
+def test_suppressed_framework_gets_no_offers_despite_the_lowest_share():
     h = harness()
     h.framework("rich")
     h.framework("poor")
@@ -222,7 +222,7 @@ def test_a_suppressed_framework_gets_none_however_poor_it_is():
 
 
 @pytest.mark.parametrize("seconds", [0.001, 1, 5, 3600])
-def test_lost_wake_ups_everyone_is_granted_within_one_cycle_of_the_announced_moment(seconds):
+def test_filtered_frameworks_are_reoffered_at_the_announced_wake_time(seconds):
     h = harness()
     names = [f"f{number}" for number in range(5)]
     for name in names:
@@ -244,8 +244,8 @@ def test_lost_wake_ups_everyone_is_granted_within_one_cycle_of_the_announced_mom
             return
 
 
-def test_lost_wake_ups_two_causes_at_once():
-    """A constraint and a refusal both keep the agent away; both end, one after the other."""
+def test_agent_is_reoffered_after_both_its_filter_and_constraint_are_gone():
+    """Block the agent with both a constraint and a filter, then end one after the other."""
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -257,7 +257,7 @@ def test_lost_wake_ups_two_causes_at_once():
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_an_agent_that_everybody_refused_is_not_looked_at_before_something_changes():
+def test_agent_declined_by_all_is_not_examined_until_a_filter_expires():
     h = harness()
     h.framework("f")
     h.agent("a")
@@ -273,7 +273,7 @@ def test_an_agent_that_everybody_refused_is_not_looked_at_before_something_chang
     assert view.looks == 1
 
 
-def test_agents_with_nothing_left_are_not_looked_at_for_one_who_wakes():
+def test_fully_allocated_agents_are_not_examined_for_a_new_framework():
     h = harness()
     h.framework("f", active=False)
     h.agent("a")
@@ -287,7 +287,7 @@ def test_agents_with_nothing_left_are_not_looked_at_for_one_who_wakes():
     assert view.looks == 0
 
 
-def test_a_record_that_raises_is_looked_at_once_per_cycle():
+def test_raising_constraint_is_evaluated_only_once_per_cycle():
     class Counted(RaisingConstraint):
         def allows(self, host):
             looks.append(host)
@@ -302,7 +302,7 @@ def test_a_record_that_raises_is_looked_at_once_per_cycle():
     assert len(looks) == 1
 
 
-def test_suppressed_and_inactive_frameworks_cost_nothing():
+def test_suppressed_and_inactive_frameworks_are_not_examined():
     class Watching:
         def __init__(self, cluster):
             self.cluster = cluster
@@ -325,7 +325,7 @@ def test_suppressed_and_inactive_frameworks_cost_nothing():
     assert view.asked == {"busy"}
 
 
-def test_a_grant_that_the_ledger_refused_is_made_again_after_the_agent_is_told_as_changed():
+def test_grant_rejected_by_the_ledger_is_reissued_after_agent_changed():
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -334,7 +334,7 @@ def test_a_grant_that_the_ledger_refused_is_made_again_after_the_agent_is_told_a
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_an_exception_while_a_framework_is_looked_at_passes_and_it_is_tried_again():
+def test_framework_is_retried_after_a_transient_cluster_view_error():
     class Flaky:
         broken = True
 
@@ -362,7 +362,7 @@ def test_an_exception_while_a_framework_is_looked_at_passes_and_it_is_tried_agai
     assert h.allocator.next_wake_s() is None
 
 
-def test_an_agent_of_which_nothing_can_be_told_does_not_stop_the_others():
+def test_cluster_view_error_on_one_agent_does_not_block_other_agents():
     class Flaky:
         broken = True
 
@@ -391,7 +391,7 @@ def test_an_agent_of_which_nothing_can_be_told_does_not_stop_the_others():
     assert h.allocator.failures() == {}
 
 
-def test_a_role_whose_shares_cannot_be_told_does_not_stop_the_others():
+def test_cluster_view_error_for_one_role_does_not_block_other_roles():
     class Flaky:
         def __init__(self, cluster):
             self.cluster = cluster
@@ -412,7 +412,7 @@ def test_a_role_whose_shares_cannot_be_told_does_not_stop_the_others():
     assert set(h.allocator.failures()) == {"f"}
 
 
-def test_a_row_that_cannot_be_taken_over_leaves_its_framework_out_and_nobody_else():
+def test_invalid_framework_update_excludes_only_that_framework():
     class Poisoned(dict):
         def get(self, key, default=None):
             raise RuntimeError("poison")
@@ -432,7 +432,7 @@ def test_a_row_that_cannot_be_taken_over_leaves_its_framework_out_and_nobody_els
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_refusals_from_a_flood_of_agents_and_ends_stay_bounded_in_memory():
+def test_filter_memory_stays_bounded_under_a_flood_of_declines():
     allocator = DrfAllocator()
     h = AllocatorHarness(allocator)
     h.framework("f")
@@ -443,15 +443,15 @@ def test_refusals_from_a_flood_of_agents_and_ends_stay_bounded_in_memory():
         h.allocator.tell(Freed("a"))
         if number % 500 == 0:
             h.cycles()
-    # The bound is a promise, and shows nowhere else.
+    # The bound is a guarantee, and is visible only in these internals.
     assert len(allocator._filters) <= 8
     assert len(allocator._filters._heap) <= 300
     assert len(allocator._unblocked) <= 1
 
 
 @pytest.mark.long
-def test_an_urgent_task_waits_behind_fifty_thousand_others():
-    """Each pass weighed the whole queue, and acted on old facts when it was through."""
+def test_urgent_need_is_served_promptly_despite_fifty_thousand_queued_needs():
+    """Guard against each pass scanning the whole queue and then acting on stale data."""
     options = AllocatorOptions()
     h = AllocatorHarness(PriorityAllocator(options), options)
     h.agent("a", "cpus:2;mem:2048")
@@ -468,5 +468,5 @@ def test_an_urgent_task_waits_behind_fifty_thousand_others():
     h.give_back(h.held[0])
     grants = [g for _ in range(2) for g in h.allocator.allocate(counting, h.now_s)]
     assert winners(grants) == [("urgent", "a")]
-    # What is free is asked for the agent that changed, not for each of those who wait.
+    # Free resources are queried for the changed agent, not for each waiting framework.
     assert counting.looks <= 4

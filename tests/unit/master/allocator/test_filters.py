@@ -15,7 +15,7 @@ def until(book: FilterTable, text: str, now_s: float = NOW) -> float | None:
     return blocked_until(book.get("a", []), Resources.parse(text), now_s)
 
 
-def test_blocks_what_was_refused_and_less_but_not_more():
+def test_filter_blocks_the_declined_resources_and_subsets_only():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(110))
     assert until(book, "cpus:4") == 110
@@ -24,12 +24,12 @@ def test_blocks_what_was_refused_and_less_but_not_more():
     assert until(book, "cpus:1;mem:1") is None
 
 
-def test_the_same_bundle_blocks_without_comparing():
+def test_filter_blocks_the_identical_resources_object():
     bundle = Resources.of(cpus=1)
     assert blocked_until([Refusal("f", "*", "a", bundle, 110)], bundle, NOW) == 110
 
 
-def test_blocks_until_the_last_refusal_that_covers_it_ends():
+def test_resources_stay_blocked_until_the_last_covering_filter_expires():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(120, "cpus:2"))
@@ -40,7 +40,7 @@ def test_blocks_until_the_last_refusal_that_covers_it_ends():
     assert until(book, "cpus:1", now_s=120) is None
 
 
-def test_a_refusal_that_adds_nothing_is_not_kept():
+def test_filter_covered_by_another_is_not_stored():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(120, "cpus:4"))
     filters.add(book, refusal(110, "cpus:4"))
@@ -51,7 +51,7 @@ def test_a_refusal_that_adds_nothing_is_not_kept():
     assert len(filters) == 1
 
 
-def test_a_shorter_refusal_of_more_is_kept_beside_a_longer_one_of_less():
+def test_shorter_larger_filter_coexists_with_a_longer_smaller_one():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(120, "cpus:2"))
     filters.add(book, refusal(110, "cpus:4"))
@@ -59,7 +59,7 @@ def test_a_shorter_refusal_of_more_is_kept_beside_a_longer_one_of_less():
     assert until(book, "cpus:2") == 120
 
 
-def test_the_one_that_ends_first_goes_when_there_are_too_many():
+def test_earliest_expiring_filter_is_evicted_at_the_per_agent_limit():
     filters, book = Filters(), FilterTable()
     for number in range(MAX_PER_AGENT):
         assert not filters.add(book, refusal(110 + number, f"cpus:{100 - number}"))
@@ -69,7 +69,7 @@ def test_the_one_that_ends_first_goes_when_there_are_too_many():
     assert until(book, "cpus:100") is None
 
 
-def test_due_takes_out_what_has_ended_and_leaves_the_rest():
+def test_due_removes_only_expired_filters():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(120, "cpus:2"))
@@ -84,7 +84,7 @@ def test_due_takes_out_what_has_ended_and_leaves_the_rest():
     assert len(filters) == 0
 
 
-def test_cleared_books_and_dropped_agents_announce_no_end():
+def test_cleared_filters_and_dropped_agents_schedule_no_expiry():
     filters, mine, yours = Filters(), FilterTable(), FilterTable()
     filters.add(mine, refusal(110))
     filters.add(mine, refusal(120, agent_id="b"))
@@ -97,7 +97,7 @@ def test_cleared_books_and_dropped_agents_announce_no_end():
     assert len(filters) == 0
 
 
-def test_a_refusal_that_is_told_again_after_a_clear_counts_once():
+def test_filter_added_again_after_clear_expires_only_once():
     filters, book = Filters(), FilterTable()
     same = refusal(110)
     filters.add(book, same)
@@ -107,13 +107,13 @@ def test_a_refusal_that_is_told_again_after_a_clear_counts_once():
     assert len(filters) == 0
 
 
-def test_the_heap_does_not_grow_with_refusals_that_are_gone():
+def test_expiry_heap_does_not_grow_with_removed_filters():
     filters, book = Filters(), FilterTable()
     moment = count(1000)
     for _ in range(5000):
         filters.add(book, refusal(next(moment)))
     assert len(filters) == 1
-    assert len(filters._heap) < 300  # the bound shows nowhere else
+    assert len(filters._heap) < 300  # only visible internally
     for number in range(3000):
         filters.add(book, refusal(next(moment), agent_id=f"a{number}"))
     for number in range(3000):

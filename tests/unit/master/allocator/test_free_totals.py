@@ -3,7 +3,7 @@ from mesos_py.resources import Resources
 from mesos_py.resources.vector import EMPTY
 
 
-def test_each_agent_counts_to_its_pool_with_what_was_said_last():
+def test_pool_totals_use_each_agents_latest_pool_and_resources():
     sums = FreeTotals()
     sums.put("a", SHARED, {"cpus": 4000, "mem": 100})
     sums.put("b", SHARED, {"cpus": 1000})
@@ -14,7 +14,7 @@ def test_each_agent_counts_to_its_pool_with_what_was_said_last():
     assert sums.pools() == {"": {"cpus": 2000}, "role": {"cpus": 1500}}
 
 
-def test_what_is_gone_or_uncounted_is_in_no_sum():
+def test_dropped_and_uncounted_agents_are_excluded_from_totals():
     sums = FreeTotals()
     sums.put("a", SHARED, {"cpus": 4000})
     sums.put("a", UNCOUNTED, {"cpus": 4000})
@@ -26,7 +26,7 @@ def test_what_is_gone_or_uncounted_is_in_no_sum():
     assert sums.pools() == {}
 
 
-def test_roles_for_which_nothing_is_reserved_any_more_are_in_no_sum():
+def test_roles_without_reservations_are_removed_from_totals():
     sums = ReservedTotals()
     sums.put("a", Resources.parse_reserved("cpus(x):2;mem(x):5;cpus(y):1"))
     sums.put("b", Resources.parse_reserved("cpus(x):1"))

@@ -1,4 +1,4 @@
-"""Faults that people met in systems of this kind: work that was never looked at again."""
+"""Known faults of similar systems: waiting work that was never reconsidered."""
 
 import random
 
@@ -16,7 +16,7 @@ from tests.unit.master.allocator.test_field_cases import Counting
 
 ALLOCATORS = [DrfAllocator, LotteryAllocator, PriorityAllocator]
 ONE_CPU = [Resources.of(cpus=1)]
-# Far from what anybody has: it must not matter that it is there.
+# Far above any actual usage: its presence must not matter.
 LOOSE = RolePolicy(limit={"cpus": 100_000}, guarantee={"cpus": 1000})
 
 
@@ -27,7 +27,7 @@ def h(request) -> AllocatorHarness:
 
 
 def full_agent(h: AllocatorHarness, name: str, resources: str = "cpus:4;mem:400"):
-    """An agent of which others use all, in two tasks."""
+    """Add an agent that another framework fills with two tasks."""
     h.framework(f"others-{name}", "others", constraints={"others": only_hosts(name)})
     h.agent(name, resources)
     half = "cpus:2;mem:200" + (";ports:[1-5]" if "ports" in resources else "")
@@ -37,7 +37,7 @@ def full_agent(h: AllocatorHarness, name: str, resources: str = "cpus:4;mem:400"
     return first, second
 
 
-def test_a_wait_for_a_cpu_under_a_quota_that_does_not_bind_ends_within_a_cycle(h):
+def test_freed_cpu_is_offered_within_a_cycle_under_a_non_binding_quota(h):
     h.rule("mine", limit={"cpus": 100_000}, guarantee={})
     first, _ = full_agent(h, "a")
     h.rule("mine", limit={"cpus": 100_000}, guarantee={"cpus": 1000})
@@ -50,7 +50,7 @@ def test_a_wait_for_a_cpu_under_a_quota_that_does_not_bind_ends_within_a_cycle(h
     assert got[0].resources.scalar("cpus") >= 1
 
 
-def test_a_wait_for_ports_ends_within_a_cycle(h):
+def test_freed_ports_are_offered_to_a_waiting_framework_within_a_cycle(h):
     first, _ = full_agent(h, "a", "cpus:4;mem:400;ports:[1-9]")
     h.framework("f", "mine", min_free={"mine": [Resources.of(ports=[(3, 3)])]})
     assert h.cycles() == []
@@ -58,7 +58,7 @@ def test_a_wait_for_ports_ends_within_a_cycle(h):
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_a_wait_for_an_attribute_ends_within_a_cycle(h):
+def test_agent_is_offered_within_a_cycle_once_it_matches_the_constraint(h):
     first, _ = full_agent(h, "a")
     h.give_back(first)
     h.framework("f", "mine", constraints={"mine": only_hosts("renamed")})
@@ -67,7 +67,7 @@ def test_a_wait_for_an_attribute_ends_within_a_cycle(h):
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_a_wait_for_the_limit_of_the_role_ends_within_a_cycle_and_on_another_agent(h):
+def test_freed_role_limit_headroom_is_offered_on_another_agent_within_a_cycle(h):
     h.rule("mine")
     h.framework("f", "tight")
     h.framework("g", "tight/below", constraints={"tight/below": only_hosts("a")})
@@ -84,7 +84,7 @@ def test_a_wait_for_the_limit_of_the_role_ends_within_a_cycle_and_on_another_age
 
 
 @pytest.mark.parametrize("limit_first", [True, False])
-def test_a_wait_for_two_causes_ends_when_the_second_is_gone(h, limit_first):
+def test_agent_is_offered_once_both_the_limit_and_the_constraint_allow_it(h, limit_first):
     h.rule("mine")
     h.framework("f", "tight")
     h.agent("a", "cpus:4;mem:400")
@@ -103,17 +103,17 @@ def test_a_wait_for_two_causes_ends_when_the_second_is_gone(h, limit_first):
     assert winners(h.cycle()) == [("f", "b")]
 
 
-def test_a_wait_for_what_others_are_guaranteed_ends_when_those_have_it(h):
+def test_resources_withheld_for_a_guarantee_are_offered_once_it_is_met(h):
     h.framework("f", "others")
     h.agent("a", "cpus:1;mem:100")
     assert h.cycles() == []
     h.framework("g", "mine", constraints={"mine": only_hosts("b")})
     h.agent("b", "cpus:1;mem:100")
-    # One of two is kept: f gets a or nothing, g gets b.
+    # One of the two CPUs is withheld: f gets agent a or nothing, g gets agent b.
     assert set(winners(h.cycles())) == {("f", "a"), ("g", "b")}
 
 
-def test_a_wait_for_what_others_are_guaranteed_ends_when_that_is_less(h):
+def test_resources_withheld_for_a_guarantee_are_offered_once_it_is_removed(h):
     h.framework("f", "others")
     h.agent("a", "cpus:1;mem:100")
     assert h.cycles() == []
@@ -122,7 +122,7 @@ def test_a_wait_for_what_others_are_guaranteed_ends_when_that_is_less(h):
 
 
 @pytest.mark.long
-def test_random_waits_under_a_limit_never_outlast_what_they_wait_for(h):
+def test_random_workload_under_limits_never_leaves_an_eligible_framework_waiting(h):
     rng = random.Random(5)
     for number in range(5):
         h.agent(f"a{number}", "cpus:3;mem:300")
@@ -141,7 +141,7 @@ def test_random_waits_under_a_limit_never_outlast_what_they_wait_for(h):
         h.advance(1)
 
 
-def test_a_task_that_ends_under_a_limit_costs_no_look_at_agents_without_a_wait():
+def test_task_exit_under_a_role_limit_examines_only_a_few_agents():
     options = AllocatorOptions(policies={"tight": RolePolicy(limit={"cpus": 4000})})
     h = AllocatorHarness(DrfAllocator(options), options)
     h.framework("f", "tight")
@@ -155,7 +155,7 @@ def test_a_task_that_ends_under_a_limit_costs_no_look_at_agents_without_a_wait()
     assert view.looks <= 5, "once the limit is used up again nobody needs to be asked"
 
 
-def test_with_guarantees_a_change_costs_a_look_at_what_changed_only():
+def test_change_with_guarantees_set_examines_only_a_few_agents():
     options = AllocatorOptions(policies={"r": RolePolicy(guarantee={"cpus": 50_000})})
     h = AllocatorHarness(DrfAllocator(options), options)
     h.framework("f", "others")
@@ -168,12 +168,12 @@ def test_with_guarantees_a_change_costs_a_look_at_what_changed_only():
     assert view.looks <= 5, "of 200"
 
 
-def test_a_wait_for_the_limit_ends_for_whoever_got_the_rest_of_it_on_the_same_agent(h):
+def test_partly_granted_agent_is_reoffered_when_role_limit_headroom_returns(h):
     h.rule("mine")
     h.framework("f", "tight")
     h.agent("b", "cpus:2;mem:200")
     (elsewhere,) = h.cycle()
-    # All that the limit leaves: two of ten.
+    # The limit leaves only two of the ten CPUs.
     h.agent("a", "cpus:10;mem:1000")
     assert winners(h.cycles()) == [("f", "a")]
     h.change_agent("b", active=False)

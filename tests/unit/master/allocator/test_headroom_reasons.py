@@ -17,7 +17,7 @@ def explained_reasons(h: AllocatorHarness, framework_id: str = "f") -> list[tupl
     return [(skip.code, skip.message) for skip in skips]
 
 
-def test_a_limit_is_told_with_the_role_that_has_it_and_what_is_held():
+def test_limit_explanation_names_the_role_and_its_usage():
     h = harness(policies={"top": RolePolicy(limit={"cpus": 4000})})
     h.framework("f", "top/x")
     h.agent("a", "cpus:4;mem:100")
@@ -26,7 +26,7 @@ def test_a_limit_is_told_with_the_role_that_has_it_and_what_is_held():
     assert explained_reasons(h)[1] == ("limit", "b: role 'top' is limited to 4 cpus and holds 4")
 
 
-def test_a_limit_that_leaves_room_for_guarantees_only_names_them():
+def test_limit_explanation_names_the_subrole_guarantees_that_use_it_up():
     policies = {
         "top": RolePolicy(limit={"cpus": 4000}),
         "top/y": RolePolicy(guarantee={"cpus": 4000}),
@@ -44,7 +44,7 @@ def test_a_limit_that_leaves_room_for_guarantees_only_names_them():
     ]
 
 
-def test_a_guarantee_is_told_with_whom_it_is_kept_for():
+def test_quota_explanation_names_the_role_with_the_unmet_guarantee():
     h = harness(policies={"r": RolePolicy(guarantee={"cpus": 8000})})
     h.framework("f", "other")
     h.agent("a", "cpus:4;mem:100")
@@ -57,7 +57,7 @@ def test_a_guarantee_is_told_with_whom_it_is_kept_for():
     ]
 
 
-def test_many_guarantees_are_counted():
+def test_quota_explanation_lists_the_largest_guarantees_and_counts_the_rest():
     policies = {f"r{n}": RolePolicy(guarantee={"cpus": 1000 * n}) for n in range(1, 6)}
     h = harness(policies=policies)
     h.framework("f", "other")
@@ -67,14 +67,14 @@ def test_many_guarantees_are_counted():
     assert text.endswith("2 more roles have unmet guarantees")
 
 
-def test_a_reserved_agent_is_told_with_its_owners():
+def test_reserved_agent_explanation_names_the_owning_role():
     h = harness(policies={"r": RolePolicy(agents=frozenset({"a"}))})
     h.framework("f", "other")
     h.agent("a")
     assert explained_reasons(h) == [("reserved", "a: reserved for role 'r' and its subroles")]
 
 
-def test_too_little_of_an_agent_is_told_with_the_share():
+def test_too_small_explanation_states_the_minimum_offer_share():
     h = harness(min_offer_share=0.5)
     h.framework("f")
     h.agent("a", "cpus:4;mem:400")
@@ -84,7 +84,7 @@ def test_too_little_of_an_agent_is_told_with_the_share():
     ]
 
 
-def test_what_is_reserved_is_in_neither_of_the_two():
+def test_too_small_explanation_excludes_other_roles_reservations():
     h = harness(min_offer_share=0.5)
     h.framework("f")
     h.agent("a", "cpus:4;mem:400;cpus(b):8;mem(b):100")
@@ -94,7 +94,7 @@ def test_what_is_reserved_is_in_neither_of_the_two():
     ]
 
 
-def test_too_little_of_its_own_is_told_as_that():
+def test_too_small_explanation_shows_the_roles_own_reserved_remainder():
     h = harness(min_offer_share=0.5)
     h.framework("f", "b", min_free={"b": [Resources.of(cpus=2)]})
     h.agent("a", "cpus:4;mem:400;cpus(b):2")
@@ -107,7 +107,7 @@ def test_too_little_of_its_own_is_told_as_that():
     ]
 
 
-def test_a_minimum_above_the_largest_part_is_told():
+def test_explanation_reports_a_minimum_offer_above_max_offer():
     h = harness(max_offer=Resources.of(cpus=2))
     h.framework("f", min_free={"*": [Resources.of(cpus=3)]})
     h.agent("a", "cpus:4;mem:400")
@@ -119,7 +119,7 @@ def test_a_minimum_above_the_largest_part_is_told():
     ]
 
 
-def test_room_for_short_tasks_is_told_where_it_is_what_is_missing():
+def test_explanation_reports_capacity_restricted_to_short_tasks():
     h = harness(short_share=0.5, short_max_s=30.0)
     h.framework("f", min_free={"*": [Resources.of(cpus=3)]})
     h.agent("a", "cpus:4;mem:400")
@@ -132,7 +132,7 @@ def test_room_for_short_tasks_is_told_where_it_is_what_is_missing():
     ]
 
 
-def test_a_declined_part_is_told_with_its_time():
+def test_declined_partial_offer_is_explained_with_its_remaining_time():
     h = harness(policies={"r": RolePolicy(limit={"cpus": 2000})})
     h.framework("f", "r")
     h.agent("a", "cpus:4;mem:100")
@@ -142,7 +142,7 @@ def test_a_declined_part_is_told_with_its_time():
     assert "offered again in 7.0 s" in text
 
 
-def test_who_waits_because_others_take_all_that_may_be_given_away_is_told_so():
+def test_framework_losing_the_role_limit_to_a_peer_is_explained_as_outranked():
     h = harness(policies={"r": RolePolicy(limit={"cpus": 1000})})
     h.framework("a-first", "r")
     h.framework("f", "r")
@@ -152,7 +152,7 @@ def test_who_waits_because_others_take_all_that_may_be_given_away_is_told_so():
     assert codes == {"outranked"}
 
 
-def test_who_is_owed_nothing_is_not_counted_as_passed_over_for_those_who_are():
+def test_framework_granted_all_unguaranteed_resources_is_not_counted_as_skipped():
     h = harness(policies={"r": RolePolicy(guarantee={"cpus": 1000})})
     h.framework("g", "r", constraints={"r": only_hosts("elsewhere")})
     h.framework("f", "other")

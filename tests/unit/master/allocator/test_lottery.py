@@ -14,8 +14,8 @@ from mesos_py.testing.allocator_harness import AllocatorHarness, only_hosts, win
 
 pytestmark = pytest.mark.long
 
-# Chi-square that chance alone passes once in 10,000 times, by degrees of freedom.  Seeds
-# are fixed, so that a test that holds once holds always.
+# Chi-square values exceeded by chance once in 10,000 times, by degrees of freedom. Seeds are fixed,
+# so a test that passes once always passes.
 CHANCE = {1: 15.1, 2: 18.4, 3: 21.1, 4: 23.5, 5: 25.7, 23: 55.0}
 
 
@@ -25,7 +25,7 @@ def harness(**options) -> AllocatorHarness:
 
 
 def fits(counts: Counter, expected: dict[str, float]) -> bool:
-    """Whether the counts may come from these parts of the whole."""
+    """Return whether the counts are consistent with the expected proportions."""
     total = sum(counts.values())
     assert set(counts) <= set(expected), counts
     error = sum(
@@ -35,7 +35,7 @@ def fits(counts: Counter, expected: dict[str, float]) -> bool:
 
 
 def drawn(h: AllocatorHarness, rounds: int) -> Counter:
-    """Who gets the agents that are there, each round all of them anew."""
+    """Count the offers per framework, reallocating all agents in each round."""
     counts: Counter = Counter()
     for _ in range(rounds):
         for grant in h.cycle():
@@ -58,7 +58,7 @@ def orders(weights: list[float], rounds: int) -> Counter:
 
 
 def chances(weights: list[float]) -> dict[str, float]:
-    """Of each order, drawn one after the other without replacement."""
+    """Return the probability of each order when drawing without replacement."""
     found = {}
     for order in permutations(range(len(weights))):
         chance, left = 1.0, sum(weights)
@@ -72,19 +72,19 @@ def chances(weights: list[float]) -> dict[str, float]:
 @pytest.mark.parametrize(
     "weights", [[1.0, 1.0, 1.0], [1.0, 2.0, 3.0], [0.1, 0.1, 0.8], [1.0, 1.0, 1.0, 1.0]]
 )
-def test_orders_are_those_of_drawing_one_after_the_other_without_replacement(weights):
+def test_draw_orders_match_weighted_sampling_without_replacement(weights):
     expected = chances(weights)
     assert math.isclose(sum(expected.values()), 1)
     assert fits(orders(weights, 20_000), expected)
 
 
 @pytest.mark.parametrize("weights", [[5e-324, 1.7e308, 1.7e308], [5e-324, 1.0, 2.0], [1e-300] * 3])
-def test_weights_at_the_ends_of_what_there_is_leave_nobody_out(weights):
+def test_every_entry_is_drawn_even_with_extreme_weights(weights):
     for order in orders(weights, 100):
         assert sorted(order) == ["0", "1", "2"]
 
 
-def test_an_empty_drum_gives_nothing():
+def test_empty_ticket_pool_draws_nothing():
     assert list(TicketPool([], []).draw(SplitMix64(1))) == []
 
 
@@ -101,7 +101,7 @@ def test_agents_go_to_roles_by_weight_and_to_the_frameworks_of_a_role_equally():
 
 
 @pytest.mark.extended
-def test_chances_multiply_down_the_tree():
+def test_win_probabilities_multiply_down_the_role_tree():
     h = harness(seed=2)
     h.rule("a", weight=2.0)
     h.rule("a/x", weight=4.0)
@@ -113,7 +113,7 @@ def test_chances_multiply_down_the_tree():
     assert fits(drawn(h, 9000), expected)
 
 
-def test_many_agents_of_one_cycle_are_drawn_each_by_itself():
+def test_agents_in_one_cycle_are_drawn_independently():
     h = harness(seed=3)
     h.rule("heavy", weight=3.0)
     h.framework("f", "heavy")
@@ -123,7 +123,7 @@ def test_many_agents_of_one_cycle_are_drawn_each_by_itself():
     assert fits(drawn(h, 2), {"f": 0.75, "g": 0.25})
 
 
-def test_no_agent_has_its_favourite():
+def test_every_agent_is_eventually_offered_to_every_framework():
     h = harness(seed=4)
     h.framework("f", "r")
     h.framework("g", "s")
@@ -138,7 +138,7 @@ def test_no_agent_has_its_favourite():
 
 
 def preferred_by_both(kind) -> Counter:
-    """The heavy one holds much elsewhere, and both want the preferred agent always."""
+    """Count the offers of an agent that both want, while the heavy one holds much elsewhere."""
     options = AllocatorOptions(policies={"heavy": RolePolicy(weight=3.0)}, seed=5)
     h = AllocatorHarness(kind(options), options)
     h.framework("heavy", "heavy")
@@ -151,12 +151,12 @@ def preferred_by_both(kind) -> Counter:
 
 
 @pytest.mark.extended
-def test_a_preferred_agent_is_shared_by_weight_though_the_light_one_always_wants_it():
+def test_lottery_shares_a_contended_agent_by_weight_unlike_drf():
     assert fits(preferred_by_both(LotteryAllocator), {"heavy": 0.75, "light": 0.25})
     assert set(preferred_by_both(DrfAllocator)) == {"light"}
 
 
-def test_tickets_of_those_who_cannot_use_an_agent_are_shared_by_the_others_by_weight():
+def test_tickets_of_ineligible_frameworks_are_redistributed_by_weight():
     h = harness(seed=6)
     for role, weight in (("a", 1.0), ("b", 3.0), ("c", 20.0)):
         h.rule(role, weight=weight)
@@ -167,7 +167,7 @@ def test_tickets_of_those_who_cannot_use_an_agent_are_shared_by_the_others_by_we
 
 
 @pytest.mark.extended
-def test_whoever_wakes_up_together_is_drawn_by_weight_too():
+def test_frameworks_becoming_eligible_together_are_drawn_by_weight():
     h = harness(seed=7)
     h.rule("a", weight=3.0)
     counts: Counter = Counter()
@@ -200,12 +200,12 @@ def history(seed: int) -> list[tuple[str, str]]:
     return got
 
 
-def test_the_same_seed_draws_the_same_and_another_does_not():
+def test_draws_are_determined_by_the_seed():
     assert history(1) == history(1)
     assert history(1) != history(2)
 
 
-def test_explain_tells_what_the_next_cycle_draws():
+def test_explain_predicts_the_winner_of_the_next_draw():
     for seed in range(50):
         h = harness(seed=seed)
         for name in "fgh":
@@ -219,7 +219,7 @@ def test_explain_tells_what_the_next_cycle_draws():
         assert skip.message.endswith("comes first: it won the current lottery draw for this agent")
 
 
-def test_the_order_of_a_set_plays_no_part():
+def test_draw_is_independent_of_contender_iteration_order():
     roster = Roster(AllocatorOptions())
     for number in range(30):
         roster.change(FrameworkRow(f"f{number}", "", (f"r{number % 4}",)))
@@ -232,7 +232,7 @@ def test_the_order_of_a_set_plays_no_part():
     assert len(set(drawn[0])) == 30
 
 
-def test_only_those_who_are_asked_for_and_contend_are_drawn():
+def test_only_requested_and_active_contenders_are_drawn():
     roster = Roster(AllocatorOptions())
     wanted = {("f", "a/b"), ("g", "a")}
     for name, active in (("f", True), ("g", False), ("h", True)):
@@ -245,7 +245,7 @@ def test_only_those_who_are_asked_for_and_contend_are_drawn():
     assert found == [("f", "a"), ("f", "a/b"), ("h", "a"), ("h", "a/b")]
 
 
-def test_what_is_left_of_an_agent_is_drawn_anew():
+def test_each_walk_of_an_agent_draws_a_new_order():
     roster = Roster(AllocatorOptions())
     for number in range(50):
         roster.change(FrameworkRow(f"f{number}", "", ("r",)))
@@ -256,7 +256,7 @@ def test_what_is_left_of_an_agent_is_drawn_anew():
     assert sorted(orders[0]) == sorted(orders[2])
 
 
-def test_a_role_of_a_thousand_levels_costs_no_stack():
+def test_role_nested_a_thousand_levels_deep_does_not_overflow_the_stack():
     h = harness()
     deep = "/".join("x" * 1000)
     h.framework("f", deep)
@@ -272,7 +272,7 @@ def _and_back(h: AllocatorHarness):
     return grants
 
 
-def test_a_weight_that_changes_counts_from_the_next_draw():
+def test_changed_weight_takes_effect_in_the_next_draw():
     h = harness(seed=8)
     h.framework("f", "r")
     h.framework("g", "s")
@@ -284,7 +284,7 @@ def test_a_weight_that_changes_counts_from_the_next_draw():
     assert fits(drawn(h, 2000), {"f": 0.5, "g": 0.5})
 
 
-def test_a_role_that_appears_and_one_that_goes():
+def test_win_probabilities_follow_added_and_removed_roles():
     h = harness(seed=9)
     h.framework("f", "r")
     h.agent("a")

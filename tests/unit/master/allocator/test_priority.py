@@ -31,7 +31,7 @@ def outranks_in(h: AllocatorHarness):
     return h.allocator.outranks
 
 
-def test_the_role_of_the_highest_priority_takes_all_that_it_can_use():
+def test_highest_priority_role_is_offered_all_agents():
     h = harness()
     h.framework("low", "l")
     h.framework("high", "h")
@@ -40,7 +40,7 @@ def test_the_role_of_the_highest_priority_takes_all_that_it_can_use():
     assert names(h.cycle()) == ["high"] * 8
 
 
-def test_what_the_high_ones_do_not_take_is_for_the_low_ones():
+def test_offers_declined_by_high_priority_go_to_low_priority():
     h = harness()
     h.rule("l", priority=-3)
     h.framework("low", "l")
@@ -51,7 +51,7 @@ def test_what_the_high_ones_do_not_take_is_for_the_low_ones():
     assert names(h.cycle()) == ["low", "low"]
 
 
-def test_a_framework_of_higher_priority_comes_first_in_its_role_and_nowhere_else():
+def test_framework_priority_applies_only_within_its_role():
     h = harness()
     h.framework("f", "r", priority=5)
     h.framework("g", "r")
@@ -61,7 +61,7 @@ def test_a_framework_of_higher_priority_comes_first_in_its_role_and_nowhere_else
     assert got.count("f") == got.count("other") == 4
 
 
-def test_inside_a_level_shares_are_fair_by_weight():
+def test_roles_of_equal_priority_share_by_weight():
     h = harness()
     for role, priority, weight in (("a", 1, 3.0), ("b", 1, 1.0), ("c", 0, 100.0)):
         h.rule(role, priority=priority, weight=weight)
@@ -71,7 +71,7 @@ def test_inside_a_level_shares_are_fair_by_weight():
     assert (got.count("A"), got.count("B"), got.count("C")) == (6, 2, 0)
 
 
-def test_frameworks_of_one_priority_share_equally():
+def test_frameworks_of_equal_priority_share_equally():
     h = harness()
     for name, priority in (("f", 2), ("g", 2), ("h", 1)):
         h.framework(name, "r", priority=priority)
@@ -80,7 +80,7 @@ def test_frameworks_of_one_priority_share_equally():
     assert (got.count("f"), got.count("g"), got.count("h")) == (4, 4, 0)
 
 
-def test_only_siblings_are_compared_by_priority():
+def test_only_sibling_roles_are_compared_by_priority():
     h = harness()
     h.rule("a/x", priority=100)
     h.rule("b", priority=1)
@@ -94,7 +94,7 @@ def test_only_siblings_are_compared_by_priority():
     assert names(h.cycle()) == ["ax", "ax"]
 
 
-def test_a_roles_own_frameworks_stand_at_priority_0_among_those_below():
+def test_roles_own_frameworks_rank_at_priority_0_among_its_subroles():
     h = harness()
     h.rule("a", priority=9)
     h.rule("a/below", priority=-1)
@@ -111,7 +111,7 @@ def test_a_roles_own_frameworks_stand_at_priority_0_among_those_below():
     assert order == ["above", "own", "below"]
 
 
-def test_a_changed_priority_counts_from_the_next_cycle():
+def test_changed_priority_takes_effect_in_the_next_cycle():
     h = harness()
     h.framework("f", "r")
     h.framework("g", "s")
@@ -130,7 +130,7 @@ def test_a_changed_priority_counts_from_the_next_cycle():
     assert names(h.cycle()) == ["g"]
 
 
-def test_where_nobody_says_priorities_grants_are_those_of_drf():
+def test_grants_match_drf_when_no_priorities_are_set():
     def played(kind) -> list[tuple[str, str]]:
         h = AllocatorHarness(kind())
         for number, role in enumerate(("a", "a/b", "c", "a/d")):
@@ -144,7 +144,7 @@ def test_where_nobody_says_priorities_grants_are_those_of_drf():
     assert played(PriorityAllocator) == played(DrfAllocator)
 
 
-def test_it_is_told_that_the_priority_decides():
+def test_outranked_explanation_compares_priorities():
     h = harness()
     h.rule("h", priority=2)
     h.framework("low", "l")
@@ -161,24 +161,24 @@ def test_it_is_told_that_the_priority_decides():
 @pytest.mark.parametrize(
     ("one", "other", "outranks"),
     [
-        # In one role the frameworks' own priorities count.
+        # Within one role, the frameworks' own priorities decide.
         (("f", "a"), ("g", "a"), True),
         (("f", "a"), ("f", "a"), False),
-        # Between roles those of the roles where the paths part, and nothing else.
+        # Across roles, only the priorities of the roles where the paths diverge decide.
         (("g", "b"), ("f", "a"), True),
         (("g", "a/x"), ("f", "a"), True),
         (("f", "a"), ("g", "a/y"), True),
         (("g", "a/x/deep"), ("f", "a/y/deep"), True),
         (("g", "b"), ("g", "a/x"), True),
         (("g", "c"), ("f", "a"), False),
-        # Whoever left, and roles of which nothing is known, stand at 0.
+        # Removed frameworks and unknown roles have priority 0.
         (("f", "a"), ("left", "a"), True),
         (("left", "a"), ("g", "a"), False),
         (("f", "never/heard"), ("g", "never/of"), False),
         (("f", "never/heard"), ("g", "never"), False),
     ],
 )
-def test_who_outranks_whom(one, other, outranks):
+def test_outranks_compares_priorities_where_the_role_paths_diverge(one, other, outranks):
     h = harness()
     h.rule("b", priority=1)
     h.rule("a/x", priority=1)
@@ -190,7 +190,7 @@ def test_who_outranks_whom(one, other, outranks):
         assert not outranks_in(h)(tenant(*other), tenant(*one))
 
 
-def test_a_contender_outranks_a_tenant():
+def test_high_priority_contender_outranks_a_removed_frameworks_task():
     h = harness()
     h.framework("f", "a", priority=3)
     assert isinstance(h.allocator, PriorityAllocator)
@@ -200,7 +200,7 @@ def test_a_contender_outranks_a_tenant():
 
 
 @pytest.mark.parametrize("kind", [DrfAllocator, LotteryAllocator])
-def test_with_the_others_nobody_outranks_anybody(kind):
+def test_drf_and_lottery_allocators_ignore_priorities_in_outranks(kind):
     allocator = kind()
     h = AllocatorHarness(allocator)
     h.rule("a", priority=9)

@@ -21,7 +21,7 @@ def quota(free, policies, **held):
     return made
 
 
-def test_nothing_is_capped_where_nothing_is_said():
+def test_no_caps_apply_without_guarantees_or_limits():
     made = Quota({"r": RolePolicy(weight=2.0)})
     assert not made
     made.begin(View(), {})
@@ -29,7 +29,7 @@ def test_nothing_is_capped_where_nothing_is_said():
     assert not made.has_unmet_guarantee
 
 
-def test_a_role_may_have_what_is_guaranteed_to_it_and_the_surplus():
+def test_role_is_capped_at_its_guarantee_plus_the_surplus():
     policies = {"r": RolePolicy(guarantee={"cpus": 4})}
     made = quota(10, policies)
     assert made.caps("r", own=False) == {"cpus": Cap(10, "quota")}
@@ -38,19 +38,19 @@ def test_a_role_may_have_what_is_guaranteed_to_it_and_the_surplus():
     assert made.owed("s") == {}
 
 
-def test_over_committed_guarantees_leave_nothing_to_others_and_to_each_its_own():
+def test_overcommitted_guarantees_cap_each_role_at_its_own_and_others_at_zero():
     policies = {role: RolePolicy(guarantee={"cpus": 8}) for role in "rs"}
     made = quota(10, policies)
     assert made.caps("x", own=False) == {"cpus": Cap(0, "quota")}
     assert made.caps("r", own=False) == {"cpus": Cap(8, "quota")}
 
 
-def test_on_agents_of_its_own_guarantees_of_others_do_not_count():
+def test_other_roles_guarantees_do_not_cap_a_role_on_its_dedicated_agents():
     policies = {"r": RolePolicy(guarantee={"cpus": 9})}
     assert quota(10, policies).caps("s", own=True) == {}
 
 
-def test_guarantees_below_are_kept_inside_the_limit():
+def test_subrole_guarantees_are_set_aside_within_the_parent_limit():
     policies = {"r": RolePolicy(limit={"cpus": 10}), "r/x": RolePolicy(guarantee={"cpus": 4})}
     made = quota(100, policies, r={"cpus": 3})
     assert made.caps("r/y", own=False)["cpus"] == Cap(3, "limit", "r")
@@ -58,7 +58,7 @@ def test_guarantees_below_are_kept_inside_the_limit():
     assert made.caps("r", own=False)["cpus"] == Cap(3, "limit", "r")
 
 
-def test_a_limit_too_low_for_all_guarantees_below_it_still_lets_them_in():
+def test_guaranteed_subroles_can_use_a_limit_too_low_for_all_guarantees():
     policies = {
         "r": RolePolicy(limit={"cpus": 2}),
         "r/x": RolePolicy(guarantee={"cpus": 2}),
@@ -70,7 +70,7 @@ def test_a_limit_too_low_for_all_guarantees_below_it_still_lets_them_in():
     assert made.caps("r/z", own=False)["cpus"].maximum == 0
 
 
-def test_free_agents_of_its_own_are_had_by_the_role_and_those_above_it():
+def test_free_dedicated_agents_count_towards_the_guarantees_of_role_and_ancestors():
     policies = {
         "r": RolePolicy(guarantee={"cpus": 6}),
         "r/x": RolePolicy(guarantee={"cpus": 4}),
@@ -83,7 +83,7 @@ def test_free_agents_of_its_own_are_had_by_the_role_and_those_above_it():
     assert made.surplus("cpus") == (9, 2)
 
 
-def test_what_cannot_be_told_of_a_role_stops_those_under_it_and_nobody_else():
+def test_error_reading_a_roles_usage_affects_only_its_subtree():
     policies = {"r": RolePolicy(guarantee={"cpus": 4}), "s": RolePolicy(limit={"cpus": 4})}
     made = quota(10, policies, r=OSError("not now"))
     with pytest.raises(OSError, match="not now"):

@@ -10,25 +10,25 @@ AGENT = AgentRow("id-1", Host("box", {}), Resources.of(cpus=1))
 
 
 @pytest.mark.parametrize("name", ["id-1", "box"])
-def test_an_agent_is_named_by_its_id_or_its_host(name):
+def test_dedicated_agent_is_matched_by_id_or_hostname(name):
     reservations = Reservations({"r": RolePolicy(agents=frozenset({name, "elsewhere"}))})
     assert reservations
     assert reservations.owners(AGENT) == {"r"}
 
 
-def test_several_roles_may_own_an_agent_under_both_its_names():
+def test_agent_can_be_owned_by_one_role_by_id_and_another_by_hostname():
     reservations = Reservations(
         {"r": RolePolicy(agents=frozenset({"id-1"})), "s": RolePolicy(agents=frozenset({"box"}))}
     )
     assert reservations.owners(AGENT) == {"r", "s"}
 
 
-def test_an_agent_named_by_a_role_and_one_above_it_is_the_lower_ones():
+def test_agent_listed_by_a_role_and_its_parent_belongs_to_the_subrole():
     named = RolePolicy(agents=frozenset({"box"}))
     assert Reservations({"r": named, "r/x": named}).owners(AGENT) == {"r/x"}
 
 
-def test_an_agent_that_nobody_named_is_everybodys():
+def test_unlisted_agent_has_no_owners():
     assert Reservations({}).owners(AGENT) == frozenset()
     assert not Reservations({"r": RolePolicy(weight=2.0)})
     other = Reservations({"r": RolePolicy(agents=frozenset({"other"}))})
@@ -38,5 +38,5 @@ def test_an_agent_that_nobody_named_is_everybodys():
 @pytest.mark.parametrize(
     ("role", "may"), [("r", True), ("r/x/y", True), ("rr", False), ("*", False), ("s", True)]
 )
-def test_owners_and_the_roles_below_them_may_use_it(role, may):
+def test_only_owners_and_their_subroles_may_use_a_dedicated_agent(role, may):
     assert may_use(role, {"r", "s"}) is may

@@ -28,12 +28,12 @@ def test_a_new_framework_competes_in_each_role(roster):
     assert list(roster.roles) == ["r", "s"]
 
 
-def test_a_role_that_is_named_twice_counts_once(roster):
+def test_duplicate_role_in_a_framework_counts_once(roster):
     assert roles(roster.change(replace(ROW, roles=("r", "r"))).woken) == ["r"]
     assert roles(roster.remove("f").deactivated) == ["r"]
 
 
-def test_the_same_row_again_wakes_nobody(roster):
+def test_unchanged_framework_row_wakes_no_contenders(roster):
     roster.change(replace(ROW, constraints={"r": only_hosts("a")}))
     shift = roster.change(replace(ROW, constraints={"r": only_hosts("a")}))
     assert (shift.woken, shift.deactivated) == ([], [])
@@ -49,21 +49,21 @@ def test_the_same_row_again_wakes_nobody(roster):
         ({"name": "another"}, []),
     ],
 )
-def test_a_changed_row_wakes_those_for_whom_more_may_be_usable(roster, changes, woken):
+def test_changed_row_wakes_only_roles_that_may_now_use_more(roster, changes, woken):
     roster.change(ROW)
     shift = roster.change(replace(ROW, **changes))
     assert roles(shift.woken) == woken
     assert shift.deactivated == []
 
 
-def test_changes_of_one_that_does_not_compete_wake_nobody(roster):
+def test_changes_to_an_inactive_framework_wake_no_contenders(roster):
     roster.change(replace(ROW, active=False))
     shift = roster.change(replace(ROW, active=False, gpu_capable=True))
     assert (shift.woken, shift.deactivated) == ([], [])
     assert roles(roster.change(replace(ROW, gpu_capable=True)).woken) == ["r", "s"]
 
 
-def test_suppression_is_by_role(roster):
+def test_suppression_applies_per_role(roster):
     roster.change(ROW)
     assert roles(roster.change(replace(ROW, suppressed=frozenset({"s"}))).deactivated) == ["s"]
     assert list(roster.roles["r"].contending) == ["f"]
@@ -71,7 +71,7 @@ def test_suppression_is_by_role(roster):
     assert roles(roster.change(ROW).woken) == ["s"]
 
 
-def test_coming_back_forgets_the_decline_but_not_the_last_grant(roster):
+def test_reactivation_clears_the_decline_but_keeps_the_last_grant_time(roster):
     roster.change(ROW)
     contender = roster.contender("f", "r")
     contender.declined = True
@@ -82,7 +82,7 @@ def test_coming_back_forgets_the_decline_but_not_the_last_grant(roster):
     assert (contender.declined, contender.granted_at) == (False, 9)
 
 
-def test_dropped_roles_and_removed_frameworks_leave_nothing(roster):
+def test_dropped_roles_and_removed_frameworks_leave_no_roster_entries(roster):
     roster.change(ROW)
     assert roles(roster.change(replace(ROW, roles=("s",))).deactivated) == ["r"]
     assert list(roster.roles) == ["s"]
@@ -93,14 +93,14 @@ def test_dropped_roles_and_removed_frameworks_leave_nothing(roster):
     assert roster.remove("f").deactivated == []
 
 
-def test_a_dropped_contender_competes_no_more(roster):
+def test_removed_frameworks_contender_stops_contending(roster):
     roster.change(ROW)
     contender = roster.contender("f", "r")
     roster.remove("f")
     assert not contender.contending
 
 
-def test_roles_with_a_weight_stay():
+def test_weighted_role_is_kept_after_its_last_framework_leaves():
     roster = Roster(AllocatorOptions(policies={"r": RolePolicy(weight=3.0)}))
     roster.change(ROW)
     assert roster.roles["r"].weight == 3.0
@@ -110,12 +110,12 @@ def test_roles_with_a_weight_stay():
 
 
 @pytest.mark.parametrize("weight", [0.0, -1.0, math.nan, math.inf])
-def test_an_impossible_weight_is_refused_when_the_allocator_is_made(weight):
+def test_non_positive_or_non_finite_weight_is_rejected(weight):
     with pytest.raises(InvalidValue, match=r"weights\[r\]"):
         Roster(AllocatorOptions(policies={"r": RolePolicy(weight=weight)}))
 
 
-def test_a_role_has_declined_when_all_who_compete_in_it_have(roster):
+def test_role_counts_as_declined_once_all_its_active_frameworks_have(roster):
     roster.change(ROW)
     roster.change(FrameworkRow("g", "g", ("r",)))
     roster.change(FrameworkRow("h", "h", ("r",), active=False))
@@ -145,17 +145,17 @@ def test_a_constraint_is_evaluated_once_per_host_until_either_changes(roster):
     assert not contender.allows("a", host)
 
 
-def test_a_removed_agent_leaves_nothing_behind(roster):
+def test_forget_agent_clears_a_contenders_per_agent_state(roster):
     roster.change(replace(ROW, constraints={"r": only_hosts("a")}))
     contender = roster.contender("f", "r")
     contender.allows("a", Host("a", {}))
     contender.granted["a"] = Resources.of(cpus=1)
     contender.forget_agent("a")
     assert contender.granted == {}
-    assert contender._allowed == {}  # memory shows nowhere else
+    assert contender._allowed == {}  # only visible internally
 
 
-def test_roles_stand_below_those_that_their_names_say_named_or_not(roster):
+def test_role_tree_includes_implicit_parent_roles(roster):
     roster.change(replace(ROW, roles=("a/b/c", "a")))
     assert list(roster.roles) == ["a/b/c", "a"]
     assert list(roster.tree) == ["a", "a/b", "a/b/c"]
@@ -165,7 +165,7 @@ def test_roles_stand_below_those_that_their_names_say_named_or_not(roster):
     assert roster.tree["a"] is roster.roles["a"]
 
 
-def test_each_node_knows_how_many_contend_in_it_and_below(roster):
+def test_each_role_node_counts_the_contenders_in_its_subtree(roster):
     roster.change(replace(ROW, roles=("a", "a/b/c")))
     roster.change(FrameworkRow("g", "g", ("a/b/c",)))
     roster.change(FrameworkRow("h", "h", ("a/b",), active=False))
@@ -184,7 +184,7 @@ def test_each_node_knows_how_many_contend_in_it_and_below(roster):
     assert roster.root.competing == 0
 
 
-def test_a_role_branches_only_while_somebody_below_it_contends(roster):
+def test_role_branches_only_while_a_subrole_has_a_contender(roster):
     roster.change(replace(ROW, roles=("a", "a/b")))
     assert roster.tree["a"].branches
     roster.change(replace(ROW, roles=("a", "a/b"), suppressed=frozenset({"a/b"})))
@@ -192,7 +192,7 @@ def test_a_role_branches_only_while_somebody_below_it_contends(roster):
     assert not roster.tree["a/b"].branches
 
 
-def test_a_role_that_goes_takes_the_unnamed_ones_above_it_along(roster):
+def test_removing_a_role_prunes_its_unused_implicit_parents(roster):
     roster.change(replace(ROW, roles=("a/b/c", "a/d")))
     roster.change(replace(ROW, roles=("a/d",)))
     assert list(roster.tree) == ["a", "a/d"]
@@ -200,7 +200,7 @@ def test_a_role_that_goes_takes_the_unnamed_ones_above_it_along(roster):
     assert (roster.tree, roster.root.children) == ({}, {})
 
 
-def test_a_policy_of_one_above_stays_and_is_no_framework(roster):
+def test_parent_role_policy_applies_and_outlives_its_frameworks(roster):
     roster.set_policy("a", RolePolicy(weight=2.0))
     roster.change(replace(ROW, roles=("a/b",)))
     assert roster.tree["a/b"].parent.weight == 2.0
@@ -212,7 +212,7 @@ def test_a_policy_of_one_above_stays_and_is_no_framework(roster):
     assert list(roster.tree) == ["a"]
 
 
-def test_a_grant_is_noted_all_along_the_path(roster):
+def test_grant_time_is_recorded_along_the_role_path(roster):
     roster.change(replace(ROW, roles=("a", "a/b", "a/c")))
     contender = roster.contender("f", "a/b")
     contender.declined = True
@@ -223,7 +223,7 @@ def test_a_grant_is_noted_all_along_the_path(roster):
     assert numbers == {"a": (9, 9), "a/b": (7, 7), "a/c": (0, 0)}
 
 
-def test_a_role_has_declined_when_all_below_it_have_too(roster):
+def test_role_counts_as_declined_only_once_its_subroles_have_too(roster):
     roster.change(replace(ROW, roles=("a", "a/b/c")))
     roster.contender("f", "a").declined = True
     assert roster.tree["a"].own_declined()
@@ -232,7 +232,7 @@ def test_a_role_has_declined_when_all_below_it_have_too(roster):
     assert roster.tree["a"].declined()
 
 
-def test_a_name_of_a_thousand_levels_is_a_path_like_any_other(roster):
+def test_role_nested_a_thousand_levels_deep_can_be_added_and_removed(roster):
     deep = "/".join("x" * 1000)
     roster.change(replace(ROW, roles=(deep,)))
     assert roster.root.competing == 1
@@ -241,7 +241,7 @@ def test_a_name_of_a_thousand_levels_is_a_path_like_any_other(roster):
     assert roster.tree == {}
 
 
-def test_of_very_many_grants_the_latest_are_remembered():
+def test_contender_remembers_only_its_most_recent_grants():
     contender = Contender("f", "*")
     some = Resources.parse("cpus:1")
     for number in range(MAX_RECENT_GRANTS + 500):

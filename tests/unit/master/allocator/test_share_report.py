@@ -21,7 +21,7 @@ def standing(h: AllocatorHarness, role: str, framework_id: str = "", view=None) 
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_all_roles_and_frameworks_are_told_of_the_tree_in_order(kind):
+def test_standings_list_all_roles_and_frameworks_in_tree_order(kind):
     h = AllocatorHarness(kind())
     h.framework("g", "a/b/c")
     h.framework("f", "a/b/c", "a", active=False)
@@ -39,7 +39,7 @@ def test_all_roles_and_frameworks_are_told_of_the_tree_in_order(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_shares_and_what_is_held_are_told(kind):
+def test_standings_report_shares_usage_and_policy(kind):
     h = AllocatorHarness(kind())
     h.framework("f", "a/b", priority=4)
     h.agent("x", "cpus:4;mem:1000")
@@ -55,7 +55,7 @@ def test_shares_and_what_is_held_are_told(kind):
         contenders=1,
         priority=7,
         held={"cpus": 1000, "mem": 500_000},
-        # Of mem, of which its policy says nothing, a fair share: all of it.
+        # Its policy does not mention mem, so it gets a fair share: all of it.
         guarantee={"cpus": 500, "mem": 1_000_000},
         limit={"mem": 9000},
     )
@@ -75,7 +75,7 @@ def test_shares_and_what_is_held_are_told(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_what_is_lacking_of_needs_is_told(kind):
+def test_standings_report_unmet_needs(kind):
     h = AllocatorHarness(kind())
     h.framework("f", "a", needs=(Need("a", Resources.of(cpus=2, mem=10), 3),))
     h.agent("x", "cpus:4;mem:1000")
@@ -84,7 +84,7 @@ def test_what_is_lacking_of_needs_is_told(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_whoever_does_not_compete_has_no_position_among_those_who_do(kind):
+def test_inactive_roles_and_frameworks_have_no_position(kind):
     h = AllocatorHarness(kind())
     h.framework("f", "a")
     h.framework("g", "a", "b", active=False)
@@ -93,11 +93,11 @@ def test_whoever_does_not_compete_has_no_position_among_those_who_do(kind):
     assert (standing(h, "a").position, standing(h, "a").contenders) == (1, 1)
     assert (standing(h, "b").position, standing(h, "b").contenders) == (0, 1)
     assert (standing(h, "a", "g").position, standing(h, "a", "g").contenders) == (0, 1)
-    # a/x and the frameworks of a itself.
+    # The two contenders are a/x and the frameworks of a itself.
     assert (standing(h, "a/y").position, standing(h, "a/y").contenders) == (0, 2)
 
 
-def test_positions_follow_the_order():
+def test_positions_follow_the_allocators_offer_order():
     for kind, first in ((DrfAllocator, "b"), (PriorityAllocator, "a")):
         h = AllocatorHarness(kind())
         h.framework("f", "a")
@@ -109,7 +109,7 @@ def test_positions_follow_the_order():
         assert standing(h, {"a": "b", "b": "a"}[first]).position == 2
 
 
-def test_in_a_lottery_those_with_equal_tickets_stand_side_by_side():
+def test_lottery_roles_with_equal_weights_share_a_position():
     h = AllocatorHarness(LotteryAllocator())
     for number, weight in enumerate((1.0, 3.0, 1.0)):
         h.framework(f"f{number}", f"r{number}")
@@ -121,7 +121,7 @@ def test_in_a_lottery_those_with_equal_tickets_stand_side_by_side():
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_whoever_cannot_be_told_of_is_left_out_and_nobody_else(kind):
+def test_standings_omit_only_entries_whose_usage_lookup_fails(kind):
     class Flaky:
         def __init__(self, cluster):
             self.cluster = cluster
@@ -149,7 +149,7 @@ def test_whoever_cannot_be_told_of_is_left_out_and_nobody_else(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_asking_changes_nothing(kind):
+def test_reading_standings_does_not_change_allocations(kind):
     def played(asking: bool) -> list[str]:
         h = AllocatorHarness(kind())
         for number, role in enumerate(("a", "a/b", "c")):

@@ -11,7 +11,7 @@ TOTAL = Resources.parse("cpus:100;mem:1000;disk:10")
 
 
 class Stage:
-    """A roster and a cluster, from which rankings are made."""
+    """A roster and a cluster from which to build rankings."""
 
     def __init__(self, unfair: frozenset[str] = frozenset(), **weights: float) -> None:
         self.roster = Roster(
@@ -43,34 +43,34 @@ def order(ranking: DrfSorter, only: list[Contender] | None = None) -> list[str]:
     return [contender.framework_id for contender in ranking.walk(only)]
 
 
-def test_a_dominant_share_is_the_largest_of_the_parts():
+def test_dominant_share_is_the_largest_resource_share_divided_by_weight():
     shares = Shares({"cpus": 10_000, "mem": 1_000_000}, ())
     assert shares.of({"cpus": 2_000, "mem": 500_000}) == 0.5
     assert shares.of({"cpus": 2_000, "mem": 500_000}, weight=2.0) == 0.25
     assert shares.of({}) == 0.0
 
 
-def test_names_that_the_cluster_does_not_have_do_not_count():
+def test_resources_absent_from_the_cluster_do_not_count_towards_shares():
     shares = Shares({"cpus": 10_000, "gone": 0}, ())
     assert shares.of({"gone": 5, "other": 7, "cpus": 1_000}) == 0.1
 
 
-def test_unfair_names_are_left_out():
+def test_resources_marked_unfair_do_not_count_towards_shares():
     shares = Shares({"cpus": 10_000, "gpus": 1_000}, {"gpus"})
     assert shares.of({"cpus": 1_000, "gpus": 1_000}) == 0.1
 
 
-def test_weighted_shares_that_are_equal_compare_equal():
+def test_equal_weighted_shares_compare_equal_despite_float_rounding():
     # 0.3 / 3 is not 0.1 in floats; 3 / (10 * 3) and 1 / 10 are the same number.
     shares = Shares({"cpus": 10_000}, ())
     assert shares.of({"cpus": 3_000}, weight=3.0) == shares.of({"cpus": 1_000})
 
 
-def test_dominant_of_nothing_is_zero():
+def test_dominant_share_of_no_resources_is_zero():
     assert dominant({}, {"cpus": 1.0}) == 0.0
 
 
-def test_the_lowest_share_comes_first():
+def test_framework_with_the_lowest_share_comes_first():
     stage = Stage()
     for name, text in (("f", "cpus:20"), ("g", "mem:100"), ("h", "cpus:1;mem:300")):
         stage.framework(name)
@@ -78,7 +78,7 @@ def test_the_lowest_share_comes_first():
     assert order(stage.ranking()) == ["g", "f", "h"]
 
 
-def test_roles_come_first_and_frameworks_within_them():
+def test_order_is_by_role_share_and_then_by_framework_share():
     stage = Stage()
     for name, role, text in (
         ("f", "r", "cpus:1"),
@@ -102,7 +102,7 @@ def test_weights_divide_the_shares_of_roles():
     assert why == "share 0.050 against 0.060"
 
 
-def test_what_frameworks_that_left_hold_counts_for_the_role():
+def test_resources_of_departed_frameworks_count_for_their_role():
     stage = Stage()
     stage.framework("f", "r")
     stage.framework("g", "s")
@@ -111,14 +111,14 @@ def test_what_frameworks_that_left_hold_counts_for_the_role():
     assert order(stage.ranking()) == ["g", "f"]
 
 
-def test_a_framework_in_several_roles_is_there_once_for_each():
+def test_multi_role_framework_is_ranked_once_per_role():
     stage = Stage()
     stage.framework("f", "r", "s")
     stage.holds("f", "cpus:10", "r")
     assert [one.role for one in stage.ranking().walk()] == ["s", "r"]
 
 
-def test_among_equals_the_decliners_come_last_then_the_longest_waiting_then_names_decide():
+def test_framework_ties_are_broken_by_decline_then_last_grant_then_name():
     stage = Stage()
     for name in ("a", "b", "c", "d", "e"):
         stage.framework(name)
@@ -128,7 +128,7 @@ def test_among_equals_the_decliners_come_last_then_the_longest_waiting_then_name
     assert order(stage.ranking()) == ["d", "e", "c", "b", "a"]
 
 
-def test_among_equal_roles_one_where_all_declined_comes_last_then_the_longest_waiting():
+def test_role_ties_are_broken_by_decline_and_then_by_last_grant():
     stage = Stage()
     for name, roles in (("a", "r"), ("b", "r"), ("c", "s"), ("d", "t"), ("e", "u")):
         stage.framework(name, roles)
@@ -139,7 +139,7 @@ def test_among_equal_roles_one_where_all_declined_comes_last_then_the_longest_wa
     assert order(stage.ranking()) == ["d", "e", "b", "a", "c"]
 
 
-def test_a_charge_moves_the_framework_and_its_role_back():
+def test_charge_lowers_the_rank_of_the_framework_and_its_role():
     stage = Stage()
     for name, role in (("f", "r"), ("g", "r"), ("h", "s")):
         stage.framework(name, role)
@@ -156,7 +156,7 @@ def test_a_charge_moves_the_framework_and_its_role_back():
     assert why == "share 0.000 against 0.100"
 
 
-def test_a_charge_that_changes_no_share_makes_one_wait_behind_its_equals():
+def test_charge_without_a_share_change_moves_a_framework_behind_its_equals():
     stage = Stage()
     for name in ("f", "g"):
         stage.framework(name)
@@ -167,7 +167,7 @@ def test_a_charge_that_changes_no_share_makes_one_wait_behind_its_equals():
     assert order(ranking) == ["f", "g"]
 
 
-def test_charges_change_neither_the_view_nor_the_contenders():
+def test_charge_modifies_neither_the_cluster_view_nor_the_contenders():
     stage = Stage()
     stage.framework("f")
     stage.holds("f", "cpus:10")
@@ -179,7 +179,7 @@ def test_charges_change_neither_the_view_nor_the_contenders():
 
 
 @pytest.mark.parametrize("others", [2, 100])
-def test_only_some_are_walked_in_the_same_order(others):
+def test_walking_a_subset_of_contenders_keeps_the_ranking_order(others):
     stage = Stage()
     for name, role in (("f", "r"), ("g", "s"), ("h", "r"), ("i", "s")):
         stage.framework(name, role)
@@ -193,8 +193,10 @@ def test_only_some_are_walked_in_the_same_order(others):
 
 
 def tree(*members: str, **weights: float) -> Stage:
-    """Frameworks, each as "name role" or "name role what-it-holds"; weights of roles
-    with "_" for a slash."""
+    """Build a stage from frameworks given as "name role" or "name role resources".
+
+    In the keywords for role weights, "_" stands for a slash.
+    """
     stage = Stage()
     for role, weight in weights.items():
         stage.roster.set_policy(role.replace("_", "/"), RolePolicy(weight=weight))
@@ -206,34 +208,34 @@ def tree(*members: str, **weights: float) -> Stage:
     return stage
 
 
-def test_only_siblings_compete():
-    # b/x holds less than a/x and a/y do, but b more than a.
+def test_only_sibling_roles_are_compared_by_share():
+    # b/x holds less than a/x or a/y, but b holds more than a.
     stage = tree("f a/x cpus:10", "g a/y cpus:12", "h b/x cpus:1", "i b/y cpus:29")
     assert order(stage.ranking()) == ["f", "g", "h", "i"]
 
 
-def test_what_is_held_below_counts_for_all_above():
+def test_subrole_usage_counts_for_all_ancestor_roles():
     stage = tree("f a/b/c cpus:3", "g a/b/d cpus:3", "h a/e cpus:5", "i z cpus:10")
     assert order(stage.ranking()) == ["i", "h", "f", "g"]
 
 
-def test_weights_count_among_siblings_only_also_of_roles_without_frameworks():
+def test_weights_apply_only_among_siblings_including_roles_without_frameworks():
     stage = tree("f a/x cpus:30", "g b/y cpus:20", "h b/z cpus:1", a=2.0, b_y=100.0)
     assert order(stage.ranking()) == ["f", "g", "h"]
 
 
-def test_a_roles_own_frameworks_compete_with_those_below_as_one_more_of_weight_1():
+def test_roles_own_frameworks_rank_as_one_subrole_of_weight_1():
     stage = tree("f a cpus:4", "g a cpus:2", "h a/b cpus:5", "i a/c cpus:7", a=50.0)
     assert order(stage.ranking()) == ["h", "g", "f", "i"]
 
 
-def test_without_anybody_below_that_contends_a_roles_own_frameworks_are_by_themselves():
+def test_roles_own_frameworks_rank_directly_when_no_subrole_contends():
     stage = tree("f a cpus:4", "g a cpus:2", "h b cpus:20")
     stage.holds("left", "cpus:10", "a/gone")
     assert order(stage.ranking()) == ["g", "f", "h"]
 
 
-def test_a_charge_moves_all_roles_on_the_path_back():
+def test_charge_lowers_the_rank_of_every_role_on_the_path():
     stage = tree("f a/b/c", "g a/b/d", "h a/e", "i z")
     ranking = stage.ranking()
     assert order(ranking) == ["f", "g", "h", "i"]
@@ -247,14 +249,14 @@ def test_a_charge_moves_all_roles_on_the_path_back():
     assert order(ranking) == ["i", "h", "g", "f"]
 
 
-def test_a_charge_to_one_that_was_not_walked_to_counts():
+def test_charge_before_the_first_walk_affects_the_order():
     stage = tree("f a/b", "g a/c", "h z cpus:5")
     ranking = stage.ranking()
     ranking.charge(stage.contender("f", "a/b"), Resources.of(cpus=10))
     assert order(ranking) == ["h", "g", "f"]
 
 
-def test_ties_inside_the_tree_are_broken_by_what_happened_below():
+def test_role_ties_are_broken_by_declines_and_grants_in_subroles():
     stage = tree("f a/x/1", "g a/y/1", "h a/z/1", "i a/z/2", "j a")
     stage.contender("f", "a/x/1").declined = True
     stage.contender("h", "a/z/1").declined = True
@@ -264,7 +266,7 @@ def test_ties_inside_the_tree_are_broken_by_what_happened_below():
 
 
 @pytest.mark.long
-def test_a_role_of_a_thousand_levels_costs_no_stack():
+def test_role_nested_a_thousand_levels_deep_does_not_overflow_the_stack():
     stage = tree("f " + "/".join("x" * 1000) + " cpus:1", "g x", "h z cpus:1")
     ranking = stage.ranking()
     assert order(ranking) == ["g", "f", "h"]
@@ -274,7 +276,7 @@ def test_a_role_of_a_thousand_levels_costs_no_stack():
 
 
 @pytest.mark.parametrize("others", [2, 200])
-def test_only_some_of_a_tree_are_walked_in_the_same_order(others):
+def test_walking_a_subset_of_a_role_tree_keeps_the_ranking_order(others):
     members = ["f a/b/c cpus:3", "g a/b cpus:5", "h a cpus:1", "i z cpus:10", "j a/b/d cpus:1"]
     stage = tree(*members, *(f"other{number} a/b/c cpus:0.001" for number in range(others)))
     pairs = [member.split()[:2] for member in members]
@@ -293,13 +295,13 @@ def test_only_some_of_a_tree_are_walked_in_the_same_order(others):
         (("i", "b/y"), ("l", "b/y"), "the same share, 0.000, and waiting longer"),
     ],
 )
-def test_why_one_comes_first_is_told_where_their_paths_part(mine, theirs, why):
+def test_explain_rank_compares_shares_where_the_role_paths_diverge(mine, theirs, why):
     members = ("f a/x cpus:10", "g a/y cpus:2", "h b/x cpus:5", "i b/y", "j a", "k b/x", "l b/y")
     stage = tree(*members)
     assert stage.ranking().explain_rank(stage.contender(*mine), stage.contender(*theirs)) == why
 
 
-def test_positions_are_among_siblings():
+def test_positions_are_relative_to_siblings():
     stage = tree("f a/x cpus:10", "g a/y cpus:2", "h b", "i a cpus:1", "j a cpus:2")
     stage.framework("k", "c")
     stage.roster.change(FrameworkRow("k", "k", ("c",), active=False))
@@ -316,7 +318,7 @@ def test_positions_are_among_siblings():
     }
 
 
-def test_a_role_in_the_tree_whose_holdings_cannot_be_told_takes_only_those_below_along():
+def test_usage_lookup_error_for_a_subrole_excludes_only_its_subtree():
     stage = tree("f a/b/c", "g a/b", "h a", "i a/d", "j z")
     stage.cluster.held_under = _raising_for(  # type: ignore[method-assign]
         "a/b", stage.cluster.held_under
@@ -331,7 +333,7 @@ def test_a_role_in_the_tree_whose_holdings_cannot_be_told_takes_only_those_below
         assert why == "its record is valid"
 
 
-def test_own_frameworks_of_a_role_whose_holdings_cannot_be_told_are_left_out_alone():
+def test_lookup_error_for_a_roles_own_usage_excludes_only_its_own_frameworks():
     stage = tree("f a/b", "g a", "h z")
     stage.cluster.held_by_role = _raising_for(  # type: ignore[method-assign]
         "a", stage.cluster.held_by_role
@@ -340,7 +342,7 @@ def test_own_frameworks_of_a_role_whose_holdings_cannot_be_told_are_left_out_alo
     assert list(stage.failed) == ["g"]
 
 
-def test_one_whose_holdings_cannot_be_told_is_left_out():
+def test_framework_whose_usage_lookup_fails_is_excluded():
     stage = Stage()
     for name in "fghijklmnop":
         stage.framework(name)
@@ -350,7 +352,7 @@ def test_one_whose_holdings_cannot_be_told_is_left_out():
     assert list(stage.failed) == ["f"]
 
 
-def test_a_role_whose_holdings_cannot_be_told_is_left_out():
+def test_role_whose_usage_lookup_fails_is_excluded():
     stage = Stage()
     for name in ("f", "g"):
         stage.framework(name, name)

@@ -94,7 +94,7 @@ async def measure(size):
 
 @pytest.mark.long
 @pytest.mark.extended
-async def test_four_times_the_size_costs_about_four_times_the_work():
+async def test_operator_call_cost_grows_linearly_with_cluster_size():
     small, large = await measure(40), await measure(160)
     ratios = {name: round(large[name] / small[name], 1) for name in small}
     assert {name: ratio for name, ratio in ratios.items() if ratio > 5} == {}

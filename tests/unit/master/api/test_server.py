@@ -1,4 +1,4 @@
-"""What a master answers that does not lead, and how it passes on what it does."""
+"""The responses of a non-leading master, and its redirects of all other calls."""
 
 import asyncio
 
@@ -36,7 +36,7 @@ class Context:
 
 
 class Operator:
-    """That of a leadership."""
+    """The operator service of a leader term."""
 
     async def Execute(self, request, context, caller):
         return op.Response(type=op.Response.DONE)
@@ -60,7 +60,7 @@ async def ask(front, kind):
     return await front.Execute(Call(type=kind), Context())
 
 
-async def test_without_leading_it_says_what_is_about_itself(front, leading):
+async def test_non_leader_answers_calls_about_itself(front, leading):
     assert (await ask(front, Call.GET_HEALTH)).get_health.healthy
     assert (await ask(front, Call.GET_VERSION)).get_version.version_info.version == VERSION
     assert [f.name for f in (await ask(front, Call.GET_FLAGS)).get_flags.flags] == ["port"]
@@ -82,7 +82,7 @@ async def test_without_leading_it_says_what_is_about_itself(front, leading):
 
 
 @pytest.mark.parametrize("known", [True, False])
-async def test_all_else_is_sent_to_the_leader_as_far_as_it_is_known(front, leading, known):
+async def test_non_leader_redirects_other_calls_to_the_leader_if_known(front, leading, known):
     leading.detected = Address("10.0.0.1", 5050) if known else None
     with pytest.raises(Aborted) as asked:
         await ask(front, Call.GET_TASKS)
@@ -96,7 +96,7 @@ async def test_all_else_is_sent_to_the_leader_as_far_as_it_is_known(front, leadi
         leading.require_streams()
 
 
-async def test_a_leadership_answers_itself_until_it_ends(front, leading):
+async def test_leader_serves_calls_until_its_term_ends(front, leading):
     streams = object()
     leading.begin(streams, Operator())
     assert leading.require_streams() is streams
@@ -113,7 +113,7 @@ OWN, OTHER = Address("10.0.0.1", 5050), Address("10.0.0.2", 5050)
 
 
 @pytest.mark.parametrize("detected", [None, OWN])
-async def test_newcomers_wait_while_this_master_may_be_about_to_lead(leading, detected):
+async def test_new_streams_wait_while_this_master_may_become_leader(leading, detected):
     leading.own, leading.detected = OWN, detected
     waiting = asyncio.create_task(leading.wait_for_streams())
     await asyncio.sleep(0)
@@ -124,7 +124,7 @@ async def test_newcomers_wait_while_this_master_may_be_about_to_lead(leading, de
     assert await leading.wait_for_streams() is streams
 
 
-async def test_newcomers_are_sent_on_as_soon_as_another_one_leads(leading):
+async def test_waiting_streams_are_redirected_once_another_master_leads(leading):
     leading.own = OWN
     waiting = asyncio.create_task(leading.wait_for_streams())
     await asyncio.sleep(0)
@@ -134,7 +134,7 @@ async def test_newcomers_are_sent_on_as_soon_as_another_one_leads(leading):
     assert caught.value.leader == str(OTHER)
 
 
-async def test_newcomers_do_not_wait_for_ever(leading, monkeypatch):
+async def test_waiting_streams_time_out_with_not_leader(leading, monkeypatch):
     monkeypatch.setattr("master.api.server.TERM_WAIT_S", 0.01)
     with pytest.raises(NotLeader):
         await leading.wait_for_streams()

@@ -5,7 +5,7 @@ from master.console.cache import Pacer
 from tests.kit.master.core import World
 
 
-def test_longer_ranges_average_and_every_range_is_bounded():
+def test_history_ranges_are_bounded_and_longer_ones_are_averaged():
     recorded = history.History()
     for number in range(1000):
         recorded.add(dict.fromkeys(history.SERIES, number) | {"cpus_used": None})

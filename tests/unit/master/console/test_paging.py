@@ -50,6 +50,6 @@ async def test_only_long_lists_are_cached():
         ("q", "x" * 257),
     ],
 )
-async def test_an_invalid_parameter_is_named(name, value):
+async def test_invalid_paging_parameter_is_named_in_the_error(name, value):
     with pytest.raises(InvalidValue, match=f"^{name}: "):
         await page(NUMBERS, **{name: value})

@@ -40,7 +40,7 @@ def test_a_cell_can_be_set_and_cleared(where, place, key, value):
 
 
 @pytest.mark.parametrize("value", ['1 }, { path = "x"', "1\nowned = 2", "1 # x", '"'])
-def test_the_text_of_a_cell_stays_one_value(value):
+def test_toml_syntax_in_a_cell_is_stored_as_a_single_value(value):
     cells = grid(edit(TEXT, [setting("limit", value)]))["cells"]
     assert [B2, "", "", {"rank": "0", "limit": value}] in cells
     assert len(cells) == len(grid(TEXT)["cells"])

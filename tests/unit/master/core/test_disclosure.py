@@ -75,7 +75,7 @@ def assert_hidden(found, other):
 
 
 @pytest.mark.parametrize("cause", ["holds", "reserved", "guarantee", "dedicated"])
-def test_explanations_hide_the_tenant_in_the_way(cause):
+def test_explanations_hide_the_tenant_that_blocks_the_resources(cause):
     world = Tenants()
     agent = world.agent(resources=f"cpus({SECRET}):4" if cause == "reserved" else "cpus:4;mem:64")
     other = world.other()
@@ -118,7 +118,7 @@ async def test_a_preempted_framework_does_not_learn_who_preempts_it():
     assert_hidden(agent.take(), other)
 
 
-def test_a_plan_reclaims_without_naming_the_claimant():
+def test_plan_reclaim_does_not_name_the_claiming_tenant():
     world = Tenants(PlanAllocator)
     agent = world.agent(resources="cpus:2;mem:64")
     group = '[[group]]\nname = "all"\nslot = "cpus:1"'
@@ -140,7 +140,7 @@ def test_a_plan_reclaims_without_naming_the_claimant():
     world.assert_explanation_hides(own, other)
 
 
-def test_a_lender_with_a_limit_is_not_named():
+def test_explanations_hide_a_lender_that_reached_its_lend_limit():
     world = Tenants(PlanAllocator)
     world.agent(resources="cpus:4;mem:256")
     group = '[[group]]\nname = "all"\nslot = "cpus:1"'
@@ -187,7 +187,7 @@ def test_the_cell_state_and_commit_results_hide_other_roles():
     assert_hidden(own.commit(own.claim("a", dedicated), own.claim("b", agent, "cpus:9")), other)
 
 
-def test_a_withdrawn_watch_ends_at_once():
+def test_cell_watch_ends_at_once_when_permission_is_revoked():
     world = Tenants()
     world.agent()
     own = SharedFramework(world.login("ann"), role="ads")

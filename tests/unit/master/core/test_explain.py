@@ -1,4 +1,4 @@
-"""Explanations: why a framework, or a task that waits, gets what it gets."""
+"""Explanations of why a framework or a pending task does or does not get resources."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def need(framework, text, name=""):
 # ---- What never fits ---------------------------------------------------------------------
 
 
-def test_more_than_any_agent_has(world):
+def test_reports_a_need_larger_than_any_agent(world):
     world.agent(resources="cpus:2;mem:100")
     world.agent(resources="cpus:1;mem:200")
     framework = world.framework()
@@ -46,7 +46,7 @@ def test_more_than_any_agent_has(world):
     )
 
 
-def test_each_part_is_there_but_not_on_one_agent(world):
+def test_reports_a_need_that_no_single_agent_can_satisfy(world):
     world.agent(resources="cpus:8;mem:100")
     world.agent(resources="cpus:1;mem:8000;ports:[80-80]")
     framework = world.framework()
@@ -56,13 +56,13 @@ def test_each_part_is_there_but_not_on_one_agent(world):
     )
 
 
-def test_no_agent_at_all(world):
+def test_reports_that_no_agent_is_connected(world):
     framework = world.framework()
     need(framework, "cpus:1", "web")
     assert findings(framework)[0] == "'web' needs cpus:1, and no agent is connected"
 
 
-def test_an_agent_that_is_away_does_not_count(world):
+def test_disconnected_agent_is_not_counted_as_connected(world):
     world.agent().disconnect()
     framework = world.framework()
     need(framework, "cpus:1")
@@ -70,7 +70,7 @@ def test_an_agent_that_is_away_does_not_count(world):
 
 
 @pytest.mark.parametrize(("count", "words"), [(1, "the 1 agent"), (2, "the 2 agents")])
-def test_a_constraint_that_no_agent_meets(world, count, words):
+def test_reports_a_constraint_that_no_agent_matches(world, count, words):
     for _ in range(count):
         world.agent()
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="u"))
@@ -85,7 +85,7 @@ def test_a_constraint_that_no_agent_meets(world, count, words):
 # ---- What does not fit now ------------------------------------------------------------------
 
 
-def test_what_is_in_use_now(world):
+def test_reports_a_need_blocked_by_cpus_in_use(world):
     agent = world.agent(resources="cpus:4;mem:100")
     framework = world.framework()
     framework.start("t1", text="cpus:2.5;mem:10")
@@ -95,7 +95,7 @@ def test_what_is_in_use_now(world):
     assert "needs" not in findings(framework)[0]
 
 
-def test_ports_that_are_in_use_now(world):
+def test_reports_a_need_blocked_by_ports_in_use(world):
     world.agent(resources="cpus:4;ports:[80-81]")
     framework = world.framework()
     framework.start("t1", text="cpus:1;ports:[80-80]")
@@ -105,7 +105,7 @@ def test_ports_that_are_in_use_now(world):
     )
 
 
-def test_what_the_framework_has_in_its_hands_is_there(world):
+def test_reports_the_unanswered_offer_that_covers_a_need(world):
     world.agent()
     framework = world.framework()
     framework.offers()
@@ -116,7 +116,7 @@ def test_what_the_framework_has_in_its_hands_is_there(world):
 # ---- How the framework stands ------------------------------------------------------------------
 
 
-def test_a_framework_that_is_away(world):
+def test_reports_that_a_disconnected_framework_gets_no_offers(world):
     framework = world.framework(failover_timeout=60.0)
     framework.disconnect()
     assert findings(framework) == [
@@ -127,13 +127,13 @@ def test_a_framework_that_is_away(world):
     ]
 
 
-def test_an_offer_that_is_due(world):
+def test_reports_an_offer_due_in_the_next_cycle(world):
     framework = world.framework()
     world.agent()
     assert findings(framework)[0] == "an offer is due in the next allocation cycle"
 
 
-def test_many_offers_in_its_hands(world):
+def test_reports_unanswered_offers_naming_at_most_five_hosts(world):
     for number in range(7):
         world.agent(f"host{number}")
     framework = world.framework()
@@ -143,7 +143,7 @@ def test_many_offers_in_its_hands(world):
     )
 
 
-def test_when_the_last_offer_was(world):
+def test_reports_the_age_of_the_last_offer(world):
     world.agent()
     framework = world.framework()
     framework.decline(*framework.offers())
@@ -153,7 +153,7 @@ def test_when_the_last_offer_was(world):
     assert findings(framework)[-1] == "its last offer was sent 0.0 s ago; 1 in total"
 
 
-def test_what_it_declined_itself(world):
+def test_reports_an_agent_filtered_by_the_frameworks_own_decline(world):
     world.agent("web1")
     framework = world.framework()
     framework.decline(*framework.offers(), refuse_s=3600)
@@ -162,7 +162,7 @@ def test_what_it_declined_itself(world):
     assert "(filtered)" in text
 
 
-def test_reasons_keep_the_allocators_words_and_are_not_endless():
+def test_skip_reasons_keep_the_allocator_message_and_are_capped_at_20():
     skips = [Skip("filtered", f"web{n}: declined", f"m-S{n}") for n in range(25)]
     found = explain._skip_findings(skips)
     assert found[0] == "web0: declined (filtered)"
@@ -170,7 +170,7 @@ def test_reasons_keep_the_allocators_words_and_are_not_endless():
     assert len(found) == 21
 
 
-def test_a_framework_whose_tasks_run_and_that_waits_for_nothing_is_said_to():
+def test_reports_running_tasks_and_no_unmet_needs():
     world = World()
     world.agent()
     framework = world.framework()
@@ -191,14 +191,14 @@ def task_findings(framework, task_id="t1"):
     return explain.task_findings(world.cluster, record, task)
 
 
-def test_a_task_that_nothing_was_heard_of(world):
+def test_task_without_updates_is_reported_as_staging(world):
     world.agent("web1")
     framework = world.framework()
     framework.start("t1")
     assert task_findings(framework) == ["task 't1' is STAGING on web1"]
 
 
-def test_a_task_that_failed_says_why(world):
+def test_failed_task_is_reported_with_its_reason_and_message(world):
     agent = world.agent("web1")
     framework = world.framework()
     framework.start("t1")
@@ -215,7 +215,7 @@ def test_a_task_that_failed_says_why(world):
     ]
 
 
-def test_a_reason_of_a_newer_agent_is_shown_by_its_number(world):
+def test_unknown_status_reason_is_shown_as_a_number(world):
     agent = world.agent("web1")
     framework = world.framework()
     framework.start("t1")
@@ -223,7 +223,7 @@ def test_a_reason_of_a_newer_agent_is_shown_by_its_number(world):
     assert task_findings(framework)[1] == "777"
 
 
-def test_a_status_without_a_word_adds_nothing(world):
+def test_status_without_reason_or_message_adds_no_finding(world):
     agent = world.agent("web1")
     framework = world.framework()
     framework.start("t1")
@@ -231,7 +231,7 @@ def test_a_status_without_a_word_adds_nothing(world):
     assert task_findings(framework) == ["task 't1' is RUNNING on web1"]
 
 
-def test_a_task_of_parties_that_are_away(world):
+def test_task_findings_report_a_disconnected_agent_and_framework(world):
     agent = world.agent("web1")
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -247,7 +247,7 @@ def test_a_task_of_parties_that_are_away(world):
     ]
 
 
-def test_a_task_of_an_agent_that_is_gone(world):
+def test_task_of_an_unregistered_agent_is_reported_as_lost(world):
     agent = world.agent("web1")
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -261,7 +261,7 @@ def test_a_task_of_an_agent_that_is_gone(world):
 # ---- Agents that do not answer ---------------------------------------------------------------
 
 
-def test_a_disconnected_agent_is_unreachable_and_so_is_one_that_was_taken_for_lost(world):
+def test_disconnected_and_timed_out_agents_are_reported_as_unreachable(world):
     agent = world.agent()
     framework = world.framework()
     agent.disconnect()

@@ -1,4 +1,4 @@
-"""Where a role or a framework stands, in sentences."""
+"""Explanations of the share and rank of roles and frameworks."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def role_findings(world, role):
     return explain.role_findings(world.cluster, role, world.clock.now())
 
 
-def test_a_framework_stands_below_its_role_and_the_roles_above_that(world, allocator):
+def test_framework_share_is_listed_after_its_ancestor_roles_and_its_role(world, allocator):
     framework = world.framework("f", roles=["a/b"], capabilities=[MULTI_ROLE])
     own = standing("a/b", framework.id, 2, 3, lacking={"cpus": 1500})
     allocator.fixed_standings = (
@@ -59,7 +59,7 @@ def test_a_framework_stands_below_its_role_and_the_roles_above_that(world, alloc
     ]
 
 
-def test_of_a_role_those_below_it_are_listed_in_their_order(world, allocator):
+def test_role_standings_list_subroles_then_frameworks_by_rank(world, allocator):
     world.framework("f", roles=["a/b"], capabilities=[MULTI_ROLE])
     allocator.fixed_standings = (
         standing("a/c", position=0, contenders=1),
@@ -79,7 +79,7 @@ def test_of_a_role_those_below_it_are_listed_in_their_order(world, allocator):
     ]
 
 
-def test_whoever_wants_nothing_is_not_in_the_order(world, allocator):
+def test_role_that_accepts_no_offers_is_reported_as_unranked(world, allocator):
     world.framework("f", role="a")
     allocator.fixed_standings = (standing("a", position=0, contenders=2),)
     assert role_findings(world, "a")[0] == (
@@ -87,7 +87,7 @@ def test_whoever_wants_nothing_is_not_in_the_order(world, allocator):
     )
 
 
-def test_what_is_said_of_a_role_is_told_with_what_it_lacks_and_what_binds(world):
+def test_role_findings_report_guarantee_limits_and_dedicated_agents(world):
     world.agent(resources="cpus:4;mem:400")
     framework = world.framework("f", role="a/b")
     framework.start("t", text="cpus:2;mem:100")
@@ -110,7 +110,7 @@ def test_what_is_said_of_a_role_is_told_with_what_it_lacks_and_what_binds(world)
     assert "the limit of role 'a' is cpus:5" in role_findings(world, "a/b")
 
 
-def test_each_framework_of_the_role_says_what_it_waits_for(world):
+def test_role_findings_report_why_each_framework_is_waiting(world):
     busy = world.framework("busy", role="a")
     away = world.framework("away", role="a", failover_timeout=60)
     away.disconnect()
@@ -121,12 +121,12 @@ def test_each_framework_of_the_role_says_what_it_waits_for(world):
     assert f"framework 'away' ({away.id}) is not connected" in found
 
 
-def test_roles_below_are_named_and_an_empty_role_says_so(world):
+def test_findings_for_an_empty_role_list_its_subroles(world):
     world.framework("f", roles=["a/b/c", "a/d"], capabilities=[MULTI_ROLE])
     found = role_findings(world, "a")
     assert found == ["subroles: a/b/c, a/d", "no framework is in the role itself"]
 
 
-def test_a_role_that_nobody_has_is_not_found(world):
+def test_unknown_role_raises_not_found(world):
     with pytest.raises(NotFound, match="'b'"):
         role_findings(world, "b")

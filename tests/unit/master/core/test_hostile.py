@@ -1,4 +1,4 @@
-"""Messages whose fields may hold anything: no call raises, and the account stays in order."""
+"""Fuzzed calls: none raises, and the ledger stays consistent."""
 
 import math
 import random
@@ -19,7 +19,7 @@ TEXTS = ["", "a", "*", ".", "a/b", "a\0b", "ü" * 200, "x" * 300, "\u202e", "cpu
 
 
 class RandomInputs:
-    """Fills messages with values that are ids in use, odd, or out of every bound."""
+    """Fuzzer that fills messages with ids in use, unusual values and out-of-range values."""
 
     def __init__(self, seed, ids):
         self.random = random.Random(seed)
@@ -77,7 +77,7 @@ class RandomInputs:
                 return rng.choice(WHOLE)
 
     def mend(self, call, world):
-        """Put enough of a scheduler's call in order for the rest of it to be looked at."""
+        """Make enough of a scheduler call valid for the master to process the rest."""
         live = list(world.cluster.offers.values())
         if not live or self.random.random() < 0.2:
             return
@@ -110,7 +110,7 @@ class RandomInputs:
                 info.ClearField(name)
 
     def mend_update(self, update, framework, tasks):
-        """The same for an agent's."""
+        """Make enough of an agent's update valid for the master to process the rest."""
         if self.random.random() < 0.8:
             update.framework_id.value = framework.id
         if tasks and self.random.random() < 0.8:
@@ -120,7 +120,7 @@ class RandomInputs:
 
 
 def scene():
-    """A world with something of everything, and the ids that are in use there."""
+    """Return a world with agents, a framework and tasks, and the ids in use there."""
     world = World()
     agents = [world.agent(resources="cpus:8;mem:4096;ports:[1-100]") for _ in range(2)]
     framework = world.framework(failover_timeout=60.0)
@@ -132,7 +132,7 @@ def scene():
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_no_call_of_a_scheduler_raises_or_breaks_the_account(seed):
+def test_fuzzed_scheduler_calls_never_raise_or_corrupt_the_ledger(seed):
     world, _, framework, ids = scene()
     rng = RandomInputs(seed, ids)
     kinds = [kind for kind in sched.Call.Type.values() if kind != sched.Call.TEARDOWN]
@@ -156,7 +156,7 @@ def test_no_call_of_a_scheduler_raises_or_breaks_the_account(seed):
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_no_call_of_an_agent_raises_or_breaks_the_account(seed):
+def test_fuzzed_agent_calls_never_raise_or_corrupt_the_ledger(seed):
     world, (agent, other), framework, ids = scene()
     rng = RandomInputs(seed, ids)
     kinds = [kind for kind in agent_pb2.Call.Type.values() if kind != agent_pb2.Call.UNREGISTER]
@@ -165,7 +165,7 @@ def test_no_call_of_an_agent_raises_or_breaks_the_account(seed):
         rng.message(call)
         call.type = rng.random.choice(kinds)
         if call.type == agent_pb2.Call.REGISTER:
-            # As much of it in order as is needed for the rest to be looked at.
+            # Make enough of the call valid for the master to process the rest.
             info = call.register.agent_info
             info.CopyFrom(agent.info)
             call.register.protocol_version = 1
@@ -183,8 +183,8 @@ def test_no_call_of_an_agent_raises_or_breaks_the_account(seed):
     world.check()
 
 
-def test_the_dice_reach_every_kind_of_field():
-    """Else the tests above prove less than they seem to."""
+def test_fuzzer_populates_every_top_level_call_field():
+    """Ensure that the tests above cover as much as they appear to."""
     rng = RandomInputs(0, ["a"])
     seen: set[str] = set()
     for _ in range(200):

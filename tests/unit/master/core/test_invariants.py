@@ -1,4 +1,4 @@
-"""The proof itself: each kind of disagreement among the records is found."""
+"""The invariant checker, which must detect each kind of inconsistency between records."""
 
 import pytest
 
@@ -13,7 +13,7 @@ from tests.kit.master.core import World
 
 
 class Scene:
-    """A world in good order with one of everything."""
+    """Consistent world with one record of each kind."""
 
     def __init__(self):
         self.world = World()
@@ -189,13 +189,13 @@ DAMAGES = [
 
 
 @pytest.mark.parametrize("damage", DAMAGES, ids=lambda damage: damage.__name__)
-def test_a_disagreement_is_found(scene, damage):
+def test_check_detects_each_kind_of_inconsistency(scene, damage):
     damage(scene)
     with pytest.raises(InternalError):
         check(scene.cluster)
 
 
-def test_what_lingers_in_good_order_is_no_disagreement(scene):
+def test_check_accepts_lingering_resources_of_a_removed_framework(scene):
     scene.teardown()
     check(scene.cluster)
     assert scene.cluster.completed_frameworks[scene.ended.id].completed_tasks[-1].state == (

@@ -100,7 +100,7 @@ def test_a_task_backfills_a_hold_only_if_its_limit_ends_in_time(limit_s, start_s
     assert small.limits == [50.0 if limit_s == 50 else 0]
 
 
-def test_a_hold_beyond_the_share_survives_backfill_while_others_have_no_backlog():
+def test_hold_beyond_the_fair_share_survives_backfill_if_others_have_no_backlog():
     scene = Scene(victims="youngest")
     scene.submit(0, "busy", CPU, 1, 100.0, 100.0)
     scene.submit(1, "large", Resources.of(cpus=4), 1, 5.0)
@@ -113,7 +113,7 @@ def test_a_hold_beyond_the_share_survives_backfill_while_others_have_no_backlog(
     assert scene.runners["large"].starts == [pytest.approx(100, abs=0.1)]
 
 
-def test_a_hold_ends_when_the_task_in_its_way_outlives_the_horizon():
+def test_hold_is_released_when_the_blocking_task_outlives_the_horizon():
     scene, why_small, why_large = Scene(), [], []
     scene.submit(0, "service", CPU, 1, 1000.0)
     scene.submit(1, "large", Resources.of(cpus=4), 1, 5.0)

@@ -1,4 +1,4 @@
-"""The face of the core: streams, operators, and time: windows, deadlines, pauses of our own."""
+"""The core's facade: streams, operator calls, allocation windows, deadlines and process pauses."""
 
 import math
 
@@ -35,7 +35,7 @@ def world():
 
 
 class Counting(Allocator):
-    """Counts its cycles, grants nothing, and raises what it is told to."""
+    """Allocator that counts its cycles, grants nothing, and raises a configured error."""
 
     def __init__(self):
         self.cycles = []
@@ -75,7 +75,7 @@ def counting(**options):
 # ---- Streams ---------------------------------------------------------------------------
 
 
-def test_a_new_master_has_nothing_to_do():
+def test_new_master_has_no_pending_deadline():
     outbox = RecordingOutbox()
     master = Master(
         Options(), pb.MasterInfo(id="m"), MasterIds("m", lambda: b""), outbox, Counting()
@@ -84,27 +84,27 @@ def test_a_new_master_has_nothing_to_do():
 
 
 @pytest.mark.parametrize("kind", [Call.UPDATE, Call.PONG, 77])
-def test_an_agent_that_has_not_registered_is_cut_off(world, kind):
+def test_call_from_an_unregistered_agent_closes_the_stream(world, kind):
     link = world.link()
     world.core.agent_call(link, Call(type=kind), world.clock.now())
     assert world.outbox.closed[link] == "the agent is not registered on this stream"
 
 
 @pytest.mark.parametrize("kind", [Call.UNKNOWN, 77, -1])
-def test_a_call_that_no_agent_makes_is_dropped(world, kind):
+def test_unknown_agent_call_type_is_dropped(world, kind):
     agent = world.agent()
     agent.call(type=kind)
     assert world.outbox.drops == [("agent-call-unknown", {"agent": agent.id, "call": kind})]
     assert world.cluster.agents[agent.id].connected
 
 
-def test_the_end_of_a_stream_that_never_registered_is_nothing(world):
+def test_disconnect_of_an_unregistered_stream_is_ignored(world):
     world.core.agent_disconnected(world.link(), world.clock.now())
     assert world.outbox.drops == []
 
 
 @pytest.mark.parametrize("kind", sorted(Call.Type.values()))
-def test_an_empty_call_of_an_agent_stops_nothing(world, kind):
+def test_empty_agent_call_does_not_affect_other_agents(world, kind):
     agent, other = world.agent(), world.agent()
     agent.call(type=kind)
     assert world.cluster.agents[other.id].connected
@@ -114,7 +114,7 @@ def test_an_empty_call_of_an_agent_stops_nothing(world, kind):
 
 
 @pytest.mark.parametrize("weight", [0.0, -1.0, math.nan, math.inf])
-def test_a_weight_that_is_none_is_refused_and_changes_nothing(weight):
+def test_invalid_weight_is_refused_and_changes_nothing(weight):
     world = counting()
     with pytest.raises(InvalidValue, match=r"weights\[web\]"):
         world.core.set_weight("web", weight, world.clock.now())
@@ -122,7 +122,7 @@ def test_a_weight_that_is_none_is_refused_and_changes_nothing(weight):
     assert world.script.received == []
 
 
-def test_a_weight_of_what_is_no_role_is_refused():
+def test_weight_for_an_invalid_role_name_is_refused():
     with pytest.raises(InvalidValue, match="role"):
         counting().core.set_weight("a b", 1.0, World().clock.now())
 
@@ -136,7 +136,7 @@ def test_a_weight_takes_effect_with_the_next_allocation():
     assert len(world.script.cycles) == 1
 
 
-def test_a_weight_shifts_what_the_next_offers_are(world):
+def test_offers_are_distributed_in_proportion_to_role_weights(world):
     world.core.set_weight("heavy", 10.0, world.clock.now())
     light = world.framework("light", role="light")
     heavy = world.framework("heavy", role="heavy")
@@ -147,7 +147,7 @@ def test_a_weight_shifts_what_the_next_offers_are(world):
     assert counts == [2, 20]
 
 
-def test_an_operator_tears_a_framework_down(world):
+def test_operator_teardown_removes_the_framework_and_closes_its_stream(world):
     framework = world.framework()
     world.core.teardown(framework.id, world.clock.now())
     ended = world.cluster.completed_frameworks[framework.id]
@@ -159,7 +159,7 @@ def test_an_operator_tears_a_framework_down(world):
         world.core.teardown("nobody", world.clock.now())
 
 
-def test_an_operator_kills_a_task(world):
+def test_operator_kill_is_sent_to_the_agent_with_its_policy(world):
     agent, framework = world.agent(), world.framework()
     framework.start("t1")
     agent.take()
@@ -174,7 +174,7 @@ def test_an_operator_kills_a_task(world):
 # ---- Allocation ------------------------------------------------------------------------
 
 
-def test_all_changes_within_the_window_make_one_cycle():
+def test_changes_within_the_allocation_window_trigger_one_cycle():
     world = counting(allocation_window_s=0.01)
     for _ in range(5):
         world.agent()
@@ -193,14 +193,14 @@ def test_an_idle_master_allocates_nothing():
     assert len(world.script.cycles) == 1
 
 
-def test_allocation_never_takes_more_than_its_share_of_the_time():
+def test_allocation_cycles_are_spaced_to_respect_the_load_limit():
     world = counting(allocation_window_s=0.01, allocation_load=0.2)
     readings = iter([0.0, 2.0, 10.0, 10.1])
     world.agent()
     world.clock.advance(0.01)
     world.core.tick(world.clock.now(), lambda: next(readings))
     world.agent()
-    # It took 2 s, so that the next one may begin 10 s after it did.
+    # The cycle took 2 s, so the next one may start 10 s after its start.
     assert world.core.next_deadline_s() == pytest.approx(world.clock.monotonic_s + 10)
     world.clock.advance(9.9)
     world.core.tick(world.clock.now(), lambda: next(readings))
@@ -210,7 +210,7 @@ def test_allocation_never_takes_more_than_its_share_of_the_time():
     assert len(world.script.cycles) == 2
 
 
-def test_while_the_shell_is_behind_a_cycle_waits_but_not_for_ever():
+def test_allocation_is_postponed_for_a_bounded_time_during_an_input_backlog():
     world = counting(allocation_window_s=0.01)
     world.agent()
     waited_s = 0.0
@@ -221,7 +221,7 @@ def test_while_the_shell_is_behind_a_cycle_waits_but_not_for_ever():
         world.clock.advance(due_s - world.clock.monotonic_s)
         world.core.tick(world.clock.now(), behind=True)
     assert POSTPONE_S <= waited_s <= POSTPONE_S + 0.03
-    # The next one waits as long again.
+    # The next cycle is postponed just as long.
     world.agent()
     world.clock.advance(0.01)
     world.core.tick(world.clock.now(), behind=True)
@@ -231,7 +231,7 @@ def test_while_the_shell_is_behind_a_cycle_waits_but_not_for_ever():
     assert len(world.script.cycles) == 2
 
 
-def test_it_waits_longer_while_many_answers_are_on_their_way():
+def test_allocation_is_postponed_longer_with_many_outstanding_offers():
     world = counting(allocation_window_s=0.01)
     world.agent()
     world.cluster.offers.update({f"o{n}": None for n in range(MANY_OFFERS + 1)})
@@ -242,7 +242,7 @@ def test_it_waits_longer_while_many_answers_are_on_their_way():
     assert MAX_POSTPONE_S <= world.clock.monotonic_s - begun_s <= MAX_POSTPONE_S + 0.03
 
 
-def test_an_offer_whose_answer_may_be_unread_does_not_expire_but_not_for_ever():
+def test_offer_expiry_is_delayed_for_a_bounded_time_during_an_input_backlog():
     world = World(Options(offer_timeout_s=5.0, first_offer_timeout_s=1.0))
     world.agent()
     framework = world.framework()
@@ -256,7 +256,7 @@ def test_an_offer_whose_answer_may_be_unread_does_not_expire_but_not_for_ever():
     assert 6.0 <= world.clock.monotonic_s - offer.made_s <= 6.5
 
 
-def test_when_all_is_read_an_offer_without_an_answer_is_over():
+def test_unanswered_offer_expires_once_the_input_backlog_clears():
     world = World(Options(offer_timeout_s=5.0, first_offer_timeout_s=1.0))
     world.agent()
     (offer,) = world.framework().offers()
@@ -272,7 +272,7 @@ def test_when_all_is_read_an_offer_without_an_answer_is_over():
     assert offer.id.value not in world.cluster.offers
 
 
-def test_a_strained_master_limits_outstanding_offers_but_serves_the_lowest_share(monkeypatch):
+def test_overloaded_master_limits_offers_but_serves_the_lowest_share(monkeypatch):
     monkeypatch.setattr(master, "MANY_OFFERS", 30)
     world = World()
     for _ in range(100):
@@ -294,7 +294,7 @@ def test_a_strained_master_limits_outstanding_offers_but_serves_the_lowest_share
     assert cycle() == 100
 
 
-def test_the_time_that_cycles_take_is_counted():
+def test_total_and_longest_cycle_durations_are_recorded():
     world = counting(allocation_window_s=0.01)
     readings = iter([0.0, 2.0, 10.0, 10.5])
     for _ in range(2):
@@ -305,7 +305,7 @@ def test_the_time_that_cycles_take_is_counted():
     assert world.cluster.allocation.longest_s == 2.0
 
 
-def test_the_allocator_is_woken_when_it_asked_to_be():
+def test_allocation_runs_at_the_wake_time_the_allocator_requests():
     world = counting()
     world.agent()
     world.settle()
@@ -318,7 +318,7 @@ def test_the_allocator_is_woken_when_it_asked_to_be():
     assert len(world.script.cycles) == 2
 
 
-def test_an_allocator_that_raises_is_asked_again_a_second_later_and_nothing_is_forgotten():
+def test_allocation_is_retried_one_second_after_the_allocator_raises():
     world = counting()
     world.agent()
     world.script.error = ZeroDivisionError("a plug-in's fault")
@@ -331,7 +331,7 @@ def test_an_allocator_that_raises_is_asked_again_a_second_later_and_nothing_is_f
     assert len(world.script.cycles) == 2
 
 
-def test_a_record_that_the_allocator_could_not_use_is_said_once_for_each_time():
+def test_allocator_record_failure_is_logged_once_per_occurrence():
     world = counting()
     world.script.failures = lambda: {"m-0000": Failure(world.failed, "RuntimeError: odd")}
     for world.failed in (1, 1, 2):
@@ -341,7 +341,7 @@ def test_a_record_that_the_allocator_could_not_use_is_said_once_for_each_time():
     assert world.outbox.drops == [expected, expected]
 
 
-def test_a_step_that_raises_leaves_the_others_due():
+def test_timer_that_raises_does_not_lose_other_timers():
     world = World()
     first, second = world.agent(), world.agent()
     world.cluster.timers.set(("heartbeat", "nobody"), world.clock.monotonic_s + 10)
@@ -358,7 +358,7 @@ def test_a_step_that_raises_leaves_the_others_due():
 
 
 def stop(world, seconds):
-    """SIGSTOP, and SIGCONT `seconds` later: nothing is read in between."""
+    """Simulate SIGSTOP, then SIGCONT `seconds` later, with no input read in between."""
     world.clock.advance(seconds)
     world.core.tick(world.clock.now())
 
@@ -374,7 +374,7 @@ def test_a_pause_of_the_master_makes_no_agent_unreachable(world):
     assert world.cluster.counters["agents_unreachable"] == 0
 
 
-def test_after_a_pause_an_agent_has_the_full_time_to_come_back(world):
+def test_master_pause_restarts_the_agent_reregistration_timeout(world):
     agent, framework = world.agent(), world.framework(failover_timeout=1e6)
     framework.start("t1")
     agent.disconnect()
@@ -387,7 +387,7 @@ def test_after_a_pause_an_agent_has_the_full_time_to_come_back(world):
     assert world.cluster.agents[agent.id].unreachable is not None
 
 
-def test_after_a_pause_pings_are_counted_anew(world):
+def test_master_pause_resets_the_unanswered_ping_count(world):
     agent = world.agent()
     world.advance(75)
     assert world.cluster.agents[agent.id].pings_unanswered == 5
@@ -398,7 +398,7 @@ def test_after_a_pause_pings_are_counted_anew(world):
     assert world.cluster.agents[agent.id].unreachable is not None
 
 
-def test_after_a_pause_offers_may_be_answered_as_long_as_ever():
+def test_master_pause_restarts_the_offer_timeout():
     world = World(Options(first_offer_timeout_s=30.0))
     world.agent()
     framework = world.framework()
@@ -413,9 +413,11 @@ def test_after_a_pause_offers_may_be_answered_as_long_as_ever():
 
 
 @pytest.mark.parametrize(("timeout", "left"), [(10.0, 10.0), (80.0, 75.0), (1000.0, 925.0)])
-def test_after_a_pause_a_framework_has_time_to_come_back(world, timeout, left):
-    """As much as it had left (our own timers tell to 15 s when the pause began), and at
-    least its whole time-out, of a long one as much as an agent gets."""
+def test_master_pause_extends_the_framework_failover_timeout(world, timeout, left):
+    """Restore the time that the framework had left (the master's timers locate the start of the
+    pause to within 15 s), and at least the full failover timeout or, if that is long, the agent
+    timeout.
+    """
     world.agent()
     framework = world.framework(failover_timeout=timeout)
     framework.disconnect()
@@ -427,11 +429,11 @@ def test_after_a_pause_a_framework_has_time_to_come_back(world, timeout, left):
     assert framework.id not in world.cluster.frameworks
 
 
-def test_a_short_pause_gives_the_time_back_and_as_much_again_to_be_heard(world):
+def test_short_master_pause_extends_the_agent_timeout_by_the_delay(world):
     agent = world.agent()
     agent.disconnect()
     world.advance(74)
-    stop(world, 3)  # two seconds late for the agent's end
+    stop(world, 3)  # 2 s past the agent's deadline
     assert world.cluster.agents[agent.id].unreachable is None
     world.advance(1.9)
     assert world.cluster.agents[agent.id].unreachable is None
@@ -439,7 +441,7 @@ def test_a_short_pause_gives_the_time_back_and_as_much_again_to_be_heard(world):
     assert world.cluster.agents[agent.id].unreachable is not None
 
 
-def test_short_pauses_one_after_the_other_do_not_keep_a_silent_agent(world):
+def test_repeated_short_pauses_still_let_an_unresponsive_agent_time_out(world):
     agent = world.agent()
     pauses = 0
     while (deadline_s := world.core.next_deadline_s()) is not None:
@@ -450,14 +452,14 @@ def test_short_pauses_one_after_the_other_do_not_keep_a_silent_agent(world):
     assert world.cluster.agents[agent.id].unreachable is not None
 
 
-def test_a_wake_up_that_is_a_little_late_is_none(world):
+def test_slightly_late_wake_up_is_not_reported_as_a_pause(world):
     world.agent()
     stop(world, 15.9)
     assert world.outbox.drops == []
 
 
 @pytest.mark.parametrize("step_s", [3600.0, -3600.0])
-def test_a_step_of_the_wall_clock_ends_nothing(world, step_s):
+def test_wall_clock_step_does_not_time_out_agents_or_frameworks(world, step_s):
     agent, framework = world.agent(), world.framework(failover_timeout=60.0)
     framework.offers()
     framework.disconnect()

@@ -1,4 +1,4 @@
-"""What the allocator could not use is said and counted; others are served."""
+"""Reporting of records that the allocator cannot process, while others are still served."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.kit.master.core import World
 
 
 class Failing(DrfAllocator):
-    """Says of one record that it raised, as often as `count`."""
+    """Allocator that reports `count` failures for one record."""
 
     count = 1
 
@@ -18,7 +18,7 @@ class Failing(DrfAllocator):
         return {"f1": Failure(self.count, "KeyError: 'x'")}
 
 
-def test_a_record_that_fails_is_said_once_for_each_time() -> None:
+def test_allocator_record_failure_is_logged_once_per_occurrence() -> None:
     allocator = Failing(AllocatorOptions())
     world = World(allocator=allocator)
     world.agent()

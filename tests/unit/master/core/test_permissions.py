@@ -39,7 +39,7 @@ def subscribe(world, principal, user="nobody", **fields):
 # --- Frameworks ----------------------------------------------------------------------------------
 
 
-def test_the_principal_comes_from_the_login(world):
+def test_framework_principal_is_taken_from_authentication(world):
     framework = world.login("ann").framework()
     assert world.cluster.frameworks[framework.id].info.principal == "ann"
     assert "does not match the authenticated principal 'ann'" in subscribe_claiming(world, "ann")
@@ -68,7 +68,7 @@ def test_every_role_is_authorized_on_subscribing_and_updating(world):
 @pytest.mark.parametrize("failover", [False, True])
 def test_only_its_owner_can_use_a_framework_id(world, failover):
     framework = world.login("ann").framework(failover_timeout=60)
-    # A new leader has not heard of the framework from any agent.
+    # No agent has reported the framework to the new leader.
     leader = world.next_leader() if failover else world
     for principal in ("bob", "admin"):
         assert "another principal owns this ID" in subscribe(
@@ -97,7 +97,7 @@ def test_owner_records_of_active_and_removed_frameworks_are_bounded(world, monke
     assert [each.id in kept for each in frameworks] == [False, True, True, False, True]
 
 
-def test_an_open_master_records_no_owners():
+def test_master_without_authentication_records_no_owners():
     world = SecuredWorld(OPEN)
     world.agent()
     world.framework()
@@ -151,7 +151,7 @@ def test_only_its_owner_can_use_or_replace_an_agent_id(world):
 # --- Tasks and operations ------------------------------------------------------------------------
 
 
-def test_only_the_denied_task_fails(world):
+def test_only_the_unauthorized_task_of_a_launch_fails(world):
     agent = world.agent()
     framework = world.login("ann").framework()
     denied = world.task("denied")
@@ -182,7 +182,7 @@ def test_one_denied_task_fails_its_whole_group(world):
     assert agent.take() == []
 
 
-def test_secrets_reach_the_agent_but_are_not_kept(world):
+def test_secrets_reach_the_agent_but_not_master_state_or_the_audit_log(world):
     agent = world.agent()
     framework = world.framework()
     tasks = [world.custom_task("a"), world.custom_task("b")]
@@ -210,7 +210,7 @@ def test_a_framework_needs_permission_to_reserve(world):
     assert len(reserving.ordered(agent)) == 1
 
 
-def test_operators_cannot_forge_or_bypass_the_creator(world):
+def test_operators_cannot_forge_or_bypass_the_creator_principal(world):
     agent = world.agent(resources="cpus:4;mem:4096;disk:100")
 
     def operate(principal, operation):
@@ -244,7 +244,7 @@ def test_operators_cannot_forge_or_bypass_the_creator(world):
 # --- Shared state --------------------------------------------------------------------------------
 
 
-def test_commits_obey_run_tasks_and_use_precedence():
+def test_commit_requires_run_tasks_and_use_precedence_permissions():
     world = SecuredWorld()
     agent = world.agent()
     framework = SharedFramework(world.login("ann"))
@@ -257,7 +257,7 @@ def test_commits_obey_run_tasks_and_use_precedence():
     assert framework.commit(framework.claim("a", agent), precedence=1).launched == 1
 
 
-def test_the_cell_state_is_filtered_and_follows_the_policy(world):
+def test_cell_state_is_filtered_by_the_watchers_current_permissions(world):
     agent = world.agent()
     world.grant("eve", grants.user_grants("eve", ["*"], ["nobody"]) | {Action.VIEW_TASKS: []})
     watchers = {name: SharedFramework(world.login(name)) for name in ("admin", "ann", "eve")}

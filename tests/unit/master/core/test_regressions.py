@@ -1,4 +1,4 @@
-"""Faults that random histories (tests/property/master/test_core.py) found, each alone."""
+"""Regression tests for bugs that the property tests in tests/property/master/test_core.py found."""
 
 import pytest
 
@@ -33,23 +33,23 @@ def states(statuses):
 
 
 def away_and_back(world, agent, *tasks, **report):
-    """The agent becomes unreachable and registers again."""
+    """Let the agent become unreachable, then re-register it."""
     agent.disconnect()
     world.advance(AWAY_S)
     agent.register(tasks, **report)
 
 
-def test_a_refusal_that_has_ended_does_not_keep_the_master_awake_until_the_cycle_is_due():
+def test_expired_filter_does_not_make_the_master_busy_loop():
     world = World(Options(offer_timeout_s=10.0))
     world.agent()
     world.framework()
     world.settle()
     world.clock.advance(10.0)
-    world.core.tick(world.clock.now())  # the offer expires: refused for no time at all
+    world.core.tick(world.clock.now())  # the offer expires with a zero-length filter
     assert (world.core.next_deadline_s() or 0.0) > world.clock.monotonic_s
 
 
-def test_a_new_instance_is_offered_what_the_one_that_it_displaced_has_refused(world):
+def test_new_scheduler_instance_does_not_inherit_decline_filters(world):
     world.agent()
     framework = world.framework(failover_timeout=60.0)
     framework.decline(*framework.offers(), refuse_s=1000.0)
@@ -57,7 +57,7 @@ def test_a_new_instance_is_offered_what_the_one_that_it_displaced_has_refused(wo
     assert framework.offers()
 
 
-def test_a_new_instance_has_not_stated_the_needs_of_the_one_that_it_displaced(world):
+def test_new_scheduler_instance_does_not_inherit_requests(world):
     framework = world.framework(failover_timeout=60.0)
     needs = sched.Call.Request(requests=[pb.Request(name="rank 0", waiting=True)])
     framework.call(type=sched.Call.REQUEST, request=needs)
@@ -65,8 +65,8 @@ def test_a_new_instance_has_not_stated_the_needs_of_the_one_that_it_displaced(wo
     assert world.cluster.frameworks[framework.id].requests == []
 
 
-def test_the_agent_is_told_which_executors_the_master_takes_to_be_new(world):
-    # An agent that had one exit a moment ago must not start it again uncharged.
+def test_run_tasks_lists_only_executors_the_master_considers_new(world):
+    # An agent whose executor has just exited must not restart it without it being charged.
     agent = world.agent()
     framework = world.framework()
     new = []
@@ -77,7 +77,7 @@ def test_the_agent_is_told_which_executors_the_master_takes_to_be_new(world):
     assert new == [["e1"], []]
 
 
-def test_an_end_that_was_told_when_the_agent_was_cut_off_is_not_taken_back_when_it_returns(world):
+def test_stale_update_is_not_forwarded_after_the_terminal_state_was_reported(world):
     agent = world.agent()
     framework = world.framework(capabilities=AWARE)
     framework.start("t1")
@@ -98,7 +98,7 @@ def test_an_end_that_was_told_when_the_agent_was_cut_off_is_not_taken_back_when_
     assert world.cluster.frameworks[framework.id].tasks == {}
 
 
-def test_an_end_that_could_not_be_told_when_the_agent_was_cut_off_is_told_from_the_start(world):
+def test_undelivered_updates_are_replayed_after_an_unreachable_agent_returns(world):
     agent = world.agent()
     framework = world.framework(capabilities=AWARE, failover_timeout=3600.0)
     framework.start("t1")
@@ -113,7 +113,7 @@ def test_an_end_that_could_not_be_told_when_the_agent_was_cut_off_is_told_from_t
     assert states(framework.updates()) == ["TASK_STARTING"]
 
 
-def test_an_end_that_was_seen_before_the_cut_is_acknowledged_after_the_return(world):
+def test_terminal_update_can_be_acknowledged_after_an_unreachable_agent_returns(world):
     agent = world.agent()
     framework = world.framework(capabilities=AWARE)
     framework.start("t1")
@@ -126,7 +126,7 @@ def test_an_end_that_was_seen_before_the_cut_is_acknowledged_after_the_return(wo
     assert world.cluster.frameworks[framework.id].tasks == {}
 
 
-def test_running_after_finished_is_acknowledged_and_not_shown(world):
+def test_running_after_finished_is_acknowledged_but_not_forwarded(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -138,8 +138,8 @@ def test_running_after_finished_is_acknowledged_and_not_shown(world):
     assert reported.acknowledge.uuid == late
 
 
-def test_a_task_of_a_forgotten_framework_that_is_back_ends_without_an_acknowledgement():
-    # The agent took the framework for gone: it keeps no update of the end.
+def test_task_of_a_forgotten_then_resubscribed_framework_ends_without_an_ack():
+    # The agent considers the framework removed, so it does not retain the terminal update.
     world = World(Options(max_completed_frameworks=0))
     agent = world.agent()
     framework = world.framework()
@@ -158,8 +158,8 @@ def test_a_task_of_a_forgotten_framework_that_is_back_ends_without_an_acknowledg
     world.check()
 
 
-def test_an_agent_that_repeats_an_update_of_an_ended_framework_is_told_of_the_end(world):
-    # Its own copy of the task had been replaced, so the teardown did not concern it.
+def test_update_for_a_removed_framework_triggers_shutdown_framework(world):
+    # The agent's copy of the task had been replaced, so the teardown did not affect it.
     agent = world.agent()
     framework = world.framework()
     framework.call(type=sched.Call.TEARDOWN)
@@ -168,7 +168,7 @@ def test_an_agent_that_repeats_an_update_of_an_ended_framework_is_told_of_the_en
     assert agent.orders() == ["SHUTDOWN_FRAMEWORK"]
 
 
-def test_an_agent_that_settles_a_task_of_an_ended_framework_is_told_nothing(world):
+def test_final_update_for_a_removed_framework_frees_resources_without_a_reply(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -179,7 +179,7 @@ def test_an_agent_that_settles_a_task_of_an_ended_framework_is_told_nothing(worl
     assert not world.cluster.ledger.allocated(agent.id)
 
 
-def test_a_task_that_was_history_is_charged_as_its_agent_says_when_it_is_back(world):
+def test_completed_task_reported_running_is_charged_the_reported_resources(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1", text="cpus:1;mem:32")
@@ -190,7 +190,7 @@ def test_a_task_that_was_history_is_charged_as_its_agent_says_when_it_is_back(wo
     assert task.resources.scalar("cpus") == 2.0
 
 
-def test_the_repeated_end_of_a_task_is_not_taken_for_that_of_the_next_with_its_id(world):
+def test_repeated_terminal_update_does_not_end_a_new_task_with_the_same_id(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -198,14 +198,14 @@ def test_the_repeated_end_of_a_task_is_not_taken_for_that_of_the_next_with_its_i
     framework.acknowledge(agent, "t1", last)
     framework.start("t1")
     agent.take()
-    agent.report("t1", TASK_KILLED, framework, uuid=last)  # it was on its way already
+    agent.report("t1", TASK_KILLED, framework, uuid=last)  # already in flight
     assert framework.updates() == []
     assert agent.orders() == ["ACKNOWLEDGE"]
     task = world.cluster.frameworks[framework.id].tasks["t1"]
     assert world.cluster.ledger.allocation(agent.id, task.holder) == task.resources
 
 
-def test_a_task_whose_order_was_lost_with_the_acknowledgement_of_its_namesake_is_dropped(world):
+def test_relaunched_task_is_dropped_if_its_launch_and_the_old_ack_were_lost(world):
     agent = world.agent()
     framework = world.framework(capabilities=AWARE)
     framework.start("t1")
@@ -225,7 +225,7 @@ def test_a_task_whose_order_was_lost_with_the_acknowledgement_of_its_namesake_is
     assert not world.cluster.ledger.allocated(agent.id)
 
 
-def test_the_acknowledged_ends_that_are_remembered_of_an_agent_are_bounded(world):
+def test_remembered_terminal_acks_per_agent_are_bounded(world):
     agent = world.agent()
     framework = world.framework()
     for number in range(MAX_TERMINAL_ACKS + 1):
@@ -238,7 +238,7 @@ def test_the_acknowledged_ends_that_are_remembered_of_an_agent_are_bounded(world
 
 
 @pytest.mark.parametrize("answers", [True, False])
-def test_an_acknowledged_end_is_forgotten_only_once_pings_confirm_it(world, answers):
+def test_terminal_ack_is_forgotten_only_after_confirming_pings(world, answers):
     agent = world.agent()
     framework = world.framework()
     ended = world.cluster.agents[agent.id].terminal_acks
@@ -257,7 +257,7 @@ def test_an_acknowledged_end_is_forgotten_only_once_pings_confirm_it(world, answ
 
 
 def late(world, agent, instance, attempt):
-    """A REGISTER of the agent that arrives now on a stream of its own; what comes back."""
+    """Send a REGISTER for the agent on a new stream and return the response events."""
     link = world.link()
     register = agent_pb2.Call.Register(
         agent_info=agent.info, protocol_version=1, instance=instance, attempt=attempt
@@ -267,8 +267,8 @@ def late(world, agent, instance, attempt):
     return world.outbox.take(link)
 
 
-def test_a_registration_that_was_overtaken_by_a_later_one_is_ignored(world):
-    # It names what ran long ago, and would free what has been started since.
+def test_out_of_order_older_registration_is_ignored(world):
+    # The old registration lists outdated tasks, and would free everything launched since.
     agent = world.agent()
     assert late(world, agent, "process 1", attempt=2)
     record = world.cluster.agents[agent.id]
@@ -279,7 +279,7 @@ def test_a_registration_that_was_overtaken_by_a_later_one_is_ignored(world):
     assert late(world, agent, "process 2", attempt=1)
 
 
-def test_a_subscription_that_was_overtaken_by_a_later_one_displaces_nobody(world):
+def test_out_of_order_older_subscription_does_not_replace_the_stream(world):
     framework = world.framework(failover_timeout=60.0)
     framework.subscribe(instance="process 1", attempt=2)
     link = framework.link
@@ -288,7 +288,7 @@ def test_a_subscription_that_was_overtaken_by_a_later_one_displaces_nobody(world
     assert framework.subscribe(instance="process 2", attempt=1)
 
 
-def test_the_first_subscription_of_a_process_may_arrive_after_its_second(world):
+def test_delayed_first_subscription_does_not_create_a_second_framework(world):
     framework = world.framework()
     first = pb.FrameworkInfo(name="f", user="nobody")
     framework.subscribe(instance="process 1", attempt=2)

@@ -24,7 +24,7 @@ def group(name, settings):
     return f'[[group]]\nname = "{name}"\n{settings}\n'
 
 
-def test_the_plan_of_the_megos_report_has_no_problems():
+def test_megos_example_plan_has_no_errors_or_warnings():
     assert problems(MEGOS.read_text()) == []
 
 
@@ -63,7 +63,7 @@ def test_the_plan_of_the_megos_report_has_no_problems():
         ),
     ],
 )
-def test_a_problem_with_a_consumer_names_the_path_and_value(consumers, code, words):
+def test_invalid_consumer_setting_reports_its_code_path_and_value(consumers, code, words):
     ((found, message),) = problems(plan_text(consumers))
     assert found == code
     assert [word for word in words if word not in message] == [], message
@@ -87,7 +87,7 @@ def test_a_problem_with_a_consumer_names_the_path_and_value(consumers, code, wor
         ("name = 2", "E00", "line"),
     ],
 )
-def test_problems_with_options_groups_and_intervals(rest, code, text):
+def test_invalid_option_group_or_interval_reports_its_error_code(rest, code, text):
     ((found, message),) = problems(plan_text({"a": "owned = 2"}, rest))
     assert (found, text in message) == (code, True), message
 
@@ -97,7 +97,7 @@ def test_the_time_zone_must_be_an_iana_name(zone):
     assert [code for code, _ in problems(plan_text({"a": ""}, zone=zone))] == ["E13"]
 
 
-def test_a_boundary_that_the_clock_skips_is_a_warning():
+def test_interval_boundary_in_a_dst_gap_is_a_warning():
     text = plan_text({"a": ""}, interval("x", "02:30", "06:00"), zone="Europe/Berlin")
     ((code, message),) = problems(text)
     assert code == "W06"
@@ -118,12 +118,12 @@ def test_owning_more_than_the_capacity_requires_overcommit(options, codes):
     assert [each.code for each in found] == codes
 
 
-def test_a_syntax_error_names_the_line_and_no_value():
+def test_toml_syntax_error_names_the_line():
     with pytest.raises(InvalidValue, match=r"^the plan: is not valid TOML.*line 2"):
         parser.load("schema = 1\n= 2")
 
 
-def test_limits_on_size_and_depth():
+def test_oversized_or_deeply_nested_plan_is_rejected():
     assert "must be at most" in problems("#" * (parser.MAX_BYTES + 1))[0][1]
     assert "at most 16 parts" in problems(plan_text({"/".join("a" * 17): ""}))[0][1]
     assert problems("a = " + "[" * 5000)[0][0] == "E00"
@@ -139,6 +139,6 @@ def test_a_diff_lists_values_and_ignores_layout():
     assert ('consumer "Mesos/DeptA/ConsA3"', "share_ratio", "", "4") in found
 
 
-def test_a_diff_notices_the_order_of_consumers():
+def test_diff_reports_a_change_in_consumer_order():
     (change,) = diff.compare(load_plan({"a": "", "b": ""}), load_plan({"b": "", "a": ""}))
     assert change.key == "consumer order"

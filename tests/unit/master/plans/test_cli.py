@@ -49,7 +49,7 @@ def test_simulate_rejects_invalid_options(plan, option, value, named):
 
 
 @pytest.mark.parametrize("path", [MEGOS, *EXAMPLES], ids=lambda path: path.name)
-def test_the_examples_are_valid(plan, path):
+def test_example_plans_pass_plan_check(plan, path):
     code, out, err = plan("check", path)
     assert (code, err) == (0, "")
     assert "is valid" in out
@@ -65,12 +65,12 @@ def test_check_reports_every_error_and_exits_with_2(plan, tmp_path):
     assert (code, json.loads(out)["valid"]) == (2, False)
 
 
-def test_check_compares_ownership_with_a_given_capacity(plan):
+def test_check_fails_if_ownership_exceeds_the_given_capacity(plan):
     code, _, err = plan("check", MEGOS, "--capacity", 16)
     assert (code, "E07" in err) == (2, True)
 
 
-def test_diff_compares_two_files(plan, tmp_path):
+def test_diff_lists_the_changed_settings_between_two_files(plan, tmp_path):
     (path := tmp_path / "plan.toml").write_text(MEGOS.read_text().replace("drain", "rebalance"))
     _, out, _ = plan("diff", MEGOS, path, "--json")
     change = {"where": "plan", "key": "switch", "before": "drain", "after": "rebalance"}

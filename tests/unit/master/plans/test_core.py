@@ -70,7 +70,7 @@ def test_a_preferred_group_is_filled_first(world):
 
 
 @pytest.mark.parametrize(("choice", "expected"), [("balanced", "large"), ("stacked", "small")])
-def test_host_choice_orders_the_agents(world, choice, expected):
+def test_host_choice_decides_which_agent_is_offered_first(world, choice, expected):
     world.agent("small", "cpus:2;mem:512")
     world.agent("large")
     world.agent("medium", "cpus:3;mem:512")
@@ -78,14 +78,14 @@ def test_host_choice_orders_the_agents(world, choice, expected):
     assert [each.hostname for each in join(world, "a").offers()] == [expected]
 
 
-def test_a_survey_reports_empty_and_overlapping_groups(world):
+def test_cluster_check_reports_empty_and_overlapping_groups(world):
     world.agent("gpu01", "cpus:0.5;mem:512", kind="cpu")
     plan = load_plan({"a": ""}, tables=GROUPS)
     _, found = cluster_checks.survey(plan, cluster_checks.known_agents(world.cluster))
     assert [each.code for each in found] == ["W01", "E05", "W02"]
 
 
-def test_an_exclusive_group_gives_an_agent_to_one_consumer(world):
+def test_exclusive_group_does_not_share_an_agent_between_consumers(world):
     world.agent("one")
     world.agent("two")
     apply(world, {"a": "", "b": ""}, tables='[[group]]\nname = "g"\nhost_choice = "exclusive"')
@@ -102,7 +102,7 @@ def test_a_reservation_counts_towards_ownership(world):
     assert cpus(join(world, "b").offers()) == 5
 
 
-def test_an_offer_says_whether_it_is_on_loan(world):
+def test_offer_of_borrowed_resources_has_kind_borrow_and_a_reclaim_grace(world):
     world.agent()
     apply(world, {"a": "owned = 4, lend = true", "b": 'borrow = true, reclaim_grace = "7s"'})
     (offer,) = join(world, "b").offers()
@@ -112,7 +112,7 @@ def test_an_offer_says_whether_it_is_on_loan(world):
     )
 
 
-def test_a_commit_cannot_take_what_another_consumer_owns():
+def test_commit_can_use_another_consumers_slots_only_if_lent():
     world = World(allocator=PlanAllocator(AllocatorOptions()))
     agent = world.agent()
     apply(world, {"a": "owned = 3", "b": ""})
@@ -126,7 +126,7 @@ def test_a_commit_cannot_take_what_another_consumer_owns():
     world.check()
 
 
-def test_commit_beyond_the_target_ignores_a_rival_that_the_hard_rules_block():
+def test_commit_may_exceed_its_target_if_the_rival_is_blocked_by_a_limit():
     world = World(allocator=PlanAllocator(AllocatorOptions()))
     agent = world.agent()
     apply(world, {"a": "limit = 1", "b": "share_ratio = 0", "c": "owned = 2"})
@@ -140,7 +140,7 @@ def test_commit_beyond_the_target_ignores_a_rival_that_the_hard_rules_block():
     assert not shared.commit(shared.claim("t1", agent), shared.claim("t2", agent)).rejections
 
 
-def test_unplanned_roles_can_be_refused(world):
+def test_unplanned_refuse_rejects_frameworks_in_roles_outside_the_plan(world):
     apply(world, {"a": ""}, 'unplanned = "refuse"')
     framework = FakeFramework(world, FrameworkInfo(name="f", user="nobody", role="z"))
     (event,) = framework.subscribe()
@@ -148,7 +148,7 @@ def test_unplanned_roles_can_be_refused(world):
     assert join(world, "a/sub").id
 
 
-def test_a_plan_must_account_for_roles_that_hold_resources(world):
+def test_plan_that_omits_a_role_holding_resources_is_rejected(world):
     world.agent()
     apply(world, {"a": ""})
     framework = join(world, "a")
@@ -164,7 +164,7 @@ def test_a_plan_must_account_for_roles_that_hold_resources(world):
     assert column(world, "used")["b"] >= 1
 
 
-def test_the_plan_governs_the_policies_of_its_consumers(world):
+def test_plan_sets_consumer_role_policies_and_blocks_manual_changes(world):
     world.agent()
     apply(world, {"a": "owned = 2, share_ratio = 3"})
     world.settle()
@@ -174,7 +174,7 @@ def test_the_plan_governs_the_policies_of_its_consumers(world):
     assert (policy.weight, dict(policy.guarantee)) == (3, {"cpus": 2000})
 
 
-def test_a_guarantee_must_be_removed_before_a_plan_applies(world):
+def test_plan_is_rejected_while_a_role_guarantee_exists(world):
     world.cluster.latest_policies["z"] = RolePolicy(guarantee={"cpus": 1000})
     (problem,) = cluster_checks.check_roles(world.cluster, load_plan({"a": ""}), ())
     assert problem.message.endswith("`mesos-py roles set z --no-guarantee`")
@@ -190,7 +190,7 @@ def test_a_new_plan_rescinds_offers_above_the_new_target(world):
     assert cpus(framework.offers()) == 1
 
 
-def test_twenty_versions_survive_a_failover(world):
+def test_last_twenty_plan_versions_survive_a_failover(world):
     for number in range(1, 23):
         apply(world, {"a": f"rank = {number}"})
     c = successor(world).cluster
@@ -202,7 +202,7 @@ def test_twenty_versions_survive_a_failover(world):
         plans.require_version(c, 21)
 
 
-def test_a_slow_clock_does_not_undo_a_switch(world):
+def test_clock_stepping_back_does_not_undo_an_interval_switch(world):
     world.clock.wall_s = 16 * 3600 - 10
     apply(world, {"a": ""}, tables=EVENING)
     world.advance(20)
@@ -215,7 +215,7 @@ def test_a_slow_clock_does_not_undo_a_switch(world):
         assert "behind the last switch" in read(each).warnings[0]
 
 
-def test_a_new_leader_reclaims_nothing_until_most_agents_are_back(world):
+def test_new_leader_reclaims_nothing_until_most_agents_reregister(world):
     agents = [world.agent(f"n{number}") for number in range(2)]
     apply(world, {"a": "owned = 8, lend = true", "b": "borrow = true"})
     borrower = join(world, "b")
@@ -239,7 +239,7 @@ def test_a_new_leader_reclaims_nothing_until_most_agents_are_back(world):
     assert column(leader, "target") == {"a": 2, "b": 6}
 
 
-def test_losing_an_agent_moves_targets_by_rank_and_its_return_restores_them(world):
+def test_targets_shrink_by_rank_on_agent_loss_and_recover_on_its_return(world):
     agents = [world.agent(f"n{number}") for number in range(2)]
     apply(world, {"a": "owned = 3", "b": "owned = 3, rank = 0"})
     for role in "ab":

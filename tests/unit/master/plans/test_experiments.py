@@ -20,11 +20,11 @@ def time_policy(options):
     return run
 
 
-def test_m1_a_draining_switch_kills_nothing():
+def test_m1_interval_switch_in_drain_mode_kills_no_tasks():
     assert time_policy('order = "no-share-reclaim"').kills == 0
 
 
-def test_m1_a_rebalancing_switch_notifies_exactly_the_surplus_at_the_boundary():
+def test_m1_rebalance_switch_revokes_exactly_the_surplus_at_the_boundary():
     run = time_policy('switch = "rebalance"')
     notices = run.loads["F2"].notices
     assert run.kills <= len(notices) == 68
@@ -36,7 +36,7 @@ def test_m1_a_rebalancing_switch_notifies_exactly_the_surplus_at_the_boundary():
     [((3, 27, 1, 54), "02:30"), ((10, 25, 1, 24), "01:30")],
     ids=["skipped", "repeated"],
 )
-def test_m1_switches_once_when_the_clock_changes(start, boundary):
+def test_m1_interval_switches_once_across_a_dst_change(start, boundary):
     start = datetime(2026, *start, tzinfo=START.tzinfo)
     run = experiments.time_policy(start=start, boundary=boundary, hours=1.2)
     assert run.at(BOUNDARY_S - 1) == (22, 90)

@@ -1,4 +1,4 @@
-"""When a plan reclaims, and from whom."""
+"""When a plan reclaims resources, and from which consumer."""
 
 import math
 
@@ -19,7 +19,7 @@ def filled(consumers=LOAN, options="", sizes=(4, 4), role="b", **kwargs):
     return cluster, first
 
 
-def test_an_owner_waits_for_the_delay_and_the_borrowers_grace():
+def test_owner_gets_slots_after_the_reclaim_delay_and_borrower_grace():
     cluster, borrower = filled({**LOAN, "b": 'borrow = true, reclaim_grace = "12s"'})
     owner = Load(cluster, "owner", 3, stated=True)
     cluster.run_for(60)
@@ -30,7 +30,7 @@ def test_an_owner_waits_for_the_delay_and_the_borrowers_grace():
         assert reason.startswith("reclaimed for owner (owns 8")
 
 
-def test_reclaim_first_skips_the_delay():
+def test_reclaim_first_order_skips_the_reclaim_delay():
     cluster, borrower = filled(options='order = "reclaim-first"')
     Load(cluster, "owner", 1, stated=True)
     cluster.run_for(1.5)
@@ -38,14 +38,14 @@ def test_reclaim_first_skips_the_delay():
 
 
 @pytest.mark.parametrize(("order", "kept"), [("default", 4), ("no-share-reclaim", 8)])
-def test_shares_are_reclaimed_unless_the_order_forbids_it(order, kept):
+def test_shares_are_reclaimed_unless_order_is_no_share_reclaim(order, kept):
     cluster, first = filled({"a": "", "b": ""}, f'order = "{order}"')
     second = Load(cluster, "a", 8, stated=True)
     cluster.run_for(300)
     assert (len(first.running), len(second.running)) == (kept, 8 - kept)
 
 
-def test_a_notice_is_withdrawn_when_the_need_goes_away():
+def test_reclaim_kills_nothing_if_the_need_is_withdrawn():
     cluster, borrower = filled()
     owner = Load(cluster, "owner", 2, stated=True)
     cluster.run_for(10)
@@ -54,7 +54,7 @@ def test_a_notice_is_withdrawn_when_the_need_goes_away():
     assert (len(borrower.notices), borrower.killed) == (2, [])
 
 
-def test_a_plain_framework_gets_what_it_owns_in_three_rounds():
+def test_owner_without_stated_needs_gets_its_slots_in_three_rounds():
     cluster, borrower = filled()
     owner = Load(cluster, "owner")
     cluster.run_for(300)
@@ -63,7 +63,7 @@ def test_a_plain_framework_gets_what_it_owns_in_three_rounds():
     assert len(owner.running) == 8
 
 
-def test_a_guess_stops_at_the_ownership_until_that_is_used():
+def test_reclaim_for_estimated_demand_stops_at_the_owned_amount():
     cluster, borrower = filled({**LOAN, "owner": "owned = 2, lend = true"}, sizes=[2] * 4)
     owner = Load(cluster, "owner", 2)
     launch = owner.on_offers
@@ -72,14 +72,14 @@ def test_a_guess_stops_at_the_ownership_until_that_is_used():
     assert (len(owner.running), len(borrower.killed)) == (2, 2)
 
 
-def test_reclaim_on_stated_ignores_plain_frameworks():
+def test_reclaim_on_stated_ignores_frameworks_without_stated_needs():
     cluster, borrower = filled(options='reclaim_on = "stated"')
     Load(cluster, "owner")
     cluster.run_for(300)
     assert borrower.notices == []
 
 
-def test_a_framework_that_revives_and_declines_causes_few_rounds():
+def test_repeated_revive_and_decline_causes_at_most_five_reclaim_rounds():
     cluster, borrower = filled({**LOAN, "b": 'borrow = true, reclaim_grace = "1s"'})
     owner = Load(cluster, "owner", 0)
     for _ in range(300):
@@ -96,7 +96,7 @@ def test_a_suppressed_owner_causes_no_reclaim():
     assert borrower.notices == []
 
 
-def test_a_framework_that_never_revives_is_offered_the_next_free_slot():
+def test_owner_that_never_revives_still_gets_its_slots_back():
     cluster = planned([4, 4], LOAN)
     owner = Load(cluster, "owner", 1)
     cluster.run_for(1)
@@ -107,7 +107,7 @@ def test_a_framework_that_never_revives_is_offered_the_next_free_slot():
     assert len(owner.running) == 8
 
 
-def test_the_least_important_rank_loses_first():
+def test_least_important_rank_is_reclaimed_first():
     consumers = {**LOAN, "b": "borrow = true, rank = 1", "c": "borrow = true, rank = 2"}
     cluster = planned([8], consumers)
     loads = [Load(cluster, role) for role in "bc"]
@@ -133,7 +133,7 @@ def test_min_run_protects_young_tasks_from_sharers_but_not_from_owners():
 
 
 @pytest.mark.parametrize(("deadband", "kills"), [(0.1, 0), (0, 2)])
-def test_a_small_deficit_in_a_share_is_tolerated(deadband, kills):
+def test_share_deficit_within_the_deadband_causes_no_kills(deadband, kills):
     cluster, first = filled({"a": "", "b": "limit = 32"}, f"deadband = {deadband}", sizes=[60])
     Load(cluster, "a", 60, stated=True)
     cluster.run_for(1)
@@ -149,14 +149,14 @@ def test_nothing_is_killed_for_a_task_that_fits_no_agent():
     assert borrower.notices == []
 
 
-def test_a_large_task_gets_its_room_on_one_agent():
+def test_reclaim_for_a_large_task_frees_capacity_on_one_agent():
     cluster, borrower = filled()
     owner = Load(cluster, "owner", 1, task=slots(3), stated=True)
     cluster.run_for(60)
     assert (len(owner.running), len(borrower.killed)) == (1, 3)
 
 
-def test_tasks_smaller_than_a_slot_are_reclaimed_by_the_slot():
+def test_reclaim_frees_whole_slots_from_tasks_smaller_than_a_slot():
     cluster = planned([4, 4], LOAN)
     borrower = Load(cluster, "b", task=Resources.of(cpus=0.125, mem=64))
     cluster.run_for(10)
@@ -165,7 +165,7 @@ def test_tasks_smaller_than_a_slot_are_reclaimed_by_the_slot():
     assert (len(owner.running), len(borrower.running)) == (2, 12)
 
 
-def test_reclaim_with_resource_units():
+def test_owner_reclaims_lent_capacity_measured_in_resource_units():
     consumers = {"owner": 'owned = "cpus:1;mem:1024", lend = true', "b": "borrow = true"}
     cluster, borrower = filled(consumers, 'units = "resources"', tables="")
     assert len(borrower.running) == 8
@@ -175,7 +175,7 @@ def test_reclaim_with_resource_units():
     assert consumer(cluster, "owner").own == {"cpus": 1, "mem": 512}
 
 
-def test_a_lowered_limit_kills_nothing_while_nobody_else_waits():
+def test_lowered_limit_kills_nothing_without_competing_demand():
     cluster, first = filled({"b": ""})
     cluster.apply(plan_text({"b": "limit = 2"}, tables=GROUP))
     cluster.run_for(300)

@@ -43,14 +43,14 @@ def set_policy(cluster, role, **fields):
 @pytest.mark.parametrize(
     "roles", [("a", "a"), ("a/x", "a/y"), ("a", "a/x"), ("x", "y"), ("*", "*")]
 )
-def test_frameworks_of_one_consumer_reclaim_their_half(roles):
+def test_two_frameworks_of_one_consumer_converge_to_equal_halves(roles):
     cluster = cluster_of([FOUR], {"a": ""})
     first, second = (start(cluster, role, 4) for role in roles)
     cluster.run_for(300)
     assert (counts(first, second), len(first.killed), second.killed) == ((2, 2), 2, [])
 
 
-def test_role_weights_divide_a_consumer():
+def test_consumer_share_is_divided_by_role_weight():
     cluster = cluster_of([FOUR], {"a": ""})
     set_policy(cluster, "y", weight=3)
     assert counts(start(cluster, "x", 4), start(cluster, "y", 4)) == (1, 3)
@@ -72,13 +72,13 @@ def test_reclaim_for_a_consumer_is_split_among_its_frameworks():
 
 
 @pytest.mark.parametrize("cpus", [0.5, 1, 3])
-def test_first_task_within_the_target_ignores_the_deadband(cpus):
+def test_deadband_does_not_block_a_consumers_first_task(cpus):
     cluster = cluster_of(["cpus:6;mem:4096"], EQUALS, "deadband = 0.5")
     start(cluster, "a", 6)
     assert counts(start(cluster, "b", 1, Resources.of(cpus=cpus, mem=128))) == (1,)
 
 
-def test_rounding_in_favour_of_a_consumer_kills_nothing():
+def test_target_rounding_alone_causes_no_kills():
     cluster = cluster_of(["cpus:3;mem:4096"], EQUALS)
     first, second = start(cluster, "b", 3), start(cluster, "a", 3)
     assert consumer(cluster, "a").target["slots"] == 2
@@ -112,14 +112,14 @@ def test_ownership_covers_memory_and_gpus(task, tables):
     assert (counts(first, second), first.killed) == ((2, 2), [])
 
 
-def test_cpus_beside_busy_gpus_are_offered_within_limits():
+def test_spare_cpus_on_a_busy_gpu_agent_are_offered_within_limits():
     cluster = cluster_of(["cpus:8;mem:4096;gpus:2"], {"a": "", "b": "limit = 5"})
     first, second = start(cluster, "a", 2, GPU), start(cluster, "b", 8)
     assert counts(first, second) == (2, 5)
     assert first.killed == []
 
 
-def test_cpu_backlog_is_no_demand_in_a_gpu_group():
+def test_cpu_backlog_does_not_count_as_demand_in_a_gpu_group():
     tables = '[[group]]\nname = "gpu"\nwhere = "gpus > 0"\n[[group]]\nname = "cpu"'
     cluster = cluster_of([f"{FOUR};gpus:4", FOUR], EQUALS, tables=tables)
     train, _ = start(cluster, "a", 4, GPU), start(cluster, "b", 20, gpus=False)
@@ -129,7 +129,7 @@ def test_cpu_backlog_is_no_demand_in_a_gpu_group():
     assert (consumer(cluster, "b").target["slots"], train.notices) == (0, [])
 
 
-def test_need_for_an_unknown_host_is_no_demand():
+def test_need_for_an_unknown_host_does_not_count_as_demand():
     cluster = cluster_of([FOUR], EQUALS)
     first, _ = start(cluster, "a", 4), start(cluster, "b", 2, hosts=["typo"])
     row = consumer(cluster, "b")
@@ -146,7 +146,7 @@ def test_need_becomes_demand_when_its_host_joins():
 
 
 @pytest.mark.parametrize("switch", ["drain", "rebalance"])
-def test_need_that_fits_two_groups_is_reclaimed_once(switch):
+def test_need_that_fits_two_groups_triggers_only_one_reclaim(switch):
     cluster = cluster_of([FOUR, FOUR], EQUALS, tables=TWO_GROUPS)
     first, second = start(cluster, "a", 8), Placed(cluster, "b", 2, CPU)
     cluster.apply(plan_text(EQUALS, f'switch = "{switch}"', TWO_GROUPS))
@@ -155,7 +155,7 @@ def test_need_that_fits_two_groups_is_reclaimed_once(switch):
 
 
 @pytest.mark.parametrize("roles", ["ab", "aa"])
-def test_work_confined_to_the_gpu_agents_shares_them(roles):
+def test_gpu_only_workloads_share_the_gpu_agent_equally(roles):
     cluster = cluster_of([f"{FOUR};gpus:4", FOUR, FOUR, FOUR], EQUALS)
     first, second = (start(cluster, role, 4, GPU) for role in roles)
     cluster.run_for(300)
@@ -177,7 +177,7 @@ def test_need_that_fits_a_free_reservation_causes_no_reclaim():
     assert (counts(first), first.notices) == ((4,), [])
 
 
-def test_task_larger_than_the_excess_is_reclaimed_last_and_once():
+def test_task_larger_than_the_excess_is_reclaimed_once_as_a_last_resort():
     cluster = cluster_of([FOUR], EQUALS)
     first = start(cluster, "a", 1, Resources.of(cpus=4, mem=128))
     asked_s = cluster.loop.now_s
@@ -189,7 +189,7 @@ def test_task_larger_than_the_excess_is_reclaimed_last_and_once():
 
 
 @pytest.mark.parametrize("tables", ["", TWO_GROUPS])
-def test_gang_is_reclaimed_in_one_round_on_separate_agents(tables):
+def test_capacity_for_a_gang_is_reclaimed_in_one_round_on_separate_agents(tables):
     pace = "max_kills_per_s = 1\nmax_reclaim_per_round = 0.01"
     cluster = cluster_of([FOUR] * 3, EQUALS, pace, tables)
     first, gang = start(cluster, "a", 12), start(cluster, "b", 3, gang=True, per_agent=1)
@@ -208,7 +208,7 @@ def test_gang_that_cannot_be_completed_causes_no_reclaim(count, per_agent, switc
     assert f"waits for a gang of {count} tasks" in consumer(cluster, "b").reason
 
 
-def test_free_part_of_a_gang_is_held_during_the_reclaim():
+def test_free_capacity_is_held_for_a_gang_during_the_reclaim():
     cluster = cluster_of([FOUR, FOUR], {**EQUALS, "c": "share_ratio = 0"})
     first = start(cluster, "a", 7)
     gang = Placed(cluster, "b", 4, CPU, gang=True)
@@ -217,7 +217,7 @@ def test_free_part_of_a_gang_is_held_during_the_reclaim():
     assert (counts(gang, late), len(first.killed), late.killed) == ((4, 0), 3, [])
 
 
-def test_explanation_names_a_decline():
+def test_consumer_status_reports_declined_agents():
     cluster = cluster_of([FOUR], EQUALS)
     load = Placed(cluster, "a", 1, CPU)
     load.task = Resources.of(cpus=9)
@@ -225,7 +225,7 @@ def test_explanation_names_a_decline():
     assert "it declined the agents that have room for it" in consumer(cluster, "a").reason
 
 
-def test_explanation_names_placement():
+def test_consumer_status_reports_placement_constraints():
     cluster = cluster_of([FOUR, FOUR], EQUALS)
     start(cluster, "a", 4, hosts=["n1"])
     Placed(cluster, "b", 1, CPU, hosts=["n1"])
@@ -234,7 +234,7 @@ def test_explanation_names_placement():
     assert "only 1 of the group's 2 agents" in consumer(cluster, "a").reason
 
 
-def test_explanation_names_scattered_resources():
+def test_consumer_status_reports_fragmented_resources():
     cluster = cluster_of([FOUR, FOUR], EQUALS)
     for host in ("n1", "n2"):
         start(cluster, "a", 2, hosts=[host])
@@ -242,7 +242,7 @@ def test_explanation_names_scattered_resources():
     assert "cpus:3;mem:128 is not free on one agent" in consumer(cluster, "b").reason
 
 
-def test_role_limit_from_another_allocator_is_shown():
+def test_role_limit_set_outside_the_plan_is_enforced_and_reported():
     cluster = cluster_of([FOUR], EQUALS)
     set_policy(cluster, "a", limit={"cpus": 1000})
     assert counts(start(cluster, "a", 4)) == (1,)

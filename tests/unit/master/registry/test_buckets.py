@@ -1,4 +1,4 @@
-"""Which record is in which bucket, what a transaction writes, what is too much for one."""
+"""Assignment of records to buckets, the writes of a transaction, and the transaction size limit."""
 
 import random
 
@@ -12,7 +12,7 @@ from tests.kit.master.agents_records import agent_records
 
 
 class Nodes:
-    """Buckets and the nodes that their plans have made."""
+    """Buckets, and the nodes that result from applying their plans."""
 
     def __init__(self) -> None:
         self.buckets = Buckets()
@@ -25,7 +25,7 @@ class Nodes:
             count, plan = self.buckets.next_plan(operations[done:])
             assert count > 0
             assert plan.size <= MAX_TRANSACTION
-            # Each node is made, replaced and removed as it is there or not.
+            # Only missing nodes are created, and only existing ones are replaced or removed.
             assert not plan.created.keys() & self.data.keys()
             assert plan.replaced.keys() | plan.removed <= self.data.keys()
             after = self.buckets.after(plan)
@@ -46,7 +46,7 @@ class Nodes:
 
 
 def noise(count: int, seed: int = 0) -> bytes:
-    """Bytes that do not compress, the same in each run."""
+    """Return deterministic, incompressible bytes."""
     return random.Random(seed).randbytes(count)
 
 
@@ -55,7 +55,7 @@ def nodes():
     return Nodes()
 
 
-def test_the_first_bucket_holds_everything(nodes):
+def test_small_registry_is_stored_in_a_single_bucket(nodes):
     nodes.write(
         {"weight/x": b"b", "agent/1": b"a", "maintenance": b"c"}, {"agent/2": b"d", "": b""}
     )
@@ -69,7 +69,7 @@ def test_the_first_bucket_holds_everything(nodes):
     }
 
 
-def test_what_changes_nothing_writes_nothing(nodes):
+def test_no_op_change_writes_nothing(nodes):
     nodes.write({"agent/1": None})
     assert nodes.plans[-1].size == 0
     nodes.write({"agent/1": b"a"})
@@ -78,24 +78,24 @@ def test_what_changes_nothing_writes_nothing(nodes):
     assert len(nodes.data) == 1
 
 
-def test_a_bucket_that_has_grown_is_split(nodes):
+def test_bucket_over_the_size_threshold_is_split(nodes):
     records = {f"agent/{n}": noise(SPLIT_BYTES // 8, n) for n in range(200)}
     for key, data in records.items():
         nodes.write({key: data})
     assert nodes.read() == records
     assert all(len(data) <= SPLIT_BYTES for data in nodes.data.values())
-    # Halves at worst.
+    # Buckets are half full at worst.
     assert len(nodes.data) < 2.5 * sum(map(len, nodes.data.values())) / SPLIT_BYTES
 
 
-def test_a_change_writes_only_the_bucket_that_it_is_in(nodes):
+def test_change_rewrites_only_the_affected_bucket(nodes):
     nodes.write({f"agent/{n}": noise(1000, n) for n in range(100)})
     assert len(nodes.data) > 10
     nodes.write({"agent/50": b"b"})
     assert (len(nodes.plans[-1].replaced), len(nodes.plans[-1].created)) == (1, 0)
 
 
-def test_neighbours_that_come_together_are_written_once(nodes):
+def test_batch_of_adjacent_keys_writes_each_bucket_once(nodes):
     nodes.write({f"agent/{n:03}": noise(1000, n) for n in range(0, 100, 2)})
     before = len(nodes.data)
     nodes.write(*({f"agent/{50:03}.{n}": noise(1000, n)} for n in range(50)))
@@ -103,7 +103,7 @@ def test_neighbours_that_come_together_are_written_once(nodes):
     assert (len(plan.replaced), len(nodes.data) - before) == (1, len(plan.created))
 
 
-def test_a_bucket_is_removed_with_its_last_record_but_for_the_first(nodes):
+def test_empty_buckets_are_removed_except_the_first(nodes):
     records = {f"agent/{n}": noise(900, n) for n in range(100)}
     nodes.write(records)
     assert len(nodes.data) > 10
@@ -115,7 +115,7 @@ def test_a_bucket_is_removed_with_its_last_record_but_for_the_first(nodes):
     assert nodes.read() == {"a": b"a", "agent/5": b"again"}
 
 
-def test_what_comes_where_a_bucket_was_removed_goes_to_the_one_before(nodes):
+def test_key_in_a_removed_buckets_range_goes_to_the_preceding_bucket(nodes):
     records = {f"agent/{n:02}": noise(900, n) for n in range(30)}
     nodes.write(records)
     (second,) = (
@@ -130,8 +130,8 @@ def test_what_comes_where_a_bucket_was_removed_goes_to_the_one_before(nodes):
     assert nodes.read() == left | {inside[0]: b"again"}
 
 
-def test_no_name_is_used_by_two_at_once(nodes):
-    """The newest bucket goes in the transaction that makes another one."""
+def test_bucket_name_is_not_reused_in_the_transaction_that_removes_it(nodes):
+    """Remove the newest bucket in the same transaction that creates another."""
     nodes.write({f"agent/{n:02}": noise(900, n) for n in range(30)})
     newest = max(nodes.data)
     inside = nodes.buckets._buckets[newest].records
@@ -141,14 +141,14 @@ def test_no_name_is_used_by_two_at_once(nodes):
     nodes.read()
 
 
-def test_a_record_that_is_too_large_for_a_bucket_has_one_alone(nodes):
+def test_oversized_record_gets_its_own_bucket(nodes):
     nodes.write({"agent/1": b"a", "agent/2": noise(MAX_TRANSACTION - 2000), "agent/3": b"c"})
     assert nodes.read()["agent/2"] == noise(MAX_TRANSACTION - 2000)
     nodes.write({"agent/1": b"b"})
     assert nodes.plans[-1].size < SPLIT_BYTES
 
 
-def test_one_operation_that_does_not_fit_is_refused_by_its_largest_record(nodes):
+def test_oversized_operation_is_rejected_naming_its_largest_record(nodes):
     nodes.write({"agent/1": b"a"})
     with pytest.raises(TooLarge, match="record 'agent/big' of 900000 bytes, with 1 more") as caught:
         nodes.write({"agent/1": None, "agent/big": noise(900_000)})
@@ -156,12 +156,12 @@ def test_one_operation_that_does_not_fit_is_refused_by_its_largest_record(nodes)
     assert nodes.read() == {"agent/1": b"a"}
 
 
-def test_what_compresses_well_fits(nodes):
+def test_large_compressible_record_is_accepted(nodes):
     nodes.write({"maintenance": b"machine" * 1_000_000})
     assert nodes.read() == {"maintenance": b"machine" * 1_000_000}
 
 
-def test_operations_that_do_not_fit_together_become_several_transactions_in_order(nodes):
+def test_oversized_batch_is_split_into_ordered_transactions(nodes):
     operations = [{f"agent/{n}": noise(200_000, n)} for n in range(10)]
     nodes.write(*operations, {"agent/0": b"last"})
     assert 3 <= len(nodes.plans) <= 6
@@ -169,13 +169,13 @@ def test_operations_that_do_not_fit_together_become_several_transactions_in_orde
     assert len(nodes.read()) == 10
 
 
-def test_operations_that_fit_only_by_compression_still_go(nodes):
-    """The first guess is by their raw size; the records that are there count too."""
+def test_batch_that_fits_only_when_compressed_is_written(nodes):
+    """Estimate first by raw size; existing records also count."""
     nodes.write(*({f"agent/{n}": bytes(200_000)} for n in range(10)))
     assert nodes.read() == {f"agent/{n}": bytes(200_000) for n in range(10)}
 
 
-def test_a_guess_that_was_too_low_is_halved(nodes, monkeypatch):
+def test_batch_is_split_further_if_its_size_was_underestimated(nodes, monkeypatch):
     monkeypatch.setattr(Buckets, "_estimate_fitting", lambda self, operations: len(operations))
     nodes.write(*({f"agent/{n}": noise(200_000, n)} for n in range(10)))
     assert len(nodes.plans) > 2
@@ -183,23 +183,23 @@ def test_a_guess_that_was_too_low_is_halved(nodes, monkeypatch):
 
 
 @pytest.mark.long
-def test_six_thousand_agents(nodes):
-    """In batches, as they come when a cluster is set up; then one by one."""
+def test_six_thousand_agents_are_stored_with_low_write_amplification(nodes):
+    """Write in batches, as when a cluster is set up, then one at a time."""
     records = list(agent_records(6_000).items())
     for at in range(0, len(records), 2_000):
         nodes.write(*({key: value} for key, value in records[at : at + 2_000]))
     sizes = list(nodes.data.values())
     assert max(map(len, sizes)) <= SPLIT_BYTES
     assert len(sizes) < 30
-    # Each record was written hardly more than once.
+    # Each record was written little more than once.
     assert sum(plan.size for plan in nodes.plans) < 2 * sum(map(len, sizes))
     nodes.write({records[7][0]: None})
     assert nodes.plans[-1].size < 2 * SPLIT_BYTES
-    # As many as an operation may well touch, wherever they are.
+    # One operation may plausibly touch this many records, in any buckets.
     nodes.write({key: b"gone" for key, _ in records[1000:1060]})
     expected = dict(records) | {key: b"gone" for key, _ in records[1000:1060]}
     del expected[records[7][0]]
-    # Outside of the assertion: to tell the difference would take minutes.
+    # Compare outside the assert, because pytest's diff would take minutes.
     same = nodes.read() == expected
     assert same
 
@@ -216,17 +216,17 @@ def packed(begin: str, *keys: str) -> bytes:
     [b"", b"rubbish", packed("b", "b1")[:-1], packed("b", "b1")[:-3] + b"\0\0\0"],
     ids=["empty", "rubbish", "cut off", "other checksum"],
 )
-def test_a_node_that_is_damaged_is_named(data):
+def test_corrupt_node_error_names_the_node(data):
     with pytest.raises(InvalidValue, match="registry: '000001': is damaged"):
         decode([("000000", packed("", "a")), ("000001", data)])
 
 
-def test_a_node_that_holds_something_else_is_named():
+def test_node_with_unparsable_content_is_reported_as_damaged():
     with pytest.raises(InvalidValue, match="registry: '000000': is damaged"):
         decode([("000000", zstandard.compress(b"\xff\xff\xff"))])
 
 
-def test_a_node_with_another_name_is_damage():
+def test_node_with_an_unexpected_name_is_reported_as_damaged():
     with pytest.raises(InvalidValue, match="registry: 'other': is damaged"):
         decode([("other", packed("", "a"))])
 
@@ -244,10 +244,10 @@ def test_a_node_with_another_name_is_damage():
         (packed("", "a"), packed("", "b"), "is damaged: it begins at ''"),
     ],
 )
-def test_buckets_that_do_not_join_are_damage(first, second, what):
+def test_inconsistent_bucket_key_ranges_are_reported_as_damaged(first, second, what):
     with pytest.raises(InvalidValue, match=what):
         decode([("000000", first), ("000001", second)])
 
 
-def test_no_buckets_are_no_records():
+def test_decoding_no_buckets_yields_no_records():
     assert decode([]).records() == {}

@@ -13,7 +13,7 @@ class TestMemory(StorageContract):
         return lambda: MemoryStorage(shelf)
 
 
-async def test_without_a_shelf_each_has_its_own():
+async def test_storages_without_shared_state_are_independent():
     first, second = MemoryStorage(), MemoryStorage()
     await first.claim()
     await first.write([{"agent/1": b"a"}])

@@ -1,4 +1,4 @@
-"""The registrar: order, folding, one write at a time, and the end at the first error."""
+"""The registrar: ordering, write coalescing, one write at a time, and a stop on error."""
 
 import asyncio
 from collections import deque
@@ -14,7 +14,7 @@ from mesos_py.errors import InternalError, MesosPyError, Superseded, TooLarge, U
 
 
 class Gated(Storage):
-    """A storage in memory whose writes wait to be let through, or to fail."""
+    """In-memory storage whose writes block until the test releases or fails them."""
 
     def __init__(self, shelf: MemoryState, clock: ManualClock) -> None:
         self.inner = MemoryStorage(shelf)
@@ -47,7 +47,7 @@ class Gated(Storage):
 
 
 class Desk:
-    """A registrar with its queue, and what it has told its owner."""
+    """Registrar with its queue and a record of its callbacks."""
 
     def __init__(self) -> None:
         self.shelf = MemoryState()
@@ -60,7 +60,7 @@ class Desk:
             self.storage, self.writes, self._stored, self.lost.append, self.clock
         )
         self.number = 0
-        # What must hold whenever something is told to be stored.
+        # Snapshot of the records at each `stored` callback.
         self.records_then: list[dict[str, bytes]] = []
 
     def _stored(self, number: int) -> None:
@@ -93,7 +93,7 @@ async def desk():
     await made.registrar.stop()
 
 
-async def test_what_queues_up_during_a_write_becomes_the_next_one(desk):
+async def test_operations_queued_during_a_write_are_batched_into_the_next(desk):
     desk.ask({"a": b"1"})
     assert await desk.begun() == [{"a": b"1"}]
     desk.ask({"b": b"1"}, {"a": None})
@@ -109,7 +109,7 @@ async def test_what_queues_up_during_a_write_becomes_the_next_one(desk):
     assert desk.lost == []
 
 
-async def test_what_was_asked_for_before_the_start_is_written():
+async def test_operations_queued_before_start_are_written():
     desk = Desk()
     await desk.storage.claim()
     desk.ask({"a": b"1"})
@@ -118,7 +118,7 @@ async def test_what_was_asked_for_before_the_start_is_written():
     await desk.registrar.stop()
 
 
-async def test_a_write_of_nothing_waits_for_those_before_it(desk):
+async def test_empty_write_completes_only_after_earlier_writes(desk):
     desk.ask({"a": b"1"})
     await desk.begun()
     desk.ask({})
@@ -130,7 +130,7 @@ async def test_a_write_of_nothing_waits_for_those_before_it(desk):
     assert desk.storage.begun.empty()
 
 
-async def test_a_write_of_nothing_rides_with_others(desk):
+async def test_empty_writes_are_confirmed_with_their_batch(desk):
     desk.ask({}, {"a": b"1"}, {})
     assert await desk.begun() == [{"a": b"1"}]
     desk.let()
@@ -138,7 +138,7 @@ async def test_a_write_of_nothing_rides_with_others(desk):
     assert desk.stored == [3]
 
 
-async def test_a_flood_is_taken_in_parts(desk, monkeypatch):
+async def test_large_backlog_is_split_by_operation_and_byte_limits(desk, monkeypatch):
     monkeypatch.setattr(registrar, "MAX_OPERATIONS", 3)
     monkeypatch.setattr(registrar, "MAX_BYTES", 100)
     desk.ask(
@@ -158,7 +158,7 @@ async def test_a_flood_is_taken_in_parts(desk, monkeypatch):
     [Superseded(1, 2), Unavailable("gone"), TooLarge("big"), InternalError("bug")],
     ids=lambda error: error.code,
 )
-async def test_the_first_error_ends_everything_and_is_told_once(desk, error):
+async def test_first_error_stops_all_writes_and_is_reported_once(desk, error):
     desk.ask({"a": b"1"})
     await desk.begun()
     desk.let()
@@ -175,7 +175,7 @@ async def test_the_first_error_ends_everything_and_is_told_once(desk, error):
     assert desk.shelf.records == {"a": b"1"}
 
 
-async def test_an_exception_that_is_none_of_ours_is_told_as_a_bug(desk):
+async def test_unexpected_exception_is_reported_as_an_internal_error(desk):
     desk.ask({"a": b"1"})
     await desk.begun()
     desk.let(ZeroDivisionError("oops"))
@@ -185,7 +185,7 @@ async def test_an_exception_that_is_none_of_ours_is_told_as_a_bug(desk):
     assert desk.stored == []
 
 
-async def test_a_leadership_that_is_over_is_told(desk):
+async def test_write_after_a_newer_claim_reports_superseded(desk):
     await MemoryStorage(desk.shelf).claim()
     desk.ask({"a": b"1"})
     desk.let()
@@ -194,7 +194,7 @@ async def test_a_leadership_that_is_over_is_told(desk):
     assert desk.shelf.records == {}
 
 
-async def test_nothing_is_told_after_stop(desk):
+async def test_no_callbacks_run_after_stop(desk):
     desk.ask({"a": b"1"})
     await desk.begun()
     await desk.registrar.stop()
@@ -205,7 +205,7 @@ async def test_nothing_is_told_after_stop(desk):
     assert (desk.stored, desk.lost) == ([], [])
 
 
-async def test_figures(desk):
+async def test_stats_count_batches_operations_bytes_and_time(desk):
     desk.ask({"a": b"123", "b": None}, {"c": b""})
     desk.let()
     await desk.settle()
@@ -216,7 +216,7 @@ async def test_figures(desk):
     assert (figures.seconds, figures.last_seconds) == (0.25, 0.25)
 
 
-async def test_an_epoch_is_passed_between_two_writes_and_the_highest_that_is_asked_for_counts():
+async def test_epoch_is_raised_between_writes_above_the_highest_requested():
     desk = Desk()
     await desk.storage.claim()
     desk.registrar.start()
@@ -235,7 +235,7 @@ async def test_an_epoch_is_passed_between_two_writes_and_the_highest_that_is_ask
     assert (raised, desk.shelf.epoch) == ([41], 41)
 
 
-async def test_a_leadership_that_was_superseded_cannot_pass_an_epoch_and_is_lost():
+async def test_raise_epoch_by_a_superseded_leader_reports_superseded():
     desk = Desk()
     await desk.storage.claim()
     desk.registrar.start()

@@ -1,4 +1,4 @@
-"""The registry's file: what it refuses, what a full disk costs, who may read it."""
+"""The SQLite registry file: validation, full disks and file permissions."""
 
 import contextlib
 import resource
@@ -76,7 +76,7 @@ async def read(work_dir: Path) -> dict[str, bytes]:
 
 
 def pragma(storage: SqliteStorage, statement: str) -> object:
-    """By the storage's own connection, and so in its thread."""
+    """Run the statement on the storage's own connection, in its thread."""
     return storage._thread.submit(lambda: storage._file._db.execute(statement).fetchone()).result()
 
 
@@ -91,13 +91,13 @@ def refused(work_dir: Path, match: str) -> None:
     assert str(work_dir / NAME) in str(caught.value)
 
 
-def test_only_its_user_can_read_it(storage, tmp_path):
+def test_database_files_are_accessible_only_to_their_owner(storage, tmp_path):
     files = [each for each in tmp_path.iterdir() if each.name.startswith(NAME)]
     assert len(files) == 3
     assert all(each.stat().st_mode & 0o077 == 0 for each in files)
 
 
-def test_a_transaction_is_on_the_platter_when_it_returns(storage):
+def test_database_uses_wal_with_full_synchronous_commits(storage):
     assert pragma(storage, "PRAGMA journal_mode") == ("wal",)
     assert pragma(storage, "PRAGMA synchronous") == (2,)
 
@@ -105,24 +105,24 @@ def test_a_transaction_is_on_the_platter_when_it_returns(storage):
 # ---- Files that are not used -------------------------------------------------------------
 
 
-def test_another_programs_file_is_not_taken_for_ours(tmp_path):
+def test_foreign_sqlite_database_is_refused(tmp_path):
     damage(tmp_path, "CREATE TABLE records (x)")
     refused(tmp_path, "is not a master registry")
 
 
-async def test_a_later_format_is_refused_by_its_number(tmp_path):
+async def test_newer_format_is_refused_naming_its_version(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
     refused(tmp_path, "has format 99, and this version supports up to 4")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
-def test_a_file_that_is_rubbish_is_refused(tmp_path, text):
+def test_file_with_garbage_content_is_refused(tmp_path, text):
     (tmp_path / NAME).write_bytes(text)
     refused(tmp_path, "restore a backup, or move the file away")
 
 
-async def test_a_damaged_page_is_found_at_the_start(tmp_path):
+async def test_damaged_page_is_detected_on_open(tmp_path):
     await filled(tmp_path, {f"agent/{n}": b"x" * 500 for n in range(200)})
     content = bytearray((tmp_path / NAME).read_bytes())
     # Pages of 4096 bytes; the header of one of them in the middle of the records.
@@ -132,7 +132,7 @@ async def test_a_damaged_page_is_found_at_the_start(tmp_path):
     refused(tmp_path, "restore a backup, or move the file away")
 
 
-async def test_a_damaged_record_is_found_at_the_start_and_named(tmp_path):
+async def test_damaged_record_is_detected_on_open_and_named(tmp_path):
     await filled(tmp_path, {"agent/1": b"one", "agent/2": b"two"})
     damage(tmp_path, "UPDATE records SET data = x'00' WHERE key = 'agent/2'")
     refused(tmp_path, "is damaged at record 'agent/2'")
@@ -140,17 +140,17 @@ async def test_a_damaged_record_is_found_at_the_start_and_named(tmp_path):
     refused(tmp_path, "is damaged at record 'agent/1'")
 
 
-async def test_a_file_without_an_epoch_is_damaged(tmp_path):
+async def test_file_without_an_epoch_is_refused(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "DELETE FROM head")
     refused(tmp_path, "it has no epoch")
 
 
-def test_a_directory_that_cannot_be_used_is_refused(tmp_path):
+def test_missing_work_directory_is_refused(tmp_path):
     refused(tmp_path / "missing", "cannot be opened: .*No such file")
 
 
-async def test_a_file_cut_off_before_it_had_tables_is_made_anew(tmp_path):
+async def test_empty_database_file_is_initialized(tmp_path):
     (tmp_path / NAME).touch()
     await filled(tmp_path, {"agent/1": b"a"})
     assert await read(tmp_path) == {"agent/1": b"a"}
@@ -159,9 +159,9 @@ async def test_a_file_cut_off_before_it_had_tables_is_made_anew(tmp_path):
 # ---- Writing that fails ------------------------------------------------------------------
 
 
-async def test_a_full_disk_loses_nothing(storage, tmp_path):
+async def test_write_on_a_full_disk_fails_without_losing_records(storage, tmp_path):
     await storage.write([{"agent/1": b"one"}])
-    # As SQLite sees it.
+    # Simulate a full disk inside SQLite.
     pragma(storage, "PRAGMA max_page_count = 1")
     with pytest.raises(Unavailable, match=r"registry\.sqlite: database or disk is full"):
         await storage.write([{"agent/1": None, "agent/2": b"x" * 100_000}])
@@ -170,7 +170,7 @@ async def test_a_full_disk_loses_nothing(storage, tmp_path):
     assert await read(tmp_path) == {"agent/1": b"one", "agent/3": b"three"}
 
 
-async def test_a_file_that_cannot_grow_loses_nothing(storage, tmp_path):
+async def test_write_over_the_file_size_rlimit_fails_without_losing_records(storage, tmp_path):
     await storage.write([{"agent/1": b"one"}])
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, before[1]))
@@ -182,7 +182,7 @@ async def test_a_file_that_cannot_grow_loses_nothing(storage, tmp_path):
     assert await read(tmp_path) == {"agent/1": b"one"}
 
 
-async def test_a_file_that_somebody_holds_is_unavailable(storage, tmp_path):
+async def test_write_to_a_locked_database_raises_unavailable(storage, tmp_path):
     pragma(storage, "PRAGMA busy_timeout = 1")
     other = sqlite3.connect(tmp_path / NAME, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
@@ -193,7 +193,7 @@ async def test_a_file_that_somebody_holds_is_unavailable(storage, tmp_path):
     assert await read(tmp_path) == {}
 
 
-async def test_the_log_does_not_grow_for_ever(storage, tmp_path):
+async def test_wal_size_stays_bounded(storage, tmp_path):
     for n in range(300):
         await storage.write([{"agent/1": bytes([n % 256]) * 50_000}])
     assert (tmp_path / f"{NAME}-wal").stat().st_size < 8 * 1024 * 1024
@@ -204,7 +204,10 @@ async def test_the_log_does_not_grow_for_ever(storage, tmp_path):
 
 @pytest.mark.parametrize("format", range(1, sqlite.FORMAT + 1))
 async def test_a_registry_of_each_format_is_readable(tmp_path, format):
-    """Made once by the version that had the format; never made anew."""
+    """Read fixtures written once by the version that introduced each format.
+
+    Never regenerate them.
+    """
     shutil.copy(FIXTURES / f"registry-format-{format}.sqlite", tmp_path / NAME)
     made = SqliteStorage(tmp_path)
     claimed = await made.claim()
@@ -234,7 +237,7 @@ async def test_the_policy_in_a_format_4_registry_still_parses(tmp_path):
     assert (revision.version, contents.unpack(revision).acls) == (1, '{"permissive": true}')
 
 
-async def test_the_first_owner_raises_the_format(tmp_path):
+async def test_first_owner_record_upgrades_the_format_to_2(tmp_path):
     shutil.copy(FIXTURES / "registry-format-1.sqlite", tmp_path / NAME)
     for key, expected in (("agent/S2", 1), (OWNERS, 2), ("agent/S3", 2)):
         storage = SqliteStorage(tmp_path)
@@ -245,7 +248,7 @@ async def test_the_first_owner_raises_the_format(tmp_path):
 
 
 @pytest.mark.parametrize("older", [1, 2])
-async def test_the_first_plan_raises_the_format(tmp_path, older):
+async def test_first_plan_record_upgrades_the_format_to_3(tmp_path, older):
     shutil.copy(FIXTURES / f"registry-format-{older}.sqlite", tmp_path / NAME)
     # A later owner must not lower the format to 2.
     for key, expected in (("agent/S2", older), (f"{PLAN}1", 3), (OWNERS, 3), ("agent/S3", 3)):
@@ -253,7 +256,7 @@ async def test_the_first_plan_raises_the_format(tmp_path, older):
         assert format_of(tmp_path) == expected, key
 
 
-async def test_a_plan_that_fails_to_be_written_keeps_the_format(storage, tmp_path):
+async def test_failed_plan_write_does_not_upgrade_the_format(storage, tmp_path):
     pragma(storage, "PRAGMA max_page_count = 1")
     with pytest.raises(Unavailable, match="disk is full"):
         await storage.write([{f"{PLAN}1": b"x" * 100_000}])

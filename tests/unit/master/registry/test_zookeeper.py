@@ -1,6 +1,6 @@
-"""The registry in ZooKeeper, over a tree in memory that loses, delays and lags.
+"""The ZooKeeper registry, on an in-memory tree that simulates loss, delay and lag.
 
-The real one is in tests/system/master/test_registry_zookeeper.py.
+Tests against a real ZooKeeper are in tests/system/master/test_registry_zookeeper.py.
 """
 
 import asyncio
@@ -27,7 +27,7 @@ from tests.kit.master.storage_contract import StorageContract
 
 
 def script(call: str, faults: Iterable[Fault]) -> Callable[[str], Fault]:
-    """Faults of one kind of call, in order; then there are none."""
+    """Inject the given faults into one kind of call, in order, and none after that."""
     left = list(faults)
 
     def fault(asked: str) -> Fault:
@@ -54,7 +54,7 @@ async def stored(world: World) -> dict[str, bytes]:
 # ---- What is where -----------------------------------------------------------------------
 
 
-async def test_the_nodes_are_where_the_documentation_says(world):
+async def test_znode_layout_matches_the_documentation(world):
     storage = OnFake(world)
     await storage.claim(4)
     await storage.write([{"agent/1": b"a", "maintenance": b"b"}])
@@ -69,7 +69,7 @@ async def test_the_nodes_are_where_the_documentation_says(world):
     assert (head.format, head.epoch, head.transaction, head.buckets) == (1, 5, 1, 1)
 
 
-async def test_the_first_owner_raises_the_format(world):
+async def test_first_owner_record_upgrades_the_format_to_2(world):
     for key, expected in (("agent/1", 1), (OWNERS, 2), ("agent/2", 2)):
         storage = OnFake(world)
         await storage.claim()
@@ -78,7 +78,7 @@ async def test_the_first_owner_raises_the_format(world):
 
 
 @pytest.mark.parametrize(("first", "older"), [("agent/1", 1), (OWNERS, 2)])
-async def test_the_first_plan_raises_the_format(world, first, older):
+async def test_first_plan_record_upgrades_the_format_to_3(world, first, older):
     # A later owner must not lower the format to 2.
     steps = ((first, older), ("agent/2", older), (f"{PLAN}1", 3), (OWNERS, 3), ("agent/3", 3))
     for key, expected in steps:
@@ -89,7 +89,7 @@ async def test_the_first_plan_raises_the_format(world, first, older):
     assert (await stored(world)).keys() == {key for key, _ in steps}
 
 
-async def test_many_operations_are_few_transactions(world):
+async def test_thousand_small_operations_are_written_in_one_transaction(world):
     storage = OnFake(world)
     await storage.claim()
     before = world.commits
@@ -98,7 +98,7 @@ async def test_many_operations_are_few_transactions(world):
     assert storage.fake.largest < 1_000_000
 
 
-async def test_what_changes_nothing_writes_nothing_but_the_head(world):
+async def test_no_op_write_updates_only_the_head_node(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -108,7 +108,7 @@ async def test_what_changes_nothing_writes_nothing_but_the_head(world):
     assert different == [f"{PATH}/head"]
 
 
-async def test_an_operation_that_fits_no_transaction_is_refused_after_those_before_it(world):
+async def test_oversized_operation_is_rejected_and_later_ones_are_not_written(world):
     storage = OnFake(world)
     await storage.claim()
     with pytest.raises(TooLarge, match="record 'agent/2'"):
@@ -130,21 +130,21 @@ TRIES = [
 
 
 @pytest.mark.parametrize("faults", TRIES, ids=lambda f: "-".join(each.value for each in f))
-async def test_a_write_whose_answers_are_lost_is_done_once(world, faults):
+async def test_write_is_applied_once_despite_lost_responses(world, faults):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"1"}])
     storage.fake.fault = script("commit", [*faults])
     await storage.write([{"agent/1": b"2", "agent/2": b"2"}])
     await storage.write([{"agent/1": b"3"}])
-    # What was taken for lost comes now, and is too late.
+    # The requests presumed lost arrive now, too late to apply.
     world.arrive()
     await storage.write([{"agent/3": b"3"}])
     assert await stored(world) == {"agent/1": b"3", "agent/2": b"2", "agent/3": b"3"}
 
 
 @pytest.mark.parametrize("faults", TRIES, ids=lambda f: "-".join(each.value for each in f))
-async def test_a_claim_whose_answers_are_lost_is_made_once(world, faults):
+async def test_claim_is_applied_once_despite_lost_responses(world, faults):
     await OnFake(world).claim()
     storage = OnFake(world, script("commit", faults))
     claimed = await storage.claim()
@@ -155,7 +155,7 @@ async def test_a_claim_whose_answers_are_lost_is_made_once(world, faults):
 
 
 @pytest.mark.parametrize("faults", TRIES, ids=lambda f: "-".join(each.value for each in f))
-async def test_the_first_nodes_are_made_once(world, faults):
+async def test_initial_nodes_are_created_once_despite_lost_responses(world, faults):
     storage = OnFake(world, script("commit", faults))
     assert (await storage.claim()).epoch == 1
     world.arrive()
@@ -164,7 +164,7 @@ async def test_the_first_nodes_are_made_once(world, faults):
 
 
 @pytest.mark.parametrize("faults", TRIES, ids=lambda f: "-".join(each.value for each in f))
-async def test_an_epoch_whose_answers_are_lost_is_raised_once(world, faults):
+async def test_epoch_is_raised_once_despite_lost_responses(world, faults):
     storage = OnFake(world)
     await storage.claim()
     storage.fake.fault = script("commit", [*faults])
@@ -174,7 +174,7 @@ async def test_an_epoch_whose_answers_are_lost_is_raised_once(world, faults):
 
 
 @pytest.mark.parametrize("call", ["read", "children", "catch_up", "make"])
-async def test_what_can_be_asked_again_is(world, call):
+async def test_idempotent_calls_are_retried(world, call):
     first = OnFake(world, script(call, [Fault.LOST] * 3))
     await first.claim()
     await first.write([{"agent/1": b"1"}])
@@ -182,8 +182,8 @@ async def test_what_can_be_asked_again_is(world, call):
     assert (await second.claim()).records == {"agent/1": b"1"}
 
 
-async def test_a_late_write_does_not_pass_a_newer_claim(world):
-    """The cut-off leader's request was on its way when the next one claimed."""
+async def test_delayed_write_is_fenced_by_a_newer_claim(world):
+    """Deliver a partitioned leader's request after the next leader has claimed the registry."""
     first, second = OnFake(world), OnFake(world)
     await first.claim()
     first.fake.fault = script("commit", [Fault.LATE])
@@ -200,7 +200,7 @@ async def test_a_late_write_does_not_pass_a_newer_claim(world):
     assert await stored(world) == {"agent/2": b"second"}
 
 
-async def test_a_write_that_was_lost_and_then_superseded(world):
+async def test_retry_of_a_lost_write_after_a_newer_claim_raises_superseded(world):
     first, second = OnFake(world), OnFake(world)
     await first.claim()
 
@@ -218,7 +218,7 @@ async def test_a_write_that_was_lost_and_then_superseded(world):
     assert await stored(world) == {}
 
 
-async def test_a_claim_that_is_overtaken_while_it_reads(world):
+async def test_claim_overtaken_while_reading_raises_superseded(world):
     first = OnFake(world)
     await first.claim()
     await first.write([{"agent/1": b"1"}])
@@ -245,26 +245,26 @@ async def test_a_claim_that_is_overtaken_while_it_reads(world):
 # ---- No answer at all --------------------------------------------------------------------
 
 
-async def test_no_answer_within_the_limit_is_told_and_ends_the_leadership(world):
+async def test_write_timeout_raises_unavailable_and_invalidates_the_claim(world):
     storage = OnFake(world, limit_s=0.05)
     await storage.claim()
     storage.fake.fault = lambda call: Fault.LOST
     with pytest.raises(Unavailable, match=r"no response from zookeeper within 0\.05 s"):
         await storage.write([{"agent/1": b"a"}])
     storage.fake.fault = lambda call: Fault.NONE
-    # It cannot know what became of the write; who claims reads it.
+    # The outcome of the write is unknown until the next claim reads it.
     with pytest.raises(InternalError, match="was not claimed"):
         await storage.write([{"agent/2": b"a"}])
     assert (await storage.claim()).records == {}
 
 
-async def test_a_claim_without_an_answer(world):
+async def test_claim_timeout_raises_unavailable(world):
     storage = OnFake(world, lambda call: Fault.LOST, limit_s=0.05)
     with pytest.raises(Unavailable, match=f"registry {PATH}: no response"):
         await storage.claim()
 
 
-async def test_a_refused_access_is_told_as_such(world):
+async def test_denied_access_raises_refused(world):
     def refuse(call: str) -> Fault:
         raise Refused("zookeeper refuses access")
 
@@ -275,7 +275,7 @@ async def test_a_refused_access_is_told_as_such(world):
 # ---- Nodes that somebody else has changed ------------------------------------------------
 
 
-async def test_a_registry_that_was_removed_ends_the_leadership(world):
+async def test_write_to_an_externally_removed_registry_raises_unavailable(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -286,7 +286,7 @@ async def test_a_registry_that_was_removed_ends_the_leadership(world):
     assert (claimed.epoch, claimed.records) == (8, {})
 
 
-async def test_a_bucket_that_was_removed_is_noticed(world):
+async def test_externally_removed_bucket_fails_writes_and_claims(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -297,7 +297,7 @@ async def test_a_bucket_that_was_removed_is_noticed(world):
         await OnFake(world).claim()
 
 
-async def test_records_without_a_head_are_noticed(world):
+async def test_claim_fails_if_records_exist_without_a_head_node(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -306,7 +306,7 @@ async def test_records_without_a_head_are_noticed(world):
         await OnFake(world).claim()
 
 
-async def test_a_damaged_bucket_is_named_with_its_path(world):
+async def test_damaged_bucket_error_names_its_path(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -326,7 +326,7 @@ async def test_a_damaged_bucket_is_named_with_its_path(world):
         ),
     ],
 )
-async def test_a_head_that_is_not_read_stays_as_it_is(world, data, reason):
+async def test_unreadable_head_node_fails_the_claim_and_is_not_overwritten(world, data, reason):
     await OnFake(world).claim()
     world.apply([Put(f"{PATH}/head", data)])
     with pytest.raises(InvalidValue, match=f"{PATH}/head.*{reason}"):
@@ -334,15 +334,15 @@ async def test_a_head_that_is_not_read_stays_as_it_is(world, data, reason):
     assert world.nodes[f"{PATH}/head"][0] == data
 
 
-async def test_a_head_that_stands_alone_is_filled(world):
-    """Killed while the first nodes were made: at any point, the next claim goes on."""
+async def test_claim_completes_a_partially_created_registry(world):
+    """Resume initialization after a crash at any point while the first nodes were created."""
     await OnFake(world).claim()
     full = world.states
     for state in full[: len(full) - 1]:
         assert (await OnFake(World([state])).claim()).epoch == 1
 
 
-async def test_a_node_that_is_none_of_ours_is_noticed(world):
+async def test_claim_fails_on_a_foreign_node_among_the_records(world):
     storage = OnFake(world)
     await storage.claim()
     world.apply([Create(f"{PATH}/records/other", b"")])
@@ -350,7 +350,7 @@ async def test_a_node_that_is_none_of_ours_is_noticed(world):
         await OnFake(world).claim()
 
 
-def test_a_transaction_is_far_below_what_servers_take():
+def test_max_transaction_size_is_well_below_the_zookeeper_limit():
     assert buckets.MAX_TRANSACTION < 0.8 * 1_048_575
 
 

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.long
 
 
 @pytest.mark.parametrize("figure", FIGURES, ids=lambda figure: figure.name)
-def test_comparisons_cope_with_runs_that_are_too_short(figure):
+def test_figure_comparison_returns_a_verdict_even_for_very_short_runs(figure):
     def run(experiment):
         experiment.check()
         return runner.run(replace(experiment, days=0.001, machines=50, batch_load=1))
@@ -24,7 +24,7 @@ def test_comparisons_cope_with_runs_that_are_too_short(figure):
     assert {type(each.reproduced) for each in figure.compare(curves)} == {bool}
 
 
-def test_simulated_ramp_up_matches_the_exact_forms():
+def test_simulated_ramp_up_matches_the_closed_form_results():
     k, beta, rng = 100, 4, random.Random(1)
     constant = mesos_model.simulate(k, beta, rng, exponential=False)
     assert constant == pytest.approx((k / (k + 1), 4.5, k / (k + 1) + beta, 0.8908), rel=0.01)
@@ -32,6 +32,6 @@ def test_simulated_ramp_up_matches_the_exact_forms():
     assert exponential == pytest.approx((5.187, 4.99, 9.187, 0.4886), rel=0.02)
 
 
-def test_minimum_offer_size_ends_starvation():
+def test_minimum_offer_size_prevents_starvation_of_large_tasks():
     starved, longest = mesos_model.large_task_wait(1, seed=0)
     assert mesos_model.large_task_wait(4, seed=0)[0] <= longest < starved / 10

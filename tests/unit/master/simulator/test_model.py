@@ -41,7 +41,7 @@ def test_queue_matches_the_mg1_formula(arch, t_job):
         {"gang": True, "batch_schedulers": 3},
     ],
 )
-def test_real_core_equals_the_model(changes):
+def test_real_core_and_fast_model_give_identical_results(changes):
     model, real = (run(replace(SMALL, real_core=each, **changes)) for each in (False, True))
     assert {**real, "parameters": None} == {**model, "parameters": None}
     assert (model["conflicts"] > 0) == ("arch" not in changes)
@@ -54,7 +54,7 @@ def test_real_allocator_agrees_with_the_offer_model():
         assert real[key] == pytest.approx(model[key], rel=0.05)
 
 
-def test_slow_service_delays_batch_unless_it_has_its_own_view():
+def test_slow_service_scheduler_delays_batch_except_with_shared_state():
     def growth(arch):
         runs = (run(Experiment(arch, t_job=t_job, scale=25, days=0.25)) for t_job in (0.1, 100))
         fast, slow = (result["workloads"]["batch"]["wait_mean_s"] for result in runs)
@@ -71,7 +71,7 @@ def test_job_that_never_fits_is_abandoned():
 
 
 @pytest.mark.parametrize("machines", [4, 4000])
-def test_first_fit_is_uniform_over_machines_with_room(machines):
+def test_first_fit_is_uniform_over_machines_with_free_slots(machines):
     rng, counts = random.Random(1), Counter()
     for _ in range(600):
         counts.update(
@@ -86,7 +86,7 @@ def test_first_fit_is_uniform_over_machines_with_room(machines):
     )
 
 
-def test_busyness_is_the_daily_median_and_excludes_attempts_without_room():
+def test_busyness_is_the_daily_median_excluding_attempts_without_capacity():
     stats = SchedulerStats("s", 3, 100)
     stats.record(90, 30, placed=1, conflicts=0)
     stats.record(150, 10, placed=1, conflicts=1)
@@ -96,7 +96,7 @@ def test_busyness_is_the_daily_median_and_excludes_attempts_without_room():
 
 
 @pytest.mark.parametrize("arch", ARCHITECTURES)
-def test_command_is_deterministic(capsys, arch):
+def test_simulate_run_is_deterministic_for_a_given_seed(capsys, arch):
     outputs = []
     for seed in "112":
         args = f"simulate run --arch {arch} --cell A --t-job 1 --days 0.01 --seed {seed} --json"
@@ -122,6 +122,6 @@ def test_command_is_deterministic(capsys, arch):
         "--allocator none --arch offers --real-core",
     ],
 )
-def test_invalid_option_is_named(capsys, args):
+def test_error_names_the_invalid_option(capsys, args):
     assert main(["simulate", "run", *args.split()]) == 2
     assert args.split()[0] in capsys.readouterr().err

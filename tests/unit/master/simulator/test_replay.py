@@ -60,7 +60,7 @@ def replay(write, capsys):
         "\nweb,,2025-03-01T10:00:00Z,90s,.5,2GB\n",
     ],
 )
-def test_csv_dialects(write, content):
+def test_all_csv_dialects_parse_to_the_same_jobs(write, content):
     jobs = read_trace(write(content)).jobs
     assert [(j.role, j.submit_s, j.duration_s, j.each, j.count) for j in jobs] == [
         ("web", 0, 90, Resources.of(cpus=0.5, mem=2048), 1),
@@ -97,7 +97,7 @@ def test_csv_dialects(write, content):
     ],
     ids=lambda value: value[-30:],
 )
-def test_bad_input_names_its_place(write, content, message):
+def test_bad_input_error_names_the_line_and_field(write, content, message):
     with pytest.raises(InvalidValue, match=message):
         read_trace(write(content))
 
@@ -112,12 +112,12 @@ def test_bad_input_names_its_place(write, content, message):
         ("1/3/2025 1:00", "1/3/2025 13:00", 0.5),
     ],
 )
-def test_dates_in_a_spreadsheet_locale(write, first, second, days):
+def test_locale_specific_date_formats_are_parsed(write, first, second, days):
     text = f"submit;duration;cpus\n{first};1;1\n{second};1;1\n"
     assert [job.submit_s for job in read_trace(write(text)).jobs] == [0, days * 86400]
 
 
-def test_spreadsheet_day_numbers_are_pointed_out(write):
+def test_spreadsheet_serial_dates_produce_a_note(write):
     assert "spreadsheet dates" in str(read_trace(write(HEADER + "45717.6,1,1\n")).notes)
     assert not read_trace(write(CSV)).notes
 
@@ -162,20 +162,20 @@ def test_unreadable_time_limit_is_rejected_with_its_cause(write, value, reason):
         read_trace(write(limited(value)))
 
 
-def test_time_limit_below_the_duration_is_raised_and_counted(write):
+def test_time_limit_below_the_duration_is_increased_and_noted(write):
     trace = read_trace(write(limited(2) + "1,100,1,3\n"))
     assert [job.limit_s for job in trace.jobs] == [100, 100]
     assert list(trace.notes.values()) == [2]
 
 
-def test_swf_is_read_as_gangs(write):
+def test_swf_jobs_are_read_as_gangs(write):
     text = "; Version: 2\n" + swf(1, 100, 7, 50, 16, 3) + swf(2, 110, -1, -1, 4, 3)
     trace = read_trace(write(gzip.compress(text.encode()), "log.swf.gz"))
     assert [(j.role, j.count, j.gang, j.wait_s) for j in trace.jobs] == [("group-3", 16, True, 7)]
     assert list(trace.notes.values()) == [1]
 
 
-def test_task_listing_is_read(write):
+def test_json_task_listing_is_read_as_jobs(write):
     tasks = [
         {
             "launched": 10,
@@ -197,7 +197,7 @@ TWO_ROLES = HEADER + "0,10,1,,a,8\n0,10,1,,b,8\n"
 ONE_CPU = ("--agent-resources", "cpus:1")
 
 
-def test_cluster_sizes_are_compared(replay):
+def test_replay_reports_one_scenario_per_cluster_size(replay):
     large, small = replay(TWO_ROLES, *ONE_CPU, "--agents", "16", "--agents", "4")["scenarios"]
     assert (large["wait_mean_s"], large["makespan_s"]) == (0, 10)
     assert (small["makespan_s"], small["utilization"]) == (40, {"cpus": 1})
@@ -214,7 +214,7 @@ def test_cluster_sizes_are_compared(replay):
         ("--weight b=3", [21.25, 8.75]),
     ],
 )
-def test_policy_is_compared_with_the_baseline(replay, args, waits):
+def test_replay_reports_the_baseline_and_the_changed_policy(replay, args, waits):
     scenarios = replay(TWO_ROLES, *ONE_CPU, "--agents", "4", *args.split())["scenarios"]
     assert [[role["wait_mean_s"] for role in each["roles"].values()] for each in scenarios] == [
         [15, 15],
@@ -255,7 +255,7 @@ def test_a_job_backfills_only_if_its_limit_ends_before_the_wide_job_starts(write
     assert {start.count: start.wait_s for start in starts} == {6: 0, 8: 95, 2: wait_s}
 
 
-def test_a_long_job_may_use_what_the_wide_job_leaves_over(write):
+def test_long_job_may_use_capacity_the_wide_job_does_not_need(write):
     rows = ["submit,duration,cpus,count,gang,time_limit", "0,100,1,5,true,100"]
     rows += ["5,100,1,6,true,100", "10,500,1,2,true,", "11,500,1,1,true,"]
     jobs = read_trace(write("\n".join(rows)), None).jobs
@@ -263,7 +263,7 @@ def test_a_long_job_may_use_what_the_wide_job_leaves_over(write):
     assert {start.count: start.wait_s for start in starts} == {5: 0, 6: 95, 2: 0, 1: 189}
 
 
-def test_long_queue_drains(replay):
+def test_long_queue_of_jobs_runs_to_completion(replay):
     (scenario,) = replay(HEADER + "0,1,1,,a,1\n" * 250, "--agents", "30")["scenarios"]
     assert (scenario["never_started"], scenario["makespan_s"]) == (0, 2)
 
@@ -283,7 +283,7 @@ SMALL = ("--agents", "4", "--agent-resources", "cpus:3;mem:1000")
 
 
 @pytest.mark.parametrize("policy", ["--limit a=cpus:6", "--guarantee b=cpus:2", "--weight c=4"])
-def test_random_traces_run_to_the_end(replay, policy):
+def test_random_traces_do_the_same_total_work_under_any_policy(replay, policy):
     for seed in range(2):
         args = *SMALL, *policy.split(), "--allocator", "lottery"
         baseline, changed = replay(random_trace(seed), *args)["scenarios"]
@@ -291,14 +291,14 @@ def test_random_traces_run_to_the_end(replay, policy):
         assert work[0] == pytest.approx(work[1])
 
 
-def test_allocator_without_transactions_gets_offers_only(replay, monkeypatch):
+def test_allocator_without_transactions_replays_only_traces_without_gangs(replay, monkeypatch):
     monkeypatch.setattr(Engine, "claim_gate", lambda *_: None)
     (scenario,) = replay(random_trace(0, gangs=False), *SMALL)["scenarios"]
     assert scenario["never_started"] == 0
     assert "does not accept transactions" in replay(random_trace(0), *SMALL, code=2)
 
 
-def test_lone_role_causes_no_offers(replay, monkeypatch):
+def test_single_role_trace_is_replayed_without_offers(replay, monkeypatch):
     monkeypatch.delattr(RoleQueue, "answer_offers")
     (scenario,) = replay(CSV, "--agents", "100")["scenarios"]
     assert scenario["wait_max_s"] == 0
@@ -320,5 +320,5 @@ def test_tasks_that_never_start_are_an_error(replay):
         ("--allocator none", "--allocator"),
     ],
 )
-def test_invalid_scenario(replay, args, message):
+def test_invalid_scenario_option_exits_with_a_specific_error(replay, args, message):
     assert message in replay(TWO_ROLES, *args.split(), code=2)

@@ -18,7 +18,7 @@ from mesos_py.errors import InvalidValue
         ("[fe80::1%eth0]:5050", "fe80::1%eth0", 5050),
     ],
 )
-def test_reads_what_it_writes(text: str, host: str, port: int) -> None:
+def test_address_round_trips_through_parse_and_str(text: str, host: str, port: int) -> None:
     address = parse_address(text)
     assert address == Address(host, port)
     assert str(address) == text.strip()
@@ -47,14 +47,14 @@ def test_reads_what_it_writes(text: str, host: str, port: int) -> None:
         ("http://localhost:5050", "without a scheme"),
     ],
 )
-def test_refuses_and_says_why(text: str, reason: str) -> None:
+def test_invalid_address_is_rejected_with_a_reason(text: str, reason: str) -> None:
     with pytest.raises(InvalidValue, match=reason) as caught:
         parse_address(text, "master")
     assert caught.value.field == "master"
 
 
 @given(st.text())
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_any_string_round_trips_or_raises_invalid_value(text: str) -> None:
     try:
         address = parse_address(text)
     except InvalidValue:

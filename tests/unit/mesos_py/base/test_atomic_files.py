@@ -1,4 +1,4 @@
-"""Files that say something to other processes."""
+"""Atomically written files and directory locks, shared with other processes."""
 
 import os
 
@@ -8,14 +8,14 @@ from mesos_py.base.atomic_files import DirectoryLock, write_atomically
 from mesos_py.errors import Conflict, InvalidValue
 
 
-def test_the_file_has_the_text_and_nothing_else_is_left(tmp_path):
+def test_atomic_write_creates_the_file_and_leaves_no_temporary_file(tmp_path):
     path = tmp_path / "new" / "port"
     write_atomically(path, "5050\n")
     assert path.read_text() == "5050\n"
     assert [each.name for each in path.parent.iterdir()] == ["port"]
 
 
-def test_what_was_there_is_replaced(tmp_path):
+def test_atomic_write_replaces_existing_content(tmp_path):
     path = tmp_path / "port"
     path.write_text("old and long")
     write_atomically(path, "new")
@@ -30,7 +30,7 @@ def test_a_write_that_fails_leaves_no_temporary_file(tmp_path):
     assert [each.name for each in tmp_path.iterdir()] == ["port"]
 
 
-def test_a_directory_has_one_holder_at_a_time(tmp_path):
+def test_directory_lock_is_exclusive_until_released(tmp_path):
     directory = tmp_path / "work"
     lock = DirectoryLock(directory)
     with pytest.raises(Conflict, match=f"in use by process {os.getpid()}"):
@@ -40,13 +40,13 @@ def test_a_directory_has_one_holder_at_a_time(tmp_path):
     DirectoryLock(directory).release()
 
 
-def test_a_directory_that_cannot_be_used_is_said_so(tmp_path):
+def test_locking_an_unusable_directory_raises_invalid_value(tmp_path):
     (tmp_path / "file").write_text("")
     with pytest.raises(InvalidValue, match="work-dir"):
         DirectoryLock(tmp_path / "file")
 
 
-def test_a_link_in_the_place_of_the_lock_is_not_followed(tmp_path):
+def test_symlink_at_the_lock_path_is_not_followed(tmp_path):
     victim = tmp_path / "victim"
     victim.write_text("precious")
     (tmp_path / "work").mkdir()

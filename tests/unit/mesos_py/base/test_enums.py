@@ -1,4 +1,4 @@
-"""Names of enum values, also of those that only a newer peer knows."""
+"""Names of enum values, including values that only a newer peer knows."""
 
 import pytest
 
@@ -15,5 +15,5 @@ from mesos_py.v1 import scheduler_pb2, types_pb2
         (types_pb2.TaskStatus.Reason, -5, "-5"),
     ],
 )
-def test_a_number_without_a_name_is_shown_as_it_is(names, number, name):
+def test_name_of_returns_the_name_or_the_number_if_unknown(names, number, name):
     assert name_of(names, number) == name

@@ -1,4 +1,4 @@
-"""Which texts may be ids and roles, and the form of ids that a master makes."""
+"""Validation of ids and role names, and the format of the ids that a master generates."""
 
 import pytest
 
@@ -7,7 +7,7 @@ from mesos_py.errors import InvalidValue
 
 
 @pytest.mark.parametrize("value", ["a", "t-1", "...", "über", "a b", "x" * 255, "ü" * 127, "a:b"])
-def test_an_id_may_be(value):
+def test_valid_id_is_accepted(value):
     assert check_id("task_id", value) == value
 
 
@@ -27,7 +27,7 @@ def test_an_id_may_be(value):
         ("\ud800" * 100, "longer than 255 bytes"),
     ],
 )
-def test_an_id_may_not_be(value, why):
+def test_invalid_id_is_rejected_with_a_reason(value, why):
     with pytest.raises(InvalidValue, match=why) as caught:
         check_id("task_id", value)
     assert caught.value.field == "task_id"
@@ -37,7 +37,7 @@ def test_an_id_may_not_be(value, why):
 @pytest.mark.parametrize(
     "value", ["*", "web", "a/b/c", "web.prod", "a-b", "ü", "...", "/".join("a" * 128)]
 )
-def test_a_role_may_be(value):
+def test_valid_role_is_accepted(value):
     assert check_role("role", value) == value
 
 
@@ -61,12 +61,12 @@ def test_a_role_may_be(value):
         ("/".join("a" * 128) + "b", "longer than 255 bytes"),
     ],
 )
-def test_a_role_may_not_be(value, why):
+def test_invalid_role_is_rejected_with_a_reason(value, why):
     with pytest.raises(InvalidValue, match=why):
         check_role("role", value)
 
 
-def test_a_masters_ids_have_the_form_of_mesos():
+def test_generated_ids_follow_the_mesos_format():
     ids = MasterIds("m", lambda: b"u" * 16)
     assert [ids.framework_id(), ids.framework_id()] == ["m-0000", "m-0001"]
     assert [ids.agent_id(), ids.agent_id()] == ["m-S0", "m-S1"]

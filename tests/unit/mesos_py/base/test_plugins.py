@@ -20,7 +20,7 @@ BUILTINS = {
 
 @pytest.fixture
 def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    """Installs a distribution with entry points, as pip would."""
+    """Return a function that installs a distribution with entry points, as pip would."""
     monkeypatch.syspath_prepend(tmp_path)
 
     def make(dist: str, entries: dict[str, str], at: Path = tmp_path) -> None:
@@ -38,7 +38,7 @@ def test_a_builtin_is_found_by_name() -> None:
     assert plugins.resolve(GROUP, BUILTINS, "nested") == Path.cwd
 
 
-def test_what_is_not_chosen_is_not_imported() -> None:
+def test_unselected_plugins_are_not_imported() -> None:
     plugins.resolve(GROUP, BUILTINS, "path")
     assert "no_such_module_here" not in sys.modules
 
@@ -48,28 +48,28 @@ def test_an_entry_point_is_found_by_name(install) -> None:
     assert plugins.resolve(GROUP, BUILTINS, "theirs").__name__ == "OrderedDict"
 
 
-def test_names_are_builtins_and_entry_points(install) -> None:
+def test_names_lists_builtins_and_entry_points(install) -> None:
     install("their-things", {"theirs": "collections:OrderedDict", "path": "x:y"})
     assert plugins.names(GROUP, BUILTINS) == sorted([*BUILTINS, "theirs"])
 
 
-def test_a_builtin_cannot_be_replaced(install) -> None:
+def test_entry_point_cannot_override_a_builtin(install) -> None:
     install("their-things", {"path": "collections:OrderedDict"})
     assert plugins.resolve(GROUP, BUILTINS, "path") is Path
 
 
-def test_an_unknown_name_lists_the_known_ones(install) -> None:
+def test_unknown_plugin_error_lists_the_available_names(install) -> None:
     install("their-things", {"theirs": "collections:OrderedDict"})
     with pytest.raises(InvalidValue, match="available: path, theirs"):
         plugins.resolve(GROUP, {"path": "pathlib:Path"}, "typo")
 
 
-def test_an_unknown_name_among_none() -> None:
+def test_unknown_name_error_reports_when_no_plugins_are_available() -> None:
     with pytest.raises(InvalidValue, match="available: none"):
         plugins.resolve(GROUP, {}, "typo")
 
 
-def test_an_unknown_name_is_that_of_the_field_where_it_was_given() -> None:
+def test_unknown_name_error_names_the_given_field() -> None:
     with pytest.raises(InvalidValue, match=r"^isolation: 'typo'"):
         plugins.resolve(GROUP, {}, "typo", "isolation")
 
@@ -89,12 +89,12 @@ def test_a_broken_entry_point_names_its_distribution(install, value: str) -> Non
         ("value", "not a class or function"),
     ],
 )
-def test_a_broken_builtin_says_why(name: str, reason: str) -> None:
+def test_broken_builtin_error_includes_the_cause(name: str, reason: str) -> None:
     with pytest.raises(InvalidValue, match=reason):
         plugins.resolve(GROUP, BUILTINS, name)
 
 
-def test_a_module_that_fails_on_import_is_told_with_its_error(install, tmp_path: Path) -> None:
+def test_plugin_import_error_is_reported_with_its_cause(install, tmp_path: Path) -> None:
     (tmp_path / "fails_on_import.py").write_text("raise RuntimeError('no licence')")
     install("their-things", {"theirs": "fails_on_import:X"})
     with pytest.raises(InvalidValue, match="RuntimeError: no licence") as caught:

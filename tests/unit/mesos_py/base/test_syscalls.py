@@ -51,7 +51,9 @@ def test_a_memory_file_is_named_and_closed_on_exec():
 
 
 @pytest.mark.parametrize("across_file_systems", [False, True])
-def test_a_range_is_copied_to_the_position_or_to_an_offset(tmp_path, across_file_systems):
+def test_copy_file_range_writes_at_the_file_position_or_a_given_offset(
+    tmp_path, across_file_systems
+):
     (tmp_path / "source").write_bytes(b"0123456789")
     place = syscalls.memfd_create("target") if across_file_systems else tmp_path / "target"
     with (tmp_path / "source").open("rb", 0) as source, open(place, "w+b", 0) as target:  # noqa: PTH123

@@ -1,4 +1,4 @@
-"""Long work goes on a little at a time, in proportion to what others do meanwhile."""
+"""Time slicing of long work, in proportion to the time that other tasks use."""
 
 import asyncio
 from typing import Any
@@ -11,7 +11,7 @@ STEP_S = LEAST_S / 4
 
 
 class Clock:
-    """The loop's time; it moves only when somebody works."""
+    """Event loop clock that advances only with simulated work."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
@@ -30,12 +30,12 @@ async def clock(monkeypatch: pytest.MonkeyPatch) -> Clock:
 
 
 class Others:
-    """They work for so long in each of their turns."""
+    """Competing task that works for a fixed duration in each turn."""
 
     def __init__(self, clock: Clock, each_s: float) -> None:
         self._clock = clock
         self._each_s = each_s
-        # When their turns began.
+        # Start time of each turn.
         self.turns_s: list[float] = []
         self._task = asyncio.create_task(self._run())
 
@@ -46,7 +46,7 @@ class Others:
             await asyncio.sleep(0)
 
     def waits_s(self) -> list[float]:
-        """How long they waited between their turns."""
+        """Return the waits between turns."""
         ends = [begun_s + self._each_s for begun_s in self.turns_s]
         return [begun_s - end_s for end_s, begun_s in zip(ends, self.turns_s[1:], strict=False)]
 
@@ -56,7 +56,7 @@ class Others:
 
 
 async def waits_s(clock: Clock, others_s: float, steps: int = 800) -> list[float]:
-    """How long others waited, once the pace knew them."""
+    """Return the competing task's waits, once the pace has measured it."""
     others, pace = Others(clock, others_s), Pace()
     for _ in range(steps):
         clock.work(STEP_S)
@@ -75,7 +75,7 @@ async def waits_s(clock: Clock, others_s: float, steps: int = 800) -> list[float
         (1.0, SLICE_S),
     ],
 )
-async def test_others_wait_for_a_part_of_what_they_work(
+async def test_slice_length_is_a_bounded_fraction_of_other_tasks_work(
     clock: Clock, others_s: float, slice_s: float
 ) -> None:
     waits = await waits_s(clock, others_s)
@@ -83,7 +83,7 @@ async def test_others_wait_for_a_part_of_what_they_work(
     assert all(slice_s - STEP_S <= each <= slice_s + STEP_S for each in waits)
 
 
-async def test_many_short_parts_share_the_pace_of_the_whole(clock: Clock) -> None:
+async def test_short_sliced_calls_sharing_one_pace_still_yield_to_the_loop(clock: Clock) -> None:
     others, pace = Others(clock, 0.0), Pace()
 
     def convert(item: int) -> int | None:
@@ -98,7 +98,7 @@ async def test_many_short_parts_share_the_pace_of_the_whole(clock: Clock) -> Non
     assert max(others.waits_s()) <= LEAST_S + STEP_S
 
 
-async def test_a_slice_may_be_shorter_than_the_least(clock: Clock) -> None:
+async def test_explicit_slice_length_may_be_below_the_default_minimum(clock: Clock) -> None:
     others = Others(clock, 0.0)
     await sliced(lambda _: clock.work(STEP_S), range(10), 0.0)
     await others.end()

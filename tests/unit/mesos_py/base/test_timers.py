@@ -41,7 +41,7 @@ def test_cancel_is_idempotent() -> None:
     assert timers.next_s() == 2
 
 
-def test_keys_that_were_not_yielded_stay_set() -> None:
+def test_due_keys_stay_set_until_they_are_yielded() -> None:
     timers = timers_with({A: 1, B: 2})
     assert next(timers.due(9)) == A
     assert list(timers.due(9)) == [B]
@@ -56,7 +56,7 @@ def test_changes_during_iteration_take_effect() -> None:
     assert list(due) == [C]
 
 
-def test_any_of_counts_each_key_once() -> None:
+def test_any_of_is_false_once_a_rescheduled_key_has_expired() -> None:
     timers = timers_with({A: 1, C: 5})
     timers.set(A, 2)
     assert timers.any_of(["other", "retry"])

@@ -1,4 +1,4 @@
-"""Containers from few words."""
+"""The Docker container builder."""
 
 import pytest
 
@@ -10,7 +10,7 @@ from mesos_py.v1.types_pb2 import ContainerInfo, Volume
 Docker = ContainerInfo.DockerInfo
 
 
-def test_a_container_has_all_that_was_said():
+def test_docker_container_sets_all_given_options():
     made = docker_container(
         "redis:7",
         network="bridge",
@@ -37,7 +37,7 @@ def test_a_container_has_all_that_was_said():
     )
 
 
-def test_a_container_of_which_nothing_is_said_has_mesos_defaults():
+def test_docker_container_without_options_uses_mesos_defaults():
     made = docker_container("i")
     assert made.docker.network == Docker.HOST
     for name in ("privileged", "force_pull_image"):
@@ -45,7 +45,7 @@ def test_a_container_of_which_nothing_is_said_has_mesos_defaults():
     assert not made.HasField("hostname")
 
 
-def test_any_other_word_is_a_network_of_dockers():
+def test_custom_network_name_selects_a_docker_user_network():
     made = docker_container("i", network="blue")
     assert made.docker.network == Docker.USER
     assert [each.name for each in made.network_infos] == ["blue"]
@@ -58,12 +58,12 @@ def test_a_malformed_volume_is_an_error(text):
 
 
 @pytest.mark.parametrize("given", [{"image": ""}, {"image": "i", "network": ""}])
-def test_an_empty_name_is_an_error(given):
+def test_empty_image_or_network_name_is_an_error(given):
     with pytest.raises(InvalidValue):
         docker_container(**given)
 
 
-def test_words_of_a_task_in_a_container_are_the_images_arguments():
+def test_command_list_in_a_container_does_not_repeat_argv0_in_arguments():
     container = docker_container("i")
     task = command_task("n", "t", "a1", ["echo", "echo"], cpus=1, container=container)
     assert task.container == container

@@ -1,4 +1,4 @@
-"""What fits on which offer."""
+"""Matching of items to offers."""
 
 import pytest
 
@@ -21,14 +21,14 @@ def placed(offers, waiting, need):
     return {offer.id.value: items for offer, items in result}, left
 
 
-def test_items_are_spread_over_offers_in_turn():
+def test_items_are_spread_over_offers_round_robin():
     offers = [offer("a", "cpus:2"), offer("b", "cpus:2")]
     chosen, left = placed(offers, [1, 2, 3], lambda _: Resources.of(cpus=1))
     assert chosen == {"a": [1, 3], "b": [2]}
     assert left == []
 
 
-def test_what_does_not_fit_stays_in_order_and_does_not_hold_up_the_rest():
+def test_items_that_do_not_fit_stay_in_order_and_do_not_block_others():
     needs = {"big": Resources.of(cpus=4), "small": Resources.of(cpus=1)}
     offers = [offer("a", "cpus:1"), offer("b", "cpus:1")]
     waiting = ["big", "small", "big", "small", "small"]
@@ -37,19 +37,19 @@ def test_what_does_not_fit_stays_in_order_and_does_not_hold_up_the_rest():
     assert left == ["big", "big", "small"]
 
 
-def test_offer_for_which_there_is_nothing_is_named_too():
+def test_unused_offer_is_returned_with_no_items():
     chosen, _ = placed([offer("a", "cpus:1")], [], lambda _: Resources.of(cpus=1))
     assert chosen == {"a": []}
     assert placed([], [1], lambda _: Resources.of(cpus=1)) == ({}, [1])
 
 
-def test_tenths_add_up_exactly():
+def test_ten_tasks_of_a_tenth_cpu_fit_exactly_in_one_cpu():
     chosen, left = placed([offer("a", "cpus:1")], range(11), lambda _: Resources.of(cpus=0.1))
     assert len(chosen["a"]) == 10
     assert left == [10]
 
 
-def test_room_shrinks_by_what_is_taken_and_only_then():
+def test_take_reduces_the_remaining_resources_only_on_success():
     room = Room(offer("a", "cpus:1;mem:64"))
     assert not room.take(Resources.of(cpus=2))
     assert room.left == resources_of(room.offer)
@@ -57,7 +57,7 @@ def test_room_shrinks_by_what_is_taken_and_only_then():
     assert room.left == Resources.of(mem=64)
 
 
-def test_ports_are_taken_by_number_and_never_twice():
+def test_ports_are_taken_by_count_and_never_twice():
     room = Room(offer("a", "cpus:4;ports:[31000-31005]"))
     first = room.take_some(cpus=1, ports=4)
     second = room.take_some(cpus=1, ports=2)
@@ -69,13 +69,13 @@ def test_ports_are_taken_by_number_and_never_twice():
     assert room.left == Resources.of(cpus=2)
 
 
-def test_amounts_that_are_not_there_take_no_ports():
+def test_failed_take_some_consumes_no_ports():
     room = Room(offer("a", "cpus:1;ports:[1-9]"))
     assert room.take_some(cpus=2, ports=1) is None
     assert room.left == resources_of(room.offer)
 
 
-def test_room_for_short_tasks_is_left_to_those_who_know_how_long_theirs_run():
+def test_match_offers_skips_offers_for_short_tasks():
     short = offer("short", "cpus:4")
     short.max_task_duration.nanoseconds = 10**9
     chosen, left = placed([short, offer("any", "cpus:1")], [1, 2], lambda _: Resources.of(cpus=1))
@@ -90,7 +90,7 @@ def offer_of(name, resources):
     return make_offer(name, name, resources=resources)
 
 
-def test_a_need_may_name_a_volume_and_says_anew_where_it_is_to_be():
+def test_need_matches_a_volume_at_a_different_container_path():
     made = volume(ADS, 64, path="data")
     need = volume_at(made, "elsewhere", read_only=True) + Resources.of(cpus=1)
     offers = [offer("a", "cpus:4"), offer_of("b", made + Resources.of(cpus=1))]
@@ -101,14 +101,14 @@ def test_a_need_may_name_a_volume_and_says_anew_where_it_is_to_be():
     assert not room.left
 
 
-def test_a_volume_of_another_size_is_not_the_one_that_is_wanted():
+def test_volume_with_a_different_size_or_id_does_not_match():
     room = Room(offer_of("a", volume(ADS, 64)))
     assert not room.take(volume(ADS, 63))
     assert not room.take(volume(ADS, 64, "v2"))
     assert room.take(volume(ADS, 64))
 
 
-def test_any_amounts_are_taken_reserved_ones_first_and_volumes_never():
+def test_take_any_prefers_reserved_resources_and_never_takes_volumes():
     narrow = (*by("ads"), *by("ads/x"))
     there = (
         Resources.of(cpus=4, mem=64, disk=3, ports=[(1, 9)])
@@ -132,7 +132,7 @@ def test_any_amounts_are_taken_reserved_ones_first_and_volumes_never():
     assert left + first + second == there
 
 
-def test_items_of_sets_are_taken_where_they_are():
+def test_take_any_takes_set_items_from_reserved_and_unreserved_resources():
     there = Resources.parse_reserved("names:{a,b};names(ads):{c,d}")
     room = Room(offer_of("a", there))
     assert room.take_any(Resources.parse("names:{b,c}")) == Resources.parse_reserved(
@@ -141,16 +141,16 @@ def test_items_of_sets_are_taken_where_they_are():
     assert room.take_any(Resources.parse("names:{b}")) is None
 
 
-def test_what_is_reserved_has_no_plain_name():
+def test_take_any_rejects_a_request_with_reservations():
     with pytest.raises(InvalidResources, match=r"wanted\.cpus.*not allowed here"):
         Room(offer("a", "cpus:1")).take_any(amount(ADS, cpus=1))
 
 
-def test_nothing_is_taken_of_any_amounts_if_nothing_is_wanted():
+def test_take_any_of_an_empty_request_takes_nothing():
     assert Room(offer("a", "cpus:1")).take_any(Resources()) == Resources()
 
 
-def test_reserved_amounts_meet_needs_if_that_is_said():
+def test_match_offers_uses_reserved_resources_only_if_asked():
     half = Resources.of(cpus=1, mem=1) + amount(ADS, cpus=1, mem=64)
     need = Resources.of(cpus=1, mem=32)
     offers = [offer_of("a", half), offer("b", "cpus:1;mem:32")]
@@ -158,7 +158,7 @@ def test_reserved_amounts_meet_needs_if_that_is_said():
     result, left = match_offers(offers, [1, 2, 3, 4], lambda _: need, reserved=True)
     assert [items for _, items in result] == [[1, 3], [2]]
     assert left == [4]
-    # The names are found in the same way.
+    # `take_any` picks the matching reservations in the same way.
     room = Room(offers[0])
     taken = [room.take_any(need) for _ in result[0][1]]
     assert taken == [

@@ -1,4 +1,4 @@
-"""Tasks, executors and statuses from few words."""
+"""Builders for tasks, executors and statuses."""
 
 import pytest
 
@@ -31,7 +31,7 @@ from mesos_py.v1.types_pb2 import (
 )
 
 
-def test_command_task_has_all_that_was_said():
+def test_command_task_sets_all_given_fields():
     task = command_task(
         "count",
         "t1",
@@ -69,7 +69,7 @@ def test_invalid_time_limit_or_revocation_cost_is_named(field, value):
         command_task("n", "t", None, "true", cpus=1, **{field: value})
 
 
-def test_list_is_executed_as_it_is():
+def test_list_command_runs_without_a_shell():
     info = command_info(["printf", "%s", "a b"])
     assert not info.shell
     assert info.value == "printf"
@@ -77,7 +77,7 @@ def test_list_is_executed_as_it_is():
 
 
 @pytest.mark.parametrize("place", [make_offer("o", "a1"), AgentID(value="a1"), "a1"])
-def test_place_is_an_offer_or_an_agent(place):
+def test_command_task_accepts_an_offer_an_agent_id_or_a_string(place):
     assert command_task("n", "t", place, "true", cpus=1).agent_id.value == "a1"
 
 
@@ -107,7 +107,7 @@ def test_bad_input_names_the_field(fields, field):
         command_task(**{**good, **fields})
 
 
-def test_uris_are_texts_or_have_all_that_was_said():
+def test_uris_accept_strings_and_uri_objects_with_options():
     tool = uri("s3://b/tool", executable=True, cache=True, output_file="bin/t", sha256="aB" * 32)
     assert tool.value == "s3://b/tool#sha256=" + "ab" * 32
     assert (tool.executable, tool.cache, tool.extract, tool.output_file) == (
@@ -125,7 +125,7 @@ def test_uris_are_texts_or_have_all_that_was_said():
     assert list(task.command.uris) == list(executor.command.uris) == [tool]
 
 
-def test_a_uri_that_cannot_be_is_named():
+def test_invalid_uri_error_names_the_problem():
     with pytest.raises(InvalidValue, match="sha256"):
         uri("http://h/a", sha256="12")
     with pytest.raises(InvalidValue, match="uri"):
@@ -142,7 +142,7 @@ def test_executor_task_carries_executor_and_data():
     assert not executor_task("n", "t1", "a1", make_executor(), cpus=1).HasField("data")
 
 
-def test_the_agents_own_executor_has_no_command_and_all_that_a_group_needs():
+def test_default_executor_has_default_resources_and_no_command():
     executor = default_executor("e", mem=48, shutdown_grace_s=2)
     assert executor.type == ExecutorInfo.DEFAULT
     assert not executor.HasField("command")
@@ -151,7 +151,7 @@ def test_the_agents_own_executor_has_no_command_and_all_that_a_group_needs():
     assert executor.shutdown_grace_period.nanoseconds == 2_000_000_000
 
 
-def test_custom_executor_has_defaults_and_what_was_said():
+def test_custom_executor_combines_defaults_with_given_fields():
     executor = custom_executor(
         "e1", ["python3", "x.py"], env={"A": "b"}, data=b"d", shutdown_grace_s=1
     )
@@ -162,7 +162,7 @@ def test_custom_executor_has_defaults_and_what_was_said():
     assert executor.data == b"d"
 
 
-def test_launch_takes_one_or_many():
+def test_launch_accepts_one_task_or_a_list():
     for tasks in (make_task("t1"), [make_task("t1")]):
         operation = launch(tasks)
         assert operation.type == Offer.Operation.LAUNCH
@@ -170,7 +170,7 @@ def test_launch_takes_one_or_many():
 
 
 @pytest.mark.parametrize("task", [make_task("t1"), TaskID(value="t1"), "t1"])
-def test_status_has_what_was_said_and_nothing_else(task):
+def test_task_status_sets_only_the_given_fields(task):
     status = task_status(
         task,
         TASK_FAILED,
@@ -188,7 +188,7 @@ def test_status_has_what_was_said_and_nothing_else(task):
 # ---- Health ---------------------------------------------------------------------------
 
 
-def test_health_checks_say_what_they_were_told_and_no_more():
+def test_health_check_builders_set_only_the_given_fields():
     health = health_command("test -f up", delay_s=1, interval_s=2, timeout_s=3, grace_s=4)
     assert (health.type, health.command.value) == (HealthCheck.COMMAND, "test -f up")
     assert (health.delay_seconds, health.interval_seconds) == (1, 2)
@@ -202,7 +202,7 @@ def test_health_checks_say_what_they_were_told_and_no_more():
     assert (tcp.type, tcp.tcp.port) == (HealthCheck.TCP, 22)
 
 
-def test_a_task_has_the_checks_that_it_was_given():
+def test_command_task_includes_the_given_health_check_and_check():
     check = CheckInfo(type=CheckInfo.TCP, tcp=CheckInfo.Tcp(port=1))
     task = command_task("n", "t", "a1", "true", cpus=1, health=health_tcp(2), check=check)
     assert (task.health_check.tcp.port, task.check.tcp.port) == (2, 1)
@@ -220,6 +220,6 @@ def test_a_task_has_the_checks_that_it_was_given():
         (lambda: health_tcp(80, interval_s=-1), "health.interval_seconds: -1"),
     ],
 )
-def test_a_health_check_that_cannot_be_is_an_error_at_once(make, words):
+def test_invalid_health_check_raises_when_built(make, words):
     with pytest.raises(InvalidValue, match=f"^{words}"):
         make()

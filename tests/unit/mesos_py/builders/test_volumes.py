@@ -1,4 +1,4 @@
-"""What frameworks make of persistent volumes."""
+"""Builders for persistent volumes and their operations."""
 
 from typing import Any, cast
 
@@ -33,7 +33,7 @@ DISK = amount(ADS, disk=64)
 MADE = reserving.volume(ADS, 64)
 
 
-def test_what_create_makes_is_what_a_task_asks_for():
+def test_create_volume_and_volume_on_describe_the_same_volume():
     operation = create_volume(DISK, "v1", "data", operation_id="o1")
     assert operation.type == Offer.Operation.CREATE
     assert operation.id.value == "o1"
@@ -41,7 +41,7 @@ def test_what_create_makes_is_what_a_task_asks_for():
     assert volume_on(DISK, "v1", "data") == MADE
 
 
-def test_whose_a_volume_is_stays_with_it():
+def test_volume_principal_is_part_of_its_identity():
     made = volume_on(DISK, "v1", "data", principal="alice")
     assert made == reserving.volume(ADS, 64, principal="alice")
     assert made != MADE
@@ -58,7 +58,7 @@ def test_whose_a_volume_is_stays_with_it():
         (amount(ADS, ports=(1, 2)), "must be reserved disk"),
     ],
 )
-def test_a_volume_is_made_of_one_amount_of_reserved_disk(disk, what):
+def test_volume_requires_a_single_reserved_disk_resource(disk, what):
     for make in (volume_on, create_volume):
         with pytest.raises(InvalidResources) as raised:
             make(disk, "v1", "data")
@@ -85,7 +85,7 @@ def test_a_volume_is_made_of_one_amount_of_reserved_disk(disk, what):
         ({"principal": "\ud800"}, r"principal: '\ud800': contains"),
     ],
 )
-def test_what_cannot_be_is_said_by_the_name_of_the_argument(given, what):
+def test_invalid_volume_argument_error_names_the_argument(given, what):
     arguments = {"volume_id": "v1", "container_path": "data", **given}
     for make in (volume_on, create_volume):
         with pytest.raises(InvalidResources) as raised:
@@ -93,7 +93,7 @@ def test_what_cannot_be_is_said_by_the_name_of_the_argument(given, what):
         assert str(raised.value).startswith(what)
 
 
-def test_an_operation_id_that_cannot_be_is_said():
+def test_invalid_operation_id_is_rejected():
     wrongs: tuple[Any, ...] = ("a/b", "\ud800", 7)
     for wrong in wrongs:
         with pytest.raises(InvalidValue, match=r"^operation_id: ") as raised:
@@ -114,14 +114,14 @@ def test_an_operation_id_that_cannot_be_is_said():
         ({"labels": {"n": "\ud800"}}, r"labels.n: '\ud800': contains"),
     ],
 )
-def test_a_reservation_says_what_is_no_text(given, what):
+def test_reservation_builders_reject_invalid_strings(given, what):
     for make in (reserve, reserved_for):
         with pytest.raises(InvalidValue) as raised:
             make(**{"resources": Resources.of(cpus=1), "role": "ads", **given})
         assert str(raised.value).startswith(what)
 
 
-def test_a_volume_is_destroyed_as_it_is_offered():
+def test_destroy_volume_builds_the_operation_and_rejects_non_volumes():
     operation = destroy_volume(MADE, operation_id="o1")
     assert (operation.type, operation.id.value) == (Offer.Operation.DESTROY, "o1")
     assert Resources.from_proto("volumes", operation.destroy.volumes) == MADE
@@ -130,7 +130,7 @@ def test_a_volume_is_destroyed_as_it_is_offered():
             destroy_volume(other)
 
 
-def test_a_volume_grows_by_disk_of_its_own_kind():
+def test_grow_volume_requires_disk_with_the_same_reservation():
     operation = grow_volume(MADE, amount(ADS, disk=6))
     assert operation.type == Offer.Operation.GROW_VOLUME
     assert operation.grow_volume.volume == MADE.to_proto()[0]
@@ -141,7 +141,7 @@ def test_a_volume_grows_by_disk_of_its_own_kind():
             grow_volume(MADE, addition)
 
 
-def test_a_volume_shrinks_by_less_than_it_has():
+def test_shrink_volume_requires_a_positive_amount_below_the_size():
     operation = shrink_volume(MADE, 60, operation_id="o1")
     assert (operation.type, operation.id.value) == (Offer.Operation.SHRINK_VOLUME, "o1")
     assert operation.shrink_volume.subtract.value == 60
@@ -155,7 +155,7 @@ def test_a_volume_shrinks_by_less_than_it_has():
         shrink_volume(DISK, 1)
 
 
-def test_a_task_may_see_a_volume_elsewhere_and_not_write_to_it():
+def test_volume_at_sets_the_container_path_and_read_only_mode():
     used = volume_at(MADE, "db/files", read_only=True)
     assert used == reserving.volume(ADS, 64, path="db/files", read_only=True)
     with pytest.raises(InvalidResources, match=r"^container_path: '\.\.'"):
@@ -163,7 +163,7 @@ def test_a_task_may_see_a_volume_elsewhere_and_not_write_to_it():
 
 
 @pytest.mark.parametrize("other", [DISK, EMPTY, MADE + DISK])
-def test_what_is_not_one_volume_is_not_taken_for_one(other):
+def test_volume_helpers_reject_anything_but_a_single_volume(other):
     uses = (
         lambda: volume_at(other, "x"),
         lambda: resized_volume(other, 1),
@@ -184,8 +184,8 @@ def test_the_volumes_of_an_offer_are_found_by_their_ids():
     assert volumes_in(DISK) == {}
 
 
-def test_an_id_that_two_roles_use_is_that_of_the_narrower_one():
-    """An offer for ads/x has what is reserved for ads, too."""
+def test_volumes_in_prefers_the_subrole_for_a_duplicate_id():
+    """Handle an offer for ads/x, which also contains the reservations of ads."""
     below = reserving.volume(by("ads/x"), 9)
     refined = reserving.volume((Reservation("ads"), *by("ads/y")), 7)
     for offered in (below + MADE, MADE + below):
@@ -196,8 +196,8 @@ def test_an_id_that_two_roles_use_is_that_of_the_narrower_one():
     assert volumes_in(MADE + refined, "ads/y") == {"v1": refined}
 
 
-def test_a_task_rests_on_what_is_reserved_and_made_by_the_same_call():
-    """As docs/sdk/schedulers.md shows it, the first time and the next."""
+def test_reserve_create_use_destroy_unreserve_restores_the_resources():
+    """Follow the example in docs/sdk/schedulers.md, for the first use and for reuse."""
     need, labels = Resources.of(cpus=1, mem=64, disk=512), {"for": "orders"}
     place = reserved_for(Resources.of(cpus=1, mem=64), "db", labels=labels)
     disk = reserved_for(Resources.of(disk=512), "db", labels=labels)
@@ -216,14 +216,14 @@ def test_a_task_rests_on_what_is_reserved_and_made_by_the_same_call():
     assert offered == Resources.of(cpus=4, mem=1024, disk=1024)
 
 
-def test_a_task_takes_a_volume_as_its_resources():
+def test_command_task_accepts_a_volume_in_its_resources():
     task = mesos_py.command_task("t", "t", "agent", "true", cpus=1, resources=MADE)
     assert Resources.from_proto("task", task.resources) == MADE + Resources.of(cpus=1)
     (disk,) = (each.disk for each in task.resources if each.name == "disk")
     assert (disk.persistence.id, disk.volume.container_path) == ("v1", "data")
 
 
-def test_the_name_of_a_volume_says_what_it_is():
+def test_volume_resource_key_encodes_id_path_and_principal():
     (key,) = volume_at(volume_on(DISK, "v1", "data", principal="bob"), "x").names()
     assert volume_of(key) == Volume("v1", "x", "bob")
     assert key == key_of("disk", ADS, Volume("v1", "x", "bob"))

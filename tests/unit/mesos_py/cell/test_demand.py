@@ -87,7 +87,7 @@ def job(names, **options):
     return Job(names, [task(name) for name in names], **options)
 
 
-def test_needs_follow_tasks_although_status_update_is_overridden():
+def test_needs_track_task_state_even_if_status_update_is_overridden():
     scheduler = FirstFit(job("xyz"))
     assert scheduler.counts(view(agent("a", "cpus:2"))) == [("xyz", 3)]
     scheduler.answer()
@@ -96,7 +96,7 @@ def test_needs_follow_tasks_although_status_update_is_overridden():
     assert (scheduler.counts(), scheduler.updates) == ([("running", 1), ("xyz", 1)], ["x"])
 
 
-def test_task_that_ends_before_its_commit_result_is_not_declared():
+def test_task_that_ends_before_its_commit_result_is_not_declared_as_a_need():
     scheduler = FirstFit(job("x"))
     scheduler.declared(view(agent("a")))
     scheduler.finish("x")
@@ -104,7 +104,7 @@ def test_task_that_ends_before_its_commit_result_is_not_declared():
     assert scheduler.counts() == []
 
 
-def test_cancelled_job_and_tasks_of_an_unknown_agent_are_withdrawn():
+def test_needs_exclude_cancelled_jobs_and_tasks_on_unknown_agents():
     scheduler = FirstFit(work := job("xy"))
     scheduler.declared(view(agent("gone", "cpus:1")))
     scheduler.answer()
@@ -112,13 +112,13 @@ def test_cancelled_job_and_tasks_of_an_unknown_agent_are_withdrawn():
     assert scheduler.counts() == []
 
 
-def test_gang_is_declared_whole_or_not_at_all():
+def test_gang_is_declared_as_a_need_only_if_its_tasks_are_uniform():
     mixed = Job("mixed", [task("p"), task("q", cpus=2)], gang=True)
     needs = FirstFit(job("xy", gang=True), mixed).declared()
     assert [(need.name, need.count, need.gang) for need in needs] == [("xy", 2, True)]
 
 
-def test_needs_of_a_subclass_are_left_alone():
+def test_explicitly_requested_needs_are_not_overwritten():
     scheduler = FirstFit(job("xy"))
     scheduler.declared()
     scheduler.driver.request_resources([("own", CPU, 7)])
@@ -126,13 +126,13 @@ def test_needs_of_a_subclass_are_left_alone():
     assert scheduler.counts() == [("own", 7)]
 
 
-def test_needs_are_withdrawn_if_place_skips_an_agent_without_saying_so():
+def test_needs_are_withdrawn_if_place_skips_a_fitting_agent():
     scheduler = OnlyOnB(job("x"))
     assert scheduler.counts() == [("x", 1)]
     assert scheduler.counts(view(agent("a"), revision=2)) == []
 
 
-def test_need_for_gives_the_placement_of_waiting_and_running_tasks():
+def test_need_for_override_sets_placement_of_waiting_and_running_needs():
     scheduler = DescribedOnlyOnB(job("xy"))
     assert [need.hosts for need in scheduler.declared(view(agent("a")))] == [["b"]]
     scheduler.declared(view(agent("b"), revision=2))
@@ -141,7 +141,7 @@ def test_need_for_gives_the_placement_of_waiting_and_running_tasks():
     assert (running.agent_id.value, waiting.hosts) == ("b", ["b"])
 
 
-def test_refused_job_is_placed_on_another_agent_and_then_starts_over():
+def test_rejected_job_tries_another_agent_before_retrying_the_first():
     scheduler, tried = FirstFit(job("x")), []
     scheduler.loop.jitter = lambda: 0.0
     for _ in range(3):
@@ -151,7 +151,7 @@ def test_refused_job_is_placed_on_another_agent_and_then_starts_over():
     assert tried == ["a", "b", "a"]
 
 
-def test_fit_takes_only_the_reservations_of_the_role():
+def test_fit_uses_only_reservations_of_the_transactions_role():
     mixed = agent("a", "cpus:1;cpus(edge):1;cpus(other):4")
     transaction = Transaction(replace(view(mixed), max_precedence={"edge": 0}))
     exact = Resources.parse_reserved("cpus:1;cpus(edge):1")

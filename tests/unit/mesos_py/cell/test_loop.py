@@ -49,7 +49,7 @@ def job(names, **options):
     return Job(names, [task(name) for name in names], **options)
 
 
-def test_leftovers_go_behind_other_jobs():
+def test_unplaced_tasks_are_requeued_behind_other_jobs():
     loop = Loop(job("abc"), job("x"))
     assert loop.next_ids() == "ab"
     assert loop.next_ids() is None
@@ -61,7 +61,7 @@ def test_leftovers_go_behind_other_jobs():
     assert (loop.idle, loop.commits, loop.conflicts) == (True, 3, 1)
 
 
-def test_gang_waits_for_a_change_without_blocking_others():
+def test_unplaceable_gang_waits_for_a_new_view_without_blocking_others():
     loop = Loop(job("abc", gang=True), job("x"))
     assert loop.next_ids() == "x"
     loop.answer()
@@ -88,7 +88,7 @@ def test_pending_commit_lets_the_next_job_proceed():
     assert not loop.idle
 
 
-def test_hopeless_jobs_fail_and_affect_no_other():
+def test_impossible_jobs_fail_without_blocking_others():
     loop = Loop(job("a", precedence=11), job("bc", gang=True), job("d"), job("e"))
     small = view(agent("a"), max_claims=1)
     assert loop.next_ids(small) == "d"
@@ -109,6 +109,6 @@ def test_cancelled_and_withdrawn_tasks_are_not_retried():
 
 
 @pytest.mark.parametrize("names", ["", "aa"])
-def test_job_needs_distinct_tasks(names):
+def test_job_without_tasks_or_with_duplicate_ids_is_rejected(names):
     with pytest.raises(InvalidValue):
         Loop(job(names))

@@ -77,7 +77,7 @@ def test_stale_epoch_is_a_rejection_only_if_no_earlier_master_saw_the_commit(sen
     assert types(session) == ([Call.RECONCILE] if sent else [])
 
 
-def test_reconciliation_of_a_rejected_claim_is_not_mistaken_for_its_retry():
+def test_reconciliation_status_for_a_rejected_claim_is_not_delivered():
     def delivered():
         status = TaskStatus(state="TASK_GONE", reason="REASON_RECONCILIATION")
         status.task_id.value = "1"
@@ -97,7 +97,7 @@ def test_reconciliation_of_a_rejected_claim_is_not_mistaken_for_its_retry():
     assert delivered() == 1
 
 
-def test_standby_fails_its_commits():
+def test_commit_on_a_standby_is_rejected():
     session = subscribed_session()
     session.lost("gone")
     session.receive([Event(type=Event.STANDBY)])
@@ -108,7 +108,7 @@ def test_standby_fails_its_commits():
 
 
 @pytest.mark.parametrize("required", [False, True])
-def test_master_without_transactions(required):
+def test_master_without_transactions_is_fatal_only_if_they_are_required(required):
     session = subscribed_session()
     session.watch_cell(Watch(), required=required)
     session.receive([Event(type=Event.REFUSED, refused=Event.Refused(field="type", value="1000"))])

@@ -25,20 +25,20 @@ RESOURCES = st.sets(st.sampled_from(PARTS)).map(
 
 
 @given(st.lists(RESOURCES, max_size=6))
-def test_table_round_trip(rows):
+def test_resource_table_survives_a_serialization_round_trip(rows):
     table = ResourceTable()
     fill_table(table, rows)
     assert read_table(ResourceTable.FromString(table.SerializeToString())) == rows
 
 
-def test_overlap_and_remainder():
+def test_overlap_and_without_return_intersection_and_difference():
     one = Resources.parse("cpus:2;mem:1;ports:[1-9];s:{a,b}")
     other = Resources.parse("cpus:0.5;mem:5;disk:1;ports:[5-20];s:{b,c}")
     assert without(one, other) == Resources.parse("cpus:1.5;ports:[1-4];s:{a}")
     assert overlap(one, other) == Resources.parse("cpus:0.5;mem:1;ports:[5-9];s:{b}")
 
 
-def test_transaction_deducts_its_own_tasks_only():
+def test_transaction_deducts_only_its_own_launches_from_free_resources():
     a = agent("a", "cpus:2;cpus(ads):5")
     transaction = Transaction(view(a), check="version")
     transaction.launch(task("1", 1.5), a)
@@ -61,7 +61,7 @@ def test_only_lower_precedence_is_available_for_preemption():
     assert Transaction(view(a), precedence=3, preempt=True).available(a).scalar("cpus") == 3
 
 
-def test_unusable_agents_are_left_out():
+def test_transaction_agents_excludes_inactive_and_disallowed_agents():
     cell = view(agent("a", "cpus:1;mem:400"), agent("b", inactive="draining"), agent("c", roles=()))
     assert [each.id for each in Transaction(cell).agents()] == ["a"]
     assert cell.utilization() == 3 / 8
@@ -77,7 +77,7 @@ def test_unusable_agents_are_left_out():
         {"transaction_id": "a/b"},
     ],
 )
-def test_invalid_option_is_named(options):
+def test_error_names_the_invalid_transaction_option(options):
     with pytest.raises(InvalidValue) as raised:
         Transaction(CellView({}), **options)
     assert [raised.value.field] == list(options)

@@ -15,7 +15,7 @@ def update(cpus, version, description=None):
     return message
 
 
-def test_network_usage_changes_with_descriptions_but_not_with_rows():
+def test_network_usage_is_updated_by_agent_descriptions_not_by_row_updates():
     replica = Replica()
     replica.apply(update(4, 1, {"network": {"received_mbps": 1, "sent_mbps": 2, "speed_mbps": 3}}))
     first = replica.view().agents["a"]

@@ -1,4 +1,4 @@
-"""A fake master that listens, and a way to run commands against it in this process."""
+"""A listening fake master, and a fixture that runs commands against it in this process."""
 
 import json
 from collections.abc import Callable, Iterator
@@ -26,7 +26,7 @@ def make_master() -> Iterator:
 
 @pytest.fixture
 def master(make_master: Callable[[], FakeMaster], monkeypatch) -> FakeMaster:
-    """One that commands find by MESOS_PY_MASTER."""
+    """Return a fake master that commands find through MESOS_PY_MASTER."""
     found = make_master()
     monkeypatch.setenv("MESOS_PY_MASTER", f"127.0.0.1:{found.port}")
     return found
@@ -40,7 +40,7 @@ def plain_environment(monkeypatch) -> None:
 
 
 class Ended:
-    """How a command ended: its code and what it wrote."""
+    """Result of a command: its exit code and output."""
 
     def __init__(self, code: int, out: bytes, err: bytes) -> None:
         self.code = code

@@ -1,4 +1,4 @@
-"""An agent that operators start sessions at: it says what a test tells it to."""
+"""A fake agent for exec sessions that sends scripted responses."""
 
 from __future__ import annotations
 
@@ -19,14 +19,18 @@ Data = ProcessIO.Data
 
 
 class FakeAgent:
-    """`says` goes out as it is, None is the end; `typed` is what came in.  A call that is among
-    `refusals` is refused; `status` is how the command ended, None if that is forgotten."""
+    """Scripted agent.
+
+    Items in `says` are sent verbatim, and None ends the stream. `typed` holds the input received.
+    Call types in `refusals` are refused. `status` is the command's exit status, or None if it has
+    been forgotten.
+    """
 
     def __init__(self) -> None:
         self.says: asyncio.Queue[bytes | None] = asyncio.Queue()
         self.status: int | None = 0
         self.refusals: dict[int, tuple[int, str]] = {}
-        # Calls of these types are not answered until the end.
+        # Calls of these types get no response until the session ends.
         self.silent: set[int] = set()
         self.calls: list[Call] = []
         self.typed: list[ProcessIO] = []
@@ -63,7 +67,7 @@ class FakeAgent:
         self.says.put_nowait(None)
 
     async def until(self, count: int) -> None:
-        """So many pieces have come in."""
+        """Wait until `count` input messages have arrived."""
         async with asyncio.timeout(60), self._news:
             await self._news.wait_for(lambda: len(self.typed) >= count)
 

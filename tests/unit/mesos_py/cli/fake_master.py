@@ -1,4 +1,4 @@
-"""A master that only operators can see: answers from lists that a test fills."""
+"""A fake master that serves only the operator API, from lists that a test fills."""
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -70,7 +70,10 @@ def status(task_id: str, state: TaskState.ValueType, **fields) -> TaskStatus:
 
 
 class FakeMaster(OperatorServiceServicer):
-    """Fill its lists; `calls` holds what was asked; `failure` is raised instead of answering."""
+    """Operator service backed by lists.
+
+    `calls` records the requests; `failure`, if set, is raised instead of responding.
+    """
 
     def __init__(self) -> None:
         self.agents: list[pb.Response.GetAgents.Agent] = []
@@ -88,7 +91,7 @@ class FakeMaster(OperatorServiceServicer):
         self.failure: MesosPyError | None = None
         # Called before each chunk of a log with its offset; may raise.
         self.before_chunk: Callable[[int], None] = lambda offset: None
-        # Called with each request for a log, before it is looked for.
+        # Called with each log request, before the lookup.
         self.before_read: Callable[[agent_pb2.ReadLogRequest], None] = lambda request: None
         # Called with each call, before it is answered; may raise.
         self.before_call: Callable[[pb.Call], None] = lambda call: None
@@ -149,7 +152,7 @@ class FakeMaster(OperatorServiceServicer):
         return pb.Response(get_roles=pb.Response.GetRoles(roles=self.roles))
 
     def _update_roles(self, call):
-        """Takes what it is told, whole: what a master makes of it is not shown here."""
+        """Replace each policy as a whole, without a real master's merging and validation."""
         for change in call.update_roles.changes:
             self.roles = [each for each in self.roles if each.name != change.role]
             if change.policy.ByteSize():

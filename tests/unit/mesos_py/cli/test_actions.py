@@ -1,4 +1,4 @@
-"""logs, kill, teardown, explain, version and completion."""
+"""The logs, kill, teardown, explain, version and completion commands."""
 
 import pytest
 
@@ -19,7 +19,7 @@ F1 = f"{fake.CLUSTER}-0001"
 
 @pytest.fixture
 def written(master):
-    """Give a task, which has ended, this stdout."""
+    """Return a function that sets the stdout of a finished task."""
 
     def write(data: bytes, chunk: int = 1 << 16) -> None:
         master.tasks[:] = [fake.task("job-1", state=TASK_FINISHED, name="job")]
@@ -31,7 +31,7 @@ def written(master):
     return write
 
 
-def test_logs_passes_every_byte_on(written, cli):
+def test_logs_outputs_binary_data_unchanged(written, cli):
     data = bytes(range(256)) * 3
     written(data, chunk=100)
     ended = cli("logs", "job")
@@ -55,21 +55,21 @@ def test_logs_passes_every_byte_on(written, cli):
         (["--framework", "f"], "one\ntwo\nthree\nfour"),
     ],
 )
-def test_logs_shows_the_part_that_is_wanted(master, written, cli, args, out):
+def test_logs_options_select_the_file_and_the_range(master, written, cli, args, out):
     master.frameworks.append(fake.framework(0, "f"))
     written(b"one\ntwo\nthree\nfour", chunk=3)
     ended = cli("logs", "job-1", *args)
     assert (ended.code, ended.out, ended.err) == (0, out, "")
 
 
-def test_following_is_asked_of_the_agent(master, written, cli):
+def test_logs_follow_sets_the_follow_flag_only_on_the_last_read(master, written, cli):
     written(b"x")
     cli("logs", "job", "-f")
     assert master.reads[-1].follow
     assert not any(read.follow for read in master.reads[:-1])
 
 
-def test_the_last_lines_of_a_long_log_are_found_without_reading_all_of_it(master, written, cli):
+def test_logs_tail_does_not_read_the_whole_of_a_long_log(master, written, cli):
     lines = b"".join(b"line %06d\n" % n for n in range(100_000))
     written(lines)
     ended = cli("logs", "job", "--tail", "3")
@@ -77,7 +77,7 @@ def test_the_last_lines_of_a_long_log_are_found_without_reading_all_of_it(master
     assert sum(read.length for read in master.reads) < 200_000
 
 
-def test_lines_longer_than_the_first_look_are_found(written, cli):
+def test_logs_tail_handles_lines_longer_than_the_first_read(written, cli):
     long = b"x" * 300_000
     written(b"first\n" + long + b"\nlast\n")
     assert cli("logs", "job", "--tail", "2").bytes == long + b"\nlast\n"
@@ -97,23 +97,23 @@ def test_lines_longer_than_the_first_look_are_found(written, cli):
         (b"a\nb", 0, 3),
     ],
 )
-def test_where_the_last_lines_begin(data, lines, at):
+def test_last_lines_begin_returns_the_offset_of_the_last_n_lines(data, lines, at):
     assert last_lines_begin(data, lines) == at
 
 
-def test_two_ways_to_say_how_much_are_refused(cli):
+def test_logs_rejects_tail_together_with_bytes(cli):
     ended = cli("logs", "job", "--tail", "1", "--bytes", "1")
     assert ended.code == 2
     assert ended.err == ("mesos-py: error: --tail: 1: cannot be given together with --bytes\n")
 
 
-def test_a_task_that_is_not_there_is_a_negative_answer(master, cli):
+def test_logs_of_an_unknown_task_exits_with_1(master, cli):
     ended = cli("logs", "nope")
     assert ended.code == 1
     assert ended.err.startswith("mesos-py: error: task 'nope': ")
 
 
-def test_an_ambiguous_task_lists_what_it_could_mean(master, cli):
+def test_logs_of_an_ambiguous_task_lists_the_matches(master, cli):
     master.tasks += [fake.task("a-1", name="a"), fake.task("a-2", name="a", state=TASK_KILLED)]
     ended = cli("logs", "a")
     assert ended.code == 1
@@ -124,7 +124,7 @@ def test_an_ambiguous_task_lists_what_it_could_mean(master, cli):
 # --- kill ---------------------------------------------------------------------
 
 
-def test_kill_names_task_and_framework_in_full(master, cli):
+def test_kill_sends_the_full_task_and_framework_ids(master, cli):
     master.tasks += [fake.task("web-1", framework=1)]
     ended = cli("kill", "web", "--grace", "2s")
     assert (ended.code, ended.out) == (0, "killing task web-1\n")
@@ -134,7 +134,7 @@ def test_kill_names_task_and_framework_in_full(master, cli):
     assert order.kill_task.kill_policy.grace_period.nanoseconds == 2_000_000_000
 
 
-def test_kill_means_the_live_task_of_a_name(master, cli):
+def test_kill_by_name_selects_the_live_task(master, cli):
     master.tasks += [
         fake.task("web-1", name="web", state=TASK_KILLED),
         fake.task("web-2", name="web"),
@@ -154,14 +154,14 @@ def test_kill_of_a_task_that_has_ended_is_refused(master, cli):
 
 
 @pytest.mark.parametrize("text", ["one", F0, "0000", F0[:-1]])
-def test_teardown_takes_a_name_an_id_and_a_beginning(master, cli, text):
+def test_teardown_accepts_a_name_an_id_or_an_id_prefix_or_suffix(master, cli, text):
     master.frameworks.append(fake.framework(0, "one"))
     ended = cli("teardown", text)
     assert (ended.code, ended.out) == (0, f"tore down framework {F0} (one)\n")
     assert master.calls[-1].teardown.framework_id.value == F0
 
 
-def test_teardown_of_one_that_is_gone_is_refused(master, cli):
+def test_teardown_of_a_completed_framework_is_refused(master, cli):
     master.completed.append(fake.framework(0, "one"))
     ended = cli("teardown", "one")
     assert ended.code == 1
@@ -176,7 +176,7 @@ def test_teardown_of_an_ambiguous_name_changes_nothing(master, cli):
     assert pb.Call.TEARDOWN not in [call.type for call in master.calls]
 
 
-def test_a_name_means_the_framework_that_is_there(master, cli):
+def test_framework_name_prefers_the_active_framework_over_a_completed_one(master, cli):
     master.frameworks.append(fake.framework(1, "one"))
     master.completed.append(fake.framework(0, "one"))
     master.tasks.append(fake.task("t", framework=1))
@@ -211,11 +211,11 @@ def explained(master):
     ("args", "names"),
     [([], ["one", "two"]), (["two"], ["two"]), (["0000"], ["one"]), (["big-two"], ["two"])],
 )
-def test_explain_answers_for_those_asked_about(explained, cli, args, names):
+def test_explain_selects_frameworks_by_name_id_or_request_name(explained, cli, args, names):
     assert [row["name"] for row in cli("explain", "--json", *args).json] == names
 
 
-def test_an_explanation_as_json(explained, cli):
+def test_explain_json_includes_findings_refusals_and_requests(explained, cli):
     assert cli("explain", "one", "--json").json == [
         {
             "framework_id": F0,
@@ -240,7 +240,7 @@ def test_an_explanation_as_json(explained, cli):
     ]
 
 
-def test_findings_come_first(explained, cli):
+def test_explain_prints_findings_before_requests(explained, cli):
     lines = cli("explain", "one").out.splitlines()
     assert lines[0] == f"one ({F0})"
     assert lines[1] == "  * needs 100 cpus, largest agent has 2"
@@ -248,14 +248,14 @@ def test_findings_come_first(explained, cli):
     assert lines[3:5] == ["", "  requests:"]
 
 
-def test_a_task_is_explained_by_framework_and_id(explained, cli):
+def test_explain_of_a_task_sends_its_framework_and_task_ids(explained, cli):
     explained.tasks.append(fake.task("t-1", framework=1))
     cli("explain", "t-1")
     asked = explained.calls[-1].explain
     assert (asked.framework_id.value, asked.task_id.value) == (F1, "t-1")
 
 
-def test_a_role_is_explained_with_the_order_beside_and_below_it(explained, cli):
+def test_explain_role_prints_findings_and_a_rank_table(explained, cli):
     role = pb.Response.Explain.Role(name="web", findings=["role 'web' holds a share of 0.5"])
     role.standings.add(role="web", share=0.5, weight=2, position=1, contenders=3)
     own = role.standings.add(role="web", share=0.25, weight=1)
@@ -289,7 +289,7 @@ def test_a_role_and_a_framework_cannot_be_explained_at_once(explained, cli):
     assert "not both" in ended.err
 
 
-def test_what_nobody_knows_cannot_be_explained(explained, cli):
+def test_explain_of_an_unknown_name_exits_with_1(explained, cli):
     ended = cli("explain", "nope")
     assert ended.code == 1
     assert ended.err.startswith("mesos-py: error: framework or task 'nope': ")
@@ -303,7 +303,7 @@ def test_version_needs_no_master(cli, monkeypatch):
     assert cli("version").code == 0
 
 
-def test_the_masters_version_is_asked_for_with_remote(master, cli):
+def test_version_remote_includes_the_masters_version(master, cli):
     rows = cli("version", "--remote", "--json").json
     assert [row["component"] for row in rows] == ["mesos-py", "master"]
     assert rows[1]["version"] == "9.9.9"
@@ -313,20 +313,20 @@ def test_the_masters_version_is_asked_for_with_remote(master, cli):
 
 
 @pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
-def test_each_shell_gets_a_script_that_calls_us(shell, cli):
+def test_completion_prints_a_script_for_each_supported_shell(shell, cli):
     ended = cli("completion", shell)
     assert ended.code == 0
     assert "_MESOS_PY_COMPLETE" in ended.out
     assert "mesos-py" in ended.out
 
 
-def test_an_unknown_shell_is_bad_input(cli):
+def test_completion_for_an_unknown_shell_exits_with_2(cli):
     assert cli("completion", "tcsh").code == 2
 
 
 @pytest.fixture
 def completed(cli, monkeypatch, capfdbinary):
-    """The words that bash would offer for the last of these."""
+    """Return a function that lists the bash completions for the last of the given words."""
 
     def complete(*words: str) -> list[str]:
         from mesos_py.cli import main
@@ -345,11 +345,11 @@ def completed(cli, monkeypatch, capfdbinary):
     return complete
 
 
-def test_commands_are_completed(completed):
+def test_shell_completion_offers_command_names(completed):
     assert completed("ta") == ["tasks"]
 
 
-def test_tasks_and_frameworks_are_completed_from_the_master(master, completed):
+def test_shell_completion_offers_tasks_and_frameworks_from_the_master(master, completed):
     master.frameworks.append(fake.framework(0, "one"))
     master.tasks += [fake.task("t-live"), fake.task("t-dead", state=TASK_KILLED)]
     assert completed("logs", "t-") == ["t-dead", "t-live"]
@@ -359,11 +359,11 @@ def test_tasks_and_frameworks_are_completed_from_the_master(master, completed):
     assert completed("explain", "t-") == ["t-live"]
 
 
-def test_without_a_master_nothing_is_offered_and_nothing_is_said(completed, monkeypatch):
+def test_completion_is_empty_and_silent_if_the_master_is_unreachable(completed, monkeypatch):
     monkeypatch.setenv("MESOS_PY_MASTER", "127.0.0.1:1")
     assert completed("logs", "t") == []
 
 
-def test_an_address_that_is_none_does_not_disturb_completion(completed, monkeypatch):
+def test_completion_is_empty_and_silent_for_an_invalid_master_address(completed, monkeypatch):
     monkeypatch.setenv("MESOS_PY_MASTER", "nonsense")
     assert completed("kill", "t") == []

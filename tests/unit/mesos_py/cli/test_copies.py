@@ -1,4 +1,4 @@
-"""How `run` copies what its tasks write."""
+"""How `run` copies the output of its tasks."""
 
 import asyncio
 
@@ -12,7 +12,7 @@ END = None
 
 
 class Logs:
-    """Files that grow when the test says so; those of stderr are empty."""
+    """Fake logs that grow on demand; stderr is always empty."""
 
     def __init__(self) -> None:
         self.parts: dict[str, asyncio.Queue[bytes | Exception | None]] = {}
@@ -64,12 +64,12 @@ async def world():
 
 
 async def settled() -> None:
-    """Until everything that can go on has gone on."""
+    """Yield to the event loop until all runnable tasks have made progress."""
     for _ in range(20):
         await asyncio.sleep(0)
 
 
-async def test_the_next_attempt_comes_after_all_of_the_one_before(world):
+async def test_output_of_a_retry_follows_all_output_of_the_previous_attempt(world):
     world.follow("a")
     world.follow("b")
     world.logs.grow("b", b"second\n", END)
@@ -81,7 +81,7 @@ async def test_the_next_attempt_comes_after_all_of_the_one_before(world):
     assert world.written == b"first, slowly\nsecond\n"
 
 
-async def test_instances_do_not_wait_for_each_other(world):
+async def test_output_of_different_instances_is_copied_independently(world):
     world.follow("a", 0)
     world.follow("b", 1)
     world.logs.grow("b", b"second\n", END)
@@ -89,7 +89,7 @@ async def test_instances_do_not_wait_for_each_other(world):
     assert world.written == b"second\n"
 
 
-async def test_what_is_given_up_holds_nobody_back(world):
+async def test_abandoned_output_does_not_block_the_next_attempt(world):
     world.follow("a")
     world.follow("b")
     world.logs.grow("a", b"first\n")
@@ -101,7 +101,7 @@ async def test_what_is_given_up_holds_nobody_back(world):
     assert world.messages == ["it: the rest of its output is lost"]
 
 
-async def test_what_cannot_be_read_holds_nobody_back(world):
+async def test_unreadable_output_does_not_block_the_next_attempt(world):
     world.follow("a")
     world.follow("b")
     world.logs.grow("a", Unavailable("agent is away"))
@@ -111,7 +111,7 @@ async def test_what_cannot_be_read_holds_nobody_back(world):
     assert world.messages == ["it: the rest of its stdout cannot be read: agent is away"]
 
 
-async def test_giving_up_what_is_whole_says_nothing(world):
+async def test_give_up_on_complete_or_unknown_output_warns_nothing(world):
     world.follow("a")
     world.logs.grow("a", END)
     await world.copies.finish()
@@ -120,7 +120,7 @@ async def test_giving_up_what_is_whole_says_nothing(world):
     assert world.messages == []
 
 
-async def test_a_task_is_followed_once(world):
+async def test_following_a_task_twice_copies_its_output_once(world):
     world.follow("a")
     world.follow("a")
     world.logs.grow("a", b"once\n", END)
@@ -129,14 +129,14 @@ async def test_a_task_is_followed_once(world):
 
 
 @pytest.mark.parametrize("ran", [True, False])
-async def test_a_sandbox_that_never_was_is_missed_only_if_there_was_a_process(world, ran):
+async def test_missing_sandbox_warns_only_if_the_task_ran(world, ran):
     world.follow("a", ran=ran)
     world.logs.grow("a", NotFound("file", "stdout"))
     await world.copies.finish()
     assert len(world.messages) == ran
 
 
-async def test_that_nobody_reads_is_told(world):
+async def test_broken_pipe_calls_the_no_reader_callback_without_a_warning(world):
     world.broken = True
     world.follow("a")
     world.logs.grow("a", b"x")
@@ -145,7 +145,7 @@ async def test_that_nobody_reads_is_told(world):
     assert world.messages == []
 
 
-async def test_lines_bear_the_title_and_the_last_one_gets_its_end():
+async def test_prefixed_lines_carry_the_title_and_end_with_a_newline():
     world = World(prefix=True)
     world.follow("a", 0, "it.0")
     world.logs.grow("a", b"on", b"e\ntwo", END)
@@ -153,7 +153,7 @@ async def test_lines_bear_the_title_and_the_last_one_gets_its_end():
     assert world.written == b"it.0 | one\nit.0 | two\n"
 
 
-async def test_nothing_is_written_after_the_end(world):
+async def test_nothing_is_written_after_close(world):
     world.follow("a")
     await settled()
     await world.copies.close()

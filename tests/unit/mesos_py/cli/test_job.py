@@ -1,4 +1,4 @@
-"""The job of `run`: what it launches, what it makes of statuses, how it ends."""
+"""The job behind `run`: launches, status handling and the exit code."""
 
 import pytest
 from hypothesis import given
@@ -64,7 +64,7 @@ def gone(task_id: str, state=TASK_DROPPED) -> TaskStatus:
 
 
 def launch(work: Job, *offers: Offer) -> list[str]:
-    """Offer, and return the ids of what was launched."""
+    """Send offers to the job and return the ids of the launched tasks."""
     answers = work.on_offers(offers or [offer(n) for n in range(3)])
     return [task.task_id.value for answer in answers for task in answer.tasks]
 
@@ -89,7 +89,7 @@ def test_instances_are_spread_over_the_offers():
     assert [len(answer.tasks) for answer in answers] == [2, 2, 1]
 
 
-def test_what_does_not_fit_waits():
+def test_instances_that_do_not_fit_wait_for_later_offers():
     work = job(instances=5)
     assert len(launch(work, offer(0, "cpus:2;mem:1000"))) == 2
     assert len(work.waiting) == 3
@@ -102,14 +102,14 @@ def test_an_offer_too_small_in_one_resource_is_declined():
     assert launch(job(), offer(0, "cpus:9;mem:99"), offer(1, "cpus:0.9;mem:999")) == []
 
 
-def test_room_for_short_tasks_is_declined():
+def test_offer_for_short_tasks_is_declined():
     kept = offer(0)
     kept.max_task_duration.nanoseconds = 1
     answers = job(instances=2).on_offers([kept, offer(1)])
     assert [len(answer.tasks) for answer in answers] == [0, 2]
 
 
-def test_ports_are_distinct_and_told():
+def test_instances_get_distinct_ports_in_their_environment():
     answers = job(instances=2, ports=2).on_offers([offer(0, "cpus:4;mem:1000;ports:[5-9]")])
     first, second = answers[0].tasks
     assert environment(first)["PORTS"] == "5,6"
@@ -123,14 +123,14 @@ def test_an_offer_with_too_few_ports_is_declined():
     assert launch(job(ports=3), offer(0, "cpus:4;mem:1000;ports:[5-6]")) == []
 
 
-def test_an_instance_knows_its_number():
+def test_instance_index_and_count_are_set_in_the_environment():
     answers = job(instances=2).on_offers([offer(0)])
     assert [environment(task)["MESOS_PY_INSTANCE"] for task in answers[0].tasks] == ["0", "1"]
     assert {environment(task)["MESOS_PY_INSTANCES"] for task in answers[0].tasks} == {"2"}
     assert [task.name for task in answers[0].tasks] == ["work.0", "work.1"]
 
 
-def test_the_users_own_variables_win():
+def test_user_variables_override_generated_ones():
     mine = Environment.Variable(name="PORT", value="mine")
     command = CommandInfo(value="x", environment=Environment(variables=[mine]))
     answers = job(command=command, ports=1).on_offers([offer(0)])
@@ -142,7 +142,7 @@ def test_the_users_own_variables_win():
     instances=st.integers(1, 30),
     rooms=st.lists(st.tuples(st.integers(0, 5), st.integers(0, 600)), max_size=8),
 )
-def test_no_offer_is_ever_overdrawn_and_no_room_is_wasted(instances, rooms):
+def test_offers_are_never_exceeded_nor_left_unused_while_instances_wait(instances, rooms):
     work = job(instances=instances, each=Resources.of(cpus=0.66, mem=70))
     offers = [offer(n, f"cpus:{cpus + 0.01};mem:{mem + 1}") for n, (cpus, mem) in enumerate(rooms)]
     for answer in work.on_offers(offers):
@@ -172,7 +172,7 @@ def test_no_offer_is_ever_overdrawn_and_no_room_is_wasted(instances, rooms):
         (TASK_ERROR, {}, 4),
     ],
 )
-def test_the_code_of_a_task_that_ran(state, fields, code):
+def test_exit_code_follows_the_terminal_status_of_a_task_that_ran(state, fields, code):
     work = job()
     launch(work)
     work.on_status(status("work-abc", TASK_RUNNING))
@@ -182,7 +182,7 @@ def test_the_code_of_a_task_that_ran(state, fields, code):
 
 
 @pytest.mark.parametrize("state", [TASK_FAILED, TASK_KILLED, TASK_LOST, TASK_ERROR])
-def test_a_task_that_never_ran_has_code_4(state):
+def test_task_that_never_ran_exits_with_4(state):
     work = job()
     launch(work)
     work.on_status(status("work-abc", TASK_STARTING))
@@ -191,7 +191,7 @@ def test_a_task_that_never_ran_has_code_4(state):
     assert work.instances[0].why.endswith(": no such user")
 
 
-def test_of_several_the_first_that_is_not_zero_counts():
+def test_exit_code_is_that_of_the_lowest_numbered_failed_instance():
     work = job(instances=4)
     ids = launch(work)
     by_index = {int(each.rpartition("-")[2]): each for each in ids}
@@ -202,7 +202,7 @@ def test_of_several_the_first_that_is_not_zero_counts():
     assert (work.done, work.exit_code) == (True, 7)
 
 
-def test_the_same_end_heard_twice_counts_once():
+def test_duplicate_terminal_status_counts_once():
     work = job(instances=2)
     first, second = launch(work)
     for _ in range(3):
@@ -212,7 +212,7 @@ def test_the_same_end_heard_twice_counts_once():
     assert work.done
 
 
-def test_an_end_is_not_undone_by_late_news():
+def test_late_status_after_a_terminal_one_is_ignored():
     work = job()
     launch(work)
     work.on_status(status("work-abc", TASK_FINISHED))
@@ -221,7 +221,7 @@ def test_an_end_is_not_undone_by_late_news():
     assert (work.done, work.exit_code) == (True, 0)
 
 
-def test_news_of_foreign_tasks_is_nothing():
+def test_status_of_an_unknown_task_is_ignored():
     assert job().on_status(status("other", TASK_FINISHED)) is None
 
 
@@ -241,7 +241,7 @@ def test_a_preempted_task_is_launched_again_and_costs_no_retry():
     assert not deliver(work, status(task_id, TASK_KILLED)).again
 
 
-def test_a_preempted_task_of_a_run_that_was_given_up_stays_ended():
+def test_preempted_task_is_not_relaunched_after_give_up():
     work = job()
     (task_id,) = launch(work)
     work.give_up(130)
@@ -251,7 +251,7 @@ def test_a_preempted_task_of_a_run_that_was_given_up_stays_ended():
 
 
 @pytest.mark.parametrize("state", [TASK_DROPPED, TASK_LOST])
-def test_an_offer_that_was_gone_costs_no_retry(state):
+def test_launch_on_an_invalid_offer_is_repeated_without_using_a_retry(state):
     work = job()
     for _ in range(5):
         (task_id,) = launch(work)
@@ -262,7 +262,7 @@ def test_an_offer_that_was_gone_costs_no_retry(state):
     assert work.exit_code == 0
 
 
-def test_each_launch_has_an_id_of_its_own():
+def test_relaunch_gets_a_new_task_id():
     work = job()
     (first,) = launch(work)
     work.on_status(gone(first))
@@ -270,7 +270,7 @@ def test_each_launch_has_an_id_of_its_own():
     assert first != second
 
 
-def test_a_task_lost_after_it_ran_is_not_taken_for_one_that_never_started():
+def test_task_lost_after_running_is_not_relaunched_without_retries():
     work = job()
     (task_id,) = launch(work)
     work.on_status(status(task_id, TASK_RUNNING))
@@ -280,7 +280,7 @@ def test_a_task_lost_after_it_ran_is_not_taken_for_one_that_never_started():
     assert work.exit_code == 4
 
 
-def test_retries_are_counted_and_the_last_attempt_decides():
+def test_exit_code_after_all_retries_is_that_of_the_last_attempt():
     work = job(retries=2)
     codes: list[int] = []
     while not work.done:
@@ -290,7 +290,7 @@ def test_retries_are_counted_and_the_last_attempt_decides():
     assert (codes, work.exit_code) == ([5, 6, 7], 7)
 
 
-def test_a_retry_that_succeeds_is_a_success():
+def test_successful_retry_exits_with_0():
     work = job(retries=1)
     (first,) = launch(work)
     assert deliver(work, status(first, TASK_FAILED)).again
@@ -300,14 +300,14 @@ def test_a_retry_that_succeeds_is_a_success():
 
 
 @pytest.mark.parametrize("state", [TASK_FINISHED, TASK_KILLED, TASK_ERROR])
-def test_what_was_wanted_or_cannot_be_is_not_retried(state):
+def test_finished_killed_or_invalid_task_is_not_retried(state):
     work = job(retries=9)
     (task_id,) = launch(work)
     assert not deliver(work, status(task_id, state)).again
     assert work.done
 
 
-def test_a_lost_task_that_comes_back_after_its_replacement_is_a_stray():
+def test_lost_task_that_reappears_after_replacement_is_flagged_as_orphaned():
     work = job(retries=1)
     (first,) = launch(work)
     work.on_status(status(first, TASK_LOST))
@@ -322,7 +322,7 @@ def test_a_lost_task_that_comes_back_after_its_replacement_is_a_stray():
 # --- giving up ----------------------------------------------------------------
 
 
-def test_giving_up_kills_what_lives_and_forgets_what_waits():
+def test_give_up_returns_live_tasks_and_drops_waiting_ones():
     work = job(instances=3)
     ids = launch(work, offer(0, "cpus:2;mem:1000"))
     live = work.give_up(130)
@@ -334,14 +334,14 @@ def test_giving_up_kills_what_lives_and_forgets_what_waits():
     assert (work.done, work.exit_code) == (True, 130)
 
 
-def test_a_task_that_was_killed_for_its_health_is_tried_again():
+def test_task_killed_by_its_health_check_is_retried():
     work = job(retries=1, health=HealthCheck(type=HealthCheck.TCP))
     (answer,) = work.on_offers([offer(0)])
     assert answer.tasks[0].health_check.type == HealthCheck.TCP
     assert deliver(work, status(work.instances[0].task_id, TASK_KILLED, healthy=False)).again
 
 
-def test_given_up_means_no_more_retries():
+def test_failed_task_is_not_retried_after_give_up():
     work = job(retries=5)
     (task_id,) = launch(work)
     work.give_up(124)
@@ -349,14 +349,14 @@ def test_given_up_means_no_more_retries():
     assert work.exit_code == 124
 
 
-def test_the_first_reason_to_give_up_counts():
+def test_first_give_up_call_sets_the_exit_code():
     work = job()
     work.give_up(124)
     work.give_up(130)
     assert (work.done, work.exit_code) == (True, 124)
 
 
-def test_stages_are_counted():
+def test_counts_reports_instances_per_stage():
     work = job(instances=3)
     first, second = launch(work, offer(0, "cpus:2;mem:1000"))
     work.on_status(status(first, TASK_RUNNING))
@@ -365,7 +365,7 @@ def test_stages_are_counted():
     assert work.instances[0].stage is Stage.RUNNING
 
 
-def test_retry_delays_double_up_to_a_minute_and_hold_the_instance_back():
+def test_retry_delay_doubles_up_to_a_minute_and_blocks_the_relaunch():
     work = job(retries=5, retry_delay_s=10)
     delays = []
     for _ in range(5):
@@ -393,7 +393,7 @@ def test_needs_count_live_and_waiting_instances():
     assert work.needs() == [Need("work", work.spec.each, 5)]
 
 
-def test_an_out_of_memory_kill_is_named_when_the_shell_survives_it():
+def test_oom_kill_is_reported_even_if_the_shell_survives_it():
     work = job()
     (task_id,) = launch(work)
     reason = TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY
@@ -412,7 +412,9 @@ def test_an_out_of_memory_kill_is_named_when_the_shell_survives_it():
         (TaskStatus.SOURCE_MASTER, "reconciliation: its agent is unreachable", False),
     ],
 )
-def test_only_a_launch_that_never_arrived_is_repeated_without_retry(source, message, dropped, ran):
+def test_only_a_launch_that_never_arrived_is_repeated_without_using_a_retry(
+    source, message, dropped, ran
+):
     work = job()
     (task_id,) = launch(work)
     if ran:
@@ -442,7 +444,7 @@ def test_a_reservation_is_filled_before_instances_spread_to_other_agents():
     assert [len(answer.tasks) for answer in answers] == [1, 3]
 
 
-def test_machine_due_for_maintenance_gets_only_what_fits_nowhere_else():
+def test_machine_due_for_maintenance_is_used_only_as_a_last_resort():
     due = offer(0)
     due.unavailability.start.nanoseconds = 1
     answers = job(instances=5).on_offers([due, offer(1)])
@@ -450,7 +452,7 @@ def test_machine_due_for_maintenance_gets_only_what_fits_nowhere_else():
 
 
 @pytest.mark.parametrize(("limit_s", "launched"), [(None, 0), (10.5, 0), (10, 1), (2, 1)])
-def test_time_limited_offer_is_used_only_by_a_time_limit_within_it(limit_s, launched):
+def test_time_limited_offer_is_used_only_if_the_task_limit_fits(limit_s, launched):
     short = offer(0)
     short.max_task_duration.nanoseconds = 10 * 10**9
     (answer,) = job(time_limit_s=limit_s).on_offers([short])

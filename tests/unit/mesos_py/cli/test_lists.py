@@ -1,4 +1,4 @@
-"""What the commands that list things print, as JSON and as tables."""
+"""JSON and table output of the list commands."""
 
 import pytest
 
@@ -25,7 +25,7 @@ F0 = f"{fake.CLUSTER}-0000"
 # --- tasks --------------------------------------------------------------------
 
 
-def test_a_task_row_has_all_its_keys(master, cli):
+def test_task_json_row_contains_all_fields(master, cli):
     master.tasks.append(
         fake.task(
             "t",
@@ -79,7 +79,7 @@ def test_a_task_row_has_all_its_keys(master, cli):
     ]
 
 
-def test_what_is_not_known_of_a_task_is_null(master, cli):
+def test_unknown_task_fields_are_null_in_json(master, cli):
     master.tasks.append(fake.task("t", state=TASK_STAGING, statuses=[]))
     (row,) = cli("tasks", "--json").json
     nulls = {key for key, value in row.items() if value is None}
@@ -99,13 +99,13 @@ def test_what_is_not_known_of_a_task_is_null(master, cli):
         ({"check_status": {"tcp": {}}}, None, None),
     ],
 )
-def test_a_row_has_what_its_checks_said_last(master, cli, status, healthy, check):
+def test_task_row_shows_the_latest_health_and_check_results(master, cli, status, healthy, check):
     master.tasks.append(fake.task("t", statuses=[fake.status("t", TASK_RUNNING, **status)]))
     (row,) = cli("tasks", "--json").json
     assert (row["healthy"], row["check"]) == (healthy, check)
 
 
-def test_health_is_a_column_where_some_task_has_any(master, cli):
+def test_health_column_appears_only_if_a_task_reports_health(master, cli):
     master.tasks.append(fake.task("plain"))
     assert "HEALTH" not in cli("tasks").out
     for word, healthy in (("ill", False), ("well", True)):
@@ -122,7 +122,7 @@ def test_exit_code_zero_is_not_null(master, cli):
     assert (row["exit_code"], row["signal"]) == (0, None)
 
 
-def test_an_end_by_a_signal_has_no_exit_code(master, cli):
+def test_task_killed_by_a_signal_shows_the_signal_and_no_exit_code(master, cli):
     ended = fake.status("t", TASK_FAILED, exit_status={"signal": 9})
     master.tasks.append(fake.task("t", state=TASK_FAILED, statuses=[ended]))
     ended = cli("tasks", "--all", "--json")
@@ -146,7 +146,7 @@ def test_an_end_by_a_signal_has_no_exit_code(master, cli):
         (["--agent", "host1"], ["r1"]),
     ],
 )
-def test_tasks_are_filtered(master, cli, args, ids):
+def test_tasks_can_be_filtered_by_state_framework_and_agent(master, cli, args, ids):
     master.agents += [fake.agent(0), fake.agent(1)]
     master.frameworks += [fake.framework(0, "one"), fake.framework(1, "two")]
     other = types_pb2.AgentID(value=f"{fake.CLUSTER}-S1")
@@ -160,29 +160,29 @@ def test_tasks_are_filtered(master, cli, args, ids):
     assert [row["id"] for row in cli("tasks", "--json", *args).json] == ids
 
 
-def test_an_unknown_state_lists_the_known_ones(master, cli):
+def test_unknown_state_error_lists_the_valid_states(master, cli):
     ended = cli("tasks", "--state", "DONE")
     assert ended.code == 2
     assert "'DONE': is not a valid task state; choose from DROPPED, ERROR, FAILED" in ended.err
 
 
-def test_an_unknown_framework_is_a_negative_answer(master, cli):
+def test_tasks_of_an_unknown_framework_exits_with_1(master, cli):
     ended = cli("tasks", "--framework", "nope")
     assert ended.code == 1
     assert ended.err.startswith("mesos-py: error: framework 'nope': ")
 
 
-def test_no_tasks_is_an_empty_array(master, cli):
+def test_empty_task_list_is_an_empty_json_array(master, cli):
     ended = cli("tasks", "--json")
     assert (ended.code, ended.out, ended.err) == (0, "[]\n", "")
 
 
-def test_no_tasks_is_said_on_stderr(master, cli):
+def test_empty_task_list_prints_a_notice_on_stderr(master, cli):
     ended = cli("tasks")
     assert (ended.code, ended.out, ended.err) == (0, "", "no tasks\n")
 
 
-def test_ended_tasks_are_hinted_at(master, cli):
+def test_empty_task_list_suggests_all_if_terminated_tasks_exist(master, cli):
     master.tasks.append(fake.task("f0", state=TASK_FINISHED))
     assert cli("tasks").err == "no active tasks (use --all to include terminated ones)\n"
     assert cli("tasks", "--state", "FAILED").err == "no matching tasks\n"
@@ -191,7 +191,7 @@ def test_ended_tasks_are_hinted_at(master, cli):
 # --- the others ---------------------------------------------------------------
 
 
-def test_an_agent_row(master, cli):
+def test_agent_json_row_contains_all_fields(master, cli):
     master.agents.append(
         fake.agent(
             0,
@@ -223,14 +223,14 @@ def test_an_agent_row(master, cli):
     ]
 
 
-def test_an_agent_that_came_back_smaller_can_be_listed(master, cli):
+def test_agent_with_more_allocated_than_total_lists_no_free_resources(master, cli):
     total = Resources.parse("cpus:1").to_proto()
     master.agents.append(fake.agent(0, total_resources=total))
     (row,) = cli("agents", "--json").json
     assert row["free"] == {}
 
 
-def test_frameworks_that_have_ended_are_listed_with_all(master, cli):
+def test_completed_frameworks_are_listed_only_with_the_all_option(master, cli):
     master.frameworks.append(fake.framework(0, "one"))
     master.frameworks.append(fake.framework(1, "two", connected=False, active=False))
     master.frameworks.append(fake.framework(2, "three", active=False))
@@ -244,7 +244,7 @@ def test_frameworks_that_have_ended_are_listed_with_all(master, cli):
     assert (last["state"], last["active"], last["connected"]) == ("completed", False, False)
 
 
-def test_offers_are_listed_with_whom_they_were_made_to(master, cli):
+def test_offers_are_listed_with_their_framework(master, cli):
     one = fake.framework(0, "one")
     one.offers.add(
         id={"value": "M-O7"},
@@ -272,7 +272,7 @@ def test_offers_are_listed_with_whom_they_were_made_to(master, cli):
 # --- tables -------------------------------------------------------------------
 
 
-def test_in_a_pipe_ids_are_whole_and_lines_are_not_wrapped(master, cli):
+def test_piped_output_has_full_ids_and_unwrapped_lines(master, cli):
     task_id = "a-very-long-task-id-" * 10
     master.tasks.append(fake.task(task_id))
     lines = cli("tasks").out.splitlines()
@@ -287,7 +287,7 @@ def terminal(monkeypatch):
     monkeypatch.setenv("NO_COLOR", "1")
 
 
-def test_a_terminal_of_80_columns_gets_lines_of_80_columns(master, cli, terminal):
+def test_tables_fit_an_80_column_terminal(master, cli, terminal):
     master.agents += [fake.agent(0), fake.agent(1)]
     master.frameworks += [fake.framework(0, "a" * 30)]
     message = "something long that has to be said " * 10
@@ -304,13 +304,13 @@ def test_a_terminal_gets_short_agent_ids_and_whole_task_ids(master, cli, termina
     assert {row[2] for row in table[1:]} == {"S0"}
 
 
-def test_text_that_looks_like_markup_is_shown_as_it_is(master, cli, terminal):
+def test_markup_in_a_message_is_shown_literally(master, cli, terminal):
     last = fake.status("x", TASK_RUNNING, message="[red]no[/red] [1-9]")
     master.tasks.append(fake.task("t", statuses=[last]))
     assert "[red]no[/red] [1-9]" in cli("tasks").out
 
 
-def test_a_message_cannot_move_the_cursor(master, cli):
+def test_control_characters_in_a_message_are_replaced_by_spaces(master, cli):
     last = fake.status("x", TASK_RUNNING, message="one\ntwo\x1b[2Jthree")
     master.tasks.append(fake.task("t", statuses=[last]))
     assert cli("tasks").out.splitlines()[1].endswith("one two [2Jthree")
@@ -320,18 +320,18 @@ def test_a_message_cannot_move_the_cursor(master, cli):
     ("seconds", "text"),
     [(0, "0s"), (-5, "0s"), (119, "119s"), (120, "2m"), (7200, "2h"), (3 * 86400, "3d")],
 )
-def test_ages_have_one_unit(seconds, text):
+def test_ages_are_formatted_with_a_single_unit(seconds, text):
     assert output.age(1000.0, 1000.0 + seconds) == text
 
 
 @pytest.mark.parametrize(
     ("value", "text"), [(2.0, "2"), (0.5, "0.5"), (0.125, "0.125"), (1000.0, "1000"), (None, "")]
 )
-def test_amounts_have_no_needless_digits(value, text):
+def test_quantities_are_formatted_without_trailing_zeros(value, text):
     assert output.amount(value) == text
 
 
-def test_a_value_of_a_newer_master_is_shown_as_its_number(master, cli):
+def test_unknown_task_state_is_shown_as_its_number(master, cli):
     master.tasks.append(fake.task("t", state=99, statuses=[]))
     (row,) = cli("tasks", "--json").json
     assert row["state"] == "99"
@@ -341,32 +341,32 @@ def test_a_value_of_a_newer_master_is_shown_as_its_number(master, cli):
 
 
 @pytest.mark.parametrize("command", ["tasks", "agents", "frameworks", "offers", "roles", "explain"])
-def test_without_a_master_the_code_says_so(command, cli, monkeypatch):
+def test_unreachable_master_exits_with_3(command, cli, monkeypatch):
     monkeypatch.setenv("MESOS_PY_MASTER", "127.0.0.1:1")
     ended = cli(command)
     assert ended.code == 3
     assert ended.err == "mesos-py: error: cannot reach 127.0.0.1:1: Connection refused\n"
 
 
-def test_the_option_counts_before_the_variable(master, cli, monkeypatch):
+def test_master_option_overrides_the_environment_variable(master, cli, monkeypatch):
     monkeypatch.setenv("MESOS_PY_MASTER", "127.0.0.1:1")
     assert cli("tasks", "--master", f"127.0.0.1:{master.port}").code == 0
 
 
-def test_a_master_that_was_not_named_is_said_to_be_the_default(cli):
+def test_unreachable_default_master_error_suggests_the_master_option(cli):
     ended = cli("tasks", "--timeout", "2s")
     assert ended.code == 3
     assert "(the default address; use --master or set MESOS_PY_MASTER)" in ended.err
 
 
 @pytest.mark.parametrize("text", ["-1", "soon", "1x"])
-def test_a_timeout_that_is_none_is_refused(cli, text):
+def test_invalid_timeout_is_rejected(cli, text):
     ended = cli("tasks", "--timeout", text)
     assert ended.code == 2
     assert text in ended.err
     assert "--timeout" in ended.err
 
 
-def test_filling_explain_is_not_needed_for_an_empty_answer(master, cli):
+def test_explain_without_frameworks_prints_a_notice(master, cli):
     assert cli("explain").err == "no framework is connected\n"
     assert master.calls[-1].type == pb.Call.EXPLAIN

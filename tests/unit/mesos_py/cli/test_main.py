@@ -1,4 +1,4 @@
-"""The group: finding sub-commands, and turning errors into one line and an exit code."""
+"""The root command: subcommand discovery, and conversion of errors to one line and an exit code."""
 
 import os
 import re
@@ -48,18 +48,18 @@ def raising(monkeypatch, error: BaseException) -> None:
 # --- finding them -------------------------------------------------------------
 
 
-def test_our_commands_are_the_entry_points_that_are_summarised():
+def test_every_summarised_command_has_an_entry_point():
     ours = {each.name for each in entry_points(group=main.GROUP)}
     assert set(summaries.SUMMARIES) <= ours
 
 
-def test_a_command_is_summarised_once():
+def test_each_command_appears_in_only_one_help_section():
     names = [name for part in summaries.SECTIONS.values() for name in part]
     assert len(names) == len(set(names))
 
 
 @pytest.mark.parametrize("name", sorted(set(summaries.SUMMARIES) - {"master", "agent"}))
-def test_each_of_our_commands_loads_and_explains_itself(name, cli):
+def test_each_built_in_command_loads_and_prints_help(name, cli):
     ended = cli(name, "--help")
     assert ended.code == 0
     assert ended.out.startswith(f"Usage: mesos-py {name} ")
@@ -74,7 +74,7 @@ def test_help_names_every_command_and_every_exit_code(cli):
         assert f"\n  {int(code)} " in ended.out
 
 
-def test_the_page_lists_the_same_exit_codes():
+def test_cli_reference_page_lists_every_exit_code():
     page = (Path(__file__).parents[4] / "docs/reference/cli.md").read_text()
     listed = re.findall(r"^\| (\d+) \|", page, re.MULTILINE)
     assert listed == [str(int(code)) for code in exit_codes.Exit]
@@ -101,13 +101,13 @@ def test_version_imports_no_grpc():
     assert ended.stdout.startswith("mesos-py ")
 
 
-def test_a_plugin_command_stands_in_the_help(monkeypatch, cli):
+def test_plugin_command_is_listed_in_the_help(monkeypatch, cli):
     commands_are(monkeypatch, extra="tests.unit.mesos_py.cli.test_main:plugin")
     ended = cli("--help")
     assert "Plug-ins:\n  extra  Do something else.\n" in ended.out
 
 
-def test_a_broken_plugin_is_shown_as_broken_and_harms_no_other(monkeypatch, cli):
+def test_broken_plugin_is_marked_in_the_help_and_other_commands_still_work(monkeypatch, cli):
     commands_are(
         monkeypatch,
         extra="no.such.module:command",
@@ -119,7 +119,7 @@ def test_a_broken_plugin_is_shown_as_broken_and_harms_no_other(monkeypatch, cli)
     assert cli("version").code == 0
 
 
-def test_calling_a_broken_plugin_says_why(monkeypatch, cli):
+def test_running_a_broken_plugin_reports_the_import_error(monkeypatch, cli):
     commands_are(monkeypatch, extra="no.such.module:command")
     ended = cli("extra", "--any", "thing")
     assert ended.code == 1
@@ -127,7 +127,7 @@ def test_calling_a_broken_plugin_says_why(monkeypatch, cli):
     assert "ModuleNotFoundError" in ended.err
 
 
-def test_an_entry_point_that_is_no_click_command_is_broken(monkeypatch, cli):
+def test_entry_point_that_is_not_a_click_command_is_reported_as_broken(monkeypatch, cli):
     commands_are(monkeypatch, extra="os:getcwd")
     assert "is not a click command" in cli("extra").err
 
@@ -168,7 +168,7 @@ def plugin() -> None:
         (click.exceptions.Exit(7), 7),
     ],
 )
-def test_every_kind_of_end_has_its_code(monkeypatch, cli, error, code):
+def test_each_exception_type_maps_to_its_exit_code(monkeypatch, cli, error, code):
     raising(monkeypatch, error)
     assert cli("boom").code == code
 
@@ -178,7 +178,7 @@ def test_an_error_is_one_line_that_names_field_and_value(monkeypatch, cli):
     assert cli("boom").err == "mesos-py: error: cpus: '-1\\n': must be above zero\n"
 
 
-def test_an_argument_that_is_not_utf_8_is_named(monkeypatch, cli):
+def test_non_utf_8_argument_is_reported_as_a_usage_error(monkeypatch, cli):
     @click.command()
     @click.argument("words", nargs=-1)
     def command(words: tuple[str, ...]) -> None:
@@ -193,7 +193,7 @@ def test_an_argument_that_is_not_utf_8_is_named(monkeypatch, cli):
     assert cli("boom").code == 70
 
 
-def test_no_traceback_unless_asked_for(monkeypatch, cli):
+def test_traceback_is_shown_only_with_mesos_py_debug(monkeypatch, cli):
     raising(monkeypatch, ZeroDivisionError("oops"))
     ended = cli("boom")
     assert ended.err == (
@@ -204,13 +204,13 @@ def test_no_traceback_unless_asked_for(monkeypatch, cli):
     assert "Traceback" in cli("boom").err
 
 
-def test_no_arguments_show_the_help_and_are_no_success(cli):
+def test_no_arguments_prints_help_and_exits_with_2(cli):
     ended = cli()
     assert ended.code == 2
     assert "Usage: mesos-py" in ended.err
 
 
-def test_a_reader_that_went_away_ends_us_quietly():
+def test_closed_output_pipe_exits_silently_with_141():
     script = (
         "import sys; from mesos_py.cli import main\n"
         "import click\n"
@@ -229,7 +229,7 @@ def test_a_reader_that_went_away_ends_us_quietly():
     assert (process.returncode, err) == (141, b"")
 
 
-def test_garbage_is_looked_for_once_the_command_is_imported():
+def test_garbage_collection_is_disabled_only_while_importing_the_command():
     script = (
         "import gc, click\n"
         "from mesos_py.cli import main\n"
@@ -250,7 +250,7 @@ def test_explain_rejects_an_empty_role(master, cli):
     assert cli("explain", "--role", "").code == 2
 
 
-def test_a_password_in_the_arguments_is_reported_but_not_shown(cli):
+def test_password_in_the_arguments_triggers_a_warning_without_revealing_it(cli):
     ended = cli("agents", "--master", "zk://me:hunter2@no-path")
     assert "warning: the ZooKeeper password" in ended.err
     assert "hunter2" not in ended.err

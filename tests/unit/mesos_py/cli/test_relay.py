@@ -1,4 +1,4 @@
-"""How `run` reads logs and explanations beside its subscription."""
+"""How `run` reads logs and explanations alongside its subscription."""
 
 import asyncio
 
@@ -48,20 +48,20 @@ def break_at(*offsets: int):
     return before_chunk
 
 
-async def test_a_log_is_followed(master, opened):
+async def test_read_requests_the_log_in_follow_mode(master, opened):
     master.files["t", "stdout"] = b"hello"
     assert await read(opened(master)) == b"hello"
     assert master.reads[-1].follow
 
 
-async def test_breaks_cost_no_byte_and_repeat_none(master, opened):
+async def test_interrupted_log_read_resumes_without_loss_or_duplication(master, opened):
     master.files["t", "stdout"] = b"0123456789"
     master.chunk = 1
     master.before_chunk = break_at(0, 4, 9)
     assert await read(opened(master)) == b"0123456789"
 
 
-async def test_a_master_that_does_not_lead_is_left(make_master, opened):
+async def test_read_follows_a_not_leader_redirect(make_master, opened):
     first, second = make_master(), make_master()
     second.files["t", "stdout"] = b"from the leader"
 
@@ -73,7 +73,9 @@ async def test_a_master_that_does_not_lead_is_left(make_master, opened):
     assert await read(opened(first)) == b"from the leader"
 
 
-async def test_what_stays_away_is_given_up(master, opened, monkeypatch):
+async def test_read_fails_if_the_agent_stays_unavailable_past_the_timeout(
+    master, opened, monkeypatch
+):
     monkeypatch.setattr(relay, "PATIENCE_S", 0.05)
     master.files["t", "stdout"] = b"x"
 
@@ -85,14 +87,14 @@ async def test_what_stays_away_is_given_up(master, opened, monkeypatch):
         await read(opened(master))
 
 
-async def test_a_file_that_is_not_there_is_not_waited_for(master, opened):
+async def test_missing_file_fails_without_a_retry(master, opened):
     with pytest.raises(NotFound):
         await read(opened(master))
     assert len(master.reads) == 1
 
 
-async def test_a_file_that_must_be_there_is_waited_for(master, opened):
-    """As after a restart of the master, before the agent is back."""
+async def test_missing_file_is_retried_if_it_is_known_to_exist(master, opened):
+    """Simulate a master restart before the agent has re-registered."""
 
     def not_yet(_) -> None:
         if len(master.reads) == 3:
@@ -102,7 +104,7 @@ async def test_a_file_that_must_be_there_is_waited_for(master, opened):
     assert await read(opened(master), known=True) == b"there now"
 
 
-async def test_a_file_that_was_there_is_waited_for_when_it_is_not(master, opened):
+async def test_file_that_disappears_during_a_read_is_retried(master, opened):
     master.files["t", "stdout"] = b"0123456789"
     master.chunk = 5
 
@@ -114,7 +116,9 @@ async def test_a_file_that_was_there_is_waited_for_when_it_is_not(master, opened
     assert await read(opened(master)) == b"0123456789"
 
 
-async def test_a_file_that_never_comes_is_given_up(master, opened, monkeypatch):
+async def test_known_file_that_never_appears_raises_not_found_after_the_timeout(
+    master, opened, monkeypatch
+):
     # The timeout expires with the third read, however long the reads take.
     loop = asyncio.get_running_loop()
     real_time = loop.time
@@ -125,7 +129,7 @@ async def test_a_file_that_never_comes_is_given_up(master, opened, monkeypatch):
     assert len(master.reads) == 3
 
 
-async def test_a_reader_that_is_cancelled_leaves_nothing(master, opened):
+async def test_cancelled_read_raises_cancelled_error(master, opened):
     master.files["t", "stdout"] = b"0123456789"
     master.chunk = 1
     reader = asyncio.create_task(read(opened(master)))
@@ -135,11 +139,11 @@ async def test_a_reader_that_is_cancelled_leaves_nothing(master, opened):
         await reader
 
 
-async def test_findings_are_the_explanation(master, opened):
+async def test_explain_returns_the_masters_findings(master, opened):
     master.explanations.append(pb.Response.Explain.Framework(findings=["one", "two"]))
     assert await opened(master).explain("") == ["one", "two"]
 
 
-async def test_no_explanation_is_no_error(master, opened):
+async def test_refused_explain_returns_no_findings(master, opened):
     master.failure = Refused("no")
     assert await opened(master).explain("f") == []

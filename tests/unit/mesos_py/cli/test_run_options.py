@@ -1,4 +1,4 @@
-"""What `run` makes of its command line, and how it prefixes lines."""
+"""Command-line parsing of `run`, and its prefixing of output lines."""
 
 import pytest
 
@@ -24,22 +24,22 @@ def settings(*args: str):
     return settings_of("h:1", Job(spec_of(options)), options)
 
 
-def test_a_single_word_is_for_a_shell():
+def test_single_argument_runs_in_a_shell():
     made = spec("echo a | wc -c").command
     assert (made.shell, made.value, list(made.arguments)) == (True, "echo a | wc -c", [])
 
 
-def test_several_words_are_run_as_they_are():
+def test_several_arguments_run_without_a_shell():
     made = spec("--", "echo", "a  b", "$HOME").command
     assert (made.shell, made.value) == (False, "echo")
     assert list(made.arguments) == ["echo", "a  b", "$HOME"]
 
 
-def test_options_of_the_command_are_the_commands():
+def test_options_after_the_command_are_passed_to_the_command():
     assert list(spec("ls", "-l", "--cpus", "9").command.arguments) == ["ls", "-l", "--cpus", "9"]
 
 
-def test_the_shell_can_be_chosen():
+def test_shell_and_no_shell_options_override_the_default():
     assert spec("--no-shell", "my program").command.arguments == ["my program"]
     assert spec("--shell", "echo", "$X").command.value == "echo $X"
 
@@ -55,11 +55,11 @@ def test_the_shell_can_be_chosen():
         (["/"], False, "run"),
     ],
 )
-def test_the_name_is_the_programs(words, shell, name):
+def test_default_job_name_is_the_program_name(words, shell, name):
     assert default_name(words, shell=shell) == name
 
 
-def test_ids_begin_with_a_usable_form_of_the_name():
+def test_task_ids_start_with_the_sanitized_job_name():
     made = spec("--name", "my job/7", "true")
     assert made.name == "my job/7"
     assert made.ids.startswith("my_job_7-")
@@ -69,28 +69,28 @@ def test_two_runs_have_different_ids():
     assert spec("true").ids != spec("true").ids
 
 
-def test_amounts():
+def test_resource_options_set_the_resources_per_instance():
     made = spec("--cpus", "0.5", "--mem", "64", "--disk", "10", "--ports", "2", "true")
     assert made.each == Resources.parse("cpus:0.5;mem:64;disk:10")
     assert made.ports == 2
 
 
-def test_an_amount_of_zero_is_none():
+def test_zero_quantity_omits_the_resource():
     assert spec("--cpus", "0", "true").each == Resources.parse("mem:128")
 
 
 @pytest.mark.parametrize("value", ["-1", "nan", "inf", "0.0001", "1e300"])
-def test_an_impossible_amount_names_its_option(value):
+def test_invalid_quantity_error_names_its_option(value):
     with pytest.raises(InvalidValue, match=r"^--cpus: "):
         spec("--cpus", value, "true")
 
 
-def test_nothing_at_all_is_too_little():
+def test_job_without_any_resources_is_rejected():
     with pytest.raises(InvalidValue, match="at least one of --cpus"):
         spec("--cpus", "0", "--mem", "0", "true")
 
 
-def test_variables(monkeypatch):
+def test_env_options_set_or_inherit_variables(monkeypatch):
     monkeypatch.setenv("MINE", "from here")
     variables = spec("-e", "A=1=2", "--env", "B=", "-e", "MINE", "x").command.environment.variables
     assert [(v.name, v.value) for v in variables] == [
@@ -101,12 +101,12 @@ def test_variables(monkeypatch):
 
 
 @pytest.mark.parametrize("item", ["", "=x", "1A=x", "A B=x", "NOT_SET_HERE"])
-def test_a_variable_that_cannot_be_is_named(item):
+def test_invalid_env_option_is_rejected(item):
     with pytest.raises(InvalidValue, match=r"^--env: "):
         spec("--env", item, "true")
 
 
-def test_uris():
+def test_uri_option_modifiers_set_the_fetcher_fields():
     first, second = spec(
         "--uri", "http://h/a.tgz", "--uri", "/t as=bin/t executable cache keep", "x"
     ).command.uris
@@ -126,25 +126,25 @@ def test_uris():
 
 
 @pytest.mark.parametrize("text", ["", " ", "http://h/a unknown", "http://h/a as="])
-def test_a_uri_that_cannot_be_is_named(text):
+def test_invalid_uri_option_is_rejected(text):
     with pytest.raises(InvalidValue, match=r"^--uri: "):
         spec("--uri", text, "true")
 
 
 @pytest.mark.parametrize("args", [["--role", "a b"], ["--host", ""]])
-def test_a_role_or_host_that_cannot_be_is_refused_here(args):
+def test_invalid_role_or_host_is_rejected_locally(args):
     with pytest.raises(InvalidValue, match=rf"^{args[0]}: "):
         settings(*args, "true")
 
 
-def test_lines_are_prefixed_if_there_are_several():
+def test_output_is_prefixed_by_default_only_with_several_instances():
     assert not settings("true").prefix
     assert settings("-n", "2", "true").prefix
     assert not settings("-n", "2", "--no-prefix", "true").prefix
     assert settings("--prefix", "true").prefix
 
 
-def test_gpus_bring_the_capability_without_which_none_are_offered():
+def test_gpus_option_adds_the_gpu_resources_capability():
     gpus = FrameworkInfo.Capability(type=FrameworkInfo.Capability.GPU_RESOURCES)
     assert gpus in settings("--gpus", "1", "true").framework.capabilities
     assert gpus not in settings("true").framework.capabilities
@@ -155,7 +155,7 @@ def test_time_limit_must_be_positive():
         settings("--time-limit", "0s", "true")
 
 
-def test_an_image_makes_a_container():
+def test_image_options_build_a_docker_container():
     made = spec(
         "--image", "i:1", "--volume", "/a:/b:ro", "--network", "bridge", "--pull", "--", "ls", "-l"
     )
@@ -163,7 +163,7 @@ def test_an_image_makes_a_container():
     assert (container.docker.image, container.docker.network) == ("i:1", 2)
     assert container.docker.force_pull_image
     assert (container.volumes[0].host_path, container.volumes[0].container_path) == ("/a", "/b")
-    # For docker the program is not among its own arguments.
+    # Docker does not take the program name as its first argument.
     assert (made.command.value, list(made.command.arguments)) == ("ls", ["-l"])
     limited = spec("--image", "i", "--rlimit", "nofile=5", "true").container
     assert limited.rlimit_info.rlimits[0].soft == 5
@@ -181,27 +181,27 @@ def test_an_image_makes_a_container():
         (("--image", "i", "--volume", "/a"), "--volume"),
     ],
 )
-def test_options_of_containers_that_make_no_sense_are_named(args, option):
+def test_invalid_container_option_error_names_the_option(args, option):
     with pytest.raises(InvalidValue) as caught:
         spec(*args, "true")
     assert caught.value.field == option
 
 
 @pytest.mark.parametrize("count", ["0", "-1", "10001", "many"])
-def test_an_impossible_number_of_instances_is_bad_input(count, cli):
+def test_invalid_instance_count_exits_with_2(count, cli):
     ended = cli("run", "-n", count, "true")
     assert ended.code == 2
     assert "--instances" in ended.err
 
 
-def test_no_master_is_said_at_once(cli, monkeypatch):
+def test_unreachable_master_exits_with_3(cli, monkeypatch):
     monkeypatch.setenv("MESOS_PY_MASTER", "127.0.0.1:1")
     ended = cli("run", "true")
     assert ended.code == 3
     assert ended.err == "mesos-py: error: cannot reach 127.0.0.1:1: Connection refused\n"
 
 
-def test_a_health_check_in_its_options():
+def test_health_options_build_the_health_check():
     times = ["--health-delay", "1s", "--health-interval", "500ms", "--health-timeout", "2s"]
     more = ["--health-grace", "1m", "--health-failures", "5"]
     health = spec("--health-cmd", "test -f up", *times, *more, "true").health
@@ -221,7 +221,7 @@ def test_a_health_check_in_its_options():
         (["--health-failures", "2"], "--health-failures"),
     ],
 )
-def test_a_health_check_that_cannot_be_names_its_option(args, option):
+def test_invalid_health_option_error_names_the_option(args, option):
     with pytest.raises(InvalidValue, match=rf"^{option}: "):
         spec(*args, "true")
 
@@ -229,7 +229,7 @@ def test_a_health_check_that_cannot_be_names_its_option(args, option):
 # --- prefixes -----------------------------------------------------------------
 
 
-def test_each_line_gets_its_prefix_however_it_arrives():
+def test_each_line_is_prefixed_regardless_of_chunk_boundaries():
     lines = Prefixed(b"a | ")
     assert lines.lines(b"on") == b""
     assert lines.lines(b"e\ntwo\nth") == b"a | one\na | two\n"
@@ -237,23 +237,23 @@ def test_each_line_gets_its_prefix_however_it_arrives():
     assert lines.end() == b""
 
 
-def test_a_last_line_without_an_end_gets_one():
+def test_unterminated_last_line_gets_a_newline():
     lines = Prefixed(b"a | ")
     lines.lines(b"x\ny")
     assert lines.end() == b"a | y\n"
     assert lines.end() == b""
 
 
-def test_a_line_without_end_does_not_fill_the_memory():
+def test_overlong_line_is_flushed_without_waiting_for_a_newline():
     lines = Prefixed(b"a | ")
     assert lines.lines(b"x" * (MAX_LINE + 1)) == b"a | " + b"x" * (MAX_LINE + 1) + b"\n"
 
 
-def test_without_limits_and_network_there_is_no_container():
+def test_plain_command_has_no_container():
     assert spec("true").container is None
 
 
-def test_limits_and_a_network_make_a_container():
+def test_rlimit_or_own_network_option_builds_a_container():
     container = spec("--rlimit", "nofile=1:2", "--rlimit", "core=unlimited", "true").container
     assert [(each.soft, each.hard) for each in container.rlimit_info.rlimits] == [(1, 2), (0, 0)]
     assert not container.network_infos
@@ -261,7 +261,7 @@ def test_limits_and_a_network_make_a_container():
 
 
 @pytest.mark.parametrize("text", ["nofile", "files=1", "nofile=2:1", "nofile=x"])
-def test_a_wrong_limit_is_refused_by_its_option(text):
+def test_invalid_rlimit_error_names_the_option(text):
     with pytest.raises(InvalidValue) as caught:
         spec("--rlimit", text, "true")
     assert caught.value.field == "--rlimit"

@@ -32,14 +32,14 @@ def reject(shared, transaction, reason):
     return shared.on_result(result, 0, 0.5)
 
 
-def test_instances_are_spread_within_the_masters_limit():
+def test_instances_are_spread_over_agents_up_to_the_claim_limit():
     job, shared = placement(5)
     cell = view(agent("a"), agent("b"), max_claims=4)
     assert agents_of(shared.decide(cell)) == "aabb"
     assert (job.queued, shared.decide(cell)) == (1, None)
 
 
-def test_gang_counts_ports_too():
+def test_gang_waits_until_enough_ports_are_free():
     job, shared = placement(3, ports=2, gang=True)
     assert shared.decide(view(agent("a", "cpus:4;ports:[1-5]"))) is None
     assert (job.queued, shared.wait_reason) == (
@@ -56,7 +56,7 @@ def test_free_resources_are_used_before_preempting():
     assert shared.preempting
 
 
-def test_agent_with_a_hidden_rule_is_avoided_while_there_is_another():
+def test_agent_that_rejected_a_claim_is_avoided_while_another_is_left():
     _, shared = placement(1)
     cell = view(agent("a"), agent("b", "cpus:1"))
     tried = []
@@ -75,7 +75,7 @@ def test_rejection_after_an_interrupt_ends_the_job():
     assert (job.done, job.exit_code) == (True, 130)
 
 
-def test_options():
+def test_shared_scheduling_options_are_parsed_and_validated():
     assert shared_options_of({}) is None
     assert shared_options_of({"precedence": 0}) == SharedOptions(False, 0, True)
     with pytest.raises(InvalidValue, match="--gang requires shared"):
@@ -89,7 +89,7 @@ def test_waiting_gang_is_declared_as_one_gang_need():
     assert [(need.count, need.gang) for need in shared.needs()] == [(3, True)]
 
 
-def test_gang_finds_its_own_resources_beside_those_held_for_another_framework():
+def test_gang_retries_until_it_avoids_resources_held_for_another_framework():
     _, shared = placement(3, gang=True)
     cell, ours = view(agent("a"), agent("b"), agent("c", "cpus:2")), {"a": 1, "b": 0, "c": 2}
     for _ in range(4):

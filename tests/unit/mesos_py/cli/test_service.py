@@ -1,4 +1,4 @@
-"""drain, deactivate, reactivate and gone, and how agents are listed meanwhile."""
+"""The drain, deactivate, reactivate and gone commands, and the agent states in listings."""
 
 from typing import Any
 
@@ -19,14 +19,14 @@ DRAINED = types_pb2.DrainInfo(state=types_pb2.DRAINED)
 
 @pytest.fixture
 def agent(master):
-    """An agent on host0, the only one."""
+    """Return the only agent, on host0."""
     master.agents.append(fake.agent(0))
     return master.agents[0]
 
 
 @pytest.fixture
 def looks(monkeypatch, master):
-    """Instead of pauses: what happens between one look at the agent and the next."""
+    """Replace sleeps with a list of steps, one of which runs between polls of the agent."""
     steps: list[Any] = []
 
     class Time:
@@ -47,7 +47,7 @@ def looks(monkeypatch, master):
 # ---- drain -----------------------------------------------------------------------------------
 
 
-def test_drain_names_the_agent_in_full(master, agent, cli):
+def test_drain_sends_the_full_agent_id_without_optional_fields(master, agent, cli):
     ended = cli("drain", "host0")
     assert (ended.code, ended.out) == (0, f"draining agent {A0} (host0)\n")
     order = master.calls[-1]
@@ -57,14 +57,14 @@ def test_drain_names_the_agent_in_full(master, agent, cli):
     assert not order.drain_agent.mark_gone
 
 
-def test_drain_passes_grace_and_mark_on(master, agent, cli):
+def test_drain_sends_the_grace_period_and_mark_gone(master, agent, cli):
     assert cli("drain", "S0", "--grace", "1500ms", "--mark-gone").code == 0
     order = master.calls[-1].drain_agent
     assert (order.max_grace_period.seconds, order.max_grace_period.nanos) == (1, 500_000_000)
     assert order.mark_gone
 
 
-def test_drain_waits_until_it_is_drained_and_says_what_for(agent, looks, cli):
+def test_drain_wait_reports_progress_until_the_agent_is_drained(agent, looks, cli):
     agent.running_tasks = 2
 
     def one_left():
@@ -88,7 +88,7 @@ def test_drain_waits_until_it_is_drained_and_says_what_for(agent, looks, cli):
     ]
 
 
-def test_drain_waits_for_an_agent_that_is_away(agent, looks, cli):
+def test_drain_wait_keeps_waiting_for_an_unreachable_agent(agent, looks, cli):
     agent.state = "unreachable"
 
     def over():
@@ -100,7 +100,7 @@ def test_drain_waits_for_an_agent_that_is_away(agent, looks, cli):
     assert "the agent is unreachable; it will be drained when it reconnects" in ended.err
 
 
-def test_an_agent_that_is_gone_has_been_drained(agent, looks, cli):
+def test_drain_wait_succeeds_when_the_agent_is_marked_gone(agent, looks, cli):
     def over():
         agent.state = "gone"
 
@@ -108,7 +108,7 @@ def test_an_agent_that_is_gone_has_been_drained(agent, looks, cli):
     assert cli("drain", "host0", "--mark-gone", "--wait").code == 0
 
 
-def test_waiting_survives_a_change_of_leader(master, agent, looks, cli):
+def test_drain_wait_survives_a_leader_change(master, agent, looks, cli):
     def nobody():
         master.failure = Unavailable("stepping down")
 
@@ -122,7 +122,7 @@ def test_waiting_survives_a_change_of_leader(master, agent, looks, cli):
     assert "waiting: no master is reachable" in ended.err
 
 
-def test_waiting_ends_when_no_master_comes_back(master, agent, looks, cli):
+def test_drain_wait_fails_if_the_master_stays_unavailable(master, agent, looks, cli):
     def nobody():
         master.failure = Unavailable("stepping down")
 
@@ -132,14 +132,14 @@ def test_waiting_ends_when_no_master_comes_back(master, agent, looks, cli):
     assert "stepping down" in ended.err
 
 
-def test_waiting_ends_when_somebody_takes_the_agent_back(agent, looks, cli):
+def test_drain_wait_fails_if_the_agent_is_reactivated(agent, looks, cli):
     looks[:] = [lambda: agent.ClearField("drain_info")]
     ended = cli("drain", "host0", "--wait")
     assert ended.code == 1
     assert f"agent {A0} was reactivated while waiting" in ended.err
 
 
-def test_waiting_ends_when_the_agent_leaves(master, agent, looks, cli):
+def test_drain_wait_fails_if_the_agent_leaves_the_cluster(master, agent, looks, cli):
     looks[:] = [master.agents.clear]
     ended = cli("drain", "host0", "--wait")
     assert ended.code == 1
@@ -150,7 +150,7 @@ def test_waiting_ends_when_the_agent_leaves(master, agent, looks, cli):
 
 
 @pytest.mark.parametrize("word", ["deactivate", "reactivate"])
-def test_the_word_is_passed_on(master, agent, cli, word):
+def test_deactivate_and_reactivate_send_the_matching_call(master, agent, cli, word):
     ended = cli(word, "host0")
     assert (ended.code, ended.out) == (0, f"{word}d agent {A0} (host0)\n")
     order = master.calls[-1]
@@ -158,7 +158,7 @@ def test_the_word_is_passed_on(master, agent, cli, word):
     assert getattr(order, f"{word}_agent").agent_id.value == A0
 
 
-def test_what_the_master_refuses_is_told(master, agent, cli):
+def test_reactivate_refused_by_the_master_prints_its_error(master, agent, cli):
     def refuse(call):
         if call.type == pb.Call.REACTIVATE_AGENT:
             master.failure = Conflict(f"agent {A0}: is not deactivated")
@@ -169,7 +169,7 @@ def test_what_the_master_refuses_is_told(master, agent, cli):
     assert "is not deactivated" in ended.err
 
 
-def test_gone_is_not_said_by_accident(master, agent, cli):
+def test_gone_requires_yes_without_a_terminal(master, agent, cli):
     ended = cli("gone", "host0")
     assert ended.code == 2
     assert ended.err == (
@@ -178,13 +178,13 @@ def test_gone_is_not_said_by_accident(master, agent, cli):
     assert master.calls[-1].type == pb.Call.GET_AGENTS
 
 
-def test_gone_is_said_where_it_is_meant(master, agent, cli):
+def test_gone_with_yes_marks_the_agent_gone(master, agent, cli):
     ended = cli("gone", "host0", "--yes")
     assert (ended.code, ended.out) == (0, f"marked agent {A0} (host0) as gone\n")
     assert master.calls[-1].mark_agent_gone.agent_id.value == A0
 
 
-def test_a_host_name_means_the_agent_that_is_not_gone(master, agent, cli):
+def test_hostname_resolves_to_the_agent_that_is_not_gone(master, agent, cli):
     agent.state = "gone"
     again = fake.agent(1)
     again.agent_info.hostname = "host0"
@@ -207,18 +207,18 @@ def test_a_host_name_means_the_agent_that_is_not_gone(master, agent, cli):
         ({"state": "expected"}, "expected"),
     ],
 )
-def test_the_state_says_why_nothing_is_offered(master, cli, fields, shown):
+def test_agents_table_shows_deactivated_and_draining_states(master, cli, fields, shown):
     master.agents.append(fake.agent(0, **fields))
     assert cli("agents").table[1][2] == shown
 
 
-def test_rows_say_it_too(master, cli):
+def test_agents_json_includes_deactivated_and_drain_fields(master, cli):
     master.agents.append(fake.agent(0, deactivated=True, drain_info=DRAINING))
     [row] = cli("agents", "--json").json
     assert (row["state"], row["deactivated"], row["drain"]) == ("connected", True, "draining")
 
 
-def test_agents_that_are_gone_are_listed_if_that_is_wanted(master, cli):
+def test_gone_agents_are_listed_only_with_the_all_option(master, cli):
     master.agents += [fake.agent(0), fake.agent(1, state="gone", drain_info=DRAINED)]
     assert [row["hostname"] for row in cli("agents", "--json").json] == ["host0"]
     assert [line[2] for line in cli("agents", "--all").table[1:]] == ["connected", "gone"]

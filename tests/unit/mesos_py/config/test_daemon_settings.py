@@ -36,7 +36,7 @@ def load(line):
 
 
 @pytest.mark.parametrize("name", DAEMONS)
-def test_every_flag_of_mesos_is_known(name):
+def test_every_mesos_1_11_flag_is_recognized(name):
     fixture = Path(__file__).parents[3] / "fixtures" / "mesos-1.11-flags.toml"
     theirs = set(tomllib.loads(fixture.read_text())[name].split())
     assert theirs - {each.name for each in DAEMONS[name][0].TABLE.flags} == {"help", "version"}
@@ -68,7 +68,7 @@ def test_every_flag_of_mesos_is_known(name):
         ('agent --docker_config={"auths":{}}', "docker_config", {"auths": {}}),
     ],
 )
-def test_takes_effect(line, field, value):
+def test_mesos_style_setting_sets_the_matching_flag(line, field, value):
     assert getattr(load(line)[0], field) == value
 
 
@@ -92,7 +92,7 @@ def test_takes_effect(line, field, value):
         ("agent --cgroups_enable_cfs", "no effect"),
     ],
 )
-def test_is_reported(line, warning):
+def test_ignored_or_risky_setting_produces_a_warning(line, warning):
     _, warnings = load(line)
     assert warning in warnings
     assert "hunter2" not in warnings
@@ -116,27 +116,27 @@ def test_is_reported(line, warning):
         'agent --docker_config={"auth":"hunter2"',
     ],
 )
-def test_stops_the_daemon(line):
+def test_unsupported_or_invalid_setting_is_a_startup_error(line):
     with pytest.raises(InvalidValue) as caught:
         load(line)
     assert "hunter2" not in caught.value.message
 
 
 @pytest.mark.parametrize("setting", ["--zk", "MESOS_ZK", "MESOS_PY_MASTER_ZK"])
-def test_a_file_uri_is_the_content_of_the_file(tmp_path, setting):
+def test_file_uri_value_is_replaced_by_the_files_content(tmp_path, setting):
     (tmp_path / "zk").write_text("\ufeffzk://u:p@h/m\r\n")
     flags, warnings = load(f"master {setting}=file://{tmp_path}/zk MESOS_PY_MASTER_HTTP=h:1")
     assert (flags.zk, warnings) == ("zk://u:p@h/m", "")
 
 
 @pytest.mark.parametrize("table", ["AGENT", "mesos-agent", "slave", "mesos.agent"])
-def test_a_misspelt_table_is_an_error(tmp_path, table):
+def test_misspelt_config_table_is_an_error_with_a_suggestion(tmp_path, table):
     (tmp_path / "c").write_text(f"[{table}]\nport = 1")
     with pytest.raises(InvalidValue, match=r"did you mean \[agent\]"):
         load(f"agent --config={tmp_path}/c")
 
 
-def test_unused_tables_are_reported(tmp_path):
+def test_unused_config_tables_produce_a_warning(tmp_path):
     (tmp_path / "c").write_text("\ufeff[master]\nport = 1\n[security]\n")
     flags, warnings = load(f"master --config={tmp_path}/c")
     assert flags.port == 1
@@ -159,7 +159,7 @@ def test_the_default_role_applies_to_resources_without_a_role(tmp_path, text):
 
 
 @pytest.mark.parametrize(("text", "mb"), [("2g", 2048), ("512MiB", 512), (".5", 0.5), ("0GB", 0)])
-def test_memory_units(text, mb):
+def test_memory_sizes_with_units_are_converted_to_megabytes(text, mb):
     assert config.megabytes.read(text) == mb
     assert parse_amounts("--limit", f"mem:{text}") == {"mem": mb * 1000}
 

@@ -58,19 +58,19 @@ class AgentFlags:
 # --- declaration ------------------------------------------------------------
 
 
-def test_names_come_from_fields_without_their_unit() -> None:
+def test_flag_names_derive_from_field_names_without_the_unit_suffix() -> None:
     names = {each.field: each.name for each in config.flags_of(Flags)}
     assert names["offer_timeout_s"] == "offer-timeout"
     assert names["max_message_bytes"] == "message-limit"
-    # Only a unit is cut off: "roles" and "ip" end as they are.
+    # Only a unit suffix is stripped: "roles" and "ip" keep their endings.
     assert names["roles"] == "roles"
 
 
-def test_defaults_make_the_flags() -> None:
+def test_load_without_sources_returns_the_defaults() -> None:
     assert load(Flags, PREFIX) == Flags()
 
 
-def test_a_field_without_flag_is_a_mistake() -> None:
+def test_field_not_declared_with_flag_raises_type_error() -> None:
     @dataclass
     class Wrong:
         port: int = 5050
@@ -80,7 +80,7 @@ def test_a_field_without_flag_is_a_mistake() -> None:
 
 
 @pytest.mark.parametrize("name", ["config", "port"])
-def test_a_name_is_given_once(name: str) -> None:
+def test_duplicate_or_reserved_flag_name_raises_type_error(name: str) -> None:
     wrong = dataclasses.make_dataclass(
         "wrong",
         [
@@ -100,7 +100,7 @@ def test_a_name_is_given_once(name: str) -> None:
     env=st.none() | st.integers(0, 65535),
     file=st.none() | st.integers(0, 65535),
 )
-def test_the_command_line_beats_the_environment_beats_the_file(
+def test_command_line_overrides_environment_which_overrides_the_file(
     line: int | None, env: int | None, file: int | None
 ) -> None:
     flags = load(
@@ -114,7 +114,7 @@ def test_the_command_line_beats_the_environment_beats_the_file(
     assert flags == Flags(port=given_ones[0] if given_ones else 5050)
 
 
-def test_each_source_speaks_its_own_way() -> None:
+def test_values_load_from_command_line_environment_and_toml() -> None:
     assert load(Flags, PREFIX, command_line={"offer_timeout": "2m"}).offer_timeout_s == 120
     assert load(Flags, PREFIX, command_line={"offer-timeout": "2m"}).offer_timeout_s == 120
     environ = {"MESOS_PY_MASTER_OFFER_TIMEOUT": "2m", "MESOS_PY_MASTER_ROLES": "a,b"}
@@ -124,7 +124,7 @@ def test_each_source_speaks_its_own_way() -> None:
     assert load(Flags, PREFIX, config_text=text) == expected
 
 
-def test_an_empty_text_takes_back_what_may_be_left_out() -> None:
+def test_empty_string_resets_an_optional_flag_to_none() -> None:
     text = '[master]\nhostname = "node1"'
     environ = {"MESOS_PY_MASTER_HOSTNAME": ""}
     assert load(Flags, PREFIX, config_text=text).hostname == "node1"
@@ -148,7 +148,7 @@ def test_an_empty_text_takes_back_what_may_be_left_out() -> None:
         ),
     ],
 )
-def test_a_bad_value_names_flag_value_source_and_what_is_allowed(sources, where: str) -> None:
+def test_bad_value_error_names_flag_value_source_and_allowed_form(sources, where: str) -> None:
     with pytest.raises(InvalidValue, match=where) as caught:
         load(Flags, PREFIX, **sources)
     assert (caught.value.field, caught.value.value) == ("offer-timeout", "soon")
@@ -156,12 +156,12 @@ def test_a_bad_value_names_flag_value_source_and_what_is_allowed(sources, where:
     assert "allowed: a duration such as" in caught.value.reason
 
 
-def test_a_check_that_fails_says_what_must_hold() -> None:
+def test_failed_check_error_states_the_requirement() -> None:
     with pytest.raises(InvalidValue, match=r"must be at least 1 .*given by --offer-timeout"):
         load(Flags, PREFIX, command_line={"offer-timeout": "10ms"})
 
 
-def test_a_check_may_raise_invalid_value() -> None:
+def test_invalid_value_from_a_parser_is_attributed_to_the_flag() -> None:
     @dataclass(frozen=True)
     class Checked:
         address: tuple[str, int] = flag(Address("a", 1), kind=host_port, help="")
@@ -171,18 +171,18 @@ def test_a_check_may_raise_invalid_value() -> None:
     assert caught.value.field == "address"
 
 
-def test_a_secret_is_in_no_error_text() -> None:
+def test_secret_value_is_not_shown_in_errors() -> None:
     with pytest.raises(InvalidValue) as caught:
         load(Flags, PREFIX, environ={"MESOS_PY_MASTER_JOIN_TOKEN": "hunter2\0"})
     assert "hunter2" not in str(caught.value)
 
 
-def test_a_bad_value_of_the_file_is_an_error_even_when_overridden() -> None:
+def test_bad_value_in_the_file_is_an_error_even_when_overridden() -> None:
     with pytest.raises(InvalidValue, match="port in"):
         load(Flags, PREFIX, command_line={"port": "1"}, config_text='[master]\nport = "x"')
 
 
-def test_an_option_helps_against_a_variable_that_nobody_asked_for() -> None:
+def test_command_line_option_masks_an_invalid_environment_variable() -> None:
     # As Kubernetes sets it for a service called mesos-py-master.
     environ = {"MESOS_PY_MASTER_PORT": "tcp://10.0.0.1:5050"}
     assert load(Flags, PREFIX, command_line={"port": "1"}, environ=environ).port == 1
@@ -191,12 +191,12 @@ def test_an_option_helps_against_a_variable_that_nobody_asked_for() -> None:
 
 
 @pytest.mark.parametrize("key", ["offer-timeuot", "offer_timeout", "OfferTimeout"])
-def test_an_unknown_key_names_the_nearest_flag(key: str) -> None:
+def test_unknown_config_key_error_suggests_the_nearest_flag(key: str) -> None:
     with pytest.raises(InvalidValue, match="did you mean 'offer-timeout'"):
         load(Flags, PREFIX, config_text=f'[master]\n{key} = "1s"')
 
 
-def test_an_unknown_option_names_the_nearest_flag() -> None:
+def test_unknown_option_error_suggests_the_nearest_flag() -> None:
     with pytest.raises(InvalidValue, match="on the command line; did you mean 'port'"):
         load(Flags, PREFIX, command_line={"prot": "1"})
 
@@ -216,12 +216,12 @@ def test_an_unknown_option_names_the_nearest_flag() -> None:
         ("[master]\noffer-timeout = inf\n", "must be finite"),
     ],
 )
-def test_a_file_that_is_wrong_says_why(content: str, reason: str) -> None:
+def test_invalid_config_file_is_rejected_with_a_reason(content: str, reason: str) -> None:
     with pytest.raises(InvalidValue, match=reason):
         load(Flags, PREFIX, config_text=content)
 
 
-def test_a_required_flag_says_how_it_can_be_given() -> None:
+def test_missing_required_flag_error_lists_the_ways_to_set_it() -> None:
     prefix = "MESOS_PY_AGENT_"
     with pytest.raises(InvalidValue, match=r"--master .* MESOS_PY_AGENT_MASTER .* \[agent\]"):
         load(AgentFlags, prefix)
@@ -230,7 +230,7 @@ def test_a_required_flag_says_how_it_can_be_given() -> None:
 
 
 @pytest.mark.parametrize("given_text", ["", "nonsense"])
-def test_a_required_flag_refuses_an_empty_text(given_text: str) -> None:
+def test_required_flag_rejects_an_empty_or_invalid_value(given_text: str) -> None:
     with pytest.raises(InvalidValue, match="given by --master"):
         load(AgentFlags, "MESOS_PY_AGENT_", command_line={"master": given_text})
 
@@ -252,7 +252,7 @@ def run(arguments: list[str], environ: dict[str, str] | None = None) -> tuple[Fl
     return found[0], result.exit_code
 
 
-def test_options_that_are_not_given_leave_the_rest_to_speak(tmp_path: Path) -> None:
+def test_omitted_options_fall_back_to_the_environment_and_the_file(tmp_path: Path) -> None:
     file = tmp_path / "m.toml"
     file.write_text('[master]\nport = 1\nip = "0.0.0.0"\nverbose = true\n')
     environ = {"MESOS_PY_MASTER_PORT": "2"}
@@ -260,21 +260,21 @@ def test_options_that_are_not_given_leave_the_rest_to_speak(tmp_path: Path) -> N
     assert flags == Flags(ip="0.0.0.0", port=2, roles=("a", "b"), verbose=True)
 
 
-def test_a_boolean_can_be_said_and_denied() -> None:
+def test_boolean_flag_can_be_enabled_and_negated() -> None:
     environ = {"MESOS_PY_MASTER_VERBOSE": "true"}
     assert run(["--verbose"])[0].verbose is True
     assert run([], environ)[0].verbose is True
     assert run(["--no-verbose"], environ)[0].verbose is False
 
 
-def test_the_environment_can_name_the_file(tmp_path: Path) -> None:
+def test_config_file_path_can_come_from_the_environment(tmp_path: Path) -> None:
     file = tmp_path / "m.toml"
     file.write_text("[master]\nport = 7\n")
     assert run([], {"MESOS_PY_MASTER_CONFIG": str(file)})[0].port == 7
 
 
 @pytest.mark.parametrize("content", [None, b"\xff\xfe"])
-def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, content: bytes | None) -> None:
+def test_unreadable_config_file_error_names_the_file(tmp_path: Path, content: bytes | None) -> None:
     file = tmp_path / "m.toml"
     if content is not None:
         file.write_bytes(content)
@@ -282,7 +282,7 @@ def test_a_file_that_cannot_be_read_is_named(tmp_path: Path, content: bytes | No
         config.from_command(Flags, PREFIX, {"config": str(file)}, {})
 
 
-def test_help_shows_default_and_variable() -> None:
+def test_help_shows_the_default_and_the_environment_variable() -> None:
     @click.command()
     @config.click_options(Flags, PREFIX)
     def command(**options: object) -> None: ...
@@ -310,13 +310,13 @@ def test_the_reference_has_a_row_for_each_flag() -> None:
     assert "| (none) |" in next(line for line in lines if "hostname" in line)
 
 
-def test_the_reference_without_a_prefix_has_no_environment() -> None:
+def test_reference_table_without_a_prefix_has_no_environment_column() -> None:
     table = config.reference_table(AgentFlags)
     assert table.startswith("| flag | value | default | description |\n")
     assert "(required)" in table
 
 
-def test_values_as_texts_can_be_given_again_but_secrets_stay() -> None:
+def test_as_texts_round_trips_values_and_masks_secrets() -> None:
     flags = Flags(offer_timeout_s=90, roles=("a", "b"), join_token="hunter2")
     texts = config.as_texts(flags)
     assert texts["offer-timeout"] == "90s"
@@ -326,7 +326,7 @@ def test_values_as_texts_can_be_given_again_but_secrets_stay() -> None:
     assert again == flags
 
 
-def test_misspelt_variables_can_be_warned_of() -> None:
+def test_unknown_variables_lists_misspelt_environment_variables() -> None:
     environ = {
         "MESOS_PY_MASTER_OFFER_TIMEUOT": "1s",
         "MESOS_PY_MASTER_PORT": "1",

@@ -1,4 +1,4 @@
-"""Flags of Apache Mesos on the command line and in the environment of our daemons."""
+"""Apache Mesos flags on the command line and in the environment of the mesos-py daemons."""
 
 from dataclasses import dataclass
 
@@ -67,11 +67,11 @@ IT = Table(
         ("-- --work_dir=/x", "-- --work_dir=/x"),
     ],
 )
-def test_words_of_theirs_become_ours_and_others_stay(given, made):
+def test_mesos_arguments_are_translated_and_others_pass_through(given, made):
     assert IT.arguments(given.split())[0] == made.split()
 
 
-def test_what_has_no_use_is_told_and_what_asks_for_protection_is_refused():
+def test_unused_flag_is_reported_and_unsupported_security_flag_is_refused():
     _, useless = IT.arguments(["--quorum=2"])
     assert [(each.name, each.note) for each in useless] == [("quorum", "is not asked")]
     with pytest.raises(InvalidValue, match="acls: '/etc/acls': there are none"):
@@ -80,7 +80,7 @@ def test_what_has_no_use_is_told_and_what_asks_for_protection_is_refused():
         IT.environment({"MESOS_ACLS": "x"})
 
 
-def test_our_variables_come_before_those_of_mesos():
+def test_mesos_py_variables_override_mesos_variables():
     made, useless = IT.environment(
         {
             "MESOS_WORK_DIR": "/theirs",
@@ -108,7 +108,7 @@ def command(**options):
 command.table = IT
 
 
-def test_a_command_takes_both_spellings():
+def test_command_accepts_mesos_style_flags_and_rejects_unknown_ones():
     ended = CliRunner().invoke(command, ["--work_dir=/x", "--quorum", "2"])
     assert (ended.exit_code, ended.output) == (0, "/x 2.0 ['quorum', 'quorum']\n")
     ended = CliRunner().invoke(command, ["--work_dri=/x"])
@@ -124,12 +124,12 @@ def test_a_command_takes_both_spellings():
         (MesosFlag("x", "zk"), MesosFlag("x", "port")),
     ],
 )
-def test_a_table_that_cannot_be_meant_is_refused(flags):
+def test_inconsistent_translation_table_raises_type_error(flags):
     with pytest.raises(TypeError):
         Table(Flags, PREFIX, flags)
 
 
-def test_a_command_line_of_mesos_is_understood_as_a_whole():
+def test_typical_mesos_master_and_agent_command_lines_are_translated():
     given = "--zk=zk://a:1/mesos --quorum=2 --work_dir=/var/lib/mesos --ip=10.0.0.1 --cluster=c"
     assert MASTER.arguments(given.split())[0] == [
         *("--zk=zk://a:1/mesos", "--work-dir=/var/lib/mesos", "--ip=10.0.0.1"),
@@ -155,19 +155,19 @@ def test_a_command_line_of_mesos_is_understood_as_a_whole():
         ("posix,", "posix,"),
     ],
 )
-def test_isolators_of_mesos_become_one_and_a_name_given_twice_stays_to_be_refused(given, made):
+def test_mesos_isolators_are_merged_but_literal_duplicates_are_kept(given, made):
     assert AGENT.arguments([f"--isolation={given}"])[0] == [f"--isolation={made}"]
 
 
 @pytest.mark.parametrize("table", [MASTER, AGENT])
-def test_the_page_tells_every_flag_and_why_it_has_no_use(table):
+def test_markdown_lists_every_flag_and_each_has_a_mapping_or_a_note(table):
     page = table.markdown()
     for each in table.flags:
         assert each.name in page or each.name.upper() in page
         assert each.ours or each.note
 
 
-def test_our_flags_are_shown_under_names_as_mesos_writes_them():
+def test_as_texts_uses_mesos_style_underscore_names():
     shown = mesos_compat.as_texts(Flags(work_dir="/x", wait_s=2.0))
     assert (shown["work_dir"], shown["wait"]) == ("/x", "2s")
     assert not any("-" in name for name in shown)

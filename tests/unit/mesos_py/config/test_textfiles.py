@@ -7,7 +7,7 @@ from mesos_py.errors import InvalidValue
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
-def test_byte_order_marks_and_line_ends(tmp_path, encoding):
+def test_read_text_decodes_by_bom_and_normalizes_line_endings(tmp_path, encoding):
     (tmp_path / "f").write_bytes("\ufeffé\r\nb\rc\n".encode(encoding))
     assert textfiles.read_text("f", tmp_path / "f") == "é\nb\nc\n"
 
@@ -15,14 +15,14 @@ def test_byte_order_marks_and_line_ends(tmp_path, encoding):
 @pytest.mark.parametrize(
     ("data", "reason"), [(b"x" * 11, "larger than 10"), (b"a\xe9", "byte 1"), (b"a\0", "null")]
 )
-def test_unreadable_content(tmp_path, data, reason):
+def test_oversized_undecodable_or_binary_file_is_rejected(tmp_path, data, reason):
     (tmp_path / "f").write_bytes(data)
     with pytest.raises(InvalidValue, match=reason):
         textfiles.read_text("f", tmp_path / "f", max_bytes=10)
 
 
 @pytest.mark.parametrize("depth", [textfiles.MAX_DEPTH + 1, 5000])
-def test_nesting_is_limited(depth):
+def test_deeply_nested_json_or_toml_is_rejected(depth):
     text = "[" * depth + "]" * depth
     with pytest.raises(InvalidValue, match="nested"):
         textfiles.parse_json("f", text)

@@ -52,7 +52,7 @@ ALL = [
         ("0.1s", 0.1),
     ],
 )
-def test_durations(given_text: str, seconds: float) -> None:
+def test_valid_durations_parse_to_seconds(given_text: str, seconds: float) -> None:
     assert kinds.parse_duration(given_text) == seconds
 
 
@@ -82,7 +82,7 @@ def test_durations(given_text: str, seconds: float) -> None:
         ("9" * 5000, "not a duration"),
     ],
 )
-def test_durations_that_are_none(given_text: str, reason: str) -> None:
+def test_invalid_durations_are_rejected_with_a_reason(given_text: str, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         kinds.parse_duration(given_text)
 
@@ -100,13 +100,13 @@ def test_durations_that_are_none(given_text: str, reason: str) -> None:
         (1e-10, "0.0000000001s"),
     ],
 )
-def test_durations_are_shown_short(seconds: float, text: str) -> None:
+def test_durations_are_formatted_in_the_largest_exact_unit(seconds: float, text: str) -> None:
     assert kinds.duration_text(seconds) == text
 
 
 @given(st.floats(0, kinds.MAX_DURATION_S))
 @example(5e-324)
-def test_each_duration_is_read_back_exactly(seconds: float) -> None:
+def test_any_duration_round_trips_through_its_text(seconds: float) -> None:
     assert kinds.parse_duration(kinds.duration_text(seconds)) == seconds
 
 
@@ -128,7 +128,7 @@ def test_each_duration_is_read_back_exactly(seconds: float) -> None:
         ("0.1KB", 103),
     ],
 )
-def test_sizes(given_text: str, size: int) -> None:
+def test_valid_sizes_parse_to_bytes(given_text: str, size: int) -> None:
     assert kinds.parse_size(given_text) == size
 
 
@@ -147,31 +147,31 @@ def test_sizes(given_text: str, size: int) -> None:
         ("9" * 5000, "not a size"),
     ],
 )
-def test_sizes_that_are_none(given_text: str, reason: str) -> None:
+def test_invalid_sizes_are_rejected_with_a_reason(given_text: str, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         kinds.parse_size(given_text)
 
 
 @given(st.integers(0, kinds.MAX_INTEGER))
-def test_each_size_is_read_back_exactly(size: int) -> None:
+def test_any_size_round_trips_through_its_text(size: int) -> None:
     assert kinds.parse_size(kinds.size_text(size)) == size
 
 
 @pytest.mark.parametrize("text", ["nan", "inf", "-inf", "1e400", "1e3", "", "0x10", "1_000", "٣"])
 @pytest.mark.parametrize("kind", [kinds.integer, kinds.number])
-def test_numbers_that_are_none(kind: Kind[float], text: str) -> None:
+def test_malformed_or_non_finite_numbers_are_rejected(kind: Kind[float], text: str) -> None:
     with pytest.raises(ValueError, match="not a"):
         kind.parse(text)
 
 
-def test_integers_fit_into_64_bits() -> None:
+def test_integer_beyond_64_bits_is_rejected() -> None:
     assert kinds.integer.parse("-9223372036854775807") == -(2**63) + 1
     with pytest.raises(ValueError, match="larger than"):
         kinds.integer.parse("9223372036854775808")
 
 
 @pytest.mark.parametrize("text", ["65536", "-1"])
-def test_ports_have_a_range(text: str) -> None:
+def test_out_of_range_port_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="not a port"):
         kinds.port_number.parse(text)
 
@@ -180,24 +180,24 @@ def test_ports_have_a_range(text: str) -> None:
     ("text", "value"),
     [("true", True), ("Yes", True), ("on", True), ("1", True), ("FALSE", False), ("0", False)],
 )
-def test_booleans(text: str, value: bool) -> None:
+def test_common_boolean_spellings_are_parsed(text: str, value: bool) -> None:
     assert kinds.boolean.parse(text) is value
 
 
-def test_lists() -> None:
+def test_list_is_split_on_commas_and_empty_items_are_dropped() -> None:
     assert kinds.text_list.parse("a, b,c") == ("a", "b", "c")
     assert kinds.text_list.parse("") == ()
     assert kinds.text_list.parse("a,,b,") == ("a", "b")
 
 
-def test_choices_are_found_in_any_case() -> None:
+def test_choice_matches_case_insensitively() -> None:
     kind = kinds.choice("drf", "Lottery")
     assert kind.parse("LOTTERY") == "Lottery"
     with pytest.raises(ValueError, match="not one of"):
         kind.parse("fifo")
 
 
-def test_a_path_may_start_at_home(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_path_expands_tilde_and_rejects_blank_or_nul(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", "/home/me")
     assert kinds.path.parse("~/work") == Path("/home/me/work")
     with pytest.raises(ValueError, match="must not be empty"):
@@ -220,7 +220,9 @@ def test_a_path_may_start_at_home(monkeypatch: pytest.MonkeyPatch) -> None:
         (kinds.host_port, "a:1", Address("a", 1)),
     ],
 )
-def test_types_of_toml_that_fit(kind: Kind[object], native: object, value: object) -> None:
+def test_compatible_toml_values_are_accepted(
+    kind: Kind[object], native: object, value: object
+) -> None:
     assert kind.read(native) == value
 
 
@@ -241,14 +243,14 @@ def test_types_of_toml_that_fit(kind: Kind[object], native: object, value: objec
         (kinds.text_list, {"a": "b"}),
     ],
 )
-def test_types_of_toml_that_do_not_fit(kind: Kind[object], native: object) -> None:
+def test_incompatible_toml_values_are_rejected(kind: Kind[object], native: object) -> None:
     with pytest.raises(ValueError, match="must"):
         kind.read(native)
 
 
 @pytest.mark.parametrize("kind", ALL, ids=lambda kind: kind.name)
 @given(text=st.text() | st.from_regex(r"[-+0-9.a-zA-Z:,]{0,12}", fullmatch=True))
-def test_any_text_is_refused_or_shown_and_read_back(kind: Kind[object], text: str) -> None:
+def test_any_string_is_rejected_or_round_trips(kind: Kind[object], text: str) -> None:
     try:
         value = kind.parse(text)
     except ValueError:
@@ -268,7 +270,9 @@ def test_any_text_is_refused_or_shown_and_read_back(kind: Kind[object], text: st
         (kinds.not_empty, "a", ""),
     ],
 )
-def test_checks(check, good: object, bad: object) -> None:
+def test_range_and_not_empty_checks_reject_only_bad_values(
+    check, good: object, bad: object
+) -> None:
     check(good)
     with pytest.raises(ValueError, match="must"):
         check(bad)
@@ -285,7 +289,7 @@ def test_checks(check, good: object, bad: object) -> None:
         (" 3 / 30 ", kinds.Rate(3, 30.0), "3/30s"),
     ],
 )
-def test_rates(given_text: str, rate: kinds.Rate, shown: str) -> None:
+def test_valid_rates_parse_and_round_trip(given_text: str, rate: kinds.Rate, shown: str) -> None:
     assert kinds.rate.read(given_text) == rate
     assert kinds.rate.show(rate) == shown
     assert kinds.rate.read(shown) == rate
@@ -304,7 +308,7 @@ def test_rates(given_text: str, rate: kinds.Rate, shown: str) -> None:
         ("1/0s", "must have a positive duration"),
     ],
 )
-def test_texts_that_are_no_rates(given_text: str, reason: str) -> None:
+def test_invalid_rates_are_rejected_with_a_reason(given_text: str, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         kinds.rate.read(given_text)
 
@@ -313,13 +317,15 @@ def test_texts_that_are_no_rates(given_text: str, reason: str) -> None:
     ("given_value", "percent", "shown"),
     [("30%", 30.0, "30%"), ("100", 100.0, "100%"), (12.5, 12.5, "12.5%"), (" 0 ", 0.0, "0%")],
 )
-def test_shares(given_value: object, percent: float, shown: str) -> None:
+def test_valid_percentages_parse_and_round_trip(
+    given_value: object, percent: float, shown: str
+) -> None:
     assert kinds.percent.read(given_value) == percent
     assert kinds.percent.show(percent) == shown
     assert kinds.percent.read(shown) == percent
 
 
 @pytest.mark.parametrize("given_text", ["", "%", "101%", "-1%", "nan", "x"])
-def test_texts_that_are_no_shares(given_text: str) -> None:
+def test_invalid_percentages_are_rejected(given_text: str) -> None:
     with pytest.raises(ValueError, match=r"must be from 0% to 100%|is not a number"):
         kinds.percent.read(given_text)

@@ -30,14 +30,14 @@ ELSEWHERE = Address("elsewhere", 9)
 # --- detector ---------------------------------------------------------------
 
 
-async def test_a_single_address_is_the_answer_for_ever() -> None:
+async def test_single_address_stays_the_leader_even_after_a_failure() -> None:
     detector = parse_master("a:1")
     assert await detector.leader() == A
     detector.failed(A)
     assert await detector.leader() == A
 
 
-async def test_failures_rotate_through_the_list() -> None:
+async def test_detector_rotates_to_the_next_address_on_each_failure() -> None:
     detector = parse_master("a:1,b:2, c:3")
     tried = []
     for _ in range(4):
@@ -47,28 +47,28 @@ async def test_failures_rotate_through_the_list() -> None:
     assert tried == [A, B, C, A]
 
 
-async def test_a_success_keeps_the_address() -> None:
+async def test_detector_keeps_its_address_until_it_fails() -> None:
     detector = parse_master("a:1,b:2")
     detector.failed(A)
     assert [await detector.leader() for _ in range(3)] == [B, B, B]
 
 
 @pytest.mark.parametrize("hinted", [C, ELSEWHERE])
-async def test_a_hint_comes_first(hinted: Address) -> None:
+async def test_hinted_leader_is_tried_first(hinted: Address) -> None:
     detector = parse_master("a:1,b:2,c:3")
     detector.hint(hinted)
     assert await detector.leader() == hinted
 
 
-async def test_a_hint_that_fails_gives_way_to_the_next_of_the_list() -> None:
+async def test_failed_hint_falls_back_to_the_next_listed_address() -> None:
     detector = parse_master("a:1,b:2,c:3")
     detector.hint(ELSEWHERE)
     detector.failed(ELSEWHERE)
-    # Not A, who gave the hint and would give it again.
+    # Not A, which gave the hint and would give it again.
     assert await detector.leader() == B
 
 
-async def test_late_news_of_another_address_changes_nothing() -> None:
+async def test_failure_of_a_non_current_address_is_ignored() -> None:
     detector = parse_master("a:1,b:2")
     detector.failed(A)
     detector.failed(A)
@@ -76,7 +76,7 @@ async def test_late_news_of_another_address_changes_nothing() -> None:
     assert await detector.leader() == B
 
 
-async def test_watch_gives_the_present_leader_then_changes() -> None:
+async def test_watch_yields_the_current_leader_then_changes() -> None:
     detector = parse_master("a:1,b:2,c:3")
     watch = detector.watch()
     assert await anext(watch) == A
@@ -84,7 +84,7 @@ async def test_watch_gives_the_present_leader_then_changes() -> None:
     assert await anext(watch) == B
 
 
-async def test_watch_folds_changes_and_skips_what_is_none() -> None:
+async def test_watch_coalesces_changes_and_skips_an_unchanged_leader() -> None:
     detector = parse_master("a:1,b:2,c:3")
     watch = detector.watch()
     assert await anext(watch) == A
@@ -108,14 +108,14 @@ async def test_each_watcher_sees_each_change() -> None:
     assert await asyncio.gather(*following) == [B, B]
 
 
-async def test_close_may_be_called_twice() -> None:
+async def test_detector_close_is_idempotent() -> None:
     detector = parse_master("a:1")
     await detector.close()
     await detector.close()
 
 
 class FixedDetector(Detector):
-    """What somebody implements who needs no help from connection attempts."""
+    """Minimal custom detector that ignores feedback from connection attempts."""
 
     async def leader(self) -> Address:
         return A
@@ -124,14 +124,14 @@ class FixedDetector(Detector):
         yield A
 
 
-async def test_hint_and_failed_are_optional() -> None:
+async def test_custom_detector_need_not_implement_hint_or_failed() -> None:
     detector = FixedDetector()
     detector.hint(B)
     detector.failed(A)
     assert await detector.leader() == A
 
 
-def test_a_detector_needs_an_address() -> None:
+def test_detector_without_addresses_is_rejected() -> None:
     with pytest.raises(InvalidValue, match="at least one"):
         StandaloneDetector([])
 
@@ -140,27 +140,27 @@ def test_a_detector_needs_an_address() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "  "])
-def test_an_empty_master_is_refused(text: str) -> None:
+def test_empty_master_address_is_refused(text: str) -> None:
     with pytest.raises(InvalidValue, match="must not be empty"):
         parse_master(text)
 
 
 @pytest.mark.parametrize("text", ["a", "a:0", "a:1,", ",a:1", "a:1,,b:2", "a:1,b", "a:99999"])
-def test_a_malformed_master_is_refused(text: str) -> None:
+def test_malformed_master_address_is_refused(text: str) -> None:
     with pytest.raises(InvalidValue) as caught:
         parse_master(text, "--master")
     assert caught.value.field == "--master"
 
 
-def test_an_address_twice_is_refused() -> None:
+def test_duplicate_master_address_is_refused() -> None:
     with pytest.raises(InvalidValue, match="names a:1 twice"):
         parse_master("a:1,b:2,a:1")
 
 
-async def test_zookeeper_is_one_of_the_places_to_look() -> None:
+async def test_zk_url_yields_a_zookeeper_detector() -> None:
     detector = parse_master(" zk://me:hunter2@zk1,zk2:2182/mesos ", session_timeout_s=3.0)
     assert isinstance(detector, ZooKeeperDetector)
-    # It starts to look when it is asked; this one never was.
+    # The detector connects on first use, so this one never did.
     await detector.close()
 
 
@@ -191,12 +191,12 @@ async def test_the_standalone_contender_leads_at_once_until_it_resigns() -> None
     assert [standing async for standing in watch] == []
 
 
-def test_a_contender_needs_a_zookeeper_address() -> None:
+def test_contender_rejects_an_address_that_is_not_a_zk_url() -> None:
     with pytest.raises(InvalidValue, match=r"^--zk: .*must be zk://"):
         parse_contender("a:1", "--zk")
 
 
-async def test_a_contender_that_resigned_never_says_that_it_leads() -> None:
+async def test_resigned_contender_reports_only_lost() -> None:
     contender = StandaloneContender()
     await contender.resign()
     assert [standing async for standing in contender.watch()] == [Standing.LOST]
@@ -205,7 +205,7 @@ async def test_a_contender_that_resigned_never_says_that_it_leads() -> None:
 # --- backoff ----------------------------------------------------------------
 
 
-def test_backoff_doubles_up_to_its_cap_and_starts_again() -> None:
+def test_backoff_doubles_up_to_its_cap_and_restarts_on_reset() -> None:
     backoff = Backoff(1.0, 5.0, random=lambda: 1.0)
     assert [backoff.next() for _ in range(5)] == [1.0, 2.0, 4.0, 5.0, 5.0]
     backoff.reset()
@@ -213,7 +213,7 @@ def test_backoff_doubles_up_to_its_cap_and_starts_again() -> None:
 
 
 @given(st.lists(st.floats(0, 1, exclude_max=True), max_size=3000))
-def test_a_wait_is_never_less_than_half_nor_more_than_the_cap(draws: list[float]) -> None:
+def test_jittered_backoff_stays_between_half_and_all_of_its_ceiling(draws: list[float]) -> None:
     left = iter(draws)
     backoff = Backoff(0.1, 5.0, random=lambda: next(left))
     for attempt in range(len(draws)):
@@ -224,7 +224,7 @@ def test_a_wait_is_never_less_than_half_nor_more_than_the_cap(draws: list[float]
 @pytest.mark.parametrize(
     ("first", "cap"), [(0, 1), (-1, 1), (2, 1), (float("nan"), 1), (1, float("inf"))]
 )
-def test_backoff_refuses_bounds_that_make_no_sense(first: float, cap: float) -> None:
+def test_backoff_rejects_invalid_bounds(first: float, cap: float) -> None:
     with pytest.raises(ValueError, match="first_s"):
         Backoff(first, cap, random=lambda: 0.5)
 
@@ -233,7 +233,7 @@ def test_backoff_refuses_bounds_that_make_no_sense(first: float, cap: float) -> 
 
 
 class ManualDetector(Detector):
-    """Has news when the test says so."""
+    """Detector that reports a new leader when the test triggers it."""
 
     def __init__(self) -> None:
         self.left: list[Address] = []
@@ -250,7 +250,7 @@ class ManualDetector(Detector):
         await self.elected.wait()
 
 
-async def test_news_ends_a_pause_and_lets_the_attempts_begin_anew() -> None:
+async def test_leader_change_ends_the_pause_and_resets_the_backoff() -> None:
     backoff = Backoff(100, 1000, lambda: 0.0)
     backoff.next()
     detector = ManualDetector()
@@ -261,38 +261,38 @@ async def test_news_ends_a_pause_and_lets_the_attempts_begin_anew() -> None:
     async with asyncio.timeout(10):
         await resting
     assert detector.left == [A]
-    assert backoff.next() == 50  # the first wait again: half of its bound
+    assert backoff.next() == 50  # reset to the first wait: half its bound
 
 
-async def test_a_pause_without_news_has_its_length_and_the_next_is_longer() -> None:
+async def test_backoff_keeps_growing_after_a_pause_without_a_leader_change() -> None:
     backoff = Backoff(0.01, 1000, lambda: 0.0)
     await rest(ManualDetector(), A, backoff.next(), backoff)
     assert backoff.next() == 0.01
 
 
-async def test_no_pause_is_none() -> None:
+async def test_zero_length_pause_does_not_query_the_detector() -> None:
     detector = ManualDetector()
     await rest(detector, A, 0, Backoff(1000, 1000, lambda: 0.0))
     assert detector.left == []
 
 
-async def test_another_address_of_a_list_is_a_guess_and_no_news() -> None:
+async def test_rotating_to_the_next_address_is_not_a_leader_change() -> None:
     detector = parse_master("a:1,b:2")
     news = asyncio.create_task(detector.news(A))
     await asyncio.sleep(0)
     detector.failed(A)
-    for _ in range(10):  # rounds of the loop: whatever follows from it has happened
+    for _ in range(10):  # let the loop run any resulting callbacks
         await asyncio.sleep(0)
     assert await detector.leader() == B
     assert not news.done()
     news.cancel()
 
 
-def test_a_part_is_at_most_the_whole() -> None:
+def test_part_of_scales_a_duration_by_the_random_draw() -> None:
     assert Backoff(1, 2, lambda: 0.5).part_of(0.25) == 0.125
 
 
-def test_patience_grows_with_each_answer_that_does_not_come_in_time() -> None:
+def test_response_timeout_doubles_up_to_its_cap_and_resets_on_a_response() -> None:
     patience = Patience(10, 75)
     waits = []
     for _ in range(5):

@@ -10,7 +10,7 @@ from mesos_py.election.zookeeper.url import parse_url
 A, B, C = Address("a", 1), Address("b", 2), Address("c", 3)
 
 
-def test_each_address_is_tried_once_the_last_leader_first() -> None:
+def test_each_address_is_tried_once_starting_with_the_last_leader() -> None:
     search = new_search([A, B, C], B, 0.0)
     assert search.others == 3
     assert [search.next() for _ in range(4)] == [B, A, C, None]
@@ -18,7 +18,7 @@ def test_each_address_is_tried_once_the_last_leader_first() -> None:
     assert search.failures == []
 
 
-def test_whoever_is_named_comes_next_but_not_for_ever() -> None:
+def test_redirects_are_followed_up_to_a_limit() -> None:
     search = ListSearch([A], None)
     tried = []
     while (address := search.next()) is not None:
@@ -33,7 +33,7 @@ def test_the_last_leader_is_tried_before_zookeeper_is_asked() -> None:
     assert isinstance(search, ZooKeeperSearch)
     assert search.next() == A
     search.redirected(B)
-    # The time is over.
+    # The deadline has passed.
     assert search.next() is None
 
 

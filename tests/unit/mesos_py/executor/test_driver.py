@@ -28,7 +28,9 @@ QUICK = LinkTimeouts(connect_s=5)
 
 
 class Recorder(Executor):
-    """Notes each callback as (name, what it got), and does what `on` says for its name."""
+    """Executor that records each callback as (name, arguments) and runs the matching hook from
+    `on`.
+    """
 
     def __init__(self, **on):
         self.notes: queue.Queue[tuple[str, tuple[Any, ...]]] = queue.Queue()
@@ -80,7 +82,7 @@ def agent(make_agent):
 
 @pytest.fixture
 def lasting_agent(make_agent):
-    """An agent of a framework with checkpointing."""
+    """Yield an agent for a framework with checkpointing."""
     with make_agent(checkpoint=True, recovery_timeout_s=600.0) as fake:
         yield fake
 
@@ -103,14 +105,14 @@ def started():
         try:
             assert driver.join(PATIENCE_S)
         except Exception:
-            pass  # the test has looked at the reason
+            pass  # the test has checked the error
 
 
 def task(task_id):
     return make_task(task_id, "agent-1", executor=make_executor())
 
 
-def test_registration_tells_who_is_who(agent, started):
+def test_registered_callback_receives_executor_framework_and_agent_info(agent, started):
     executor = Recorder()
     started(agent, executor, wait=False)
     executor_info, framework_info, agent_info = executor.next("registered")
@@ -119,7 +121,7 @@ def test_registration_tells_who_is_who(agent, started):
     assert agent_info.id.value == "agent-1"
 
 
-def test_each_event_has_its_callback(agent, started):
+def test_each_event_invokes_its_callback_on_one_thread(agent, started):
     executor = Recorder()
     started(agent, executor)
     agent.launch(task("t1"))
@@ -133,7 +135,7 @@ def test_each_event_has_its_callback(agent, started):
     assert executor.threads == {"executor executor-1 callbacks"}
 
 
-def test_the_tasks_of_a_group_are_launched_one_by_one_unless_that_is_overridden(agent, started):
+def test_task_group_calls_launch_task_per_task_by_default(agent, started):
     executor = Recorder()
     started(agent, executor)
     agent.launch_group(task("t1"), task("t2"))
@@ -141,7 +143,7 @@ def test_the_tasks_of_a_group_are_launched_one_by_one_unless_that_is_overridden(
     assert executor.next("launch_task")[0].task_id.value == "t2"
 
 
-def test_a_group_is_told_as_one(agent, started):
+def test_launch_group_override_receives_the_whole_group(agent, started):
     groups: queue.Queue[list[str]] = queue.Queue()
 
     class Grouped(Executor):
@@ -154,7 +156,7 @@ def test_a_group_is_told_as_one(agent, started):
     assert groups.get(timeout=PATIENCE_S) == ["t1", "t2"]
 
 
-def test_executor_that_overrides_nothing_takes_everything(agent, started):
+def test_default_executor_callbacks_handle_all_events_without_error(agent, started):
     driver = started(agent, Executor(), wait=False)
     agent.wait_for_subscription()
     agent.launch(task("t1"))
@@ -164,7 +166,7 @@ def test_executor_that_overrides_nothing_takes_everything(agent, started):
     assert driver.join(PATIENCE_S)
 
 
-def test_statuses_are_acknowledged_and_then_forgotten(agent, started):
+def test_status_with_a_uuid_and_framework_message_reach_the_agent(agent, started):
     executor = Recorder(
         launch_task=lambda driver, info: driver.send_status(task_status(info, TASK_RUNNING))
     )
@@ -182,7 +184,7 @@ def test_status_of_an_unknown_task_raises_in_the_callers_thread(agent, started):
         driver.send_status(task_status("t9", TASK_RUNNING))
 
 
-def test_driver_stops_after_shutdown_with_everything_acknowledged(agent, started):
+def test_status_sent_during_shutdown_is_delivered_and_the_driver_stops(agent, started):
     def end(driver):
         driver.send_status(task_status("t1", TASK_KILLED))
 
@@ -221,7 +223,7 @@ def test_stop_gives_up_on_acknowledgements_after_the_grace(make_agent, started):
         assert driver.join(PATIENCE_S)
 
 
-def test_lost_agent_without_checkpointing_means_shutdown(agent, started):
+def test_agent_loss_without_checkpointing_shuts_the_executor_down(agent, started):
     executor = Recorder()
     driver = started(agent, executor)
     agent.stop_server()
@@ -230,7 +232,7 @@ def test_lost_agent_without_checkpointing_means_shutdown(agent, started):
     assert driver.join(PATIENCE_S)
 
 
-def test_lost_agent_with_checkpointing_is_waited_for(lasting_agent, started):
+def test_checkpointing_executor_reconnects_and_resends_unacknowledged_state(lasting_agent, started):
     executor = Recorder()
     driver = started(lasting_agent, executor)
     lasting_agent.launch(task("t1"))
@@ -247,7 +249,7 @@ def test_lost_agent_with_checkpointing_is_waited_for(lasting_agent, started):
     assert known.task_id.value == "t1"
 
 
-def test_agent_that_does_not_come_back_in_time_means_shutdown(make_agent, started):
+def test_executor_shuts_down_after_the_agent_recovery_timeout(make_agent, started):
     with make_agent(checkpoint=True, recovery_timeout_s=0.2) as agent:
         executor = Recorder()
         driver = started(agent, executor)
@@ -257,7 +259,7 @@ def test_agent_that_does_not_come_back_in_time_means_shutdown(make_agent, starte
         assert driver.join(PATIENCE_S)
 
 
-def test_launch_said_again_after_a_lost_link_is_shown_once(lasting_agent, started):
+def test_launch_repeated_after_a_reconnect_is_delivered_once(lasting_agent, started):
     executor = Recorder()
     started(lasting_agent, executor)
     lasting_agent.launch(task("t1"))
@@ -269,7 +271,7 @@ def test_launch_said_again_after_a_lost_link_is_shown_once(lasting_agent, starte
     assert executor.next("launch_task")[0].task_id.value == "t2"
 
 
-def test_agent_that_was_never_there_ends_run(agent, monkeypatch, started):
+def test_driver_fails_with_unavailable_if_the_agent_is_never_reachable(agent, monkeypatch, started):
     agent.stop_server()
     monkeypatch.setattr(executor_link, "FIRST_CONTACT_S", 0.1)
     executor = Recorder()
@@ -279,7 +281,7 @@ def test_agent_that_was_never_there_ends_run(agent, monkeypatch, started):
     executor.next("error")
 
 
-def test_refusal_by_the_agent_ends_run_with_it(agent, started):
+def test_agent_error_event_stops_the_driver_with_refused(agent, started):
     agent.refusal = Event(type=Event.ERROR, error=Event.Error(message="unknown executor"))
     executor = Recorder()
     driver = started(agent, executor, wait=False)
@@ -290,7 +292,7 @@ def test_refusal_by_the_agent_ends_run_with_it(agent, started):
         driver.send_status(task_status("t1", TASK_RUNNING))
 
 
-def test_exception_in_a_callback_ends_the_driver_after_what_was_reported(agent, started):
+def test_callback_exception_stops_the_driver_after_flushing_statuses(agent, started):
     def fail(driver, info):
         driver.send_status(task_status(info, TASK_FINISHED))
         raise ZeroDivisionError("my bug")
@@ -330,7 +332,7 @@ def test_missing_environment_is_an_error_naming_the_variable(monkeypatch):
         ExecutorDriver(Executor())
 
 
-async def test_asyncio_client_gives_events_and_flushes_on_leaving(agent):
+async def test_asyncio_client_yields_events_and_flushes_on_exit(agent):
     seen = []
     async with ExecutorClient(agent.environment) as client:
         async for event in client:
@@ -367,7 +369,7 @@ ExecutorDriver(Once()).run()
 """
 
 
-def test_executor_as_a_process_finds_its_agent_by_the_environment(agent):
+def test_executor_process_finds_its_agent_through_the_environment(agent):
     program = subprocess.Popen(
         [sys.executable, "-c", PROGRAM], env={"PYTHONPATH": ":".join(sys.path), **agent.environ}
     )

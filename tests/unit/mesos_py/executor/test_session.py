@@ -20,7 +20,7 @@ from mesos_py.v1.types_pb2 import (
     TaskStatus,
 )
 
-# A kind of event that only a later protocol has.
+# An event type that only a newer protocol version has.
 LATER: Any = 4711
 
 
@@ -68,7 +68,7 @@ def taken(sess):
     return calls
 
 
-def test_opening_names_framework_executor_and_protocol():
+def test_subscribe_call_names_framework_executor_and_protocol_version():
     [call] = make_session().opening().calls
     assert (call.type, call.framework_id.value, call.executor_id.value) == (
         Call.SUBSCRIBE,
@@ -79,7 +79,7 @@ def test_opening_names_framework_executor_and_protocol():
     assert not call.subscribe.unacknowledged_tasks
 
 
-def test_status_goes_out_completed_and_the_callers_own_is_untouched():
+def test_sent_status_is_filled_in_without_changing_the_callers_object():
     sess = running_session("t1")
     given = task_status("t1", TASK_RUNNING)
     sess.send_status(given)
@@ -92,7 +92,7 @@ def test_status_goes_out_completed_and_the_callers_own_is_untouched():
     assert given == task_status("t1", TASK_RUNNING)
 
 
-def test_time_given_by_the_executor_stays():
+def test_status_timestamp_set_by_the_executor_is_preserved():
     sess = running_session("t1")
     given = task_status("t1", TASK_RUNNING)
     given.timestamp = 5.0
@@ -100,7 +100,7 @@ def test_time_given_by_the_executor_stays():
 
 
 @pytest.mark.parametrize("state", [TASK_STAGING, TASK_UNKNOWN])
-def test_states_that_no_executor_reports_are_errors(state):
+def test_staging_and_unknown_states_cannot_be_sent(state):
     with pytest.raises(InvalidValue, match=r"status\.state"):
         running_session("t1").send_status(task_status("t1", state))
 
@@ -110,14 +110,14 @@ def test_status_of_a_foreign_task_is_an_error():
         running_session("t1").send_status(task_status("t2", TASK_RUNNING))
 
 
-def test_status_over_the_limit_is_an_error_and_nothing_is_kept():
+def test_oversized_status_raises_and_is_not_queued():
     sess = running_session("t1", max_call_bytes=500)
     with pytest.raises(TooLarge):
         sess.send_status(task_status("t1", TASK_RUNNING, data=b"x" * 600))
     assert sess.unacknowledged == 0
 
 
-def test_unacknowledged_statuses_and_tasks_are_in_the_next_opening():
+def test_resubscribe_includes_unacknowledged_statuses_and_tasks():
     sess = running_session("t1", "t2")
     first = sess.send_status(task_status("t1", TASK_RUNNING))
     sess.receive([acknowledged(first)])
@@ -126,17 +126,17 @@ def test_unacknowledged_statuses_and_tasks_are_in_the_next_opening():
     opening = subscribe(sess).subscribe
     assert [item.status for item in opening.unacknowledged_updates] == [second]
     assert [task.task_id.value for task in opening.unacknowledged_tasks] == ["t2"]
-    assert taken(sess) == []  # the opening has said it
+    assert taken(sess) == []  # included in SUBSCRIBE
 
 
-def test_status_reported_without_a_link_is_in_the_next_opening():
+def test_status_sent_while_disconnected_is_included_in_the_resubscribe():
     sess = running_session("t1")
     sess.lost("cut", final=False)
     sess.send_status(task_status("t1", TASK_RUNNING))
     assert len(subscribe(sess).subscribe.unacknowledged_updates) == 1
 
 
-def test_status_reported_between_opening_and_answer_is_sent_after_the_answer():
+def test_status_sent_during_resubscribe_goes_out_after_subscribed():
     sess = running_session("t1")
     sess.lost("cut", final=False)
     sess.opening()
@@ -145,7 +145,7 @@ def test_status_reported_between_opening_and_answer_is_sent_after_the_answer():
     assert [call.update.status for call in taken(sess)] == [status]
 
 
-def test_acknowledged_status_is_forgotten_and_a_strange_acknowledgement_ignored():
+def test_acknowledgement_clears_its_status_and_unknown_ones_are_ignored():
     sess = running_session("t1")
     status = sess.send_status(task_status("t1", TASK_RUNNING))
     stranger = task_status("t1", TASK_RUNNING)
@@ -156,7 +156,7 @@ def test_acknowledged_status_is_forgotten_and_a_strange_acknowledgement_ignored(
     assert sess.unacknowledged == 0
 
 
-def test_launch_said_again_is_shown_once():
+def test_repeated_launch_is_delivered_once():
     sess = make_session()
     subscribe(sess)
     sess.take_items()
@@ -172,7 +172,7 @@ def test_id_of_an_ended_task_can_be_used_again():
     assert len(sess.take_items()) == 1
 
 
-def test_ended_task_may_still_be_reported_on():
+def test_status_can_still_be_sent_for_a_finished_task():
     sess = running_session("t1")
     status = sess.send_status(task_status("t1", TASK_FINISHED))
     sess.receive([acknowledged(status)])
@@ -180,7 +180,7 @@ def test_ended_task_may_still_be_reported_on():
     assert sess.unacknowledged == 1
 
 
-def test_a_group_comes_as_one_and_only_what_is_new_of_it():
+def test_launch_group_is_one_event_containing_only_new_tasks():
     sess = make_session()
     subscribe(sess)
     sess.take_items()
@@ -188,7 +188,7 @@ def test_a_group_comes_as_one_and_only_what_is_new_of_it():
     event = Event(type=Event.LAUNCH_GROUP, launch_group=Event.LaunchGroup(task_group=group))
     sess.receive([event])
     assert sess.take_items() == [event]
-    # After a lost link it may be said again, and with others.
+    # After a reconnect the group may be resent, possibly with more tasks.
     sess.receive([event])
     assert sess.take_items() == []
     event.launch_group.task_group.tasks.append(make_task("t3"))
@@ -197,7 +197,7 @@ def test_a_group_comes_as_one_and_only_what_is_new_of_it():
     assert [task.task_id.value for task in item.launch_group.task_group.tasks] == ["t3"]
 
 
-def test_kill_grace_is_that_of_the_call_then_that_of_the_task():
+def test_kill_grace_comes_from_the_kill_event_else_from_the_task():
     sess = make_session()
     subscribe(sess)
     task = make_task("t1")
@@ -211,7 +211,7 @@ def test_kill_grace_is_that_of_the_call_then_that_of_the_task():
     assert sess.kill_grace_s(Event.Kill(task_id=make_task("t9").task_id)) is None
 
 
-def test_message_is_sent_or_said_to_be_lost():
+def test_message_returns_whether_it_was_queued_and_rejects_oversized_data():
     sess = make_session()
     assert sess.message(b"x") is False
     subscribe(sess)
@@ -221,7 +221,7 @@ def test_message_is_sent_or_said_to_be_lost():
         sess.message(b"x" * 1_000_001)
 
 
-def test_message_queued_when_the_link_broke_is_lost_and_statuses_are_not():
+def test_disconnect_drops_queued_messages_but_keeps_statuses():
     sess = running_session("t1")
     sess.message(b"x")
     sess.send_status(task_status("t1", TASK_RUNNING))
@@ -230,14 +230,14 @@ def test_message_queued_when_the_link_broke_is_lost_and_statuses_are_not():
     assert taken(sess) == []
 
 
-def test_error_is_final():
+def test_error_event_is_fatal_to_the_session():
     sess = make_session()
     sess.opening()
     sess.receive([Event(type=Event.ERROR, error=Event.Error(message="unknown executor"))])
     assert isinstance(sess.fatal, Refused)
 
 
-def test_loss_is_shown_after_a_subscription_and_when_it_is_final():
+def test_disconnect_is_reported_only_after_subscribing_or_when_final():
     sess = make_session()
     sess.lost("no", final=False)
     assert sess.take_items() == []
@@ -248,7 +248,7 @@ def test_loss_is_shown_after_a_subscription_and_when_it_is_final():
     assert sess.take_items() == [Disconnected("cut", False), Disconnected("gone", True)]
 
 
-def test_events_that_are_not_for_the_executor_are_not_shown():
+def test_heartbeats_and_unknown_events_are_not_delivered():
     sess = running_session("t1")
     sess.receive([Event(type=Event.HEARTBEAT), Event(type=LATER)])
     assert sess.take_items() == []
@@ -276,7 +276,7 @@ def test_environment_of_an_executor_is_read_with_defaults():
     assert read == ExecutorEnvironment("unix:/run/a.sock", "f1", "e1")
 
 
-def test_an_executor_takes_our_service_and_not_the_http_api_of_the_same_agent():
+def test_executor_prefers_the_mesos_py_endpoint_over_the_http_api():
     both = {**ENVIRON, "MESOS_AGENT_ENDPOINT": "10.0.0.1:5051"}
     assert ExecutorEnvironment.read(both).agent_endpoint == "unix:/run/a.sock"
     # An agent of an earlier version.
@@ -284,7 +284,7 @@ def test_an_executor_takes_our_service_and_not_the_http_api_of_the_same_agent():
     assert ExecutorEnvironment.read(earlier).agent_endpoint == "unix:/run/b.sock"
 
 
-def test_where_our_service_is_not_an_executor_takes_the_http_api():
+def test_executor_falls_back_to_the_http_api_without_a_mesos_py_endpoint():
     of_mesos = {**ENVIRON, "MESOS_AGENT_ENDPOINT": "10.0.0.1:5051"}
     for ours in ({"MESOS_PY_EXECUTOR_ENDPOINT": ""}, {}):
         environ = {**of_mesos, **ours}
@@ -293,7 +293,7 @@ def test_where_our_service_is_not_an_executor_takes_the_http_api():
         assert ExecutorEnvironment.read(environ).agent_endpoint == "http://10.0.0.1:5051"
 
 
-def test_the_http_api_can_be_asked_for_explicitly():
+def test_http_url_in_the_executor_endpoint_selects_the_http_api():
     for text in ("http://10.0.0.2:5051", "http://10.0.0.2:5051/"):
         asked = {**ENVIRON, "MESOS_PY_EXECUTOR_ENDPOINT": text}
         assert ExecutorEnvironment.read(asked).agent_endpoint == "http://10.0.0.2:5051"
@@ -307,14 +307,14 @@ def test_the_http_api_can_be_asked_for_explicitly():
         ("MESOS_PY_EXECUTOR_ENDPOINT", "http://10.0.0.1"),
     ],
 )
-def test_an_endpoint_that_cannot_be_is_named(name, text):
+def test_invalid_endpoint_error_names_the_variable(name, text):
     environ = {**ENVIRON, "MESOS_PY_EXECUTOR_ENDPOINT": "", name: text}
     with pytest.raises(InvalidValue) as caught:
         ExecutorEnvironment.read(environ)
     assert caught.value.field == name
 
 
-def test_environment_is_read_in_the_words_of_mesos():
+def test_standard_mesos_environment_variables_are_parsed():
     read = ExecutorEnvironment.read(
         {
             **ENVIRON,
@@ -331,17 +331,17 @@ def test_environment_is_read_in_the_words_of_mesos():
     assert (read.shutdown_grace_s, read.sandbox, read.token) == (7, "/s", "t")
 
 
-def test_checkpoint_zero_is_none():
+def test_mesos_checkpoint_0_disables_checkpointing():
     assert not ExecutorEnvironment.read({**ENVIRON, "MESOS_CHECKPOINT": "0"}).checkpoint
 
 
 @pytest.mark.parametrize("name", list(ENVIRON))
-def test_missing_variable_is_named(name):
+def test_missing_variable_error_names_the_variable(name):
     environ = {key: value for key, value in ENVIRON.items() if key != name}
     with pytest.raises(InvalidValue, match=name):
         ExecutorEnvironment.read(environ)
 
 
-def test_malformed_duration_is_named():
+def test_malformed_duration_error_names_the_variable():
     with pytest.raises(InvalidValue, match="MESOS_RECOVERY_TIMEOUT"):
         ExecutorEnvironment.read({**ENVIRON, "MESOS_RECOVERY_TIMEOUT": "soon"})

@@ -1,4 +1,4 @@
-"""The executor's way to its agent: which it is, and what is particular to HTTP."""
+"""The executor's transport to its agent: its selection, and HTTP-specific behaviour."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ def environment(endpoint: str, token: str = "") -> ExecutorEnvironment:
         ("http://10.0.0.1:5051", transports.HttpLine),
     ],
 )
-async def test_the_endpoint_says_how_the_agent_is_spoken_to(endpoint, kind):
+async def test_endpoint_scheme_selects_the_rpc_or_http_transport(endpoint, kind):
     line = transports.dial(environment(endpoint))
     assert type(line) is kind
     await line.close()
 
 
-def test_a_token_is_not_shown():
+def test_environment_repr_hides_the_token():
     assert "hunter2" not in repr(environment("http://10.0.0.1:5051", "hunter2"))
 
 
@@ -48,7 +48,7 @@ def test_a_token_is_not_shown():
 
 
 class Working(Executor):
-    """Says of each task that it runs, and notes what it is told of its link."""
+    """Executor that reports each task as running and records its connection callbacks."""
 
     def __init__(self) -> None:
         self.notes: queue.Queue[str] = queue.Queue()
@@ -87,22 +87,20 @@ def working(agent: HttpFakeAgent) -> Iterator[tuple[Working, ExecutorDriver]]:
     try:
         assert driver.join(PATIENCE_S)
     except MesosPyError:
-        pass  # the test has looked at it
+        pass  # the test has checked it
 
 
 def task(task_id: str):
     return make_task(task_id, "agent-1", executor=make_executor())
 
 
-def test_the_token_goes_with_each_call(agent, working):
+def test_bearer_token_is_sent_with_each_call(agent, working):
     agent.launch(task("t1"))
     agent.wait_for_status("t1", TASK_RUNNING)
     assert [head["Authorization"] for head in agent.heads] == ["Bearer hunter2"] * 2
 
 
-def test_an_agent_that_is_long_in_answering_costs_its_executors_no_link(
-    agent, working, monkeypatch
-):
+def test_slow_agent_response_does_not_disconnect_the_executor(agent, working, monkeypatch):
     monkeypatch.setattr(exchange, "CALL_S", 1e-6)
     executor, _ = working
     for task_id in ("t1", "t2"):
@@ -113,8 +111,10 @@ def test_an_agent_that_is_long_in_answering_costs_its_executors_no_link(
 
 @pytest.mark.parametrize("status", [403, 404, 408, 429, 500, 503])
 @pytest.mark.long
-def test_an_update_that_is_not_taken_now_is_said_again_on_another_stream(agent, working, status):
-    """403: the agent was started again in between, and the executor is not subscribed."""
+def test_temporarily_rejected_update_is_resent_after_resubscribing(agent, working, status):
+    """Include 403, which means that the agent has restarted and the executor is no longer
+    subscribed.
+    """
     executor, _ = working
     agent.answers.append(web.Response(status=status))
     agent.launch(task("t1"))
@@ -127,7 +127,7 @@ def test_an_update_that_is_not_taken_now_is_said_again_on_another_stream(agent, 
     assert known.task_id.value == "t1"
 
 
-def test_updates_arrive_one_after_the_other_in_their_order(agent, working):
+def test_updates_arrive_in_the_order_they_were_sent(agent, working):
     _, driver = working
     agent.launch(task("t1"))
     agent.wait_for_status("t1", TASK_RUNNING)
@@ -140,7 +140,7 @@ def test_updates_arrive_one_after_the_other_in_their_order(agent, working):
 
 
 @pytest.mark.long
-def test_a_refused_update_ends_the_executor_with_the_agents_words(agent, working):
+def test_refused_update_stops_the_driver_with_the_agents_message(agent, working):
     _, driver = working
     agent.answers.append(web.Response(status=400, text="no such thing"))
     agent.launch(task("t1"))
@@ -148,7 +148,7 @@ def test_a_refused_update_ends_the_executor_with_the_agents_words(agent, working
         driver.join(PATIENCE_S)
 
 
-def test_a_refused_subscription_ends_the_executor_with_the_agents_words(agent, working):
+def test_refused_subscription_stops_the_driver_with_the_agents_message(agent, working):
     executor, driver = working
     agent.refusal = Refused("Executor cannot be found")
     agent.cut()

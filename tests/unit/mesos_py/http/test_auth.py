@@ -15,7 +15,7 @@ def basic(text: str) -> str:
     return "Basic " + base64.b64encode(text.encode()).decode()
 
 
-def test_who_has_the_secret_is_who_he_says() -> None:
+def test_valid_credentials_yield_the_principal() -> None:
     assert KNOWN.principal(basic("anna:pass")) == "anna"
     assert KNOWN.principal(basic("anna:pass").replace("Basic", "basic")) == "anna"
 
@@ -36,7 +36,7 @@ def test_who_has_the_secret_is_who_he_says() -> None:
         basic("anna:"),
     ],
 )
-def test_who_has_not_is_nobody(header: str | None) -> None:
+def test_missing_or_invalid_credentials_are_rejected_with_401(header: str | None) -> None:
     assert KNOWN.principal(header) is None
     with pytest.raises(HttpRefusal) as caught:
         KNOWN.require(header, "mesos-master-scheduler")
@@ -44,7 +44,7 @@ def test_who_has_not_is_nobody(header: str | None) -> None:
     assert caught.value.headers == {"WWW-Authenticate": 'Basic realm="mesos-master-scheduler"'}
 
 
-def test_the_file() -> None:
+def test_json_credentials_file_is_parsed() -> None:
     known = parse_credentials('{"credentials":[{"principal":"p","secret":"s"}]}', "--credentials")
     assert known.principal(basic("p:s")) == "p"
 
@@ -62,7 +62,7 @@ def test_the_file() -> None:
         '{"credentials":[{"principal":"p","secret":"hidden"},{"principal":"p","secret":"x"}]}',
     ],
 )
-def test_a_file_that_is_none(text: str) -> None:
+def test_invalid_credentials_file_is_rejected_without_revealing_secrets(text: str) -> None:
     with pytest.raises(InvalidValue, match="--credentials") as caught:
         parse_credentials(text, "--credentials")
     assert "hid" not in caught.value.message

@@ -1,4 +1,4 @@
-"""A page that many ask for is made once."""
+"""The page cache, which builds a page once for many concurrent requests."""
 
 import asyncio
 import gzip
@@ -12,7 +12,7 @@ from mesos_py.http.cache import LARGE_BYTES, MAX_PAGES, OLDEST_S, TIMES, Page, P
 
 
 class Maker:
-    """Gives a new body each time, when it is told to."""
+    """Page builder that returns a new body on each call, once the test releases it."""
 
     def __init__(self) -> None:
         self.made = 0
@@ -27,7 +27,7 @@ class Maker:
 
 
 class Clock:
-    """It stands still until it is moved."""
+    """Clock that advances only when the test moves it."""
 
     def __init__(self) -> None:
         self.now_s = 1000.0
@@ -47,14 +47,14 @@ async def make():
 
 
 async def asked(cache, make):
-    """Somebody who waits for the page."""
+    """Start a request for the page and return its pending future."""
     waiting = asyncio.ensure_future(cache.get("page", make))
     await make.begun.wait()
     await asyncio.sleep(0)
     return waiting
 
 
-async def test_all_who_ask_at_once_get_one_page(make):
+async def test_concurrent_requests_share_one_page_build(make):
     cache = PageCache()
     waiting = [await asked(cache, make) for _ in range(5)]
     make.go.set()
@@ -63,7 +63,7 @@ async def test_all_who_ask_at_once_get_one_page(make):
     assert {id(each) for each in pages} == {id(pages[0])}
 
 
-async def test_who_goes_away_takes_the_page_from_nobody(make):
+async def test_cancelled_request_does_not_cancel_the_build_for_others(make):
     cache = PageCache()
     first, second = await asked(cache, make), await asked(cache, make)
     first.cancel()
@@ -72,7 +72,7 @@ async def test_who_goes_away_takes_the_page_from_nobody(make):
     assert (await second).body == b"1"
 
 
-async def test_what_cannot_be_made_is_told_to_all_and_kept_for_nobody(make):
+async def test_failed_build_raises_and_is_not_cached(make):
     async def fail() -> bytes:
         raise LookupError("no such page")
 
@@ -85,7 +85,7 @@ async def test_what_cannot_be_made_is_told_to_all_and_kept_for_nobody(make):
 
 
 @pytest.mark.parametrize(("cost_s", "kept_s"), [(0.0, 0.0), (0.01, TIMES * 0.01), (60.0, OLDEST_S)])
-async def test_a_page_is_kept_for_ten_times_what_it_cost(clock, make, cost_s, kept_s):
+async def test_page_is_cached_for_ten_times_its_build_time_up_to_a_cap(clock, make, cost_s, kept_s):
     cache = PageCache(clock)
     waiting = await asked(cache, make)
     clock.now_s += cost_s
@@ -98,7 +98,7 @@ async def test_a_page_is_kept_for_ten_times_what_it_cost(clock, make, cost_s, ke
     assert (await cache.get("page", make)).body == b"2"
 
 
-async def test_after_a_change_of_leader_nothing_old_is_given_out(clock, make):
+async def test_clear_discards_cached_pages(clock, make):
     cache = PageCache(clock)
     waiting = await asked(cache, make)
     clock.now_s += 1.0
@@ -108,7 +108,7 @@ async def test_after_a_change_of_leader_nothing_old_is_given_out(clock, make):
     assert (await cache.get("page", make)).body == b"2"
 
 
-async def test_no_more_than_so_many_pages_are_kept(clock, make):
+async def test_number_of_cached_pages_is_bounded(clock, make):
     make.go.set()
     cache = PageCache(clock)
     for number in range(MAX_PAGES + 10):
@@ -116,7 +116,7 @@ async def test_no_more_than_so_many_pages_are_kept(clock, make):
     assert len(cache._pages) == MAX_PAGES
 
 
-async def test_equal_bodies_have_one_name_and_others_another(make):
+async def test_etags_are_equal_only_for_equal_bodies(make):
     cache = PageCache()
 
     async def body(text: bytes) -> bytes:
@@ -127,7 +127,7 @@ async def test_equal_bodies_have_one_name_and_others_another(make):
     assert pages[0].etag == pages[1].etag != pages[2].etag
 
 
-async def test_the_body_is_packed_once(make):
+async def test_body_is_compressed_only_once(make):
     make.go.set()
     page = await PageCache().get("page", make)
     packed = await page.packed()
@@ -135,7 +135,7 @@ async def test_the_body_is_packed_once(make):
     assert await page.packed() is packed
 
 
-async def test_all_who_want_it_compressed_get_one_compression(monkeypatch):
+async def test_concurrent_requests_share_one_compression(monkeypatch):
     packed = []
 
     def pack(body: bytes) -> bytes:
@@ -152,7 +152,7 @@ async def test_all_who_want_it_compressed_get_one_compression(monkeypatch):
     assert packed == [b"body"]
 
 
-async def test_a_page_has_the_same_name_however_large_it_is():
+async def test_etag_is_the_blake2b_digest_for_small_and_large_pages():
     async def small() -> bytes:
         return b"x"
 

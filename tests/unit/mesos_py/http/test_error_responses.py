@@ -1,4 +1,4 @@
-"""Every error of ours has a status, and none of them is a 500."""
+"""Mapping of mesos-py errors to HTTP statuses, none of which is 500."""
 
 import pytest
 
@@ -20,10 +20,10 @@ from mesos_py.http.error_responses import HttpRefusal, not_allowed, status_of
         (HttpRefusal(501, "no"), 501),
     ],
 )
-def test_statuses(error: errors.MesosPyError, status: int) -> None:
+def test_each_error_type_maps_to_its_http_status(error: errors.MesosPyError, status: int) -> None:
     assert status_of(error) == status
 
 
-def test_a_method_that_is_not_there_names_those_that_are() -> None:
+def test_method_not_allowed_sets_405_and_the_allow_header() -> None:
     error = not_allowed("GET", "POST")
     assert (error.status, error.headers) == (405, {"Allow": "POST"})

@@ -1,4 +1,4 @@
-"""/help names what there is."""
+"""The /help endpoint listing."""
 
 import json
 
@@ -31,7 +31,7 @@ def page():
     return asked
 
 
-async def test_a_page_names_all_endpoints(page):
+async def test_help_page_lists_all_endpoints(page):
     for path in ("/help", "/help/"):
         answer = await page(path)
         assert answer.content_type == "text/html"
@@ -39,7 +39,7 @@ async def test_a_page_names_all_endpoints(page):
             assert f"<code>{each}</code>" in answer.text
 
 
-async def test_parts_have_pages_of_their_own(page):
+async def test_help_subpage_lists_only_its_own_endpoints(page):
     files = (await page("/help/files")).text
     assert "/files/read" in files
     assert "/state" not in files
@@ -47,7 +47,7 @@ async def test_parts_have_pages_of_their_own(page):
     assert "/files/read" in (await page("/help/files/read?format=json")).text
 
 
-async def test_programs_are_told_as_json(page):
+async def test_help_in_json_format_groups_endpoints_by_process(page):
     found = json.loads((await page("/help?format=json")).body)["processes"]
     assert [each["id"] for each in found] == ["files", "help", "slave(1)", "version"]
     names = {each["id"]: [e["name"] for e in each["endpoints"]] for each in found}
@@ -59,7 +59,7 @@ async def test_programs_are_told_as_json(page):
 @pytest.mark.parametrize(
     ("path", "status"), [("/help/x", 404), ("/help/files/x", 400), ("/help/slave(1)/read", 400)]
 )
-async def test_what_there_is_not(page, path, status):
+async def test_help_for_an_unknown_process_or_endpoint_is_a_client_error(page, path, status):
     with pytest.raises(MesosPyError) as caught:
         await page(path)
     assert status_of(caught.value) == status

@@ -1,4 +1,4 @@
-"""A scheduler's conversation over HTTP, with a server that does what the test says."""
+"""A scheduler's HTTP transport, against a scripted server."""
 
 from __future__ import annotations
 
@@ -32,8 +32,9 @@ PATIENCE_S = 60.0
 
 
 class Peer:
-    """Answers SUBSCRIBE with a stream of what `says` gets (None: its end), and every other
-    call with the next of `answers`, or 202."""
+    """Server that responds to SUBSCRIBE with a stream of the items put into `says` (None ends it),
+    and to every other call with the next of `answers`, or 202.
+    """
 
     def __init__(self) -> None:
         self.says: asyncio.Queue[bytes | None] = asyncio.Queue()
@@ -59,7 +60,7 @@ class Peer:
 
     async def _answer(self, request: web.BaseRequest) -> web.StreamResponse:
         assert (request.method, request.path) == ("POST", PATH)
-        # As a peer reads it that knows of proto2 only.
+        # Parse the body as a proto2-only peer would.
         call = binary.loads(pb.Call, await request.read())
         async with self.got:
             self.calls.append(call)
@@ -81,14 +82,14 @@ class Peer:
             self.says.put_nowait(framed(binary.dumps(event)))
 
     async def kinds(self, count: int) -> list[str]:
-        """Of the first `count` calls."""
+        """Wait for the first `count` calls and return their types."""
         async with asyncio.timeout(PATIENCE_S), self.got:
             await self.got.wait_for(lambda: len(self.calls) >= count)
         return [Call.Type.Name(call.type) for call in self.calls[:count]]
 
 
 class Client:
-    """A conversation with the peer; what it has to write and what it has heard."""
+    """Stream to the peer, with the calls to send and the events received."""
 
     def __init__(self, address: Address, answer_s: float = 1000, **headers: str) -> None:
         self.line = HttpLine(address, headers)
@@ -111,7 +112,7 @@ class Client:
         self.news.set()
 
     async def hears(self) -> pb.Event:
-        """Something; the newest of it."""
+        """Wait for events and return the newest one."""
         async with asyncio.timeout(PATIENCE_S):
             await self.news.wait()
         self.news.clear()
@@ -141,7 +142,7 @@ def client_of(peer: Peer, **options: Any) -> Client:
 
 @contextlib.asynccontextmanager
 async def talking(peer: Peer, **options: Any) -> AsyncIterator[tuple[Client, asyncio.Task[Any]]]:
-    """A client whose stream is there, and its run."""
+    """Yield a client with an established stream, and the task that runs it."""
     client = client_of(peer, **options)
     running = asyncio.create_task(client.ended())
     peer.say(HEARTBEAT)
@@ -167,7 +168,7 @@ def teardown() -> pb.Call:
 # --- the stream -------------------------------------------------------------------------------
 
 
-async def test_it_says_what_it_speaks_and_who_it_is(peer: Peer) -> None:
+async def test_requests_carry_media_type_auth_user_agent_and_stream_id_headers(peer: Peer) -> None:
     async with talking(peer, Authorization="Basic x") as (client, _):
         client.write(kill())
         assert await peer.kinds(2) == ["SUBSCRIBE", "KILL"]
@@ -179,7 +180,7 @@ async def test_it_says_what_it_speaks_and_who_it_is(peer: Peer) -> None:
     assert peer.heads[1][STREAM_ID] == "stream 1"
 
 
-async def test_records_come_whole_however_they_are_cut(peer: Peer) -> None:
+async def test_records_are_reassembled_from_single_byte_chunks(peer: Peer) -> None:
     client = client_of(peer)
     running = asyncio.create_task(client.ended())
     event = Event(type=Event.ERROR, error=Event.Error(message="x" * 100))
@@ -191,7 +192,7 @@ async def test_records_come_whole_however_they_are_cut(peer: Peer) -> None:
     assert client.received == [event, event]
 
 
-async def test_what_cannot_be_read_is_a_lost_link(peer: Peer) -> None:
+async def test_invalid_recordio_ends_the_stream_as_unavailable(peer: Peer) -> None:
     client = client_of(peer)
     peer.says.put_nowait(b"<html>")
     error = await client.ended()
@@ -199,13 +200,13 @@ async def test_what_cannot_be_read_is_a_lost_link(peer: Peer) -> None:
     assert "invalid event stream" in str(error)
 
 
-async def test_a_record_that_is_no_event_is_a_lost_link(peer: Peer) -> None:
+async def test_unparsable_record_ends_the_stream_with_an_error(peer: Peer) -> None:
     client = client_of(peer)
     peer.says.put_nowait(framed(b"\xff\xff\xff"))
     assert "invalid event stream" in str(await client.ended())
 
 
-async def test_nobody_there_is_unavailable_and_says_why(peer: Peer) -> None:
+async def test_connection_failure_returns_unavailable_with_the_cause(peer: Peer) -> None:
     client = Client(Address("127.0.0.1", 1))
     error = await client.ended()
     assert isinstance(error, Unavailable)
@@ -213,7 +214,7 @@ async def test_nobody_there_is_unavailable_and_says_why(peer: Peer) -> None:
     assert not client.line.is_up
 
 
-async def test_zookeeper_says_where_a_masters_http_is(peer: Peer) -> None:
+async def test_client_connects_to_the_http_address_advertised_in_zookeeper(peer: Peer) -> None:
     address = MasterAddress("127.0.0.1", 1)
     address.http = Address("127.0.0.1", peer.port)
     client = Client(address)
@@ -234,7 +235,7 @@ async def test_zookeeper_says_where_a_masters_http_is(peer: Peer) -> None:
         ("", None),
     ],
 )
-async def test_a_master_that_does_not_lead_names_the_leader(
+async def test_redirect_returns_not_leader_with_the_location(
     peer: Peer, location: str, leader: str | None
 ) -> None:
     peer.to_subscribe = web.Response(status=307, headers={"Location": location})
@@ -259,7 +260,7 @@ async def test_a_master_that_does_not_lead_names_the_leader(
         (204, Unavailable),
     ],
 )
-async def test_what_is_no_stream_ends_with_what_the_peer_says(
+async def test_subscribe_status_maps_to_an_error_with_the_peers_message(
     peer: Peer, status: int, kind: type[MesosPyError]
 ) -> None:
     peer.to_subscribe = web.Response(status=status, text=None if status == 204 else "because\n")
@@ -272,14 +273,14 @@ async def test_what_is_no_stream_ends_with_what_the_peer_says(
 # --- calls --------------------------------------------------------------------------------------
 
 
-async def test_calls_go_out_in_their_order(peer: Peer) -> None:
+async def test_calls_are_sent_in_order(peer: Peer) -> None:
     async with talking(peer) as (client, _):
         client.write(*(kill(f"t{n}") for n in range(50)))
         await peer.kinds(51)
     assert [call.kill.task_id.value for call in peer.calls[1:]] == [f"t{n}" for n in range(50)]
 
 
-async def test_a_large_call(peer: Peer) -> None:
+async def test_large_call_is_delivered_intact(peer: Peer) -> None:
     message = Call(type=Call.MESSAGE)
     message.framework_id.value = "f"
     message.message.agent_id.value = "a"
@@ -292,7 +293,7 @@ async def test_a_large_call(peer: Peer) -> None:
     assert int(peer.heads[1]["Content-Length"]) > 700_000
 
 
-async def test_a_refused_call_is_told_and_the_next_one_goes_out(
+async def test_refused_call_yields_a_refused_event_and_the_next_call_is_sent(
     peer: Peer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange, "MOMENT_S", 0)
@@ -307,10 +308,10 @@ async def test_a_refused_call_is_told_and_the_next_one_goes_out(
 
 
 @pytest.mark.parametrize("status", [400, 403, 503])
-async def test_a_call_that_fails_with_its_stream_is_nobodys_fault(
+async def test_call_failure_is_not_reported_if_the_stream_ends_right_after(
     peer: Peer, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A master that has just been started does not know the framework yet."""
+    """Simulate a master that has just started and does not know the framework yet."""
     monkeypatch.setattr(exchange, "MOMENT_S", PATIENCE_S)
     async with talking(peer) as (client, running):
         peer.answers = [web.Response(status=status, text="who?")]
@@ -329,7 +330,7 @@ async def test_a_call_that_fails_with_its_stream_is_nobodys_fault(
         (307, "//l:1/x", "the leader is l:1"),
     ],
 )
-async def test_a_stream_on_which_nothing_can_be_said_is_given_up(
+async def test_call_answered_with_403_503_or_a_redirect_ends_the_stream(
     peer: Peer, status: int, location: str, error: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(exchange, "MOMENT_S", 0)
@@ -341,9 +342,7 @@ async def test_a_stream_on_which_nothing_can_be_said_is_given_up(
 
 
 @pytest.mark.long
-async def test_a_peer_that_does_not_answer_a_call_is_given_up(
-    peer: Peer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_call_timeout_ends_the_stream(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(exchange, "CALL_S", 0.05)
     async with talking(peer) as (client, running):
         await peer.got.acquire()
@@ -354,7 +353,7 @@ async def test_a_peer_that_does_not_answer_a_call_is_given_up(
             peer.got.release()
 
 
-async def test_a_bug_in_what_gives_the_calls_ends_the_stream_with_it(peer: Peer) -> None:
+async def test_exception_in_the_call_source_ends_the_stream_as_internal_error(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.write(ZeroDivisionError("my bug"))
         error = await running
@@ -365,7 +364,7 @@ async def test_a_bug_in_what_gives_the_calls_ends_the_stream_with_it(peer: Peer)
 # --- ends ---------------------------------------------------------------------------------------
 
 
-async def test_finish_writes_what_is_left_and_closes(peer: Peer) -> None:
+async def test_finish_sends_the_remaining_calls_and_closes(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.write(kill("one"), kill("two"))
         client.conversation.finish(PATIENCE_S)
@@ -373,7 +372,7 @@ async def test_finish_writes_what_is_left_and_closes(peer: Peer) -> None:
         assert await peer.kinds(3) == ["SUBSCRIBE", "KILL", "KILL"]
 
 
-async def test_after_teardown_it_is_the_peer_that_ends_the_stream(peer: Peer) -> None:
+async def test_finish_after_teardown_waits_for_the_peer_to_end_the_stream(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.write(teardown())
         client.conversation.finish(PATIENCE_S)
@@ -383,14 +382,14 @@ async def test_after_teardown_it_is_the_peer_that_ends_the_stream(peer: Peer) ->
         assert await running is None
 
 
-async def test_a_peer_that_does_not_end_it_is_not_waited_for(peer: Peer) -> None:
+async def test_finish_times_out_if_the_peer_does_not_end_the_stream(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.write(teardown())
         client.conversation.finish(0.01)
         assert "did not end the stream" in str(await running)
 
 
-async def test_first_cut_counts(peer: Peer) -> None:
+async def test_stream_cut_twice_ends_with_the_first_reason(peer: Peer) -> None:
     client = client_of(peer)
     first, second = Refused("first"), Refused("second")
     client.conversation.cut(first)
@@ -399,14 +398,14 @@ async def test_first_cut_counts(peer: Peer) -> None:
     assert peer.calls == []
 
 
-async def test_cut_while_it_runs(peer: Peer) -> None:
+async def test_cut_ends_a_running_stream_with_the_given_reason(peer: Peer) -> None:
     reason = Refused("enough")
     async with talking(peer) as (client, running):
         client.conversation.cut(reason)
         assert await running is reason
 
 
-async def test_cancelled_task_is_cancelled(peer: Peer) -> None:
+async def test_cancelling_the_stream_task_raises_cancelled_error(peer: Peer) -> None:
     running = asyncio.create_task(client_of(peer).ended())
     await peer.kinds(1)
     running.cancel()
@@ -414,13 +413,13 @@ async def test_cancelled_task_is_cancelled(peer: Peer) -> None:
         await running
 
 
-async def test_no_answer_in_time_ends_the_stream(peer: Peer) -> None:
+async def test_subscribe_response_timeout_ends_the_stream(peer: Peer) -> None:
     client = client_of(peer, answer_s=0.05)
     assert str(await client.ended()) == f"no response from 127.0.0.1:{peer.port} for 0.05 s"
     assert client.conversation.unanswered
 
 
-async def test_silence_after_the_answer_ends_the_stream(peer: Peer) -> None:
+async def test_idle_timeout_ends_an_established_stream(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.conversation.expect(0.05)
         assert str(await running) == f"no messages from 127.0.0.1:{peer.port} for 0.05 s"

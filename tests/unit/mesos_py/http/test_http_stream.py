@@ -77,7 +77,7 @@ async def test_each_record_is_one_chunk(connection: str) -> None:
         assert await client.chunk() == b""
 
 
-async def test_a_client_that_goes_ends_it() -> None:
+async def test_client_disconnect_ends_the_stream() -> None:
     queue: Outbox[bytes] = Outbox()
     source = Source(queue)
     async with source.open() as client:
@@ -87,13 +87,13 @@ async def test_a_client_that_goes_ends_it() -> None:
             await source.over.wait()
 
 
-async def test_a_client_that_reads_too_slowly_is_cut_off() -> None:
+async def test_slow_client_is_disconnected_when_its_queue_overflows() -> None:
     queue: Outbox[bytes] = Outbox(10_000, 40_000_000, lambda reason: source.cut())
     source = Source(queue)
     async with source.open() as client:
         await client.head()
         record = framed(b"x" * 1_000_000)
-        # More than any buffer on the way holds: the writer waits for the client.
+        # Send more than all intermediate buffers hold, so that the writer blocks on the client.
         for _ in range(200):
             if not queue.put(record, len(record)):
                 break
@@ -106,7 +106,9 @@ async def test_a_client_that_reads_too_slowly_is_cut_off() -> None:
 @pytest.mark.parametrize("closed", ["before", "meanwhile"])
 @pytest.mark.parametrize("what", ["write", "write_eof"])
 @pytest.mark.long
-async def test_a_client_that_does_not_take_the_rest_is_cut_off(monkeypatch, what, closed) -> None:
+async def test_stalled_client_is_disconnected_after_the_queue_closes(
+    monkeypatch, what, closed
+) -> None:
     stuck = asyncio.Event()
 
     async def never(_: web.StreamResponse, data: bytes = b"") -> None:
@@ -130,7 +132,7 @@ async def test_a_client_that_does_not_take_the_rest_is_cut_off(monkeypatch, what
     assert queue.on_close is None
 
 
-async def test_who_may_not_write_any_more_ends_it() -> None:
+async def test_stream_ends_when_may_write_returns_false() -> None:
     queue: Outbox[bytes] = Outbox()
     put(queue, b"one")
 
@@ -142,7 +144,7 @@ async def test_who_may_not_write_any_more_ends_it() -> None:
         assert await client.chunk() == b""
 
 
-async def test_heartbeats_at_once_and_at_intervals() -> None:
+async def test_heartbeats_are_sent_repeatedly_on_an_idle_stream() -> None:
     queue: Outbox[bytes] = Outbox()
     heartbeat = Heartbeat(framed(b"beat"), 0.01, at_once=True)
     async with Source(queue, heartbeat).open() as client:
@@ -150,7 +152,7 @@ async def test_heartbeats_at_once_and_at_intervals() -> None:
         assert [await client.chunk() for _ in range(3)] == [b"4\nbeat"] * 3
 
 
-async def test_for_a_client_of_http_1_0_without_chunks() -> None:
+async def test_http_1_0_client_gets_no_chunked_encoding() -> None:
     queue: Outbox[bytes] = Outbox()
     put(queue, b"one")
     queue.close("enough")

@@ -1,4 +1,4 @@
-"""Messages as JSON: each convention of the reference is a test."""
+"""Messages as JSON: one test for each convention in the reference."""
 
 import json
 import math
@@ -24,40 +24,40 @@ def read(kind: Any, content: Any) -> Any:
 # ---- Out -----------------------------------------------------------------------------
 
 
-def test_on_one_line_without_spaces_in_ascii() -> None:
+def test_output_is_compact_single_line_ascii() -> None:
     label = pb.Label(key="k", value="Bär\n")
     assert jsonpb.dumps(label) == b'{"key":"k","value":"B\\u00e4r\\n"}'
 
 
-def test_names_are_those_of_the_definition() -> None:
+def test_field_names_keep_their_proto_snake_case() -> None:
     assert "framework_id" in out(sched.Event.Subscribed(framework_id=pb.FrameworkID(value="f")))
 
 
-def test_integers_of_64_bits_are_numbers() -> None:
+def test_int64_is_written_as_a_json_number() -> None:
     assert jsonpb.dumps(pb.TimeInfo(nanoseconds=2**62)) == b'{"nanoseconds":4611686018427387904}'
     assert out(pb.Value.Range(begin=1, end=2**64 - 1)) == {"begin": 1, "end": 2**64 - 1}
 
 
-def test_bytes_are_base64() -> None:
+def test_bytes_are_written_as_base64() -> None:
     assert out(pb.TaskStatus(uuid=b"\xff\xfe"))["uuid"] == "//4="
 
 
-def test_enums_are_names() -> None:
+def test_enums_are_written_as_names() -> None:
     assert out(sched.Event(type=sched.Event.HEARTBEAT)) == {"type": "HEARTBEAT"}
 
 
-def test_an_enum_without_a_name_here_is_its_number() -> None:
+def test_unknown_enum_value_is_written_as_a_number() -> None:
     assert out(pb.FrameworkInfo.Capability(type=99)) == {"type": 99}  # type: ignore[arg-type]
 
 
-def test_what_is_required_is_there_also_when_it_is_zero() -> None:
+def test_required_field_is_written_even_when_zero() -> None:
     assert out(pb.Value.Scalar()) == {"value": 0.0}
     resource = pb.Resource(name="cpus", scalar=pb.Value.Scalar(value=1))
     assert out(resource) == {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1.0}}
     assert out(pb.TaskStatus(task_id=pb.TaskID(value="t")))["state"] == "TASK_STARTING"
 
 
-def test_what_has_a_default_is_there() -> None:
+def test_unset_field_with_a_default_is_written_with_that_default() -> None:
     assert out(pb.CommandInfo(value="true")) == {"value": "true", "shell": True}
     info = out(pb.FrameworkInfo(user="u", name="n"))
     assert info == {"user": "u", "name": "n", "failover_timeout": 0.0, "checkpoint": False}
@@ -66,12 +66,12 @@ def test_what_has_a_default_is_there() -> None:
     assert out(pb.HealthCheck())["consecutive_failures"] == 3
 
 
-def test_what_was_said_counts_not_the_default() -> None:
+def test_explicit_value_is_written_instead_of_the_default() -> None:
     assert out(pb.CommandInfo(shell=False)) == {"shell": False}
     assert out(pb.FrameworkInfo(failover_timeout=7.5))["failover_timeout"] == 7.5
 
 
-def test_what_is_not_set_is_left_out() -> None:
+def test_unset_optional_fields_are_omitted() -> None:
     assert out(pb.TaskStatus(task_id=pb.TaskID(value="t"), state=pb.TASK_RUNNING)) == {
         "task_id": {"value": "t"},
         "state": "TASK_RUNNING",
@@ -79,17 +79,17 @@ def test_what_is_not_set_is_left_out() -> None:
     assert out(pb.Labels()) == {}
 
 
-def test_what_is_zero_and_was_said_is_there() -> None:
+def test_explicitly_set_zero_is_written() -> None:
     assert out(sched.Event.Failure(status=0)) == {"status": 0}
 
 
-def test_a_map_is_an_object() -> None:
+def test_map_is_written_as_an_object() -> None:
     filters = pb.OfferFilters.ResourceQuantities()
     filters.quantities["cpus"].value = 0.5
     assert out(filters) == {"quantities": {"cpus": {"value": 0.5}}}
 
 
-def test_a_duration_of_google_is_no_exception() -> None:
+def test_protobuf_duration_is_written_as_a_plain_message() -> None:
     drain = operator_pb2.Call.DrainAgent()
     drain.max_grace_period.seconds = 600
     assert out(drain)["max_grace_period"] == {"seconds": 600}
@@ -98,11 +98,11 @@ def test_a_duration_of_google_is_no_exception() -> None:
 @pytest.mark.parametrize(
     ("value", "text"), [(math.inf, "Infinity"), (-math.inf, "-Infinity"), (math.nan, "NaN")]
 )
-def test_what_json_has_no_number_for_is_text(value: float, text: str) -> None:
+def test_infinity_and_nan_are_written_as_strings(value: float, text: str) -> None:
     assert jsonpb.dumps(pb.Value.Scalar(value=value)) == f'{{"value":"{text}"}}'.encode()
 
 
-def test_what_only_we_know_is_told_to_those_who_know_it() -> None:
+def test_mesos_py_extension_fields_are_written_only_on_request() -> None:
     status = pb.TaskStatus(state=pb.TASK_FAILED)
     status.exit_status.exit_code = 3
     assert out(status) == {"state": "TASK_FAILED"}
@@ -112,7 +112,7 @@ def test_what_only_we_know_is_told_to_those_who_know_it() -> None:
 # ---- In ------------------------------------------------------------------------------
 
 
-def test_everything_comes_back_as_it_went_out() -> None:
+def test_complex_call_round_trips_through_json() -> None:
     call = sched.Call(type=sched.Call.ACCEPT, framework_id=pb.FrameworkID(value="f"))
     call.accept.offer_ids.add(value="o")
     operation = call.accept.operations.add(type=pb.Offer.Operation.LAUNCH)
@@ -131,11 +131,11 @@ def test_unknown_members_are_ignored() -> None:
     assert read(pb.Label, {"key": "k", "Key": 1, "colour": {"deep": []}}) == pb.Label(key="k")
 
 
-def test_names_in_camel_case_are_unknown() -> None:
+def test_camel_case_field_names_are_ignored() -> None:
     assert not read(pb.CommandInfo, {"outputFile": "x"}).HasField("value")
 
 
-def test_null_is_unset_everywhere() -> None:
+def test_null_is_read_as_unset_in_fields_lists_and_maps() -> None:
     given: dict[str, Any] = {
         "user": "u",
         "name": "n",
@@ -151,55 +151,55 @@ def test_null_is_unset_everywhere() -> None:
     assert not info.offer_filters
 
 
-def test_null_does_not_stand_for_what_is_required() -> None:
+def test_null_for_a_required_field_is_an_error() -> None:
     with pytest.raises(InvalidValue, match="name: '': is missing"):
         read(pb.FrameworkInfo, {"user": "u", "name": None})
 
 
 @pytest.mark.parametrize("given", [15, 15.0, "15", "15.0", "1.5e1", "15."])
-def test_numbers_may_be_text_and_have_exponents(given: Any) -> None:
+def test_numbers_are_accepted_as_strings_and_with_exponents(given: Any) -> None:
     assert read(pb.Value.Scalar, {"value": given}).value == 15.0
     assert read(pb.TimeInfo, {"nanoseconds": given}).nanoseconds == 15
 
 
-def test_a_number_in_exponent_form_as_it_stands_in_the_text() -> None:
+def test_json_number_with_an_exponent_is_accepted_for_an_integer() -> None:
     assert jsonpb.loads(pb.TimeInfo, b'{"nanoseconds":5E9}').nanoseconds == 5 * 10**9
 
 
-def test_large_integers_keep_their_last_digit() -> None:
+def test_large_integers_are_read_without_precision_loss() -> None:
     assert read(pb.TimeInfo, {"nanoseconds": 2**63 - 1}).nanoseconds == 2**63 - 1
     assert read(pb.TimeInfo, {"nanoseconds": str(2**63 - 1)}).nanoseconds == 2**63 - 1
 
 
-def test_of_a_number_with_a_fraction_the_whole_part_is_an_integer() -> None:
+def test_fraction_is_truncated_for_an_integer_field() -> None:
     assert read(pb.TimeInfo, {"nanoseconds": -5.7}).nanoseconds == -5
 
 
 @pytest.mark.parametrize(
     ("text", "value"), [("Infinity", math.inf), ("-Infinity", -math.inf), ("1e999", math.inf)]
 )
-def test_infinity_is_text(text: str, value: float) -> None:
+def test_infinity_is_read_from_a_string(text: str, value: float) -> None:
     assert read(pb.Value.Scalar, {"value": text}).value == value
 
 
 @pytest.mark.parametrize(("given", "value"), [(True, True), ("true", True), ("false", False)])
-def test_booleans_may_be_text(given: Any, value: bool) -> None:
+def test_booleans_are_accepted_as_strings(given: Any, value: bool) -> None:
     assert read(pb.CommandInfo, {"shell": given}).shell is value
 
 
-def test_one_element_may_stand_for_a_list() -> None:
+def test_single_value_is_accepted_for_a_repeated_field() -> None:
     info = read(pb.CommandInfo, {"arguments": "a", "uris": {"value": "u"}})
     assert list(info.arguments) == ["a"]
     assert [uri.value for uri in info.uris] == ["u"]
 
 
 @pytest.mark.parametrize("text", ["YWI=", "YW\nI=", "YWI", "YWI==", "YWI=junk"])
-def test_base64_is_read_as_mesos_reads_it(text: str) -> None:
+def test_base64_is_decoded_as_leniently_as_in_mesos(text: str) -> None:
     status = {"task_id": {"value": "t"}, "state": "TASK_LOST", "data": text}
     assert read(pb.TaskStatus, status).data == b"ab"
 
 
-def test_an_unknown_name_of_an_optional_enum_is_nothing() -> None:
+def test_unknown_name_leaves_an_optional_enum_unset() -> None:
     assert read(sched.Call, {"type": "DANCE"}) == sched.Call()
     assert read(pb.FrameworkInfo.Capability, {"type": "FLYING"}) == pb.FrameworkInfo.Capability()
 
@@ -245,7 +245,7 @@ def test_an_unknown_name_of_a_required_enum_is_an_error() -> None:
         (sched.Call, {"kill": {"task_id": {}}}, "kill.task_id.value: '': is missing"),
     ],
 )
-def test_what_is_wrong_is_named_with_its_value(kind: Any, given: Any, says: str) -> None:
+def test_invalid_input_error_names_the_field_and_value(kind: Any, given: Any, says: str) -> None:
     with pytest.raises(InvalidValue) as caught:
         read(kind, given)
     assert says in caught.value.message
@@ -267,12 +267,12 @@ def test_what_is_wrong_is_named_with_its_value(kind: Any, given: Any, says: str)
         b'{"key":' * 100_000,
     ],
 )
-def test_what_is_no_json_object(text: bytes) -> None:
+def test_body_that_is_not_a_valid_json_object_is_rejected(text: bytes) -> None:
     with pytest.raises(InvalidValue):
         jsonpb.loads(pb.Value.Scalar, text)
 
 
-def test_half_a_surrogate_pair_is_no_text() -> None:
+def test_lone_surrogate_in_a_string_is_rejected() -> None:
     with pytest.raises(InvalidValue, match=r"^key: "):
         jsonpb.loads(pb.Label, b'{"key":"\\ud800"}')
     with pytest.raises(InvalidValue, match=r"^arguments\[0\]: "):
@@ -281,13 +281,13 @@ def test_half_a_surrogate_pair_is_no_text() -> None:
         jsonpb.loads(pb.OfferFilters.ResourceQuantities, b'{"quantities":{"\\ud800":{"value":1}}}')
 
 
-def test_depth_is_bounded() -> None:
+def test_nesting_deeper_than_64_is_rejected() -> None:
     text = b'{"value":"c","parent":' * 100 + b'{"value":"c"}' + b"}" * 100
     with pytest.raises(InvalidValue, match="is nested deeper than 64"):
         jsonpb.loads(pb.ContainerID, text)
 
 
-def test_a_repeated_message_without_presence_is_kept_when_empty() -> None:
+def test_empty_list_is_accepted_and_empty_object_sets_its_field() -> None:
     schedule = read(maintenance_pb2.Schedule, {"windows": []})
     assert not schedule.windows
     assert read(

@@ -1,4 +1,4 @@
-"""The text that is written at once is that of the objects, to the letter."""
+"""Direct JSON serialization, which must match the object-based path byte for byte."""
 
 import json
 import math
@@ -45,13 +45,13 @@ def single(field: Any, rng: random.Random) -> Any:
         case FD.TYPE_BOOL:
             return rng.random() < 0.5
         case FD.TYPE_ENUM:
-            # One that has no name is from a peer that is newer.
+            # A value without a name simulates a newer peer.
             return rng.choice([*(each.number for each in field.enum_type.values), 4711])
     return rng.choice(INTEGERS)
 
 
 def fill(message: Any, rng: random.Random, depth: int) -> None:
-    """Some of its fields, and of those within."""
+    """Set a random subset of the message's fields, recursively."""
     for field in message.DESCRIPTOR.fields:
         if rng.random() < 0.5:
             continue
@@ -83,21 +83,23 @@ def by_objects(message: Any, ours: bool) -> str:
 
 
 @given(st.sampled_from(KINDS), st.integers(0, 2**32), st.booleans())
-def test_it_is_the_text_of_the_objects(kind: Any, seed: int, ours: bool) -> None:
+def test_direct_json_matches_object_serialization_for_random_messages(
+    kind: Any, seed: int, ours: bool
+) -> None:
     message = kind()
     fill(message, random.Random(seed), depth=4)
-    # Again: what was kept is used.
+    # The second pass uses the cache.
     for _ in range(2):
         assert text_of(message, ours=ours) == by_objects(message, ours)
 
 
 @pytest.mark.parametrize("ours", [False, True])
 @pytest.mark.parametrize("kind", KINDS)
-def test_also_of_an_empty_message(kind: Any, ours: bool) -> None:
+def test_direct_json_matches_object_serialization_for_empty_messages(kind: Any, ours: bool) -> None:
     assert text_of(kind(), ours=ours) == by_objects(kind(), ours)
 
 
-def test_what_is_kept_is_that_of_the_same_resource_only() -> None:
+def test_cached_json_is_reused_only_for_an_identical_resource() -> None:
     cpus, more = (pb.Resource(name="cpus", scalar=pb.Value.Scalar(value=n)) for n in (1.0, 2.0))
     offer = pb.Offer(resources=[cpus, more, cpus])
     values = [each["scalar"]["value"] for each in json.loads(text_of(offer))["resources"]]
@@ -106,7 +108,7 @@ def test_what_is_kept_is_that_of_the_same_resource_only() -> None:
     assert json.loads(text_of(offer))["resources"][0]["role"] == "r"
 
 
-def test_no_more_is_kept_than_the_bound() -> None:
+def test_json_cache_is_bounded_in_entries_and_entry_size() -> None:
     kept = jsontext._plan(pb.Resource.DESCRIPTOR, False).cache
     assert kept is not None
     for number in range(jsontext.MAX_KEPT + 10):

@@ -1,4 +1,4 @@
-"""What the kernel is told of connections whose other side may vanish."""
+"""TCP keepalive options for connections whose peer may disappear."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def socket_options(made: Any) -> dict[str, int]:
     ("silence_s", "pause_s", "silence_ms"),
     [(300, 75, 300_000), (0.5, 1, 500), (86_400, 21_600, 86_400_000), (200_000, 32_767, 2 * 10**8)],
 )
-def test_the_kernel_gives_up_after_as_long(silence_s, pause_s, silence_ms):
+def test_bound_sets_keepalive_and_user_timeout_socket_options(silence_s, pause_s, silence_ms):
     with socket.socket() as made:
         keepalive.bound(made, silence_s)
         expected = {"alive": 1, "idle": pause_s, "again": pause_s, "silence": silence_ms}
@@ -36,7 +36,7 @@ def test_the_kernel_gives_up_after_as_long(silence_s, pause_s, silence_ms):
 
 
 @pytest.mark.parametrize("silence_s", [0.0, 300.0])
-async def test_connections_to_the_server_are_bounded_if_that_is_wanted(silence_s):
+async def test_server_connections_get_the_configured_tcp_user_timeout(silence_s):
     found: list[int] = []
 
     async def look(request: web.Request) -> web.Response:
@@ -52,7 +52,7 @@ async def test_connections_to_the_server_are_bounded_if_that_is_wanted(silence_s
     server = HttpServer(routes, Limits(silence_s=silence_s))
     await server.start("127.0.0.1", 0)
     try:
-        # One whose client is gone in the middle of its first head is one of them.
+        # Include a connection whose client stops in the middle of its first request header.
         async with connected(server.port) as half, connected(server.port) as client:
             await half.send(b"GET / HTTP/1.1\r\n")
             for _ in range(2):

@@ -1,4 +1,4 @@
-"""/logging/toggle: what is asked, and what it does."""
+"""/logging/toggle: its parameters and their effect."""
 
 import pytest
 from aiohttp.test_utils import make_mocked_request
@@ -26,7 +26,7 @@ async def asked(toggle, query="", method="GET"):
 
 
 @pytest.mark.parametrize("method", ["GET", "POST"])
-async def test_more_is_logged_for_a_time(toggle, method):
+async def test_toggle_raises_the_log_level_and_level_0_restores_it(toggle, method):
     assert await asked(toggle, method=method) == "0\n"
     assert await asked(toggle, "?level=2&duration=1.5hrs", method) is None
     assert (await asked(toggle), logs.level()) == ("2\n", "debug")
@@ -34,12 +34,12 @@ async def test_more_is_logged_for_a_time(toggle, method):
     assert (await asked(toggle), logs.level()) == ("0\n", "error")
 
 
-async def test_the_newest_word_counts_whoever_said_it(toggle):
+async def test_latest_verbosity_change_wins_regardless_of_its_source(toggle):
     await asked(toggle, "?level=2&duration=1hrs")
     other = Verbosity()
     other.set(1, 3600.0)
     assert await asked(toggle) == "1\n"
-    # What one is told at the end is what the flags say, and not what another one set.
+    # The end restores the level from the flags, not one that another caller set.
     other.end()
     assert (await asked(toggle), logs.level()) == ("0\n", "error")
 
@@ -53,7 +53,7 @@ async def test_the_newest_word_counts_whoever_said_it(toggle):
         *("?level=1&duration=53weeks", "?level=1&duration=99999999999999weeks"),
     ],
 )
-async def test_what_cannot_be_meant_is_refused_and_changes_nothing(toggle, query):
+async def test_invalid_query_is_rejected_and_keeps_the_log_level(toggle, query):
     with pytest.raises(InvalidValue):
         await asked(toggle, query)
     assert (await asked(toggle), logs.level()) == ("0\n", "error")

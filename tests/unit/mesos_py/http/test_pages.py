@@ -1,4 +1,4 @@
-"""Pages as those who poll them get them."""
+"""HTTP responses for polled pages: ETags, compression and JSONP."""
 
 import gzip
 
@@ -18,24 +18,24 @@ def request(path="/state", method="GET", **headers):
     return make_mocked_request(method, path, headers=named)
 
 
-async def test_a_page_as_it_is():
+async def test_page_is_served_as_json_without_a_charset():
     got = await answer(request(), PAGE)
     assert (got.status, got.body, got.content_type) == (200, PAGE.body, "application/json")
     assert "charset" not in got.headers["Content-Type"]
 
 
 @pytest.mark.parametrize("known", ['"x"', 'W/"x"', '"y", "x"', "*"])
-async def test_who_has_a_page_is_not_sent_it_again(known):
+async def test_matching_if_none_match_returns_304(known):
     got = await answer(request(If_None_Match=known), PAGE)
     assert (got.status, got.body, got.headers["ETag"]) == (304, None, '"x"')
 
 
-async def test_who_has_another_page_or_posts_is_sent_it():
+async def test_different_etag_or_post_returns_the_page():
     assert (await answer(request(If_None_Match='"y"'), PAGE)).status == 200
     assert (await answer(request(method="POST", If_None_Match='"x"'), PAGE)).status == 200
 
 
-async def test_a_long_page_is_compressed_for_who_can_read_that():
+async def test_large_page_is_gzipped_only_if_the_client_accepts_gzip():
     got = await answer(request(Accept_Encoding="deflate, gzip;q=0.5"), LONG)
     assert got.headers["Content-Encoding"] == "gzip"
     assert isinstance(got.body, bytes)
@@ -47,7 +47,7 @@ async def test_a_long_page_is_compressed_for_who_can_read_that():
     assert (await answer(request(Accept_Encoding="gzip"), PAGE)).body == PAGE.body
 
 
-async def test_a_page_is_handed_to_a_function_of_a_script():
+async def test_jsonp_parameter_wraps_the_page_in_a_callback():
     got = await answer(request("/state?jsonp=jQuery1.a$b[0]"), PAGE)
     assert (got.body, got.content_type) == (b'jQuery1.a$b[0]({"a":1})', "text/javascript")
     assert json_answer(request("/version?jsonp=f"), {"b": "é"}).body == b'f({"b":"\\u00e9"})'
@@ -55,6 +55,6 @@ async def test_a_page_is_handed_to_a_function_of_a_script():
 
 
 @pytest.mark.parametrize("name", ["alert(1)//", "a b", "é", "x" * 201, "<script>"])
-async def test_a_program_is_no_name_of_a_function(name):
+async def test_unsafe_jsonp_callback_name_is_rejected(name):
     with pytest.raises(InvalidValue, match="jsonp"):
         await answer(request(f"/state?jsonp={name}"), PAGE)

@@ -1,4 +1,4 @@
-"""The tables of what Mesos requires fit our messages."""
+"""Consistency of the tables of Mesos required fields and defaults with the mesos-py messages."""
 
 from typing import Any
 
@@ -33,20 +33,20 @@ def _messages() -> dict[str, Any]:
     return found
 
 
-def test_every_default_is_read() -> None:
+def test_every_field_with_a_default_is_always_written() -> None:
     for name, descriptor in _messages().items():
         written = {of.name for of, _ in fields_of(descriptor).written}
         assert written >= set(DEFAULTS.get(name, {})) & set(descriptor.fields_by_name)
 
 
-def test_known_rows_of_the_reference() -> None:
+def test_required_and_default_tables_match_known_mesos_entries() -> None:
     assert REQUIRED["mesos_py.v1.TaskInfo"] == ("name", "task_id", "agent_id")
     assert REQUIRED["mesos_py.v1.scheduler.Call.Acknowledge"] == ("agent_id", "task_id", "uuid")
     assert len(DEFAULTS["mesos_py.v1.HealthCheck"]) == 5
 
 
-def test_a_required_field_of_ours_is_one_without_presence_or_a_message() -> None:
-    # Otherwise whoever fills it in could tell apart what Mesos cannot.
+def test_required_scalar_field_without_a_default_has_no_presence() -> None:
+    # Otherwise a sender could express a distinction that Mesos cannot.
     messages = _messages()
     for name in REQUIRED:
         for field in messages[name].fields if name in messages else ():

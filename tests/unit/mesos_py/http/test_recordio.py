@@ -1,4 +1,4 @@
-"""RecordIO, cut into pieces at every place."""
+"""RecordIO parsing, with the stream split at every position."""
 
 import pytest
 from hypothesis import given
@@ -10,24 +10,24 @@ from mesos_py.http.recordio import Reader, framed
 RECORDS = [b'{"type":"HEARTBEAT"}', b"1", b"5\nhello", b"\n", bytes(range(256))]
 
 
-def test_a_record_is_its_length_and_itself() -> None:
+def test_framed_prefixes_the_record_with_its_length() -> None:
     assert framed(b"hello") == b"5\nhello"
 
 
-def test_there_is_no_empty_record() -> None:
+def test_framing_an_empty_record_is_rejected() -> None:
     with pytest.raises(InvalidValue, match="is empty"):
         framed(b"")
 
 
 @pytest.mark.parametrize("cut", range(len(b"".join(map(framed, RECORDS))) + 1))
-def test_a_stream_cut_in_two_anywhere(cut: int) -> None:
+def test_records_are_parsed_wherever_the_stream_is_split(cut: int) -> None:
     data = b"".join(map(framed, RECORDS))
     reader = Reader()
     assert reader.feed(data[:cut]) + reader.feed(data[cut:]) == RECORDS
     assert not reader.within
 
 
-def test_a_stream_that_comes_byte_by_byte() -> None:
+def test_records_are_parsed_when_fed_byte_by_byte() -> None:
     reader = Reader()
     data = b"".join(map(framed, RECORDS))
     found = [record for at in range(len(data)) for record in reader.feed(data[at : at + 1])]
@@ -35,7 +35,9 @@ def test_a_stream_that_comes_byte_by_byte() -> None:
 
 
 @given(st.lists(st.binary(min_size=1, max_size=40)), st.data())
-def test_any_records_in_any_pieces(records: list[bytes], data: st.DataObject) -> None:
+def test_arbitrary_records_survive_arbitrary_chunking(
+    records: list[bytes], data: st.DataObject
+) -> None:
     stream = b"".join(map(framed, records))
     cuts = sorted(data.draw(st.lists(st.integers(0, len(stream)))))
     reader, found = Reader(), []
@@ -44,7 +46,7 @@ def test_any_records_in_any_pieces(records: list[bytes], data: st.DataObject) ->
     assert found == records
 
 
-def test_whether_a_record_has_begun_is_known() -> None:
+def test_within_is_true_only_during_a_partial_record() -> None:
     reader = Reader()
     within = [reader.within]
     for piece in (b"5", b"\n", b"hello"):
@@ -56,16 +58,16 @@ def test_whether_a_record_has_begun_is_known() -> None:
 @pytest.mark.parametrize(
     "data", [b"x", b"-1\n", b"\n", b"0\n", b"1 \n2", b"{}", b"5\r\nhello", b"1" * 21, b"\xb2\n"]
 )
-def test_what_is_no_length(data: bytes) -> None:
+def test_invalid_length_prefix_fails_the_reader_permanently(data: bytes) -> None:
     reader = Reader()
     with pytest.raises(InvalidValue, match="is not a valid record length"):
         reader.feed(data)
-    # It does not take what follows for records.
+    # The reader does not parse later data as records.
     with pytest.raises(InvalidValue):
         reader.feed(b"2\nok")
 
 
-def test_a_record_over_the_bound_is_refused_before_it_has_come() -> None:
+def test_oversized_record_is_rejected_from_its_length_prefix() -> None:
     with pytest.raises(TooLarge, match="11 bytes exceeds the limit of 10"):
         Reader(max_record_bytes=10).feed(b"11\n")
     assert Reader(max_record_bytes=10).feed(b"10\n0123456789") == [b"0123456789"]

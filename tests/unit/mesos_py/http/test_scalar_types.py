@@ -46,7 +46,7 @@ def quoted(value):
     return value if isinstance(value, str) else json.dumps(value)
 
 
-def test_every_scalar_type_is_covered():
+def test_sample_values_cover_every_protobuf_scalar_type():
     names = {name.removeprefix("TYPE_").lower() for name, _ in Proto.Type.items()}
     assert names - VALUES.keys() == {"enum", "group", "message"}
 
@@ -96,6 +96,6 @@ def test_an_invalid_map_key_is_refused_with_its_path(name, key):
 
 
 @pytest.mark.parametrize("precedence", [-5, "-5"])
-def test_a_commit_takes_a_precedence(precedence):
+def test_commit_accepts_a_negative_precedence_as_number_or_string(precedence):
     content = {"type": "COMMIT", "commit": {"transaction_id": "t", "precedence": precedence}}
     assert jsonpb.from_object(scheduler_pb2.Call, content).commit.precedence == -5

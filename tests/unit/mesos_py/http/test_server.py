@@ -1,4 +1,4 @@
-"""The server, by what it puts on the wire."""
+"""The HTTP server's behaviour on the wire."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ async def serving(
         await server.close()
 
 
-async def test_an_answer_without_body_says_no_more_than_that() -> None:
+async def test_empty_response_has_no_content_type_or_server_header() -> None:
     async with serving() as server, connected(server.port) as client:
         head, body = await client.ask("POST", "/nothing", body=b"x")
     assert (head.status, body) == (202, b"")
@@ -76,7 +76,9 @@ async def test_an_answer_without_body_says_no_more_than_that() -> None:
         ("/nothing/more", 404),
     ],
 )
-async def test_paths(path: str, status: int) -> None:
+async def test_routes_match_by_path_segment_with_an_optional_process_prefix(
+    path: str, status: int
+) -> None:
     async with serving() as server, connected(server.port) as client:
         head, _ = await client.ask("POST", path, body=b"")
     assert head.status == status
@@ -91,18 +93,20 @@ async def test_paths(path: str, status: int) -> None:
         ("bug", 503, b"internal error; see the log\n"),
     ],
 )
-async def test_errors_are_statuses_and_text(how: str, status: int, says: bytes) -> None:
+async def test_handler_errors_become_http_statuses_with_plain_text(
+    how: str, status: int, says: bytes
+) -> None:
     async with serving() as server, connected(server.port) as client:
         head, body = await client.ask("GET", f"/fail?how={how}")
         assert (head.status, body) == (status, says)
         assert head.headers["content-type"].startswith("text/plain")
-        # One bad request is not the end of the connection.
+        # A bad request does not close the connection.
         assert (await client.ask("POST", "/echo", body=b"abc"))[1] == b"3"
         assert server.answered == {status: 1, 200: 1}
         assert server.failures == (how == "bug")
 
 
-async def test_bodies_that_are_chunked_and_large() -> None:
+async def test_large_chunked_body_is_read_completely() -> None:
     async with serving() as server, connected(server.port) as client:
         await client.send(request("POST", "/echo", {"Transfer-Encoding": "chunked"}))
         for _ in range(10):
@@ -111,7 +115,7 @@ async def test_bodies_that_are_chunked_and_large() -> None:
         assert await client.body(await client.head()) == str(10 * 0x10000).encode()
 
 
-async def test_a_client_that_waits_to_be_told_to_go_on() -> None:
+async def test_expect_100_continue_is_honoured_and_other_expectations_get_417() -> None:
     async with serving() as server, connected(server.port) as client:
         waits = {"Expect": "100-Continue", "Content-Length": "1"}
         await client.send(request("POST", "/echo", waits))
@@ -121,14 +125,14 @@ async def test_a_client_that_waits_to_be_told_to_go_on() -> None:
         assert (head.status, await client.body(head)) == (200, b"1")
         head, body = await client.ask("POST", "/echo", {"Expect": "wonders"}, b"x")
         assert (head.status, body) == (417, b"Expect: 'wonders': must be 100-continue\n")
-        # Older clients are told nothing in between, and nothing is asked of them.
+        # HTTP/1.0 clients get no interim response, and their Expect header is ignored.
         old = request("POST", "/echo", {"Expect": "wonders"}, b"x").replace(b"/1.1", b"/1.0")
         await client.send(old)
         head = await client.head()
         assert (head.status, await client.body(head)) == (200, b"1")
 
 
-async def test_a_body_over_the_bound() -> None:
+async def test_body_over_the_size_limit_gets_413() -> None:
     async with serving(Limits(body_bytes=10)) as server, connected(server.port) as client:
         head, body = await client.ask("POST", "/echo", body=b"x" * 11)
         assert (head.status, body) == (413, b"body: exceeds the limit of 10 bytes\n")
@@ -136,7 +140,7 @@ async def test_a_body_over_the_bound() -> None:
         assert (await client.ask("POST", "/echo", body=b"x" * 10))[1] == b"10"
 
 
-async def test_a_body_that_does_not_come() -> None:
+async def test_stalled_body_gets_408() -> None:
     async with serving(Limits(body_s=0.01)) as server, connected(server.port) as client:
         await client.send(b"POST /echo HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nab")
         head = await client.head()
@@ -154,7 +158,7 @@ async def test_a_body_that_does_not_come() -> None:
         b"GET /" + b"y" * 20_000 + b" HTTP/1.1\r\nHost: h\r\n\r\n",
     ],
 )
-async def test_what_is_no_http_is_a_400(data: bytes) -> None:
+async def test_malformed_http_request_gets_400(data: bytes) -> None:
     async with serving() as server:
         async with connected(server.port) as client:
             await client.send(data)
@@ -163,7 +167,7 @@ async def test_what_is_no_http_is_a_400(data: bytes) -> None:
             assert (await client.ask("POST", "/echo", body=b""))[0].status == 200
 
 
-async def test_what_cannot_be_read_does_not_fill_the_log(caplog: pytest.LogCaptureFixture) -> None:
+async def test_malformed_requests_log_no_tracebacks(caplog: pytest.LogCaptureFixture) -> None:
     packed = {"Content-Encoding": "gzip", "Connection": "close"}
     async with serving() as server:
         for data, status in (
@@ -182,7 +186,7 @@ async def test_what_cannot_be_read_does_not_fill_the_log(caplog: pytest.LogCaptu
     assert not [each for each in caplog.records if each.name.startswith("aiohttp") or each.exc_info]
 
 
-async def test_when_there_is_no_room_who_is_idle_for_longest_goes() -> None:
+async def test_longest_idle_connection_is_evicted_at_the_connection_limit() -> None:
     limits = Limits(connections=2)
     async with (
         serving(limits) as server,
@@ -199,14 +203,14 @@ async def test_when_there_is_no_room_who_is_idle_for_longest_goes() -> None:
         assert server.crowded_out == 1
 
 
-async def test_who_has_sent_nothing_is_idle_too() -> None:
+async def test_connection_that_never_sent_a_request_can_be_evicted() -> None:
     async with serving(Limits(connections=1)) as server, connected(server.port) as silent:
         async with connected(server.port) as client:
             assert (await client.ask("POST", "/echo", body=b""))[0].status == 200
         assert await silent.ended()
 
 
-async def test_when_all_are_busy_a_newcomer_is_told() -> None:
+async def test_new_connection_gets_503_when_all_connections_are_busy() -> None:
     begun = asyncio.Event()
     async with serving(Limits(connections=1), begun) as server, connected(server.port) as busy:
         await busy.send(b"POST /echo HTTP/1.1\r\nHost: h\r\nContent-Length: 5\r\n\r\nab")
@@ -220,13 +224,13 @@ async def test_when_all_are_busy_a_newcomer_is_told() -> None:
         assert (await busy.head()).status == 200
 
 
-async def test_a_port_that_is_taken_names_the_flag() -> None:
+async def test_port_in_use_error_names_the_flag() -> None:
     async with serving() as server:
         with pytest.raises(PortInUse, match=f"http-port: 127.0.0.1:{server.port} cannot be"):
             await HttpServer(Routes()).start("127.0.0.1", server.port)
 
 
-async def test_closing_ends_idle_connections_and_may_be_repeated() -> None:
+async def test_close_ends_idle_connections_and_is_idempotent() -> None:
     async with serving() as server, connected(server.port) as client:
         await client.ask("POST", "/echo", body=b"")
         await server.close()

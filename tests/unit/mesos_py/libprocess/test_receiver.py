@@ -36,7 +36,7 @@ async def accept(_):
     pass
 
 
-async def test_pipelined_messages_outlive_their_connection():
+async def test_pipelined_messages_are_handled_after_the_sender_disconnects():
     received, requests = asyncio.Queue(), recorded_requests()
 
     async def slowly(message):
@@ -64,7 +64,7 @@ async def test_pipelined_messages_outlive_their_connection():
         (b"POST /master/message HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n", 404),
     ],
 )
-async def test_requests_that_arrive_byte_by_byte(data, status):
+async def test_requests_arriving_byte_by_byte_are_parsed(data, status):
     async with serving(accept) as (server, reader, writer):
         for byte in data:
             writer.write(bytes([byte]))
@@ -105,12 +105,12 @@ async def test_malformed_messages_end_the_connection(data, status, text):
         *("a/b@1.2.3.4:1", "..@1.2.3.4:1", "a b@1.2.3.4:1", "a?b@1.2.3.4:1", "a@1.2.3.4:1\n"),
     ],
 )
-def test_invalid_pids(text):
+def test_invalid_pid_is_rejected(text):
     with pytest.raises(InvalidValue, match="must be NAME@IP:PORT"):
         framing.parse_pid("pid", text)
 
 
-async def test_connections_count_against_the_limit():
+async def test_libprocess_connections_count_against_the_connection_limit():
     async with serving(accept, connections=1) as (server, reader, writer):
         writer.write(HEAD + b"\r\n")
         await response(reader)

@@ -1,4 +1,4 @@
-"""Health checks and checks as frameworks state them: read, and refused with the field."""
+"""Parsing and validation of the health checks and checks that frameworks specify."""
 
 from collections.abc import Callable
 from functools import partial
@@ -25,7 +25,7 @@ Command = CheckInfo.Command
 COMMAND = pb.CommandInfo(value="true")
 
 
-def test_where_nothing_is_said_the_numbers_of_mesos_count():
+def test_unset_check_timings_use_the_mesos_defaults():
     plan = health_plan("h", HealthCheck(type=HealthCheck.TCP, tcp=Tcp(port=80)))
     assert plan == Plan(TcpProbe(80), 15, 10, 20, grace_s=10, failures=3)
     plan = check_plan("c", CheckInfo(type=CheckInfo.TCP, tcp=CheckInfo.Tcp(port=80)))
@@ -50,11 +50,11 @@ def test_where_nothing_is_said_the_numbers_of_mesos_count():
         ),
     ],
 )
-def test_what_is_to_be_tried(health, probe):
+def test_health_check_maps_to_a_command_http_or_tcp_probe(health, probe):
     assert health_plan("h", health).probe == probe
 
 
-def test_all_times_are_taken_over():
+def test_explicit_health_check_timings_are_copied_to_the_plan():
     health = HealthCheck(
         type=HealthCheck.COMMAND,
         command=COMMAND,
@@ -67,7 +67,7 @@ def test_all_times_are_taken_over():
     assert health_plan("h", health) == Plan(CommandProbe(COMMAND), 0, 1.5, 0, 7, 9)
 
 
-def test_probes_do_not_follow_each_other_without_a_pause():
+def test_zero_interval_is_raised_to_the_minimum():
     health = HealthCheck(command=COMMAND, interval_seconds=0)
     assert health_plan("h", health).interval_s == MIN_INTERVAL_S
 
@@ -117,7 +117,7 @@ def test_a_wrong_health_check_is_refused_with_field_and_value(health, words):
     ("check", "words"),
     [
         (CheckInfo(), "c.type: 'UNKNOWN': must be COMMAND, HTTP or TCP"),
-        # Unlike those of health checks: their type is not guessed (Mesos).
+        # As in Mesos, the type is inferred only for health checks.
         (CheckInfo(command=Command(command=COMMAND)), "c.type: 'UNKNOWN'"),
         (CheckInfo(type=CheckInfo.TCP), "c.tcp: '': is missing"),
         (CheckInfo(type=CheckInfo.COMMAND, command=Command()), "c.command.command.value: ''"),
@@ -135,13 +135,13 @@ def test_a_wrong_check_is_refused_with_field_and_value(check, words):
 
 
 @given(st.binary(max_size=200))
-def test_whatever_bytes_come_they_are_a_plan_or_an_error_that_names_the_field(data):
+def test_fuzzed_check_bytes_yield_a_valid_plan_or_a_field_error(data):
     for kind, read in ((HealthCheck, health_plan), (CheckInfo, check_plan)):
         message = kind()
         try:
             message.ParseFromString(data)
         except Exception:
-            continue  # no message at all: gRPC's affair
+            continue  # unparsable; gRPC rejects it
         plan = plan_or_field(partial(read, "x", message))  # type: ignore[arg-type]
         if isinstance(plan, str):
             assert plan.startswith("x.")
@@ -165,7 +165,9 @@ def plan_or_field(read: Callable[[], Plan]) -> Plan | str:
     port=st.integers(0, 2**32 - 1),
     path=st.text(max_size=20),
 )
-def test_whatever_numbers_and_texts_come(delay, interval, failures, port, path):
+def test_fuzzed_http_check_values_yield_a_valid_plan_or_a_field_error(
+    delay, interval, failures, port, path
+):
     health = HealthCheck(
         http=Http(port=port, path=path),
         delay_seconds=delay,

@@ -1,4 +1,4 @@
-"""Which executors are the same."""
+"""Equality of executors."""
 
 from typing import Any
 
@@ -40,7 +40,7 @@ DYNAMIC = Info(type=Info.DYNAMIC, role="ads", principal="p")
 @pytest.mark.parametrize(
     ("left", "right"),
     [
-        # The forms of before and of RESERVATION_REFINEMENT.
+        # The legacy format and the RESERVATION_REFINEMENT format.
         ([cpus(role="ads")], [cpus(reservations=[STATIC])]),
         ([cpus(role="ads", reservation=Info(principal="p"))], [cpus(reservations=[DYNAMIC])]),
         ([cpus(role="*")], [cpus()]),
@@ -50,7 +50,7 @@ DYNAMIC = Info(type=Info.DYNAMIC, role="ads", principal="p")
         ([cpus(0.5), cpus(0.5)], [cpus()]),
     ],
 )
-def test_the_form_in_which_resources_are_said_makes_no_difference(left, right):
+def test_executors_with_equivalent_resource_formats_are_equal(left, right):
     assert same_executor(executor(*left), executor(*right))
     assert same_executor(executor(*right), executor(*left))
 
@@ -65,16 +65,16 @@ def test_the_form_in_which_resources_are_said_makes_no_difference(left, right):
         ([cpus(allocation_info=had("a"))], [cpus(allocation_info=had("b"))]),
     ],
 )
-def test_other_resources_are_another_executor(left, right):
+def test_executors_with_different_resources_are_not_equal(left, right):
     assert not same_executor(executor(*left), executor(*right))
     assert not same_executor(executor(*right), executor(*left))
 
 
-def test_what_else_is_said_counts_as_it_is():
+def test_executors_with_different_commands_are_not_equal():
     assert same_executor(executor(cpus()), executor(cpus()))
     assert not same_executor(executor(cpus()), executor(cpus(), command="./other"))
 
 
-def test_resources_that_cannot_be_are_named():
+def test_invalid_executor_resources_error_names_the_field():
     with pytest.raises(InvalidResources, match=r"executor\.resources\.cpus"):
         same_executor(executor(cpus()), executor(cpus(-1)))

@@ -12,7 +12,7 @@ def operation(state):
 
 
 @pytest.mark.parametrize("known", [0, 1], ids=["new", "told before"])
-def test_what_has_become_of_it_is_its_only_status(known):
+def test_finished_operation_lists_its_latest_status_exactly_once(known):
     given = operation(pb.OPERATION_FINISHED)
     given.statuses.extend([given.latest_status] * known)
     (listed,) = with_statuses([given])
@@ -23,6 +23,6 @@ def test_what_has_become_of_it_is_its_only_status(known):
     assert listed == given
 
 
-def test_one_that_is_under_way_has_none():
+def test_pending_operation_lists_no_statuses():
     (listed,) = with_statuses([operation(pb.OPERATION_PENDING)])
     assert not listed.statuses

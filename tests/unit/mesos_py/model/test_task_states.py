@@ -1,4 +1,4 @@
-"""Which task states end a task, and which may follow which."""
+"""Terminal task states and valid state transitions."""
 
 import itertools
 from typing import Any
@@ -28,7 +28,7 @@ ON_ITS_WAY = [TASK_STAGING, TASK_STARTING, TASK_RUNNING, TASK_KILLING]
 NO_STATE: Any = 77
 
 
-def test_terminal_states_are_those_of_mesos():
+def test_terminal_states_match_mesos():
     ended = {
         "TASK_FINISHED",
         "TASK_FAILED",
@@ -43,42 +43,42 @@ def test_terminal_states_are_those_of_mesos():
     assert {TaskState.Name(s) for s in TaskState.values() if is_terminal(s)} == ended
 
 
-def test_every_state_but_unknown_may_be_stored_and_unreachable_is_no_agents_to_say():
+def test_unknown_is_never_stored_and_unreachable_is_never_agent_reported():
     assert set(TaskState.values()) - STORED == {TASK_UNKNOWN}
     assert {TASK_UNREACHABLE} == STORED - REPORTED
 
 
-def test_a_terminal_state_is_never_left():
+def test_no_transition_leaves_a_terminal_state():
     for old, new in itertools.product(TERMINAL, TaskState.values()):
         assert not may_follow(old, new)
 
 
-def test_a_task_only_moves_on():
+def test_active_states_only_advance_from_staging_to_killing():
     for old, new in itertools.product(ON_ITS_WAY, ON_ITS_WAY):
         assert may_follow(old, new) == (ON_ITS_WAY.index(new) >= ON_ITS_WAY.index(old))
 
 
 @pytest.mark.parametrize("old", [*ON_ITS_WAY, TASK_UNREACHABLE])
-def test_any_end_may_follow_a_state_that_is_none(old):
+def test_any_terminal_state_may_follow_a_non_terminal_one(old):
     assert all(may_follow(old, new) for new in TERMINAL)
 
 
 @pytest.mark.parametrize("state", ON_ITS_WAY)
-def test_unreachable_comes_after_any_state_and_goes_back_to_any(state):
+def test_unreachable_may_follow_and_precede_any_active_state(state):
     assert may_follow(state, TASK_UNREACHABLE)
     assert may_follow(TASK_UNREACHABLE, state)
 
 
 @pytest.mark.parametrize("old", [TASK_STAGING, TASK_RUNNING, TASK_UNREACHABLE, TASK_LOST])
 @pytest.mark.parametrize("new", [TASK_UNKNOWN, NO_STATE, -1])
-def test_what_is_no_state_follows_nothing(old, new):
+def test_transition_to_an_unknown_state_is_never_allowed(old, new):
     assert not may_follow(old, new)
 
 
-def test_short_names():
+def test_short_name_strips_the_prefix_or_shows_the_number():
     assert short_name(TASK_FINISHED) == "FINISHED"
     assert short_name(NO_STATE) == "77"
 
 
-def test_all_names_of_the_module_are_there():
+def test_every_name_in_dunder_all_is_defined():
     assert all(hasattr(task_states, name) for name in task_states.__all__)

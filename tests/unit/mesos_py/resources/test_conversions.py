@@ -1,4 +1,6 @@
-"""What operations take and make: exact, and by plain names always the same."""
+"""The resources that operations consume and produce: exact, and with unchanged totals per plain
+name.
+"""
 
 import pytest
 from hypothesis import given
@@ -34,7 +36,7 @@ REFINED = (*STATIC, Reservation("ads/x", "dynamic", "alice"))
 TWICE = (*REFINED, Reservation("ads/x/y", "dynamic"))
 
 
-def test_reserve_takes_what_is_not_reserved_yet():
+def test_reserve_consumes_unreserved_resources():
     change = conversion_of(reserve(amount(ALICE, cpus=2, ports=(1, 5))))
     assert change.consumed == amount(cpus=2, ports=(1, 5))
     assert change.apply(amount(cpus=3, ports=(1, 9))) == (
@@ -43,13 +45,13 @@ def test_reserve_takes_what_is_not_reserved_yet():
 
 
 @pytest.mark.parametrize(("stack", "before"), [(REFINED, STATIC), (TWICE, REFINED), (ALICE, ())])
-def test_each_operation_is_about_the_last_reservation(stack, before):
+def test_reserve_and_unreserve_change_only_the_last_reservation(stack, before):
     bundle = amount(stack, cpus=2)
     assert conversion_of(reserve(bundle)).consumed == amount(before, cpus=2)
     assert conversion_of(unreserve(bundle)).converted == amount(before, cpus=2)
 
 
-def test_with_a_source_all_reservations_of_while_it_ran_may_change():
+def test_reserve_with_a_source_replaces_its_dynamic_reservations():
     change = conversion_of(reserve(amount(by("b"), cpus=2), source=amount(ALICE, cpus=2)))
     assert change.apply(amount(ALICE, cpus=3)) == amount(by("b"), cpus=2) + amount(ALICE, cpus=1)
 
@@ -62,14 +64,14 @@ def test_with_a_source_all_reservations_of_while_it_ran_may_change():
         (amount(by("b"), cpus=2), amount(ALICE, mem=2)),
     ],
 )
-def test_a_source_is_the_same_amount_and_keeps_what_is_static(target, source):
+def test_reserve_source_must_match_in_quantity_and_static_reservation(target, source):
     with pytest.raises(InvalidResources, match=r"reserve\.source"):
         conversion_of(reserve(target, source=source))
 
 
 @pytest.mark.parametrize("change", [reserve, unreserve])
-def test_many_names_take_no_more_steps_than_few(monkeypatch, change):
-    """A bundle for each name, of all names, took minutes."""
+def test_conversion_builds_as_many_objects_for_100_reservations_as_for_10(monkeypatch, change):
+    """Avoid building one Resources value of all names for each name, which takes minutes."""
     made = []
     init = Resources.__init__
 
@@ -91,7 +93,7 @@ def test_many_names_take_no_more_steps_than_few(monkeypatch, change):
     assert steps(100) == steps(10)
 
 
-def test_what_would_have_been_there_twice_is_refused():
+def test_reservations_with_overlapping_ranges_or_sets_are_rejected():
     twice = amount(ALICE, ports=(1, 5)) + amount(by("ads", "bob"), ports=(5, 9))
     with pytest.raises(InvalidResources, match="overlaps another reservation"):
         conversion_of(reserve(twice))
@@ -101,18 +103,18 @@ def test_what_would_have_been_there_twice_is_refused():
         conversion_of(reserve(disks))
 
 
-def test_what_is_not_there_cannot_be_taken():
+def test_reserving_more_than_is_available_raises():
     with pytest.raises(InsufficientResources, match="2 requested, 1 available"):
         conversion_of(reserve(amount(ALICE, cpus=2))).apply(amount(cpus=1))
 
 
-def test_other_operations_change_no_reservations():
+def test_launch_operation_has_no_conversion():
     with pytest.raises(InvalidValue, match="LAUNCH"):
         conversion_of(pb.Offer.Operation(type=pb.Offer.Operation.LAUNCH))
 
 
 @pytest.mark.parametrize("stack", [STATIC, ALICE, TWICE])
-def test_a_volume_is_made_of_reserved_disk_and_is_that_again(stack):
+def test_create_turns_reserved_disk_into_a_volume_and_destroy_reverses_it(stack):
     made = volume(stack, 64, principal="alice")
     there = conversion_of(create(made))
     assert there == (amount(stack, disk=64), made)
@@ -122,7 +124,7 @@ def test_a_volume_is_made_of_reserved_disk_and_is_that_again(stack):
     assert with_reserved(amount(disk=200) + amount(STATIC, disk=200), made).contains(made)
 
 
-def test_volumes_grow_and_shrink_by_what_they_are_made_of():
+def test_grow_consumes_and_shrink_releases_reserved_disk():
     made = volume(ALICE, 64)
     grown = conversion_of(grow(made, amount(ALICE, disk=8)))
     assert grown == (made + amount(ALICE, disk=8), volume(ALICE, 72))
@@ -157,12 +159,12 @@ def test_volumes_grow_and_shrink_by_what_they_are_made_of():
         (reserve(amount(by("b"), disk=64), source=volume(ALICE, 64)), "to be destroyed first"),
     ],
 )
-def test_what_no_volume_can_be_is_refused(operation, why):
+def test_invalid_volume_operation_is_rejected_with_a_reason(operation, why):
     with pytest.raises(InvalidResources, match=why):
         conversion_of(operation)
 
 
-def test_of_a_volume_nothing_is_taken_but_the_whole():
+def test_volume_cannot_be_consumed_partially():
     there = volume(ALICE, 64) + amount(ALICE, disk=10)
     assert there.contains(volume(ALICE, 64))
     assert not there.contains(volume(ALICE, 63))
@@ -172,7 +174,7 @@ def test_of_a_volume_nothing_is_taken_but_the_whole():
         conversion_of(unreserve(amount(ALICE, disk=11))).apply(there)
 
 
-def test_a_volume_is_the_same_however_it_is_used():
+def test_volume_identity_ignores_container_path_and_mode():
     known = volume(ALICE, 64, principal="alice") + volume(ALICE, 9, "v2")
     used = volume(ALICE, 64, path="elsewhere", principal="alice", read_only=True)
     assert with_volumes_as(known, used + amount(cpus=1)) == (
@@ -187,7 +189,7 @@ def test_a_volume_is_the_same_however_it_is_used():
     assert conversion_of(shrink(moved, 1), known).consumed == volume(ALICE, 9, "v2")
 
 
-def test_no_second_volume_of_an_id_is_made():
+def test_duplicate_volume_id_within_a_role_is_rejected():
     there = volume(ALICE, 64) + amount(ALICE, disk=10) + amount(by("b"), disk=10)
     with pytest.raises(InvalidResources, match=r"'v1'.*role ads already has a volume with this id"):
         conversion_of(create(volume(ALICE, 10, path="x"))).apply(there)
@@ -195,7 +197,7 @@ def test_no_second_volume_of_an_id_is_made():
 
 
 @pytest.mark.parametrize("volume_id", ["v1", "a b", 'say "x"', "é, [v1]", "v", "]}])"])
-def test_volumes_are_found_by_any_id(volume_id):
+def test_volume_lookup_handles_ids_with_special_characters(volume_id):
     others = volume(ALICE, 1, "v11") + volume(by("web", "alice"), 1, volume_id)
     known = volume(ALICE, 64, volume_id) + others
     assert with_volumes_as(known, volume(ALICE, 64, volume_id, "x")).scalars.keys() <= (
@@ -206,7 +208,7 @@ def test_volumes_are_found_by_any_id(volume_id):
     require_new_volumes(others, volume(ALICE, 1, volume_id, "x"))
 
 
-def test_what_is_reserved_is_put_on_what_is_configured():
+def test_with_reserved_applies_dynamic_reservations_to_configured_resources():
     configured = amount(cpus=4, mem=100) + amount(STATIC, cpus=2)
     dynamic = amount(REFINED, cpus=1) + amount(ALICE, cpus=3)
     both = with_reserved(configured, dynamic)
@@ -215,7 +217,7 @@ def test_what_is_reserved_is_put_on_what_is_configured():
     assert with_reserved(configured, EMPTY) is configured
 
 
-def test_what_is_configured_is_no_dynamic_reservation():
+def test_with_reserved_rejects_static_reservations():
     with pytest.raises(InvalidResources, match="is not dynamically reserved"):
         with_reserved(amount(STATIC, cpus=4), amount(STATIC, cpus=4))
 

@@ -1,4 +1,4 @@
-"""Sets of whole numbers as ranges: each function against the sets that they stand for."""
+"""Integer sets stored as ranges: each function is checked against the equivalent Python set."""
 
 import itertools
 import random
@@ -21,7 +21,7 @@ def is_canonical(ranges):
     return pairs_rise and all(left[1] + 1 < right[0] for left, right in itertools.pairwise(ranges))
 
 
-def test_normalised_sorts_and_joins_what_touches_or_overlaps():
+def test_normalised_sorts_and_merges_adjacent_or_overlapping_ranges():
     assert rng.normalised([(5, 6), (1, 2), (3, 4), (10, 20), (12, 13)]) == ((1, 6), (10, 20))
 
 
@@ -59,7 +59,7 @@ def test_overlap_finds_the_first_pair_that_shares_a_number(pairs, clash):
         (((5, 9),), ((1, 5), (7, 7), (9, 11)), ((6, 6), (8, 8))),
     ],
 )
-def test_difference_cuts_out_what_the_right_side_has(left, right, rest):
+def test_difference_removes_the_numbers_of_the_right_operand(left, right, rest):
     assert rng.difference(left, right) == rest
 
 
@@ -71,7 +71,7 @@ def test_difference_cuts_out_what_the_right_side_has(left, right, rest):
         (((1, 2), (5, 9)), ((2, 5),), ((2, 2), (5, 5))),
     ],
 )
-def test_intersection_has_what_both_have(left, right, both):
+def test_intersection_returns_the_common_numbers(left, right, both):
     assert rng.intersection(left, right) == rng.intersection(right, left) == both
 
 
@@ -92,13 +92,13 @@ def test_intersects_is_true_for_one_number_in_common():
     assert not rng.intersects((), ((5, 9),))
 
 
-def test_count_and_numbers_agree():
+def test_count_and_numbers_cover_every_number_in_the_ranges():
     ranges = ((1, 3), (7, 7))
     assert rng.count(ranges) == 4
     assert list(rng.numbers(ranges)) == [1, 2, 3, 7]
 
 
-def test_text_is_what_resources_texts_write():
+def test_text_formats_ranges_in_resource_string_syntax():
     assert rng.text(((1, 9), (20, 30))) == "[1-9, 20-30]"
     assert rng.text(()) == "[]"
 
@@ -119,7 +119,7 @@ def test_all_functions_agree_with_sets_of_numbers():
             assert is_canonical(made)
 
 
-def test_thousands_of_ranges_do_not_take_the_square_of_their_number():
+def test_operations_handle_twenty_thousand_ranges():
     even = tuple((4 * n, 4 * n + 1) for n in range(20_000))
     odd = tuple((4 * n + 3, 4 * n + 3) for n in range(20_000))
     assert rng.difference(even, odd) == even

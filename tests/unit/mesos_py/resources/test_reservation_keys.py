@@ -1,4 +1,4 @@
-"""Reservations on the wire: what cannot be is refused; names of reserved amounts."""
+"""Validation of reservations in the wire format, and the keys of reserved resources."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def labels(count, value="v"):
     return pb.Labels(labels=[pb.Label(key=f"k{n:02}", value=value) for n in range(count)])
 
 
-def test_reservations_have_principals_and_labels_of_some_length():
+def test_principal_and_labels_at_their_size_limits_round_trip():
     for message in (
         dynamic(principal="p" * 255, labels=labels(32, "v" * 100)),
         dynamic(labels=labels(8, "v" * 255)),
@@ -42,7 +42,7 @@ def test_reservations_have_principals_and_labels_of_some_length():
         assert again.reservations == message.reservations
 
 
-def test_all_that_is_said_of_one_amount_is_bounded_before_it_is_remembered():
+def test_oversized_reservation_stack_is_rejected_before_caching():
     reservation_keys.stack_of.cache_clear()
     info = pb.Resource.ReservationInfo(type=pb.Resource.ReservationInfo.DYNAMIC)
     role, levels = "web", []
@@ -76,7 +76,7 @@ def test_all_that_is_said_of_one_amount_is_bounded_before_it_is_remembered():
         ([dynamic(labels=labels(1, "é" * 128))], "labels.*at most 255 bytes"),
     ],
 )
-def test_reservations_that_cannot_be_are_refused_with_their_place(messages, why):
+def test_invalid_reservation_error_names_the_field(messages, why):
     with pytest.raises(InvalidResources, match=why) as caught:
         Resources.from_proto("resources", messages)
     assert caught.value.field.startswith("resources.cpus")
@@ -99,23 +99,23 @@ def test_too_many_refinements_are_refused():
         ("cpus(web/x)", "web", False),
     ],
 )
-def test_a_role_may_have_what_is_for_it_or_above_it(key, role, allowed):
+def test_role_may_use_its_own_and_its_ancestors_reservations(key, role, allowed):
     assert reservation_keys.is_for(key, role) is allowed
 
 
-def test_names_are_read_as_people_write_them():
+def test_key_of_formats_plain_static_and_refined_keys():
     refined = (Reservation("a"), Reservation("a/x", "dynamic", "alice"))
     assert key_of("cpus", ()) == "cpus"
     assert key_of("cpus", refined[:1]) == "cpus(a)"
     assert key_of("cpus", refined) == 'cpus([["a","static"],["a/x","dynamic","alice"]])'
 
 
-def test_ports_that_are_there_both_ways_are_there_once():
+def test_plain_merges_overlapping_reserved_and_unreserved_ranges_and_sets():
     both = Resources.parse_reserved("ports:[1-5];ports(a):[4-9];racks:{x};racks(a):{x,y}")
     assert both.plain == Resources.parse("ports:[1-9];racks:{x,y}")
 
 
-def test_what_must_not_be_reserved_is_told_by_its_role():
+def test_require_unreserved_error_names_the_role_and_resource():
     plain = Resources.parse("cpus:1")
     assert plain.require_unreserved("needs") is plain
     with pytest.raises(InvalidResources, match="'ads': reserved resources are not") as caught:
@@ -166,14 +166,14 @@ MODELESS.persistence.id = "v1"
         ([disk(persistence(), role="web")] * 2, "disk", "appears twice"),
     ],
 )
-def test_volumes_that_cannot_be_are_refused_with_their_place(messages, field, why):
+def test_invalid_volume_error_names_the_field(messages, field, why):
     with pytest.raises(InvalidResources, match=why) as caught:
         Resources.from_proto("resources", messages)
     name = messages[0].name
     assert caught.value.field == f"resources.{name}.{field}"
 
 
-def test_people_are_told_in_words_what_an_amount_is():
+def test_in_words_describes_reserved_resources_and_volumes():
     refined = (Reservation("ads"), Reservation("ads/x", "dynamic", "alice"))
     names = ["cpus", key_of("cpus", refined[:1]), key_of("disk", refined)]
     names.append(key_of("disk", refined, Volume("v1", "data")))
@@ -185,7 +185,7 @@ def test_people_are_told_in_words_what_an_amount_is():
     ]
 
 
-def test_the_name_of_an_odd_role_is_that_of_no_volume():
+def test_role_with_bracket_characters_is_not_mistaken_for_a_volume():
     key = reservation_keys.key_of("disk", (Reservation("a]}]"),))
     assert not reservation_keys.is_volume(key)
     assert reservation_keys.role_of(key) == "a]}]"

@@ -1,4 +1,4 @@
-"""Exact arithmetic on resources: amounts, ranges and sets, the text and the wire form."""
+"""Exact resource arithmetic on scalars, ranges and sets, and the text and wire formats."""
 
 import enum
 import math
@@ -56,7 +56,7 @@ def of_wire(*messages):
         (999_999_999_999.999, 999_999_999_999_999),
     ],
 )
-def test_amounts_are_whole_thousandths_rounded_half_up(value, milli):
+def test_scalars_are_rounded_half_up_to_thousandths(value, milli):
     assert to_milli("cpus", value) == milli
 
 
@@ -88,13 +88,13 @@ def test_amounts_are_whole_thousandths_rounded_half_up(value, milli):
         (1 + 0j, "must be a number"),
     ],
 )
-def test_what_is_no_amount_is_refused(value, why):
+def test_invalid_scalar_is_rejected_with_a_reason(value, why):
     with pytest.raises(InvalidResources, match=why) as caught:
         to_milli("cpus", value)
     assert caught.value.field == "cpus"
 
 
-def test_numbers_of_other_packages_count_by_their_value():
+def test_float_and_int_subclasses_are_converted_by_value():
     class Odd(float):
         def __repr__(self):
             return "np.float64(0.0005)"
@@ -106,7 +106,7 @@ def test_numbers_of_other_packages_count_by_their_value():
     assert to_milli("cpus", Size.BIG) == 3000
 
 
-def test_gpus_are_whole():
+def test_fractional_gpus_are_rejected():
     assert Resources.of(gpus=2) == Resources.parse("gpus:2")
     with pytest.raises(InvalidResources, match="an integer"):
         Resources.of(gpus=0.5)
@@ -116,20 +116,20 @@ def test_gpus_are_whole():
     ("milli", "text"),
     [(0, "0"), (1000, "1"), (1500, "1.5"), (1, "0.001"), (1050, "1.05"), (-250, "-0.25")],
 )
-def test_thousandths_as_people_write_them(milli, text):
+def test_milli_text_formats_thousandths_without_trailing_zeros(milli, text):
     assert milli_text(milli) == text
 
 
 # ---- Arithmetic ----------------------------------------------------------
 
 
-def test_four_point_one_less_one_point_one_admits_three():
+def test_subtraction_has_no_floating_point_error():
     left = Resources.of(cpus=4.1) - Resources.of(cpus=1.1)
     assert left.contains(Resources.of(cpus=3.0))
     assert left == Resources.of(cpus=3)
 
 
-def test_ten_tenths_fit_on_one():
+def test_subtracting_a_tenth_ten_times_from_one_leaves_nothing():
     left = Resources.of(cpus=1.0)
     for _ in range(10):
         left = left - Resources.of(cpus=0.1)
@@ -137,7 +137,7 @@ def test_ten_tenths_fit_on_one():
     assert not left
 
 
-def test_a_group_of_three_tenths_and_its_executor_ask_exactly_four_tenths():
+def test_four_tenths_sum_to_exactly_0_4():
     tenth = Resources.of(cpus=0.1)
     assert total([tenth] * 4) == Resources.of(cpus=0.4)
     assert (Resources.of(cpus=0.4) - total([tenth] * 4)) == EMPTY
@@ -164,7 +164,7 @@ def test_amounts_are_exact_after_ten_thousand_random_fractional_tasks():
     assert free == whole
 
 
-def test_taking_more_than_there_is_changes_nothing_and_says_what_is_short():
+def test_subtracting_too_much_raises_naming_the_shortfall():
     have = Resources.parse("cpus:1;mem:64;ports:[1-5]")
     with pytest.raises(InsufficientResources, match=r"cpus: 1.5 requested, 1 available"):
         _ = have - Resources.of(cpus=1.5)
@@ -175,13 +175,13 @@ def test_taking_more_than_there_is_changes_nothing_and_says_what_is_short():
     assert have == Resources.parse("cpus:1;mem:64;ports:[1-5]")
 
 
-def test_zero_amounts_and_empty_ranges_are_not_kept():
+def test_zero_quantities_and_empty_ranges_are_dropped():
     have = Resources.parse("cpus:2;ports:[1-5];racks:{a,b}")
     left = have - Resources.parse("cpus:2;ports:[1-5];racks:{a,b}")
     assert (left.scalars, left.ranges, left.sets) == ({}, {}, {})
 
 
-def test_ranges_and_sets_come_and_go():
+def test_ranges_and_sets_support_subtraction_addition_and_contains():
     have = Resources.parse("ports:[1-9];racks:{a,b};disks:{x}")
     taken = Resources.parse("ports:[3-4];racks:{a}")
     left = have - taken
@@ -202,14 +202,14 @@ def test_the_same_port_cannot_be_added_twice():
         _ = Resources.parse("racks:{a,b}") + Resources.parse("racks:{b}")
 
 
-def test_new_names_are_added_beside_the_old():
+def test_addition_appends_new_resource_names():
     both = Resources.parse("cpus:1;ports:[1-2]") + Resources.parse("mem:5;hosts:[1-2];racks:{a}")
     assert both.names() == ["cpus", "mem", "ports", "hosts", "racks"]
     assert both.scalar("mem") == 5.0
     assert both.scalar("disk") == 0.0
 
 
-def test_a_sum_of_many_is_the_sum_of_each():
+def test_total_sums_scalars_ranges_and_sets():
     parts = ["cpus:1", "cpus:0.5;ports:[1-2]", "mem:3", "ports:[3-4];racks:{a}", "racks:{b}"]
     whole = total(Resources.parse(part) for part in parts)
     assert whole == Resources.parse("cpus:1.5;mem:3;ports:[1-4];racks:{a,b}")
@@ -218,20 +218,20 @@ def test_a_sum_of_many_is_the_sum_of_each():
         total([Resources.parse("ports:[1-2]"), Resources.parse("ports:[2-3]")])
 
 
-def test_adding_and_taking_nothing_is_free():
+def test_adding_or_subtracting_empty_returns_the_same_object():
     have = Resources.of(cpus=1)
     assert have + EMPTY is have
     assert EMPTY + have is have
     assert have - EMPTY is have
 
 
-def test_a_bundle_of_scalars_shares_the_ranges_of_the_other():
+def test_scalar_only_arithmetic_reuses_the_ranges_and_sets():
     have = Resources.parse("cpus:2;ports:[1-5];racks:{a}")
     assert (have - Resources.of(cpus=1)).ranges is have.ranges
     assert (have + Resources.of(cpus=1)).sets is have.sets
 
 
-def test_shortfalls_name_everything_that_is_short():
+def test_shortfalls_lists_every_insufficient_resource():
     have = Resources.parse("cpus:1;ports:[1-5];racks:{a};mem:10")
     wanted = Resources.parse("cpus:2;ports:[5-6];racks:{a,b};mem:10")
     assert have.shortfalls(wanted) == [
@@ -242,7 +242,7 @@ def test_shortfalls_name_everything_that_is_short():
     assert have.shortfalls(have) == []
 
 
-def test_equal_bundles_are_equal_and_hash_alike_in_any_order():
+def test_equality_and_hash_ignore_order():
     one = Resources.parse("cpus:1;mem:2;ports:[1-2,3-4];racks:{b,a}")
     other = Resources.parse("racks:{a,b};ports:[1-4];mem:2;cpus:1")
     assert one == other
@@ -255,7 +255,7 @@ def test_equal_bundles_are_equal_and_hash_alike_in_any_order():
 # ---- Picking ports ----------------------------------------------------------
 
 
-def test_from_six_ports_four_and_two_are_six_distinct_ones_and_a_seventh_is_refused():
+def test_pick_returns_distinct_ports_until_none_are_left():
     left = Resources.parse("ports:[31000-31003, 31010-31011]")
     first = left.pick("ports", 4)
     left = left - Resources.of(ports=[(port, port) for port in first])
@@ -266,7 +266,7 @@ def test_from_six_ports_four_and_two_are_six_distinct_ones_and_a_seventh_is_refu
         left.pick("ports", 1)
 
 
-def test_picks_are_the_lowest_numbers():
+def test_pick_returns_the_lowest_ports():
     assert Resources.parse("ports:[5-9]").pick("ports", 2) == (5, 6)
     assert Resources.parse("ports:[5-9]").pick("ports", 0) == ()
 
@@ -284,7 +284,7 @@ def test_picks_are_the_lowest_numbers():
         "cpus:1;gpu_mem:2;net.bw:3;a-b:4",
     ],
 )
-def test_a_text_comes_out_as_it_went_in(text):
+def test_resource_string_round_trips_through_parse_and_str(text):
     assert str(Resources.parse(text)) == text
     assert repr(Resources.parse(text)) == f"Resources({text!r})"
 
@@ -299,7 +299,7 @@ def test_a_text_comes_out_as_it_went_in(text):
         ("racks:{ b , a }", "racks:{a,b}"),
     ],
 )
-def test_texts_may_be_written_in_several_ways(text, same):
+def test_equivalent_resource_strings_parse_to_equal_values(text, same):
     assert Resources.parse(text) == Resources.parse(same)
 
 
@@ -347,13 +347,13 @@ def test_texts_may_be_written_in_several_ways(text, same):
         ("x" * (MAX_TEXT + 1), "longer than"),
     ],
 )
-def test_a_wrong_text_is_refused_with_its_place(text, why):
+def test_invalid_resource_string_error_names_the_field(text, why):
     with pytest.raises(InvalidResources, match=why) as caught:
         Resources.parse(text, "--resources")
     assert caught.value.field.startswith("--resources")
 
 
-def test_the_json_form():
+def test_to_json_gives_numbers_for_scalars_and_strings_for_ranges_and_sets():
     assert Resources.parse("cpus:0.5;mem:64;ports:[1-5];racks:{a}").to_json() == {
         "cpus": 0.5,
         "mem": 64.0,
@@ -365,13 +365,13 @@ def test_the_json_form():
 # ---- The wire form ----------------------------------------------------------
 
 
-def test_the_wire_form_comes_back_as_it_was_and_is_made_once():
+def test_to_proto_round_trips_and_is_cached():
     resources = Resources.parse("cpus:0.1;mem:64;ports:[1-5, 8-9];racks:{b,a}")
     assert Resources.from_proto("resources", resources.to_proto()) == resources
     assert resources.to_proto() is resources.to_proto()
 
 
-def test_the_same_wire_form_is_read_once():
+def test_from_proto_results_are_cached_with_a_bounded_size():
     first = of_wire(scalar("cpus", 0.1), scalar("mem", 32))
     assert of_wire(scalar("cpus", 0.1), scalar("mem", 32)) is first
     for number in range(1, 3000):
@@ -381,20 +381,20 @@ def test_the_same_wire_form_is_read_once():
     assert again == first
 
 
-def test_what_is_wrong_is_refused_as_often_as_it_comes():
+def test_invalid_proto_is_rejected_each_time_with_the_callers_field():
     for field in ("one", "other"):
         with pytest.raises(InvalidResources) as caught:
             Resources.from_proto(field, [scalar("cpus", -1)])
         assert caught.value.field == f"{field}.cpus"
 
 
-def test_items_of_one_name_are_added_up():
+def test_proto_entries_with_the_same_name_are_summed():
     assert of_wire(scalar("cpus", 0.1), scalar("cpus", 0.2)) == Resources.of(cpus=0.3)
     assert of_wire(spans("ports", (1, 2)), spans("ports", (3, 4))) == Resources.parse("ports:[1-4]")
     assert of_wire(items("racks", "a"), items("racks", "b")) == Resources.parse("racks:{a,b}")
 
 
-def test_unreserved_in_words_is_unreserved():
+def test_role_star_is_read_as_unreserved():
     message = scalar("cpus", 1)
     message.role = "*"
     message.allocation_info.role = "web"
@@ -408,7 +408,7 @@ def reserved_by(**fields):
 
 
 def odd_type():
-    """Of a type that only a newer peer knows."""
+    """Return a resource of a type that only a newer peer knows."""
     made = pb.Resource(name="cpus")
     made.MergeFromString(b"\x10\x4d")  # field 2, type: 77
     assert made.type == 77
@@ -460,7 +460,7 @@ VOLUME = pb.Resource.DiskInfo(persistence=pb.Resource.DiskInfo.Persistence(id="v
         ),
     ],
 )
-def test_wrong_wire_resources_are_refused_with_their_place(messages, why):
+def test_invalid_proto_resource_error_names_the_field(messages, why):
     with pytest.raises(InvalidResources, match=why) as caught:
         of_wire(*messages)
     assert caught.value.field.startswith("resources.")
@@ -471,14 +471,14 @@ def test_wrong_wire_resources_are_refused_with_their_place(messages, why):
     [scalar("gpus", 0), scalar("gpus", -0.0), scalar("x", 0.0004999), spans("x"), items("x")],
     ids=["zero", "minus zero", "less than half a thousandth", "no range", "no item"],
 )
-def test_an_amount_of_nothing_is_left_out_as_in_mesos(nothing):
-    # Some schedulers name all that they know, such as gpus, in each of their tasks.
+def test_zero_or_empty_resource_is_dropped_as_in_mesos(nothing):
+    # Some schedulers list every resource they know, such as gpus, in each task.
     assert of_wire() == of_wire(nothing) == EMPTY
     assert of_wire(scalar("cpus", 1), nothing) == Resources.of(cpus=1)
     assert of_wire(scalar("x", 0.0005)) == Resources.of(x=0.001)
 
 
-def test_ranges_are_limited_in_number():
+def test_number_of_ranges_is_limited():
     pairs = [(2 * n, 2 * n) for n in range(MAX_RANGES)]
     assert len(checked_ranges("resources.blocks", pairs)) == MAX_RANGES
     with pytest.raises(InvalidResources, match=f"at most {MAX_RANGES}"):
@@ -487,7 +487,7 @@ def test_ranges_are_limited_in_number():
         of_wire(*(spans("blocks", (2 * n, 2 * n)) for n in range(MAX_RANGES + 1)))
 
 
-def test_a_bundle_is_made_from_ranges_given_as_pairs():
+def test_resources_of_accepts_ranges_as_pairs():
     assert Resources.of(ports=[(3, 4), (1, 2)]) == Resources.parse("ports:[1-4]")
     with pytest.raises(InvalidResources, match="at least one range"):
         Resources.of(ports=[])

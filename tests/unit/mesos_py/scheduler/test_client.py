@@ -39,14 +39,14 @@ def kinds(master):
 
 
 async def next_of(events, kind):
-    """The next event, which must be of this type."""
+    """Return the next event, which must have the given type."""
     async with asyncio.timeout(10):
         event = await anext(events)
     assert event.type == kind
     return event
 
 
-async def test_events_come_one_by_one_and_calls_go_out(master):
+async def test_client_yields_events_sends_calls_and_tears_down_on_exit(master):
     async with client_of(master) as client:
         events = aiter(client)
         subscribed = await next_of(events, Event.SUBSCRIBED)
@@ -58,7 +58,7 @@ async def test_events_come_one_by_one_and_calls_go_out(master):
     assert kinds(master)[-1] == Call.TEARDOWN
 
 
-async def test_inverse_offers_come_and_are_answered(master):
+async def test_inverse_offers_are_delivered_and_can_be_accepted_or_declined(master):
     async with client_of(master) as client:
         events = aiter(client)
         await next_of(events, Event.SUBSCRIBED)
@@ -76,7 +76,7 @@ async def test_inverse_offers_come_and_are_answered(master):
         assert gone.rescind_inverse_offer.inverse_offer_id == second.id
 
 
-async def test_update_is_acknowledged_once_what_follows_is_asked_for(master):
+async def test_update_is_acknowledged_only_after_later_events_are_requested(master):
     async with client_of(master) as client:
         events = aiter(client)
         await next_of(events, Event.SUBSCRIBED)
@@ -89,7 +89,7 @@ async def test_update_is_acknowledged_once_what_follows_is_asked_for(master):
         await asyncio.to_thread(master.wait_for, Call.ACKNOWLEDGE)
 
 
-async def test_explicit_acknowledgement(master):
+async def test_explicit_acknowledge_sends_the_acknowledgement(master):
     async with client_of(master, implicit_acknowledgements=False) as client:
         events = aiter(client)
         await next_of(events, Event.SUBSCRIBED)
@@ -100,7 +100,7 @@ async def test_explicit_acknowledgement(master):
         await asyncio.to_thread(master.wait_for, Call.ACKNOWLEDGE)
 
 
-async def test_lost_link_is_told_and_renewed(master):
+async def test_lost_connection_calls_on_disconnected_and_resubscribes(master):
     lost: list[str] = []
     async with client_of(master, on_disconnected=lost.append) as client:
         events = aiter(client)
@@ -110,7 +110,7 @@ async def test_lost_link_is_told_and_renewed(master):
     assert lost == ["the fake master aborted the stream"]
 
 
-async def test_stop_inside_the_loop_ends_it(master):
+async def test_stop_inside_the_loop_ends_iteration_and_tears_down(master):
     seen = []
     async with client_of(master) as client:
         async for event in client:
@@ -120,7 +120,7 @@ async def test_stop_inside_the_loop_ends_it(master):
     assert kinds(master) == [Call.SUBSCRIBE, Call.TEARDOWN]
 
 
-async def test_stop_for_failover_is_not_overruled_by_leaving_the_block(master):
+async def test_leaving_the_block_after_stop_with_failover_sends_no_teardown(master):
     async with client_of(master) as client:
         await next_of(aiter(client), Event.SUBSCRIBED)
         client.stop(failover=True)
@@ -138,7 +138,7 @@ async def test_exception_in_the_block_leaves_the_framework_registered(master):
     assert kinds(master) == [Call.SUBSCRIBE]
 
 
-async def test_cancellation_tears_down(master):
+async def test_cancelling_the_client_task_tears_the_framework_down(master):
     inside = asyncio.Event()
 
     async def work():
@@ -154,7 +154,7 @@ async def test_cancellation_tears_down(master):
     assert kinds(master)[-1] == Call.TEARDOWN
 
 
-async def test_error_of_the_master_is_raised_by_the_iteration_after_what_came_before(master):
+async def test_master_error_is_raised_after_earlier_events_are_yielded(master):
     seen = []
     client = client_of(master)
 
@@ -173,7 +173,7 @@ async def test_error_of_the_master_is_raised_by_the_iteration_after_what_came_be
         client.kill_task("t1")
 
 
-async def test_connect_timeout_names_what_was_tried():
+async def test_connect_timeout_error_names_the_addresses_tried():
     client = SchedulerClient(make_framework(), "127.0.0.1:1", timeouts=QUICK, connect_timeout_s=0.5)
 
     async def work():
@@ -184,7 +184,7 @@ async def test_connect_timeout_names_what_was_tried():
         await work()
 
 
-async def test_client_is_used_once_and_inside_its_block(master):
+async def test_iterating_before_start_or_reusing_the_client_raises(master):
     client = client_of(master)
     with pytest.raises(RuntimeError, match="not started"):
         await anext(aiter(client))
@@ -195,14 +195,14 @@ async def test_client_is_used_once_and_inside_its_block(master):
             pass
 
 
-async def test_calls_from_another_thread(master):
+async def test_call_from_another_thread_reaches_the_master(master):
     async with client_of(master) as client:
         await next_of(aiter(client), Event.SUBSCRIBED)
         await asyncio.to_thread(client.kill_task, "t1")
         await asyncio.to_thread(master.wait_for, Call.KILL)
 
 
-async def test_reader_is_held_back_while_very_much_waits_and_goes_on_after(master, monkeypatch):
+async def test_all_updates_arrive_in_order_under_backpressure(master, monkeypatch):
     monkeypatch.setattr("mesos_py.transport.inbox.MAX_WAITING", 10)
     async with client_of(master) as client:
         events = aiter(client)

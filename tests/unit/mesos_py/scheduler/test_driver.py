@@ -36,7 +36,7 @@ def started(master):
         yield start
 
 
-def test_framework_id_and_master_info_are_told_at_registration(master, started):
+def test_registered_callback_receives_the_framework_id_and_master_info(master, started):
     scheduler = Recorder()
     driver = started(scheduler, wait=False)
     framework_id, info = scheduler.next("registered")
@@ -45,7 +45,7 @@ def test_framework_id_and_master_info_are_told_at_registration(master, started):
     assert driver.connected
 
 
-def test_each_event_has_its_callback(master, started):
+def test_each_event_invokes_its_callback(master, started):
     scheduler = Recorder()
     driver = started(scheduler)
     master.offer(make_offer("o1"), make_offer("o2"))
@@ -92,7 +92,7 @@ def test_each_event_has_its_callback(master, started):
     assert scheduler.next("call_refused") == (refused,)
 
 
-def test_callbacks_all_run_on_one_thread_of_their_own(master, started):
+def test_all_callbacks_run_on_one_dedicated_thread(master, started):
     scheduler = Recorder()
     started(scheduler)
     master.offer(make_offer("o1"))
@@ -103,7 +103,7 @@ def test_callbacks_all_run_on_one_thread_of_their_own(master, started):
     assert scheduler.threads == {"scheduler test callbacks"}
 
 
-def test_scheduler_that_overrides_nothing_takes_everything(master, started):
+def test_default_scheduler_callbacks_handle_all_events_without_error(master, started):
     driver = started(Scheduler(), wait=False)
     master.wait_for_subscription()
     refused = Event.Refused(call=LATER, message="of a later protocol")
@@ -167,7 +167,7 @@ def test_calls_of_all_kinds_reach_the_master(master, started):
     assert {Call.SUPPRESS, Call.REVIVE} <= set(messages)
 
 
-def test_launch_from_a_callback_and_from_another_thread(master, started):
+def test_launch_works_from_a_callback_and_from_another_thread(master, started):
     scheduler = Recorder(
         resource_offers=lambda driver, offers: driver.launch_tasks(offers[0], make_task("t1"), 0)
     )
@@ -224,7 +224,7 @@ def test_bad_calls_raise_in_the_callers_thread_and_send_nothing(master, started)
     assert [call.type for call in master.calls] == [Call.TEARDOWN]
 
 
-def test_acknowledging_by_hand_is_only_for_explicit_acknowledgements(master, started):
+def test_manual_acknowledge_raises_with_implicit_acknowledgements(master, started):
     driver = started(Recorder())
     with pytest.raises(Conflict, match="implicit_acknowledgements=False"):
         driver.acknowledge(make_status("t1"))
@@ -244,7 +244,7 @@ def test_explicit_acknowledgement_is_sent_when_asked_for(master, started):
     assert call.acknowledge.uuid == status.uuid
 
 
-def test_many_updates_are_acknowledged_in_few_messages(master, started):
+def test_burst_of_1000_updates_is_fully_acknowledged(master, started):
     scheduler = Recorder()
     started(scheduler)
     master.update(*[make_status(f"t{n}", TASK_RUNNING) for n in range(1000)])

@@ -1,4 +1,4 @@
-"""The callback driver against the fake master: how it ends."""
+"""Stopping and failure of the callback driver, against the fake master."""
 
 import threading
 
@@ -38,7 +38,7 @@ def test_stop_tears_the_framework_down_before_the_stream_ends(master, started):
     assert master.calls[-1].type == Call.TEARDOWN
 
 
-def test_stop_in_a_callback_acknowledges_the_update_in_hand_first(master, started):
+def test_stop_in_a_callback_acknowledges_the_current_update_first(master, started):
     scheduler = Recorder(status_update=lambda driver, status: driver.stop())
     driver = started(scheduler)
     master.update(make_status("t1"), make_status("t2"))
@@ -50,7 +50,7 @@ def test_stop_in_a_callback_acknowledges_the_update_in_hand_first(master, starte
     assert last[0].acknowledge.task_id.value == "t1"
 
 
-def test_stop_for_failover_leaves_the_framework_alone_but_acknowledges(master, started):
+def test_stop_with_failover_acknowledges_but_does_not_tear_down(master, started):
     scheduler = Recorder(status_update=lambda driver, status: driver.stop(failover=True))
     driver = started(scheduler)
     master.update(make_status("t1"))
@@ -65,7 +65,7 @@ def test_abort_sends_nothing(master, started):
     assert [call.type for call in master.calls] == [Call.SUBSCRIBE]
 
 
-def test_teardown_finds_its_way_after_a_lost_link(master, started):
+def test_stop_while_disconnected_tears_down_after_reconnecting(master, started):
     scheduler = Recorder()
     driver = started(scheduler)
     master.stop_server()
@@ -76,7 +76,7 @@ def test_teardown_finds_its_way_after_a_lost_link(master, started):
     assert master.calls[-1].type == Call.TEARDOWN
 
 
-def test_stop_gives_up_on_a_master_that_stays_away(master, started):
+def test_stop_times_out_if_the_master_stays_unreachable(master, started):
     scheduler = Recorder()
     driver = started(scheduler, stop_timeout_s=0.2)
     master.stop_server()
@@ -94,14 +94,14 @@ def test_stop_before_any_master_was_found_ends_at_once():
     assert driver.join(TIMEOUT_S)
 
 
-def test_stop_before_the_start_makes_the_start_end(master):
+def test_driver_stopped_before_start_exits_when_started(master):
     driver = SchedulerDriver(Recorder(), make_framework(), master.address, timeouts=QUICK)
     driver.stop()
     driver.start()
     assert driver.join(TIMEOUT_S)
 
 
-def test_error_from_the_master_ends_run_with_it_and_is_not_retried(master, started):
+def test_master_error_stops_the_driver_without_resubscribing(master, started):
     scheduler = Recorder()
     driver = started(scheduler)
     master.error("Framework failed over")
@@ -113,7 +113,7 @@ def test_error_from_the_master_ends_run_with_it_and_is_not_retried(master, start
         driver.kill_task("t1")
 
 
-def test_events_before_the_error_are_still_told(master, started):
+def test_events_before_an_error_are_still_delivered(master, started):
     scheduler = Recorder()
     driver = started(scheduler)
     master.update(*[make_status(f"t{n}") for n in range(50)])
@@ -128,16 +128,14 @@ def test_events_before_the_error_are_still_told(master, started):
 @pytest.mark.parametrize(
     "refusal", [InvalidValue("framework.role", "?", "no"), UnsupportedProtocol("too new")]
 )
-def test_final_refusal_by_status_ends_run(master, refusal):
+def test_permanent_subscription_refusal_is_raised_by_run(master, refusal):
     master.refusal = refusal
     driver = SchedulerDriver(Recorder(), make_framework(), master.address, timeouts=QUICK)
     with pytest.raises(type(refusal), match=str(refusal).replace("?", r"\?")):
         driver.run()
 
 
-def test_exception_in_a_callback_ends_the_driver_with_it_and_leaves_the_framework(
-    master, started, caplog
-):
+def test_callback_exception_stops_the_driver_without_teardown(master, started, caplog):
     def fail(driver, offers):
         raise ZeroDivisionError("my bug")
 
@@ -153,7 +151,7 @@ def test_exception_in_a_callback_ends_the_driver_with_it_and_leaves_the_framewor
         driver.kill_task("t1")
 
 
-def test_updates_before_a_failing_one_are_acknowledged(master, started):
+def test_status_callback_exception_in_a_batch_is_raised_by_join(master, started):
     def fail(driver, status):
         if status.task_id.value == "t2":
             raise ValueError("t2")
@@ -164,7 +162,7 @@ def test_updates_before_a_failing_one_are_acknowledged(master, started):
         driver.join(TIMEOUT_S)
 
 
-def test_exception_in_error_does_not_hide_why_the_driver_ended(master, started):
+def test_exception_in_the_error_callback_does_not_mask_the_original_error(master, started):
     def fail(driver, message):
         raise ValueError("in error()")
 
@@ -183,7 +181,7 @@ def test_calls_after_stop_do_nothing(master, started):
     assert Call.KILL not in [call.type for call in master.calls]
 
 
-def test_join_in_a_callback_and_join_before_start_are_mistakes(master, started):
+def test_join_in_a_callback_join_before_start_and_double_start_raise(master, started):
     failed = []
 
     def join(driver, framework_id, info):
@@ -204,12 +202,12 @@ def test_join_in_a_callback_and_join_before_start_are_mistakes(master, started):
     assert len(failed) == 1
 
 
-def test_join_with_a_time_limit_says_that_the_driver_still_runs(master, started):
+def test_join_with_a_timeout_returns_false_while_running(master, started):
     driver = started(Recorder())
     assert driver.join(0) is False
 
 
-def test_interrupted_run_tears_down_and_raises_again(master, monkeypatch):
+def test_keyboard_interrupt_in_run_tears_down_and_is_reraised(master, monkeypatch):
     driver = SchedulerDriver(Recorder(), make_framework(), master.address, timeouts=QUICK)
 
     def interrupted(timeout_s=None):
@@ -222,7 +220,7 @@ def test_interrupted_run_tears_down_and_raises_again(master, monkeypatch):
     assert master.calls[-1].type == Call.TEARDOWN
 
 
-def test_slow_callback_does_not_cost_the_link(master, started):
+def test_slow_callback_does_not_drop_the_connection(master, started):
     master.heartbeat_s = 0.1
     may_go_on = threading.Event()
 

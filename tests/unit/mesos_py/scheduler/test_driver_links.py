@@ -1,4 +1,4 @@
-"""The callback driver against the fake master: links that break, masters to find."""
+"""Reconnection and master discovery of the callback driver, against the fake master."""
 
 import threading
 
@@ -30,7 +30,7 @@ def started(master):
         yield start
 
 
-def test_lost_link_is_renewed_with_the_same_framework_id(master, started):
+def test_driver_resubscribes_with_the_same_framework_id(master, started):
     scheduler = Recorder()
     started(scheduler)
     master.cut()
@@ -41,7 +41,7 @@ def test_lost_link_is_renewed_with_the_same_framework_id(master, started):
     assert second.framework_id.value == "framework-1"
 
 
-def test_stream_that_the_master_ends_in_order_is_renewed_too(master, started):
+def test_driver_resubscribes_after_the_master_ends_the_stream_cleanly(master, started):
     scheduler = Recorder()
     started(scheduler)
     master.end()
@@ -49,7 +49,7 @@ def test_stream_that_the_master_ends_in_order_is_renewed_too(master, started):
     scheduler.next("reregistered")
 
 
-def test_master_that_dies_and_comes_back_is_found_again(master, started):
+def test_driver_resubscribes_after_a_master_restart(master, started):
     scheduler = Recorder()
     started(scheduler)
     master.stop_server()
@@ -58,7 +58,7 @@ def test_master_that_dies_and_comes_back_is_found_again(master, started):
     scheduler.next("reregistered")
 
 
-def test_silence_of_three_heartbeats_is_a_lost_link(started, master):
+def test_missed_heartbeats_trigger_a_reconnect(started, master):
     master.heartbeat_s = 0.05
     scheduler = Recorder()
     started(scheduler)
@@ -66,7 +66,7 @@ def test_silence_of_three_heartbeats_is_a_lost_link(started, master):
     scheduler.next("reregistered")
 
 
-def test_master_that_accepts_and_never_answers_is_given_up(master):
+def test_unresponsive_master_raises_master_unreachable(master):
     master.silent = True
     timeouts = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02, connect_s=0.05)
     driver = SchedulerDriver(
@@ -78,7 +78,7 @@ def test_master_that_accepts_and_never_answers_is_given_up(master):
     assert "no response" in str(caught.value)
 
 
-def test_all_masters_of_a_list_are_tried(master):
+def test_driver_falls_back_to_the_next_master_in_the_list(master):
     scheduler = Recorder()
     driver = SchedulerDriver(
         scheduler, make_framework(), f"127.0.0.1:1,{master.address}", timeouts=QUICK
@@ -89,7 +89,7 @@ def test_all_masters_of_a_list_are_tried(master):
     assert driver.join(TIMEOUT_S)
 
 
-def test_master_that_does_not_lead_sends_on_to_the_one_that_does(master):
+def test_driver_follows_a_not_leader_redirect(master):
     with FakeMaster() as other:
         other.does_not_lead(master.address)
         scheduler = Recorder()
@@ -101,7 +101,7 @@ def test_master_that_does_not_lead_sends_on_to_the_one_that_does(master):
         assert driver.join(TIMEOUT_S)
 
 
-def test_masters_that_name_each_other_are_not_asked_without_a_pause():
+def test_redirect_loop_between_masters_is_throttled_by_backoff():
     with FakeMaster() as one, FakeMaster() as two:
         one.does_not_lead(two.address)
         two.does_not_lead(one.address)
@@ -117,7 +117,7 @@ def test_masters_that_name_each_other_are_not_asked_without_a_pause():
         assert len(one.calls) + len(two.calls) <= 5
 
 
-def test_nobody_there_ends_run_with_the_addresses_and_reasons_when_a_limit_is_set():
+def test_connect_timeout_error_lists_the_addresses_and_reasons():
     scheduler = Recorder()
     driver = SchedulerDriver(
         scheduler,
@@ -134,7 +134,7 @@ def test_nobody_there_ends_run_with_the_addresses_and_reasons_when_a_limit_is_se
     assert message == str(caught.value)
 
 
-def test_launch_on_an_offer_from_before_the_loss_becomes_a_lost_task(master, started):
+def test_launch_on_an_offer_from_before_a_disconnect_yields_task_lost(master, started):
     scheduler = Recorder()
     driver = started(scheduler)
     master.offer(make_offer("o1"))
@@ -151,7 +151,7 @@ def test_launch_on_an_offer_from_before_the_loss_becomes_a_lost_task(master, sta
     assert Call.ACCEPT not in [call.type for call in master.calls]
 
 
-def test_update_repeated_after_its_acknowledgement_is_acknowledged_but_not_shown(master, started):
+def test_duplicate_update_is_acknowledged_again_but_not_redelivered(master, started):
     scheduler = Recorder()
     started(scheduler)
     status = make_status("t1")
@@ -165,7 +165,7 @@ def test_update_repeated_after_its_acknowledgement_is_acknowledged_but_not_shown
     assert scheduler.next("status_update") == (last,)
 
 
-def test_link_is_held_back_while_the_callbacks_have_very_much_to_do(master, started, monkeypatch):
+def test_all_updates_arrive_in_order_under_callback_backpressure(master, started, monkeypatch):
     monkeypatch.setattr("mesos_py.transport.driver_threads.MAX_WAITING", 5)
     monkeypatch.setattr("mesos_py.transport.inbox.MAX_WAITING", 5)
     may_go_on = threading.Event()
@@ -180,7 +180,7 @@ def test_link_is_held_back_while_the_callbacks_have_very_much_to_do(master, star
         assert scheduler.next("status_update")[0].task_id.value == f"t{n}"
 
 
-def test_abort_ends_a_link_that_is_held_back(master, started, monkeypatch):
+def test_abort_stops_a_driver_blocked_by_backpressure(master, started, monkeypatch):
     monkeypatch.setattr("mesos_py.transport.driver_threads.MAX_WAITING", 1)
     may_go_on = threading.Event()
     scheduler = Recorder(resource_offers=lambda *_: may_go_on.wait(TIMEOUT_S))

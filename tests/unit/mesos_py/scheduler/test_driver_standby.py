@@ -1,5 +1,6 @@
-"""Several instances of one scheduler against the fake master; and detectors that change
-their mind."""
+"""Standby instances of one scheduler, and detectors that report leader changes, against the fake
+master.
+"""
 
 import asyncio
 import contextlib
@@ -31,7 +32,7 @@ def master():
 
 @pytest.fixture
 def instance(master):
-    """Starts instances of the framework "fw"; ends them all."""
+    """Yield a function that starts instances of the framework "fw", and stop them later."""
     drivers = []
 
     def start(scheduler, first=None, at=None, **options):
@@ -58,13 +59,13 @@ def types_of(master):
 @pytest.mark.parametrize(
     "make", [SchedulerClient, lambda *a, **k: SchedulerDriver(Recorder(), *a, **k)]
 )
-def test_a_standby_must_be_given_the_id_of_its_framework(make):
+def test_standby_requires_a_framework_id(make):
     with pytest.raises(InvalidValue) as caught:
         make(make_framework(), "127.0.0.1:1", standby=True)
     assert caught.value.field == "framework.id"
 
 
-def test_the_next_takes_over_from_an_instance_that_has_gone(instance):
+def test_standbys_take_over_in_order_when_the_active_instance_exits(instance):
     one, two, three = Recorder(), Recorder(), Recorder()
     active = instance(one, "registered")
     second = instance(two)
@@ -82,7 +83,7 @@ def test_the_next_takes_over_from_an_instance_that_has_gone(instance):
     assert third.connected
 
 
-def test_an_instance_that_lost_its_link_finds_another_one_active(instance, master):
+def test_disconnected_instance_becomes_a_standby_after_a_takeover(instance, master):
     one, two = Recorder(), Recorder()
     driver = instance(one, "registered")
     instance(two, "standby")
@@ -97,7 +98,7 @@ def test_an_instance_that_lost_its_link_finds_another_one_active(instance, maste
 
 
 @pytest.mark.parametrize("failover", [False, True])
-def test_a_standby_that_stops_leaves_alone(instance, master, failover):
+def test_stopping_a_standby_does_not_tear_the_framework_down(instance, master, failover):
     one, two = Recorder(), Recorder()
     active = instance(one, "registered")
     standby = instance(two, "standby")
@@ -109,7 +110,7 @@ def test_a_standby_that_stops_leaves_alone(instance, master, failover):
     assert types_of(master)[-1] == "TEARDOWN"
 
 
-def test_one_that_is_promoted_while_it_stops_leaves_alone_too(instance, master):
+def test_standby_promoted_while_stopping_does_not_tear_down(instance, master):
     one, two = Recorder(), Recorder()
     active = instance(one, "registered")
     drivers = []
@@ -125,7 +126,7 @@ def test_one_that_is_promoted_while_it_stops_leaves_alone_too(instance, master):
     assert "TEARDOWN" not in types_of(master)
 
 
-def test_a_teardown_that_finds_another_instance_active_ends_nobody(instance, master):
+def test_stop_does_not_tear_down_if_another_instance_took_over(instance, master):
     one, two = Recorder(), Recorder()
     one.on["disconnected"] = lambda driver: driver.stop()
     driver = instance(one, "registered")
@@ -136,7 +137,7 @@ def test_a_teardown_that_finds_another_instance_active_ends_nobody(instance, mas
     assert "TEARDOWN" not in types_of(master)
 
 
-def test_calls_of_one_that_stands_by_again_are_answered(instance, master):
+def test_calls_from_a_demoted_instance_are_refused_or_reported_lost(instance, master):
     one = Recorder()
     driver = instance(one, "registered")
     instance(Recorder(), "standby")
@@ -154,7 +155,7 @@ def test_calls_of_one_that_stands_by_again_are_answered(instance, master):
     assert (status.task_id.value, status.state) == ("t2", TASK_LOST)
 
 
-def test_silence_of_the_master_is_noticed_while_standing_by(instance, master):
+def test_standby_reconnects_after_missed_heartbeats(instance, master):
     one, two = Recorder(), Recorder()
     instance(one, "registered")
     master.heartbeat_s = 0.05
@@ -163,14 +164,14 @@ def test_silence_of_the_master_is_noticed_while_standing_by(instance, master):
     two.next("standby")
 
 
-def test_a_standby_has_found_its_master_in_time(instance):
+def test_connect_timeout_does_not_apply_to_a_connected_standby(instance):
     one, two = Recorder(), Recorder()
     instance(one, "registered")
     driver = instance(two, "standby", connect_timeout_s=0.2)
     assert not driver.join(0.4)
 
 
-def test_an_instance_that_does_not_stand_by_displaces_nobody_who_waits(instance):
+def test_standby_stays_queued_when_a_non_standby_instance_takes_over(instance):
     one, two, three = Recorder(), Recorder(), Recorder()
     instance(one, "registered")
     instance(two, "standby")
@@ -179,8 +180,8 @@ def test_an_instance_that_does_not_stand_by_displaces_nobody_who_waits(instance)
     two.next("registered")
 
 
-def test_the_fake_refuses_what_a_standby_calls_for(instance, master):
-    """Raw, since the session would answer by itself."""
+def test_fake_master_refuses_calls_from_a_standby(instance, master):
+    """Use a raw stream, because the session would refuse the call locally."""
     instance(Recorder(), "registered")
     info = make_framework(id="fw")
     with RawScheduler(master.address) as raw:
@@ -231,7 +232,7 @@ def test_tasks_of_a_fake_cluster_go_to_the_instance_that_takes_over(instance):
 
 
 class TestDetector(Detector):
-    """Says what it is told to say."""
+    """Detector that reports the leader that the test sets."""
 
     __test__ = False
 
@@ -252,7 +253,7 @@ class TestDetector(Detector):
             await self.changed.wait()
 
     def say(self, address):
-        """From the test's thread: this master leads (None: nobody)."""
+        """Set the leader, or None for no leader, from the test's thread."""
 
         def change():
             self.address = None if address is None else parse_address(address)
@@ -267,7 +268,7 @@ def detector(master):
     return TestDetector(master.address)
 
 
-def test_the_link_leaves_at_once_for_another_leader(master, detector, instance):
+def test_driver_switches_when_the_detector_reports_a_new_leader(master, detector, instance):
     with FakeMaster() as other:
         scheduler = Recorder()
         instance(scheduler, "registered", at=detector, standby=False)
@@ -277,7 +278,7 @@ def test_the_link_leaves_at_once_for_another_leader(master, detector, instance):
         other.wait_for_subscription()
 
 
-def test_a_standby_leaves_for_another_leader_too(master, detector, instance):
+def test_standby_switches_when_the_detector_reports_a_new_leader(master, detector, instance):
     with FakeMaster() as other:
         scheduler = Recorder()
         instance(Recorder(), "registered")
@@ -287,7 +288,7 @@ def test_a_standby_leaves_for_another_leader_too(master, detector, instance):
         scheduler.next("registered")
 
 
-def test_the_link_is_kept_while_nobody_is_known_to_lead(master, detector, instance):
+def test_connection_is_kept_while_the_detector_reports_no_leader(master, detector, instance):
     scheduler = Recorder()
     driver = instance(scheduler, "registered", at=detector, standby=False)
     detector.say(None)
@@ -297,7 +298,7 @@ def test_the_link_is_kept_while_nobody_is_known_to_lead(master, detector, instan
     scheduler.next("framework_message")
 
 
-def test_a_master_that_names_nonsense_as_the_leader_ends_nothing(master, instance):
+def test_invalid_leader_address_in_a_redirect_is_retried(master, instance):
     master.does_not_lead("no address at all")
     scheduler = Recorder()
     instance(scheduler)

@@ -9,7 +9,7 @@ from mesos_py import FrameworkRemoved, InvalidValue, Refused
 from mesos_py.testing.builders import make_status
 from mesos_py.testing.fake_master import FakeMaster
 from mesos_py.v1.scheduler_pb2 import Call, Event
-from tests.kit.sdk.scheduler_driver import PATIENCE_S, Recorder, drivers_on
+from tests.kit.sdk.scheduler_driver import TIMEOUT_S, Recorder, drivers_on
 
 pytestmark = pytest.mark.long
 
@@ -40,7 +40,7 @@ def test_timers_run_in_order_on_the_callback_thread(started):
     scheduler = Recorder(registered=registered)
     started(scheduler)
     [thread] = scheduler.threads
-    assert [fired.get(timeout=PATIENCE_S) for _ in "12"] == [("first", thread), ("second", thread)]
+    assert [fired.get(timeout=TIMEOUT_S) for _ in "12"] == [("first", thread), ("second", thread)]
 
 
 def test_stop_in_a_timer_tears_down_and_cancels_later_timers(master, started):
@@ -50,7 +50,7 @@ def test_stop_in_a_timer_tears_down_and_cancels_later_timers(master, started):
         driver.call_later(0, driver.stop)
         driver.call_later(0, fired.append, "late")
 
-    assert started(Recorder(registered=registered)).join(PATIENCE_S)
+    assert started(Recorder(registered=registered)).join(TIMEOUT_S)
     assert (master.calls[-1].type, fired) == (Call.TEARDOWN, [])
 
 
@@ -58,7 +58,7 @@ def test_exception_in_a_timer_is_raised_by_join(started):
     driver = started(Recorder())
     driver.call_later(0, divmod, 1, 0)
     with pytest.raises(ZeroDivisionError):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
 
 
 @pytest.mark.parametrize(
@@ -95,5 +95,5 @@ def test_removal_is_recognized_by_its_reason_or_an_older_masters_text(master, st
     driver = started(Recorder())
     master.end_with(Event(type=Event.ERROR, error=error))
     with pytest.raises(Refused) as raised:
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
     assert (type(raised.value), raised.value.code) == (kind, "refused")

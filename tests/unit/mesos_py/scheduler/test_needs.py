@@ -1,4 +1,4 @@
-"""What a framework needs, waits for, is guaranteed and is asked back, on the SDK's side."""
+"""The SDK's handling of needs, waiting work, guarantees and revocations."""
 
 import pytest
 
@@ -47,22 +47,22 @@ def test_too_many_needs_are_an_error():
         requests_of([("x", CPU, 1)] * 1001)
 
 
-def test_a_need_of_nothing_is_an_error_but_may_wait():
+def test_need_without_resources_is_valid_only_as_waiting_work():
     with pytest.raises(InvalidValue, match="must not be empty"):
         requests_of([("x", EMPTY, 1)])
     assert len(requests_of([("x", EMPTY, 1)], waiting=True)) == 1
 
 
-def test_an_agent_id_that_cannot_be_is_an_error():
+def test_need_with_an_invalid_agent_id_is_rejected():
     with pytest.raises(InvalidValue, match="agent_id"):
         requests_of([Need("x", CPU, agent_id="a/b")])
 
 
-def test_a_tuple_says_what_a_need_says():
+def test_tuple_is_equivalent_to_a_need():
     assert requests_of([("x", CPU, 2)]) == requests_of([Need("x", CPU, 2)])
 
 
-def test_all_that_a_need_says_is_on_the_wire():
+def test_request_carries_all_set_need_fields_and_omits_defaults():
     need = mesos_py.Need("x", CPU, 2, role="r", agent_id="a1", mandatory=True)
     (request,) = requests_of([need])
     assert (request.name, request.count, request.role) == ("x", 2, "r")
@@ -74,7 +74,7 @@ def test_all_that_a_need_says_is_on_the_wire():
 
 
 def requested(sess):
-    """The last REQUEST that is written: what is needed, and what only waits."""
+    """Return the names of the needs and of the waiting work in the last REQUEST."""
     call = [call for call in taken(sess) if call.type == Call.REQUEST][-1]
     items = call.request.requests
     return (
@@ -83,7 +83,7 @@ def requested(sess):
     )
 
 
-def test_needs_and_what_waits_are_stated_together_and_replaced_apart():
+def test_needs_and_waiting_work_are_sent_together_but_replaced_separately():
     sess = subscribed_session()
     sess.request([("a", CPU, 1)])
     sess.wait_for([("b", CPU, 1), ("c", CPU, 1)])
@@ -94,7 +94,7 @@ def test_needs_and_what_waits_are_stated_together_and_replaced_apart():
     assert requested(sess) == (["d"], [])
 
 
-def test_what_was_stated_already_is_not_said_again():
+def test_unchanged_needs_are_not_resent():
     sess = subscribed_session()
     for _ in range(2):
         sess.request([("a", CPU, 1)])
@@ -102,7 +102,7 @@ def test_what_was_stated_already_is_not_said_again():
     assert kinds(taken(sess)) == ["REQUEST", "REQUEST"]
 
 
-def test_together_they_are_not_too_many_and_then_nothing_has_changed():
+def test_exceeding_the_combined_need_count_raises_and_changes_nothing():
     sess = subscribed_session()
     sess.wait_for([("x", CPU, 1)] * 600)
     with pytest.raises(InvalidValue, match="including waiting work"):
@@ -110,14 +110,14 @@ def test_together_they_are_not_too_many_and_then_nothing_has_changed():
     assert len(sess.wants.requests) == 600
 
 
-def test_more_bytes_than_a_master_takes_are_an_error_and_then_nothing_has_changed():
+def test_oversized_needs_raise_and_change_nothing():
     sess = subscribed_session()
     with pytest.raises(MesosPyError, match="needs"):
         sess.request([("x" * 1024 * 1024, CPU, 1)])
     assert sess.wants.requests == []
 
 
-def test_both_are_stated_again_on_a_new_subscription_as_they_were_last():
+def test_latest_needs_and_waiting_work_are_resent_on_resubscribe():
     sess = subscribed_session()
     sess.request([("a", CPU, 1)])
     taken(sess)
@@ -128,8 +128,10 @@ def test_both_are_stated_again_on_a_new_subscription_as_they_were_last():
 
 
 @pytest.mark.parametrize("written", [True, False])
-def test_needs_that_were_taken_back_are_taken_back_on_the_next_subscription_too(written):
-    """The master has kept them meanwhile, and the words may have gone down with the link."""
+def test_withdrawal_of_needs_is_resent_on_resubscribe(written):
+    """Resend, because the master retains the needs and the withdrawal may have been lost with the
+    connection.
+    """
     sess = subscribed_session()
     sess.request([("a", CPU, 1)])
     taken(sess)
@@ -144,7 +146,7 @@ def test_needs_that_were_taken_back_are_taken_back_on_the_next_subscription_too(
     assert requested(sess) == ([], [])
 
 
-def test_needs_stated_by_a_standby_are_said_when_it_is_promoted():
+def test_needs_of_a_standby_are_sent_when_it_is_promoted():
     sess = make_session(standby=True, id={"value": "f1"})
     sess.opening()
     sess.receive([Event(type=Event.STANDBY)])
@@ -154,7 +156,7 @@ def test_needs_stated_by_a_standby_are_said_when_it_is_promoted():
     assert requested(sess) == (["a"], [])
 
 
-def test_the_answer_is_shown():
+def test_needs_event_is_delivered_to_the_scheduler():
     sess = subscribed_session()
     answer = Event(type=Event.NEEDS, needs=Event.Needs(admitted=False, message="no"))
     sess.receive([answer])
@@ -169,14 +171,14 @@ def guarantee(text):
     return Event(type=Event.GUARANTEE, guarantee=share)
 
 
-def test_the_newest_guarantee_counts_before_anybody_has_seen_it():
+def test_guaranteed_share_is_updated_before_events_are_consumed():
     sess = subscribed_session()
     sess.receive([guarantee("cpus:2"), guarantee("cpus:3")])
     assert sess.guaranteed_share == Resources.of(cpus=3)
     assert len(sess.take_items()) == 2
 
 
-def test_it_stays_over_a_lost_link_and_the_next_subscription_says_another():
+def test_guaranteed_share_survives_a_disconnect_until_resubscribe():
     sess = subscribed_session()
     sess.receive([guarantee("cpus:2")])
     sess.lost("gone")
@@ -190,7 +192,7 @@ def test_it_stays_over_a_lost_link_and_the_next_subscription_says_another():
 # ---- Given back -----------------------------------------------------------------------------
 
 
-def test_an_inverse_offer_is_about_one_thing_or_the_other():
+def test_asked_back_parses_revocations_and_ignores_maintenance_offers():
     asked = asked_back(make_asking_back("t1", "t2", resources=CPU, deadline_s=7.5, reason="why"))
     assert asked is not None
     assert (asked.task_ids, asked.resources, asked.deadline_s) == (("t1", "t2"), CPU, 7.5)
@@ -199,7 +201,7 @@ def test_an_inverse_offer_is_about_one_thing_or_the_other():
     assert asked_back(make_inverse_offer()) is None
 
 
-def test_what_is_asked_back_says_in_which_role_the_framework_holds_it():
+def test_asked_back_includes_the_allocation_role():
     offer = make_asking_back("t1", resources=CPU)
     offer.resources[0].allocation_info.role = "b"
     asked = asked_back(offer)
@@ -215,11 +217,11 @@ def test_what_is_asked_back_says_in_which_role_the_framework_holds_it():
         (TASK_KILLED, TaskStatus.REASON_AGENT_DRAINING, False),
     ],
 )
-def test_only_a_task_that_was_killed_for_its_room_was_preempted(state, reason, preempted):
+def test_is_preempted_requires_task_killed_with_the_preempted_reason(state, reason, preempted):
     assert is_preempted(make_status("t1", state, reason=reason)) is preempted
 
 
-def test_a_kill_without_a_reason_is_none():
+def test_kill_without_a_reason_is_not_a_preemption():
     assert not is_preempted(make_status("t1", TASK_KILLED))
 
 
@@ -227,7 +229,7 @@ def test_a_kill_without_a_reason_is_none():
 
 
 def late(*offer_ids):
-    """A session whose offers were rescinded before it answered."""
+    """Return a session whose offers were rescinded before it responded."""
     sess = subscribed_session(*(make_offer(offer_id) for offer_id in offer_ids))
     sess.receive([rescind(offer_id) for offer_id in offer_ids])
     return sess
@@ -238,21 +240,21 @@ def declined(sess):
     return [item.value for call in calls for item in call.decline.offer_ids]
 
 
-def test_a_late_launch_is_answered_here_and_the_master_hears_that_we_are_there():
+def test_launch_on_a_rescinded_offer_fails_locally_and_sends_a_decline():
     sess = late("o1")
     run(sess, "o1", make_task("t1"))
     assert [status.task_id.value for status in statuses(sess)] == ["t1"]
     assert declined(sess) == ["o1"]
 
 
-def test_a_late_decline_is_said_once():
+def test_decline_of_a_rescinded_offer_is_sent_once():
     sess = late("o1", "o2")
     for _ in range(2):
         sess.decline(["o1", "o2"], None)
     assert declined(sess) == ["o1", "o2"]
 
 
-def test_offers_of_an_earlier_stream_are_not_declined_on_this_one():
+def test_offers_from_a_previous_stream_are_not_declined():
     sess = late("o1")
     sess.lost("gone")
     subscribe(sess)
@@ -260,7 +262,7 @@ def test_offers_of_an_earlier_stream_are_not_declined_on_this_one():
     assert declined(sess) == []
 
 
-def test_an_offer_that_was_answered_before_it_was_rescinded_is_not_answered_again():
+def test_offer_declined_before_its_rescind_cannot_be_declined_again():
     sess = subscribed_session()
     sess.receive([offers(make_offer("o1")), heartbeat()])
     sess.decline(["o1"], None)

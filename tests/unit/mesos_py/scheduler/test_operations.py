@@ -1,4 +1,4 @@
-"""Operations on reservations through the SDK: made, sent, answered."""
+"""Reservation operations in the SDK: building, sending and status updates."""
 
 import pytest
 
@@ -47,7 +47,7 @@ def status_event(made):
 # ---- Made --------------------------------------------------------------------
 
 
-def test_what_is_reserved_names_role_principal_and_labels():
+def test_reserve_sets_role_principal_and_labels():
     labels = {"b": "2", "a": "1"}
     operation = reserve(TWO, "ads", principal="alice", labels=labels, operation_id="op")
     expected = amount(by("ads", "alice", labels), cpus=2)
@@ -56,13 +56,13 @@ def test_what_is_reserved_names_role_principal_and_labels():
     assert unreserve(expected) == reserving.unreserve(expected)
 
 
-def test_what_is_reserved_already_is_refined():
+def test_reserved_for_refines_an_existing_reservation():
     static = amount((Reservation("ads"),), cpus=2)
     stack = (Reservation("ads"), Reservation("ads/x", "dynamic"))
     assert reserved_for(static, "ads/x") == amount(stack, cpus=2)
 
 
-def test_what_was_reserved_is_found_again_by_role_and_labels():
+def test_reserved_in_filters_by_role_and_labels():
     labelled = reserved_for(TWO, "ads", principal="alice", labels={"for": "db", "a": "1"})
     other = reserved_for(Resources.of(cpus=1, ports=[(1, 9)]), "ads", labels={"for": "web"})
     refined = reserved_for(other, "ads/x", labels={"for": "db"})
@@ -87,7 +87,7 @@ def test_what_was_reserved_is_found_again_by_role_and_labels():
         (lambda: unreserve(amount((Reservation("ads"),), cpus=2)), InvalidResources),
     ],
 )
-def test_what_no_master_would_take_is_refused_here(make, error):
+def test_invalid_reserve_or_unreserve_is_rejected_locally(make, error):
     with pytest.raises(error):
         make()
 
@@ -95,14 +95,14 @@ def test_what_no_master_would_take_is_refused_here(make, error):
 # ---- Sent ------------------------------------------------------------------------
 
 
-def test_an_operation_alone_is_accepted_and_not_declined():
+def test_accept_with_only_a_reserve_is_sent_as_accept_not_decline():
     sess = subscribed_session(make_offer("o1"))
     sess.accept(["o1"], [reserve(TWO, "ads")], None)
     (call,) = taken(sess)
     assert call.accept.operations[0] == reserve(TWO, "ads")
 
 
-def test_on_an_offer_that_is_gone_each_gets_its_answer():
+def test_each_operation_on_a_rescinded_offer_fails_locally():
     sess = subscribed_session(make_offer("o1"))
     sess.receive([rescind("o1")])
     sess.take_items()
@@ -124,7 +124,7 @@ def test_on_an_offer_that_is_gone_each_gets_its_answer():
     assert statuses(sess) == []
 
 
-def test_questions_wait_for_a_link():
+def test_reconcile_operations_is_queued_until_resubscribed():
     sess = subscribed_session()
     sess.lost("cut")
     sess.say(Call.RECONCILE_OPERATIONS, reconcile_operations=Call.ReconcileOperations())
@@ -137,7 +137,7 @@ def test_questions_wait_for_a_link():
     ("asked", "agent_id"),
     [("op", ""), (OperationID(value="op"), ""), (("op", "a1"), "a1"), (status(), "a1")],
 )
-def test_operations_are_named_in_any_form(asked, agent_id):
+def test_operation_entries_accepts_ids_pairs_and_statuses(asked, agent_id):
     (entry,) = validation.operation_entries([asked])
     assert (entry.operation_id.value, entry.agent_id.value) == ("op", agent_id)
 
@@ -157,7 +157,7 @@ def started(master):
         yield start
 
 
-def test_an_outcome_is_acknowledged_when_the_scheduler_has_dealt_with_it(master, started):
+def test_operation_status_is_acknowledged_after_its_callback(master, started):
     scheduler = Recorder()
     started(scheduler)
     master.send(status_event(status()))
@@ -167,7 +167,7 @@ def test_an_outcome_is_acknowledged_when_the_scheduler_has_dealt_with_it(master,
     assert (done.operation_id.value, done.agent_id.value, done.uuid) == ("op", "a1", b"u" * 16)
 
 
-def test_a_scheduler_may_acknowledge_by_itself(master, started):
+def test_explicit_operation_ack_is_sent_only_for_statuses_with_a_uuid(master, started):
     scheduler = Recorder()
     driver = started(scheduler, implicit_acknowledgements=False)
     error = OperationStatus(operation_id=OperationID(value="no"), state=OPERATION_ERROR)
@@ -181,7 +181,7 @@ def test_a_scheduler_may_acknowledge_by_itself(master, started):
     assert call.acknowledge_operation_status.operation_id.value == "op"
 
 
-def test_it_is_told_who_acknowledges(master, started):
+def test_manual_operation_ack_raises_in_implicit_mode_but_reconcile_works(master, started):
     driver = started(Recorder())
     with pytest.raises(Conflict, match="implicit_acknowledgements=False"):
         driver.acknowledge_operation(status())

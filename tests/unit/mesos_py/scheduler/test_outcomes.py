@@ -26,16 +26,16 @@ from mesos_py.scheduler.outcomes import describe_status, has_ended, is_fault
         (TASK_UNREACHABLE, True, False),
     ],
 )
-def test_ends_and_whose_fault_they_may_be(state, ended, fault):
+def test_end_states_count_as_faults_unless_the_cluster_lost_the_task(state, ended, fault):
     status = TaskStatus(state=state)
     assert (has_ended(status), is_fault(status)) == (ended, fault)
 
 
-def test_what_runs_has_not_ended():
+def test_running_task_has_not_ended():
     assert not has_ended(TaskStatus(state=TASK_RUNNING))
 
 
-def test_a_reason_of_the_clusters_is_no_fault_and_another_is():
+def test_agent_draining_is_not_a_fault_but_a_command_failure_is():
     drained = TaskStatus(state=TASK_FAILED, reason=TaskStatus.REASON_AGENT_DRAINING)
     own = TaskStatus(state=TASK_FAILED, reason=TaskStatus.REASON_COMMAND_EXECUTOR_FAILED)
     assert not is_fault(drained)
@@ -43,5 +43,5 @@ def test_a_reason_of_the_clusters_is_no_fault_and_another_is():
 
 
 @pytest.mark.parametrize(("message", "words"), [("", "failed"), ("it is\n so", "failed: it is so")])
-def test_the_words_are_one_line(message, words):
+def test_status_description_is_a_single_line(message, words):
     assert describe_status(TaskStatus(state=TASK_FAILED, message=message)) == words

@@ -1,4 +1,4 @@
-"""The scheduler's session: subscriptions, offers, the end; without IO."""
+"""The scheduler's session, without I/O: subscriptions, offers and closing."""
 
 import pytest
 
@@ -41,7 +41,7 @@ from tests.kit.sdk.scheduler_session import (
 # ---- Subscription ------------------------------------------------------------
 
 
-def test_opening_is_one_subscribe_with_version_and_client():
+def test_first_call_is_subscribe_with_protocol_version_and_client():
     [call] = make_session(name="n").opening().calls
     assert call.type == Call.SUBSCRIBE
     assert not call.HasField("framework_id")
@@ -50,21 +50,21 @@ def test_opening_is_one_subscribe_with_version_and_client():
     assert (call.subscribe.protocol_version, call.subscribe.client) == (1, "test 1")
 
 
-def test_second_opening_carries_the_id_at_both_places():
+def test_resubscribe_carries_the_framework_id_in_call_and_framework_info():
     sess = subscribed_session()
     sess.lost("gone")
     [call] = sess.opening().calls
     assert call.framework_id.value == call.subscribe.framework_info.id.value == "f1"
 
 
-def test_streams_of_one_process_are_numbered_so_that_a_late_one_is_known():
+def test_subscribe_attempts_share_an_instance_id_and_have_increasing_numbers():
     sess = make_session()
     first, second = [sess.opening().calls[0].subscribe for _ in range(2)]
     assert first.instance == second.instance == "process 1"
     assert first.attempt < second.attempt
 
 
-def test_subscribed_is_shown_and_its_facts_are_kept():
+def test_subscribed_event_is_delivered_and_updates_the_session_state():
     sess = make_session()
     subscribe(
         sess,
@@ -79,7 +79,7 @@ def test_subscribed_is_shown_and_its_facts_are_kept():
     assert sess.guaranteed_share == Resources.of(cpus=2)
 
 
-def test_master_that_names_no_heartbeat_or_a_strange_share_is_taken_as_the_default():
+def test_missing_heartbeat_interval_and_invalid_share_fall_back_to_defaults():
     bad = Resources.of(cpus=1).to_proto()[0]
     odd = type(bad)()
     odd.CopyFrom(bad)
@@ -89,7 +89,7 @@ def test_master_that_names_no_heartbeat_or_a_strange_share_is_taken_as_the_defau
     assert sess.guaranteed_share == EMPTY
 
 
-def test_error_is_final():
+def test_error_event_is_fatal_to_the_session():
     sess = subscribed_session()
     sess.receive([Event(type=Event.ERROR, error=Event.Error(message="Framework failed over"))])
     assert isinstance(sess.fatal, Refused)
@@ -104,7 +104,7 @@ def test_error_is_final():
         ("refused", Refused),
     ],
 )
-def test_refusal_before_the_subscription_is_final(code, kind):
+def test_refused_subscribe_is_fatal_with_the_matching_error_type(code, kind):
     sess = make_session()
     sess.opening()
     refused = Event.Refused(call=Call.SUBSCRIBE, code=code, field="f", value="v", message="no")
@@ -113,7 +113,7 @@ def test_refusal_before_the_subscription_is_final(code, kind):
     assert "no" in str(sess.fatal)
 
 
-def test_refusal_of_a_later_call_is_shown():
+def test_refusal_of_a_later_call_is_delivered_and_not_fatal():
     sess = subscribed_session()
     refused = Event(type=Event.REFUSED, refused=Event.Refused(call=Call.REQUEST, message="no"))
     sess.receive([refused])
@@ -121,14 +121,14 @@ def test_refusal_of_a_later_call_is_shown():
     assert sess.fatal is None
 
 
-def test_event_of_a_later_protocol_is_counted_and_passed_over():
+def test_unknown_event_type_is_counted_and_skipped():
     sess = subscribed_session()
     sess.receive([Event(type=LATER)])
     assert sess.take_items() == []
     assert sess.ignored == 1
 
 
-def test_loss_is_shown_once_and_only_after_a_subscription():
+def test_disconnect_is_reported_once_and_only_after_subscribing():
     sess = make_session()
     sess.opening()
     sess.lost("refused")
@@ -140,7 +140,7 @@ def test_loss_is_shown_once_and_only_after_a_subscription():
     assert sess.take_items() == [Disconnected("cut")]
 
 
-def test_nothing_is_written_before_the_subscription():
+def test_calls_are_not_sent_before_subscribed():
     sess = make_session()
     sess.opening()
     sess.kill(Call.Kill(task_id=TaskID(value="t1")))
@@ -151,7 +151,7 @@ def test_nothing_is_written_before_the_subscription():
 # ---- Accept and decline ------------------------------------------------------
 
 
-def test_launch_goes_out_with_the_agent_filled_in_and_the_callers_task_untouched():
+def test_launch_fills_in_the_agent_id_without_changing_the_callers_task():
     sess = subscribed_session(make_offer("o1", "a1"))
     task = make_task("t1")
     run(sess, "o1", task, filters=Filters(refuse_seconds=1))
@@ -164,7 +164,7 @@ def test_launch_goes_out_with_the_agent_filled_in_and_the_callers_task_untouched
     assert not task.HasField("agent_id")
 
 
-def test_launch_of_no_tasks_declines():
+def test_launch_without_tasks_is_sent_as_a_decline():
     sess = subscribed_session(make_offer("o1"))
     run(sess, "o1", filters=Filters(refuse_seconds=9))
     [call] = taken(sess)
@@ -192,7 +192,7 @@ def test_unknown_offer_is_an_error_naming_it(call):
 
 
 @pytest.mark.parametrize("first", ["accepted", "declined"])
-def test_offer_used_twice_is_an_error_saying_how_it_was_used(first):
+def test_reused_offer_error_states_whether_it_was_accepted_or_declined(first):
     sess = subscribed_session(make_offer("o1"))
     if first == "accepted":
         run(sess, "o1", make_task("t1"))
@@ -218,7 +218,7 @@ def test_offers_of_two_roles_are_an_error():
 
 
 @pytest.mark.parametrize("short", ["o1", "o2"])
-def test_offers_for_short_tasks_and_for_any_are_an_error(short):
+def test_combining_short_and_regular_offers_is_an_error(short):
     offers = [make_offer("o1"), make_offer("o2")]
     for offer in offers:
         if offer.id.value == short:
@@ -256,7 +256,7 @@ def test_launch_over_the_message_limit_is_an_error_and_the_offer_stays_usable():
     assert kinds(taken(sess)) == ["ACCEPT"]
 
 
-def test_rescinded_offer_yields_lost_tasks_at_once_without_a_uuid():
+def test_launch_on_a_rescinded_offer_yields_task_lost_without_a_uuid():
     sess = subscribed_session(make_offer("o1"))
     sess.receive([rescind("o1")])
     sess.take_items()
@@ -271,7 +271,7 @@ def test_rescinded_offer_yields_lost_tasks_at_once_without_a_uuid():
     assert kinds(taken(sess)) == ["DECLINE"]
 
 
-def test_a_task_for_a_gone_offer_may_name_its_agent():
+def test_lost_status_for_a_rescinded_offer_keeps_the_tasks_agent_id():
     sess = subscribed_session(make_offer("o1", "a1"))
     sess.receive([rescind("o1")])
     sess.take_items()
@@ -280,14 +280,14 @@ def test_a_task_for_a_gone_offer_may_name_its_agent():
     assert (status.task_id.value, status.agent_id.value) == ("t1", "a1")
 
 
-def test_partition_aware_frameworks_get_dropped_in_place_of_lost():
+def test_partition_aware_framework_gets_task_dropped_for_a_rescinded_offer():
     sess = subscribed_session(make_offer("o1"), capabilities=[PARTITION_AWARE])
     sess.receive([rescind("o1")])
     run(sess, "o1", make_task("t1"))
     assert statuses(sess)[0].state == TASK_DROPPED
 
 
-def test_live_offers_beside_a_gone_one_are_given_back_without_a_filter():
+def test_valid_offer_accepted_with_a_stale_one_is_declined_without_a_filter():
     sess = subscribed_session(make_offer("o1"))
     sess.lost("gone")
     subscribe(sess)
@@ -299,7 +299,7 @@ def test_live_offers_beside_a_gone_one_are_given_back_without_a_filter():
     assert call.decline.filters.refuse_seconds == 0
 
 
-def test_other_operations_on_a_gone_offer_are_refused_aloud():
+def test_reserve_on_a_rescinded_offer_yields_a_refused_event():
     sess = subscribed_session(make_offer("o1"))
     sess.receive([rescind("o1")])
     sess.take_items()
@@ -313,7 +313,7 @@ def test_other_operations_on_a_gone_offer_are_refused_aloud():
     )
 
 
-def test_launch_on_offers_of_a_dead_subscription_is_answered_here():
+def test_launch_on_an_offer_from_an_ended_subscription_fails_locally():
     sess = subscribed_session(make_offer("o1"))
     sess.lost("cut")
     subscribe(sess)
@@ -323,7 +323,7 @@ def test_launch_on_offers_of_a_dead_subscription_is_answered_here():
     assert taken(sess) == []
 
 
-def test_decline_of_an_offer_of_an_earlier_subscription_is_passed_over():
+def test_decline_skips_offers_from_an_earlier_subscription():
     sess = subscribed_session(make_offer("o1"))
     sess.lost("gone")
     subscribe(sess)
@@ -335,7 +335,7 @@ def test_decline_of_an_offer_of_an_earlier_subscription_is_passed_over():
     assert taken(sess) == []
 
 
-def test_launch_that_was_not_written_when_the_link_broke_is_lost_aloud():
+def test_launch_unsent_at_a_disconnect_is_reported_as_task_lost():
     sess = subscribed_session(make_offer("o1"))
     run(sess, "o1", make_task("t1"))
     sess.lost("cut")
@@ -350,7 +350,7 @@ def test_launch_that_was_not_written_when_the_link_broke_is_lost_aloud():
 # ---- End ---------------------------------------------------------------------
 
 
-def test_teardown_comes_after_what_waits_and_nothing_after_it():
+def test_teardown_follows_queued_calls_and_later_calls_are_dropped():
     sess = subscribed_session()
     kill(sess, "t1")
     sess.close(teardown=True)
@@ -358,7 +358,7 @@ def test_teardown_comes_after_what_waits_and_nothing_after_it():
     assert kinds(taken(sess)) == ["KILL", "TEARDOWN"]
 
 
-def test_teardown_without_a_link_is_all_that_the_next_one_says():
+def test_teardown_while_disconnected_is_the_only_call_after_resubscribe():
     sess = subscribed_session()
     kill(sess, "t1")
     sess.lost("cut")
@@ -369,7 +369,7 @@ def test_teardown_without_a_link_is_all_that_the_next_one_says():
     assert sess.take_items() == []
 
 
-def test_closed_session_sends_no_more_but_what_was_queued():
+def test_closed_session_sends_only_already_queued_calls():
     sess = subscribed_session()
     kill(sess, "t1")
     sess.close(teardown=False)
@@ -378,7 +378,7 @@ def test_closed_session_sends_no_more_but_what_was_queued():
 
 
 @pytest.mark.long
-def test_gone_offers_are_remembered_for_a_while_only():
+def test_history_of_stale_offers_is_bounded():
     sess = subscribed_session(*[make_offer(f"o{n}") for n in range(10_001)])
     sess.lost("cut")
     subscribe(sess)
@@ -389,7 +389,7 @@ def test_gone_offers_are_remembered_for_a_while_only():
         run(sess, "o0", make_task("t2"))
 
 
-def test_finished_task_is_terminal_for_its_kill():
+def test_kill_is_not_resent_after_the_task_finishes():
     sess = subscribed_session()
     kill(sess, "t1")
     sess.receive([update(make_status("t1", TASK_FINISHED))])

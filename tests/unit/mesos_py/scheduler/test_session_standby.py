@@ -1,4 +1,4 @@
-"""The scheduler's session while it stands by: what it says, keeps and answers."""
+"""The scheduler's session as a standby: the calls that it sends, queues and refuses."""
 
 import pytest
 
@@ -50,7 +50,7 @@ def refusals(sess):
     ]
 
 
-def test_it_asks_to_stand_by_and_says_whether_it_was_active():
+def test_subscribe_sets_standby_and_reports_whether_it_was_active():
     sess = standby_session()
     first = sess.opening().calls[0].subscribe
     assert (first.standby, first.was_active) == (True, False)
@@ -62,13 +62,13 @@ def test_it_asks_to_stand_by_and_says_whether_it_was_active():
     assert not sess.opening().calls[0].subscribe.was_active
 
 
-def test_one_that_does_not_stand_by_says_nothing_of_it():
+def test_non_standby_subscribe_omits_the_standby_fields():
     subscribe = make_session().opening().calls[0].subscribe
     assert not subscribe.HasField("standby")
     assert not subscribe.HasField("was_active")
 
 
-def test_standby_is_shown_again_with_each_place_and_is_no_subscription():
+def test_each_standby_event_is_delivered_and_the_session_stays_unsubscribed():
     sess = standby_session()
     stand_by(sess, ahead=1, heartbeat_interval_seconds=3)
     sess.receive([standby(0)])
@@ -79,7 +79,7 @@ def test_standby_is_shown_again_with_each_place_and_is_no_subscription():
     assert sess.heartbeat_s == 3
 
 
-def test_promotion_is_an_ordinary_subscription():
+def test_promoted_standby_is_subscribed_and_can_launch_tasks():
     sess = standby_session()
     stand_by(sess)
     promote(sess)
@@ -90,7 +90,7 @@ def test_promotion_is_an_ordinary_subscription():
     assert kinds(taken(sess)) == ["ACCEPT"]
 
 
-def test_the_loss_of_a_place_is_told_like_that_of_a_subscription():
+def test_standby_disconnect_is_reported_to_the_scheduler():
     sess = standby_session()
     stand_by(sess)
     sess.take_items()
@@ -114,7 +114,7 @@ def test_the_loss_of_a_place_is_told_like_that_of_a_subscription():
         (lambda s: s.message(Call.Message()), ("MESSAGE", "agent_id", "")),
     ],
 )
-def test_a_call_made_while_standing_by_is_answered_and_not_kept(call, expected):
+def test_call_made_as_a_standby_is_refused_and_not_queued(call, expected):
     sess = standby_session()
     stand_by(sess)
     call(sess)
@@ -123,7 +123,7 @@ def test_a_call_made_while_standing_by_is_answered_and_not_kept(call, expected):
     assert taken(sess) == []
 
 
-def test_a_launch_while_standing_by_is_answered_with_its_status():
+def test_launch_as_a_standby_yields_task_lost():
     sess = subscribe(standby_session(), "fw")
     sess.receive([offers(make_offer("o1"))])
     sess.lost("gone")
@@ -133,7 +133,7 @@ def test_a_launch_while_standing_by_is_answered_with_its_status():
     assert (status.task_id.value, status.state) == ("t1", TASK_LOST)
 
 
-def test_acknowledgements_while_standing_by_are_left_to_the_active_instance():
+def test_acknowledgement_as_a_standby_is_sent_only_if_the_update_is_resent():
     sess = standby_session()
     stand_by(sess)
     status = make_status("t1", TASK_FINISHED)
@@ -141,13 +141,13 @@ def test_acknowledgements_while_standing_by_are_left_to_the_active_instance():
     assert refusals(sess) == []
     promote(sess)
     assert taken(sess) == []
-    # The agent has it still: it was not acknowledged by the other instance either.
+    # The agent resends the update, because the other instance did not acknowledge it either.
     sess.receive([update(status)])
     assert kinds(taken(sess)) == ["ACKNOWLEDGE"]
     assert statuses(sess) == []
 
 
-def test_what_waited_for_a_subscription_is_answered_when_another_is_active():
+def test_queued_calls_are_refused_when_the_instance_becomes_a_standby():
     sess = subscribe(standby_session(), "fw")
     kill(sess, "written")
     taken(sess)
@@ -167,7 +167,7 @@ def test_what_waited_for_a_subscription_is_answered_when_another_is_active():
     assert taken(sess) == []
 
 
-def test_a_refusal_by_the_master_while_standing_by_is_shown_and_ends_nothing():
+def test_master_refusal_to_a_standby_is_delivered_and_not_fatal():
     sess = standby_session()
     stand_by(sess)
     refused = Event.Refused(call=Call.KILL, code="refused", field="type", value="KILL")
@@ -176,7 +176,7 @@ def test_a_refusal_by_the_master_while_standing_by_is_shown_and_ends_nothing():
     assert sess.fatal is None
 
 
-def test_launches_in_doubt_are_asked_for_after_promotion_only():
+def test_unconfirmed_launches_are_reconciled_only_after_promotion():
     sess = subscribe(standby_session(), "fw")
     sess.receive([offers(make_offer("o1"))])
     run(sess, "o1", make_task("t1"))
@@ -200,7 +200,7 @@ def test_launches_in_doubt_are_asked_for_after_promotion_only():
     ],
 )
 @pytest.mark.parametrize("waits", [False, True])
-def test_state_that_changed_since_the_stream_began_is_stated_when_it_is_active(change, waits):
+def test_suppression_or_filter_change_after_subscribe_is_sent_on_promotion(change, waits):
     sess = standby_session()
     sess.opening()
     if waits:
@@ -213,10 +213,10 @@ def test_state_that_changed_since_the_stream_began_is_stated_when_it_is_active(c
     assert call.framework_id.value == "fw"
     sess.lost("gone")
     subscribe(sess, "fw")
-    assert taken(sess) == []  # SUBSCRIBE has said it
+    assert taken(sess) == []  # included in SUBSCRIBE
 
 
-def test_a_kill_that_was_refused_is_not_said_again_after_promotion():
+def test_kill_refused_as_a_standby_is_not_resent_after_promotion():
     sess = standby_session()
     stand_by(sess)
     kill(sess, "t1")
@@ -226,7 +226,7 @@ def test_a_kill_that_was_refused_is_not_said_again_after_promotion():
     assert taken(sess) == []
 
 
-def test_teardown_that_finds_another_instance_active_is_given_up():
+def test_teardown_is_abandoned_if_another_instance_is_active():
     sess = subscribe(standby_session(), "fw")
     sess.lost("gone")
     sess.close(teardown=True)

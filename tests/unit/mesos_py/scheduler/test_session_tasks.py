@@ -1,4 +1,4 @@
-"""The scheduler's session: tasks, acknowledgements, kills, wants; without IO."""
+"""The scheduler's session, without I/O: tasks, acknowledgements, kills and offer preferences."""
 
 import pytest
 
@@ -36,20 +36,20 @@ from tests.kit.sdk.scheduler_session import (
 # ---- Launches in doubt -------------------------------------------------------
 
 
-def test_launch_that_was_written_before_the_link_broke_is_asked_for():
+def test_launch_sent_before_a_disconnect_is_reconciled_at_the_next_heartbeat():
     sess = subscribed_session(make_offer("o1", "a1"))
     run(sess, "o1", make_task("t1"))
     taken(sess)
     sess.lost("cut")
     subscribe(sess)
-    assert taken(sess) == []  # agents may still have to come back
+    assert taken(sess) == []  # agents may yet re-register
     sess.receive([heartbeat()])
     [call] = taken(sess)
     [asked] = call.reconcile.tasks
     assert (asked.task_id.value, asked.agent_id.value) == ("t1", "a1")
 
 
-def test_launch_in_doubt_is_asked_for_until_something_is_heard_of_it():
+def test_unconfirmed_launch_is_reconciled_until_a_status_arrives():
     sess = subscribed_session(make_offer("o1", "a1"))
     run(sess, "o1", make_task("t1"))
     taken(sess)
@@ -61,7 +61,7 @@ def test_launch_in_doubt_is_asked_for_until_something_is_heard_of_it():
     assert taken(sess) == []
 
 
-def test_task_that_has_reported_is_not_in_doubt():
+def test_task_with_a_status_is_not_reconciled_after_a_reconnect():
     sess = subscribed_session(make_offer("o1"))
     run(sess, "o1", make_task("t1"))
     taken(sess)
@@ -75,7 +75,7 @@ def test_task_that_has_reported_is_not_in_doubt():
 # ---- Updates and acknowledgements --------------------------------------------
 
 
-def test_acknowledgement_repeats_agent_task_and_uuid():
+def test_acknowledgement_carries_the_agent_id_task_id_and_uuid():
     sess = subscribed_session()
     status = make_status("t1", agent_id="a1")
     sess.receive([update(status)])
@@ -93,7 +93,7 @@ def test_status_without_a_uuid_is_not_acknowledged():
     assert taken(sess) == []
 
 
-def test_update_that_comes_again_after_its_acknowledgement_is_acknowledged_again_only():
+def test_duplicate_update_is_acknowledged_again_but_not_redelivered():
     sess = subscribed_session()
     status = make_status("t1")
     sess.receive([update(status)])
@@ -105,7 +105,7 @@ def test_update_that_comes_again_after_its_acknowledgement_is_acknowledged_again
     assert kinds(taken(sess)) == ["ACKNOWLEDGE"]
 
 
-def test_same_after_a_new_subscription_since_the_acknowledgement_may_have_been_lost():
+def test_duplicate_update_after_resubscribe_is_acknowledged_not_redelivered():
     sess = subscribed_session()
     status = make_status("t1")
     sess.receive([update(status)])
@@ -119,7 +119,7 @@ def test_same_after_a_new_subscription_since_the_acknowledgement_may_have_been_l
     assert kinds(taken(sess)) == ["ACKNOWLEDGE"]
 
 
-def test_update_that_still_waits_for_its_callback_is_not_shown_twice():
+def test_duplicate_of_an_update_awaiting_its_callback_is_dropped():
     sess = subscribed_session()
     status = make_status("t1")
     sess.receive([update(status), update(status)])
@@ -127,7 +127,7 @@ def test_update_that_still_waits_for_its_callback_is_not_shown_twice():
     assert taken(sess) == []
 
 
-def test_explicit_acknowledgements_let_an_unacknowledged_update_come_again():
+def test_unacknowledged_update_is_redelivered_in_explicit_ack_mode():
     sess = subscribed_session(implicit=False)
     status = make_status("t1")
     sess.receive([update(status)])
@@ -135,7 +135,7 @@ def test_explicit_acknowledgements_let_an_unacknowledged_update_come_again():
     assert len(statuses(sess)) == 2
 
 
-def test_acknowledgement_made_without_a_link_waits_for_the_next():
+def test_acknowledgement_while_disconnected_is_sent_after_resubscribe():
     sess = subscribed_session()
     status = make_status("t1")
     sess.receive([update(status)])
@@ -158,7 +158,7 @@ def test_acknowledgements_of_a_batch_go_out_in_one_message():
 # ---- Kills and what else is kept ---------------------------------------------
 
 
-def test_kill_is_said_again_on_a_new_subscription_until_the_task_has_ended():
+def test_kill_is_resent_on_each_resubscribe_until_the_task_terminates():
     sess = subscribed_session()
     kill(sess, "t1")
     assert kinds(taken(sess)) == ["KILL"]
@@ -172,7 +172,7 @@ def test_kill_is_said_again_on_a_new_subscription_until_the_task_has_ended():
     assert taken(sess) == []
 
 
-def test_running_does_not_settle_a_kill_but_unknown_does():
+def test_kill_is_resent_after_task_running_but_not_after_task_unknown():
     sess = subscribed_session()
     kill(sess, "t1")
     taken(sess)
@@ -186,7 +186,7 @@ def test_running_does_not_settle_a_kill_but_unknown_does():
     assert taken(sess) == []
 
 
-def test_kill_of_an_earlier_task_does_not_hit_a_new_one_with_its_id():
+def test_old_kill_is_not_resent_for_a_new_task_with_the_same_id():
     sess = subscribed_session(make_offer("o1"))
     kill(sess, "t1")
     run(sess, "o1", make_task("t1"))
@@ -196,7 +196,7 @@ def test_kill_of_an_earlier_task_does_not_hit_a_new_one_with_its_id():
     assert taken(sess) == []
 
 
-def test_refused_kill_is_not_said_again():
+def test_refused_kill_is_not_resent():
     sess = subscribed_session()
     kill(sess, "t1")
     taken(sess)
@@ -207,7 +207,7 @@ def test_refused_kill_is_not_said_again():
     assert taken(sess) == []
 
 
-def test_calls_made_without_a_link_are_sent_later_in_order():
+def test_calls_made_while_disconnected_are_sent_later_in_order():
     sess = make_session()
     kill(sess, "t1")
     sess.reconcile(["t2"])
@@ -217,7 +217,7 @@ def test_calls_made_without_a_link_are_sent_later_in_order():
     assert kinds(taken(sess)) == ["KILL", "RECONCILE", "KILL", "SHUTDOWN"]
 
 
-def test_calls_that_were_queued_when_the_link_broke_are_sent_later():
+def test_calls_queued_at_a_disconnect_are_sent_after_resubscribe():
     sess = subscribed_session()
     sess.reconcile([])
     kill(sess, "t1")
@@ -226,7 +226,7 @@ def test_calls_that_were_queued_when_the_link_broke_are_sent_later():
     assert kinds(taken(sess)) == ["RECONCILE", "KILL"]
 
 
-def test_calls_kept_are_bounded_and_acknowledgements_are_what_may_be_dropped(monkeypatch):
+def test_full_call_queue_rejects_kills_and_drops_acknowledgements(monkeypatch):
     monkeypatch.setattr(session, "MAX_KEPT", 3)
     sess = make_session()
     for n in range(3):
@@ -238,7 +238,7 @@ def test_calls_kept_are_bounded_and_acknowledgements_are_what_may_be_dropped(mon
     assert len(taken(sess)) == 3
 
 
-def test_a_link_that_is_lost_under_more_calls_than_are_kept_loses_none_of_them(monkeypatch):
+def test_disconnect_keeps_all_queued_calls_even_beyond_the_queue_limit(monkeypatch):
     monkeypatch.setattr(session, "MAX_KEPT", 3)
     sess = subscribed_session()
     for n in range(5):
@@ -255,7 +255,7 @@ def test_a_link_that_is_lost_under_more_calls_than_are_kept_loses_none_of_them(m
     assert "SHUTDOWN" in kinds(calls)
 
 
-def test_message_without_a_link_is_refused_aloud():
+def test_message_while_disconnected_yields_a_refused_event():
     sess = make_session()
     sess.message(Call.Message(data=b"x"))
     [item] = sess.take_items()
@@ -280,13 +280,13 @@ def test_batches_are_bounded_in_bytes_and_in_number():
     assert [len(sess.take_calls(max_calls=2).calls) for _ in range(3)] == [2, 2, 1]
 
 
-def test_long_reconciliation_is_split():
+def test_large_reconcile_is_split_into_calls_of_1000_tasks():
     sess = subscribed_session()
     sess.reconcile([f"t{n}" for n in range(2500)])
     assert [len(call.reconcile.tasks) for call in taken(sess)] == [1000, 1000, 500]
 
 
-def test_reconciliation_of_everything_is_one_empty_call():
+def test_implicit_reconciliation_is_one_call_without_tasks():
     sess = subscribed_session()
     sess.reconcile([])
     [call] = taken(sess)
@@ -297,7 +297,7 @@ def test_reconciliation_of_everything_is_one_empty_call():
 # ---- Wants -------------------------------------------------------------------
 
 
-def test_suppression_is_stated_anew_in_the_next_subscription():
+def test_suppressed_roles_are_included_in_the_resubscribe():
     sess = subscribed_session(roles=["a", "b"])
     sess.set_needs_offers(False, "a")
     [call] = taken(sess)
@@ -307,28 +307,28 @@ def test_suppression_is_stated_anew_in_the_next_subscription():
     assert list(opening.subscribe.suppressed_roles) == ["a"]
 
 
-def test_suppressing_twice_is_said_once_and_reviving_every_time():
+def test_repeated_suppress_is_sent_once_but_revive_is_sent_every_time():
     sess = subscribed_session()
     sess.set_needs_offers(False, None)
     sess.set_needs_offers(False, None)
     sess.set_needs_offers(True, None)
-    sess.set_needs_offers(True, None)  # also clears refusals
+    sess.set_needs_offers(True, None)  # also clears filters
     assert kinds(taken(sess)) == ["SUPPRESS", "REVIVE", "REVIVE"]
 
 
-def test_suppression_before_the_first_subscription_is_part_of_it():
+def test_suppression_before_subscribing_is_included_in_subscribe():
     sess = make_session()
     sess.set_needs_offers(False, None)
     [opening] = sess.opening().calls
     assert list(opening.subscribe.suppressed_roles) == ["*"]
 
 
-def test_foreign_role_is_an_error():
+def test_reviving_a_role_the_framework_lacks_is_an_error():
     with pytest.raises(InvalidValue, match="roles: 'c'"):
         make_session(roles=["a"]).set_needs_offers(True, ["a", "c"])
 
 
-def test_needs_are_stated_anew_and_only_when_they_change():
+def test_needs_are_sent_only_on_change_and_on_resubscribe():
     sess = subscribed_session()
     needs = [("map", Resources.of(cpus=1), 3)]
     sess.request(needs)
@@ -344,7 +344,7 @@ def test_needs_are_stated_anew_and_only_when_they_change():
     assert not call.request.requests
     sess.lost("cut")
     subscribe(sess)
-    # None are needed any more: the master may not have heard that.
+    # The withdrawal is resent, because the master may not have received it.
     [call] = taken(sess)
     assert not call.request.requests
 
@@ -362,7 +362,7 @@ def test_filters_go_out_at_once_and_with_each_subscription():
     assert call.update_framework.framework_info.id.value == "f1"
 
 
-def test_cleared_filters_are_gone():
+def test_cleared_filters_are_omitted_from_update_framework():
     sess = subscribed_session()
     sess.set_filters(["h1"], Resources.of(cpus=2), None)
     sess.set_filters(None, None, None)
@@ -371,7 +371,7 @@ def test_cleared_filters_are_gone():
     assert not call.update_framework.framework_info.offer_filters
 
 
-def test_wrong_filters_change_nothing():
+def test_invalid_filters_raise_and_keep_the_previous_ones():
     sess = subscribed_session()
     sess.set_filters(["h1"], None, None)
     taken(sess)
@@ -384,7 +384,7 @@ def test_wrong_filters_change_nothing():
     assert groups[0].attribute_constraints[0].predicate.text_equals.value == "h1"
 
 
-def test_update_of_the_framework_keeps_its_id_and_refuses_what_is_fixed():
+def test_update_framework_keeps_the_id_and_rejects_a_changed_user():
     sess = subscribed_session(name="n")
     sess.update_framework(validation.complete_framework(make_framework("m"), "user-1", "host-0"))
     [call] = taken(sess)
@@ -395,7 +395,7 @@ def test_update_of_the_framework_keeps_its_id_and_refuses_what_is_fixed():
         sess.update_framework(other)
 
 
-def test_framework_over_the_limit_is_an_error():
+def test_framework_info_over_the_call_size_limit_is_an_error():
     with pytest.raises(TooLarge):
         make_session(name="n" * 1000, max_call_bytes=1500)
 
@@ -403,7 +403,7 @@ def test_framework_over_the_limit_is_an_error():
 # ---- Written, and perhaps not arrived -------------------------------------------
 
 
-def test_a_question_that_was_written_just_before_the_loss_is_asked_again():
+def test_reconcile_sent_just_before_a_disconnect_is_resent():
     sess = subscribed_session()
     sess.reconcile(["t1"])
     asked = taken(sess)
@@ -412,7 +412,7 @@ def test_a_question_that_was_written_just_before_the_loss_is_asked_again():
     assert taken(sess) == asked
     sess.lost("gone")
     subscribe(sess)
-    assert taken(sess) == asked  # nor does this one say that it has arrived
+    assert taken(sess) == asked  # delivery is still not confirmed
 
 
 @pytest.mark.parametrize(
@@ -422,8 +422,8 @@ def test_a_question_that_was_written_just_before_the_loss_is_asked_again():
         make_status("t1", TASK_FINISHED),
     ],
 )
-def test_a_question_that_was_answered_or_whose_task_has_ended_is_not_asked_again(answer):
-    """A master that has forgotten the task would say that it is gone."""
+def test_reconcile_is_not_resent_for_an_answered_or_terminal_task(answer):
+    """Avoid asking a master that has forgotten the task, which would report it as gone."""
     sess = subscribed_session()
     sess.reconcile(["t1", "t2"])
     sess.reconcile(["t1"])
@@ -435,7 +435,7 @@ def test_a_question_that_was_answered_or_whose_task_has_ended_is_not_asked_again
     assert [task.task_id.value for task in again.reconcile.tasks] == ["t2"]
 
 
-def test_a_question_about_a_task_of_which_older_news_came_is_asked_again():
+def test_reconcile_is_resent_if_only_a_regular_update_arrived():
     sess = subscribed_session()
     sess.reconcile(["t1"])
     asked = taken(sess)
@@ -445,7 +445,7 @@ def test_a_question_about_a_task_of_which_older_news_came_is_asked_again():
     assert taken(sess) == asked
 
 
-def test_a_question_about_everything_is_asked_again_whatever_came():
+def test_implicit_reconcile_is_resent_even_if_updates_arrived():
     sess = subscribed_session()
     sess.reconcile([])
     asked = taken(sess)
@@ -455,7 +455,7 @@ def test_a_question_about_everything_is_asked_again_whatever_came():
     assert taken(sess) == asked
 
 
-def test_a_question_of_long_ago_has_arrived():
+def test_reconcile_sent_long_before_a_disconnect_is_not_resent():
     sess = subscribed_session()
     sess.reconcile(["t1"])
     taken(sess)
@@ -465,7 +465,7 @@ def test_a_question_of_long_ago_has_arrived():
     assert taken(sess) == []
 
 
-def test_a_shutdown_that_may_not_have_arrived_is_told_and_not_repeated():
+def test_possibly_lost_shutdown_is_reported_and_not_resent():
     sess = subscribed_session()
     sess.say(Call.SHUTDOWN, shutdown=Call.Shutdown(executor_id=ExecutorID(value="e1")))
     taken(sess)

@@ -1,4 +1,4 @@
-"""What the text that names a master says of the way to talk to it."""
+"""Selection of the transport from the master address string."""
 
 import base64
 
@@ -18,20 +18,20 @@ def kind_of(dial):
 
 
 @pytest.mark.parametrize("text", ["h:5060", "h:5060,i:5060"])
-def test_addresses_are_of_grpc(text):
+def test_plain_addresses_select_the_grpc_transport(text):
     detector, dial = transports.parse(text)
     assert isinstance(detector, StandaloneDetector)
     assert kind_of(dial) is RpcLine
 
 
-def test_a_detector_finds_masters_of_ours():
+def test_custom_detector_selects_the_grpc_transport():
     given = StandaloneDetector([Address("h", 1)])
     detector, dial = transports.parse(given)
     assert (detector, kind_of(dial)) == (given, RpcLine)
 
 
 @pytest.mark.parametrize("text", ["http://h:5050", " HTTP://h:5050/ ", "http://h:5050,i:5050"])
-async def test_http_is_said(text):
+async def test_http_url_selects_the_http_transport(text):
     detector, dial = transports.parse(text)
     assert await detector.leader() == Address("h", 5050)
     line = dial(Address("h", 5050))
@@ -43,7 +43,7 @@ async def test_http_is_said(text):
 @pytest.mark.parametrize(
     ("prefix", "kind"), [("", RpcLine), ("http+", HttpLine), ("https+", HttpLine)]
 )
-def test_the_leader_is_found_by_zookeeper_for_both(scheme, prefix, kind):
+def test_zookeeper_url_works_with_both_grpc_and_http_transports(scheme, prefix, kind):
     identity = Identity(use_tls=True)
     detector, dial = transports.parse(f"{prefix}{scheme}://me:pw@z/mesos", identity)
     assert isinstance(detector, ZooKeeperDetector)
@@ -52,7 +52,7 @@ def test_the_leader_is_found_by_zookeeper_for_both(scheme, prefix, kind):
     assert kind_of(dial) is kind
 
 
-async def test_credentials_go_with_each_call():
+async def test_url_credentials_become_a_basic_authorization_header():
     _, dial = transports.parse("http://me:hunter2@h:5050")
     line = dial(Address("h", 5050))
     assert isinstance(line, HttpLine)
@@ -77,7 +77,7 @@ async def test_credentials_go_with_each_call():
         "me:hunter2@h:5050",
     ],
 )
-def test_what_cannot_be_is_refused_without_its_secret(text):
+def test_invalid_master_url_is_rejected_without_revealing_the_password(text):
     with pytest.raises(InvalidValue) as caught:
         transports.parse(text)
     assert caught.value.field == "master"

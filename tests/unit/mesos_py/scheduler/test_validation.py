@@ -1,4 +1,4 @@
-"""What frameworks give the SDK, checked before anything is sent."""
+"""Validation of the arguments that frameworks pass to the SDK, before anything is sent."""
 
 import pytest
 
@@ -16,20 +16,20 @@ def completed(**fields):
     return validation.complete_framework(make_framework(**fields), "user-1", "host-1")
 
 
-def test_framework_gets_our_defaults_and_the_given_one_is_untouched():
+def test_complete_framework_adds_defaults_without_changing_its_input():
     given = make_framework("n")
     info = validation.complete_framework(given, "user-1", "host-1")
     assert (info.user, info.hostname, info.failover_timeout) == ("user-1", "host-1", 3600)
     assert not given.user
 
 
-def test_what_the_framework_says_stays():
+def test_complete_framework_keeps_explicit_values():
     info = completed(user="u", hostname="h", failover_timeout=0.0, role="r")
     assert (info.user, info.hostname, info.failover_timeout) == ("u", "h", 0)
     assert validation.roles_of(info) == ("r",)
 
 
-def test_roles_bring_their_capability_once():
+def test_roles_field_adds_the_multi_role_capability_once():
     info = completed(roles=["a", "b"])
     again = validation.complete_framework(info, "u", "h")
     assert [item.type for item in again.capabilities] == [Capability.MULTI_ROLE]
@@ -53,7 +53,7 @@ def test_bad_framework_is_an_error_naming_the_field(fields):
         completed(**fields)
 
 
-def test_filters_are_seconds_or_a_message_and_are_capped():
+def test_filters_accept_seconds_or_a_message_and_are_capped():
     assert validation.filters_of(None) is None
     assert validation.filters_of(1.5) == Filters(refuse_seconds=1.5)
     assert validation.filters_of(Filters()) == Filters()
@@ -68,7 +68,7 @@ def test_bad_refuse_seconds_are_an_error(value):
         validation.filters_of(value)
 
 
-def test_offers_are_named_in_any_form():
+def test_offer_ids_of_accepts_offers_ids_and_strings():
     offers: list[validation.OfferLike] = [make_offer("o1"), OfferID(value="o2"), "o3"]
     assert validation.offer_ids_of(offers) == ["o1", "o2", "o3"]
     assert validation.offer_ids_of("o1") == validation.offer_ids_of(make_offer("o1")) == ["o1"]
@@ -80,7 +80,7 @@ def test_kill_grace_must_be_finite():
         validation.kill_policy_of(INFINITY)
 
 
-def test_hosts_and_constraints_must_both_hold():
+def test_hosts_and_constraints_are_combined_with_and():
     exists = pb.AttributeConstraint(
         selector=pb.AttributeConstraint.Selector(attribute_name="rack"),
         predicate=pb.AttributeConstraint.Predicate(
@@ -97,12 +97,12 @@ def test_hosts_and_constraints_must_both_hold():
     assert validation.role_constraints_of(None, None) is None
 
 
-def test_no_alternatives_of_min_free_mean_anything_at_all():
+def test_empty_min_free_sets_an_empty_minimum_filter():
     filters = validation.min_free_of([])
     assert filters.HasField("min_allocatable_resources")
     assert not filters.min_allocatable_resources.quantities
 
 
-def test_bad_constraints_are_an_error():
+def test_constraints_without_a_group_are_an_error():
     with pytest.raises(InvalidValue, match="at least one group"):
         validation.check_constraints(validation.RoleConstraints())

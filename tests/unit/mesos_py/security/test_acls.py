@@ -146,17 +146,17 @@ def rule(action, key, entity):
         (rule("mount_host_paths", "paths", values("etc")), "absolute path"),
     ],
 )
-def test_invalid_acls_name_the_value(text, message):
+def test_invalid_acls_are_rejected_with_a_specific_message(text, message):
     with pytest.raises(InvalidValue, match=message):
         parse_acls(text, "acls.json")
 
 
-def test_mesos_actions_without_a_feature_are_accepted():
+def test_acls_for_unimplemented_mesos_actions_are_accepted():
     text = json.dumps({"permissive": "false", **json.loads(rule("prune_images", "images", ANY))})
     assert not parse_acls(text, "acls.json").decide("p", Action.VIEW_FLAGS).allowed
 
 
-def test_grants_share_the_last_rule_and_never_jump_over_a_denial():
+def test_grants_merge_into_the_last_rule_and_never_override_a_denial():
     content = {"permissive": False}
     for name in ("a", "b", "a"):
         grants.add_grants(content, name, grants.AGENT)

@@ -31,7 +31,7 @@ def login(header=None, certificate=None, required=True):
         ("Bearer tok", CERTIFICATE, ("tom", "token")),
     ],
 )
-def test_valid_credentials(header, certificate, expected):
+def test_valid_credentials_yield_the_principal_and_login_method(header, certificate, expected):
     assert login(header, certificate)[:2] == expected
 
 
@@ -54,18 +54,18 @@ def test_valid_credentials(header, certificate, expected):
         ("Bearer tok", CERTIFICATE._replace(serial=13), "serial number d was revoked"),
     ],
 )
-def test_invalid_credentials(header, certificate, message):
+def test_invalid_credentials_raise_unauthenticated_with_a_reason(header, certificate, message):
     with pytest.raises(Unauthenticated, match=message):
         login(header, certificate)
 
 
-def test_an_open_realm_ignores_credentials_but_not_a_revocation():
+def test_realm_without_login_ignores_credentials_but_rejects_revoked_certs():
     assert login("Bearer wrong", CERTIFICATE, required=False).principal is None
     with pytest.raises(Unauthenticated, match="revoked"):
         login(None, CERTIFICATE._replace(serial=13), required=False)
 
 
-def test_a_login_ends_with_its_credential():
+def test_login_becomes_invalid_when_its_credential_expires_or_is_revoked():
     token, basic = login("Bearer tok"), login(basic_header("ann", "s3cret"))
     certificate = login(None, CERTIFICATE)
     assert [KNOWN.why_invalid(each, 100) for each in (token, basic, certificate)] == [None] * 3
@@ -75,7 +75,7 @@ def test_a_login_ends_with_its_credential():
     assert "revoked" in replace(KNOWN, revoked=frozenset({7})).why_invalid(certificate, 100)
 
 
-def test_format_1_of_the_token_file():
+def test_token_file_in_format_1_is_parsed():
     digest = "1a7674eb4ee78df7e1ac439a93c3fa8e3c945784d4dec9fd8e3011738b2f1d62"
     row = {"principal": "tom", "sha256": digest, "expires": "2030-01-01T00:00:00Z"}
     parsed = parse_tokens(json.dumps({"format": 1, "tokens": [row]}), "tokens.json")
@@ -91,7 +91,7 @@ def test_format_1_of_the_token_file():
         ({"expiry": "2030-01-01"}, "did you mean 'expires'"),
     ],
 )
-def test_invalid_token_files(change, message):
+def test_invalid_token_file_is_rejected_without_revealing_secrets(change, message):
     row = {"principal": "tom", "sha256": "0" * 64, **change}
     with pytest.raises(InvalidValue, match=message) as caught:
         parse_tokens(json.dumps({"tokens": [row]}), "tokens.json")

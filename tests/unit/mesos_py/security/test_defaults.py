@@ -26,7 +26,7 @@ MASTERS = "m1:5060,10.0.0.1:5060"
         (["--token --master zk+tls://z:2281/m", ""], ("zk+tls://z:2281/m", "", "")),
     ],
 )
-def test_issue_writes_the_defaults(security, tmp_path, commands, expected):
+def test_issue_writes_the_default_master_role_and_user(security, tmp_path, commands, expected):
     for options in commands:
         assert security("issue", "user", "ann", *options.split())[0] == 0
     assert Identity.from_directory(tmp_path / "s/ann").defaults == expected
@@ -42,7 +42,9 @@ def test_issue_writes_the_defaults(security, tmp_path, commands, expected):
         ("--host m1 --master zk://z:2181/m", "0.0.0.0", None, "zk://z:2181/m"),
     ],
 )
-def test_init_records_the_masters_for_configs(tmp_path, options, ip, port, master):
+def test_init_writes_the_master_addresses_into_the_generated_configs(
+    tmp_path, options, ip, port, master
+):
     assert run(["security", "init", str(tmp_path), *options.split()]) == 0
     assert run(["security", "issue", str(tmp_path), "agent", "a1"]) == 0
     config = tomllib.loads((tmp_path / "master/master.conf").read_text())["master"]
@@ -64,7 +66,7 @@ def test_init_records_the_masters_for_configs(tmp_path, options, ip, port, maste
         ([], "must be an object"),
     ],
 )
-def test_invalid_file_is_an_error_that_names_it(tmp_path, content, message):
+def test_invalid_defaults_file_error_names_the_file(tmp_path, content, message):
     (tmp_path / "defaults.json").write_text(json.dumps(content))
     with pytest.raises(InvalidValue, match=message) as caught:
         Defaults.from_directory(tmp_path)
@@ -72,7 +74,9 @@ def test_invalid_file_is_an_error_that_names_it(tmp_path, content, message):
     assert "hunter2" not in caught.value.message
 
 
-def test_argument_and_variable_override_the_master(security, tmp_path, monkeypatch):
+def test_argument_and_environment_override_the_identitys_default_master(
+    security, tmp_path, monkeypatch
+):
     def masters(*args):
         with OperatorClient(*args) as client:
             return ",".join(map(str, client._masters))

@@ -107,20 +107,20 @@ async def serving(guard, ip="127.0.0.1", entered=None):
         ("policy/crl.pem", "junk", "tls-crl-file.*revocation list"),
     ],
 )
-def test_a_bad_file_stops_the_start(authority, name, content, message):
+def test_missing_or_invalid_security_file_fails_startup(authority, name, content, message):
     path = authority.directory / "master" / name
     path.unlink() if content is None else path.write_text(content)
     with pytest.raises(InvalidValue, match=message):
         Guard(flags_of(authority))
 
 
-def test_an_expired_certificate_stops_the_start(authority):
+def test_expired_certificate_fails_startup(authority):
     authority.issue_certificate("master", ["m1"], EXPIRED)
     with pytest.raises(InvalidValue, match="the certificate expired on"):
         Guard(flags_of(authority))
 
 
-def test_a_foreign_or_world_readable_key_stops_the_start(authority):
+def test_mismatched_or_world_readable_key_fails_startup(authority):
     with pytest.raises(InvalidValue, match="does not match"):
         Guard(flags_of(authority, tls_key_file=authority.directory / "admin" / "key.pem"))
     with tempfile.NamedTemporaryFile(dir="/tmp") as file:
@@ -131,7 +131,7 @@ def test_a_foreign_or_world_readable_key_stops_the_start(authority):
             Guard(flags_of(authority, tls_key_file=key))
 
 
-def test_settings_that_would_do_nothing_stop_the_start(authority):
+def test_incomplete_security_settings_fail_startup(authority):
     with pytest.raises(InvalidValue, match="no one could log in"):
         Guard(SecurityFlags(), {Realm.AGENTS})
     with pytest.raises(InvalidValue, match=r"tls-cert-file.*is required"):
@@ -151,7 +151,7 @@ def test_a_daemon_advertises_a_host_that_its_certificate_covers(authority):
 # --- Handshakes ----------------------------------------------------------------------------------
 
 
-async def test_logins_and_missing_credentials(authority):
+async def test_server_accepts_valid_logins_and_rejects_missing_credentials(authority):
     web = Identity.from_directory(authority.issue_token("web"))
     async with serving(Guard(flags_of(authority), set(Realm))) as (get, call):
         assert await get(identity_of(authority)) == (200, "admin")
@@ -190,7 +190,7 @@ async def test_a_browser_cannot_use_its_login_from_another_site(authority):
         ({"Origin": "https://other.example"}, 403),
     ],
 )
-async def test_another_site_cannot_send_changes_without_a_login(headers, status):
+async def test_cross_site_writes_are_rejected_even_without_authentication(headers, status):
     async def handle(request):
         return text(200, "done")
 
@@ -209,7 +209,7 @@ async def test_another_site_cannot_send_changes_without_a_login(headers, status)
     assert found == {"GET": 200, "HEAD": 200, "POST": status, "PUT": status, "DELETE": status}
 
 
-async def test_optional_certificates_and_plaintext(authority):
+async def test_token_login_works_with_optional_certs_and_loopback_plaintext(authority):
     web = Identity.from_directory(authority.issue_token("web"))
     flags = flags_of(authority, tls_require_client_cert="never", tls_allow_plaintext="loopback")
     guard = Guard(flags, set(Realm))
@@ -233,7 +233,7 @@ async def test_a_certificate_from_another_authority_is_rejected(authority, tmp_p
             await call(Identity.from_directory(other))
 
 
-async def test_a_wrong_host_name_is_explained(authority):
+async def test_host_name_mismatch_gives_a_clear_error(authority):
     async with serving(Guard(flags_of(authority), set(Realm)), "127.0.0.2") as (get, call):
         with pytest.raises(Unavailable, match="not valid for this host name"):
             await call(identity_of(authority))
@@ -242,7 +242,7 @@ async def test_a_wrong_host_name_is_explained(authority):
     assert "not valid for this host name" in tls_errors.explain(str(caught.value))
 
 
-async def test_an_expired_server_certificate_is_explained(authority, monkeypatch):
+async def test_expired_server_certificate_gives_a_clear_error(authority, monkeypatch):
     authority.issue_certificate("master", ["m1"], EXPIRED)
     # The certificate expires while the server runs.
     monkeypatch.setattr("mesos_py.security.tls.certificates.why_not_current", lambda *_: None)
@@ -255,7 +255,7 @@ async def test_an_expired_server_certificate_is_explained(authority, monkeypatch
     assert tls_errors.explain(str(caught.value)).endswith("its certificate has expired")
 
 
-def test_a_client_certificate_cannot_serve(authority):
+def test_client_certificate_is_rejected_as_a_server_certificate(authority):
     user = authority.issue_certificate("localhost")
     flags = flags_of(authority, tls_cert_file=user / "cert.pem", tls_key_file=user / "key.pem")
     with pytest.raises(InvalidValue, match="does not allow server authentication"):
@@ -281,7 +281,7 @@ async def test_a_renewed_certificate_is_served_without_a_restart(authority):
         assert await get(identity_of(authority)) == (200, "admin")
 
 
-async def test_a_bad_policy_keeps_the_previous_one(authority):
+async def test_reload_of_an_invalid_policy_keeps_the_previous_one(authority):
     guard, path = Guard(flags_of(authority)), authority.policy / "acls.json"
     caller = guard.caller(None, None, None, "")
     for content, allowed, stale in (("{", False, 1), ("{}", True, 0), (None, True, 1)):
@@ -331,7 +331,7 @@ async def test_the_audit_log_is_private_bounded_and_follows_rotation(tmp_path):
     assert path.stat().st_mode & 0o777 == 0o600
 
 
-async def test_a_full_disk_is_counted():
+async def test_audit_records_lost_to_a_full_disk_are_counted():
     log = audit.AuditLog(Path("/dev/full"))
     log.write({"outcome": "allowed", "principal": "bob"})
     log.close()

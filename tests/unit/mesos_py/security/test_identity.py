@@ -20,7 +20,7 @@ def test_an_empty_environment_is_anonymous():
     assert (identity.scheme, identity.headers(), identity.metadata()) == ("http", {}, ())
 
 
-def test_variables_override_the_directory(authority, tmp_path):
+def test_environment_credentials_override_the_identity_directory(authority, tmp_path):
     directory = authority.issue_token("web")
     environ = {"MESOS_PY_IDENTITY": str(directory)}
     token = (directory / "token").read_text().strip()
@@ -58,7 +58,7 @@ def test_libprocess_variables_configure_clients(authority):
     assert Identity.from_environment(environ).tls().ca == ca.read_bytes()
 
 
-def test_libprocess_variables_become_flags():
+def test_libprocess_ssl_variables_are_translated_to_tls_flags():
     warnings = []
     given = {
         "ENABLED": "true",
@@ -87,6 +87,6 @@ def test_libprocess_variables_become_flags():
         {"LIBPROCESS_SSL_ENABLED": "1", "LIBPROCESS_SSL_CA_DIR": "/certs"},
     ],
 )
-def test_libprocess_protections_are_never_dropped(environ):
+def test_libprocess_ssl_settings_that_cannot_be_honoured_are_errors(environ):
     with pytest.raises(InvalidValue, match="LIBPROCESS_SSL"):
         libprocess.tls_flags(environ, print)

@@ -106,7 +106,7 @@ def test_access_to_the_host_needs_its_own_permission(task, extra):
     assert required(task) - {"run_tasks fw"} == ({extra} if extra else set())
 
 
-def test_options_that_the_agent_restricts_or_rejects_are_privileged():
+def test_docker_options_the_agent_restricts_require_the_privileged_permission():
     keys = dict.fromkeys(parameters._REJECTED, "x")
     for key, supported in parameters._SUPPORTED.items():
         if supported.privileged_values != ():

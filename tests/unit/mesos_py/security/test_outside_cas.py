@@ -68,7 +68,7 @@ async def https_server(guard):
 
 @contextlib.asynccontextmanager
 async def over_https(guard):
-    """Yield a function that returns an identity's principal or error, on a kept connection."""
+    """Yield a function that returns an identity's principal or error, on one connection."""
     async with https_server(guard) as port, aiohttp.ClientSession() as session:
 
         async def ask(identity):
@@ -140,13 +140,15 @@ async def test_removed_ca_is_refused_on_open_connections(make_guard, client, ser
 
 
 @listeners
-async def test_trusted_intermediate_excludes_its_siblings(make_guard, client, serving):
+async def test_trusting_one_intermediate_ca_does_not_trust_its_siblings(
+    make_guard, client, serving
+):
     async with serving(make_guard([GOOD])) as ask:
         assert await ask(client(ALICE, GOOD, trusted=GOOD)) == "alice"
         assert "cannot reach" in await ask(client(BOB, OTHER))
 
 
-async def test_resumed_tls_session_keeps_its_chain(make_guard, client):
+async def test_resumed_tls_session_still_authenticates_the_client(make_guard, client):
     context = client(ALICE, GOOD).ssl_context()
     context.maximum_version = ssl.TLSVersion.TLSv1_2
 
@@ -193,7 +195,7 @@ def test_revocation_overrides_a_listing_in_the_ca_file(make_guard):
         login(guard, pki.issue("carol", below))
 
 
-def test_client_certificate_cannot_vouch_for_a_revoked_ca(make_guard):
+def test_client_supplied_chain_cannot_bypass_a_ca_revocation(make_guard):
     guard = make_guard([ROOT], crl=pki.crl(ROOT, OTHER))
     vouched = pki.issue("other", ALICE, ca=True, days=2000, key=OTHER.key)
     with pytest.raises(Unauthenticated, match="was revoked"):
@@ -202,19 +204,19 @@ def test_client_certificate_cannot_vouch_for_a_revoked_ca(make_guard):
         login(guard, ALICE, *[GOOD] * 10)
 
 
-def test_list_of_a_known_issuer_needs_its_signature(make_guard):
+def test_crl_of_a_known_issuer_must_be_signed_by_it(make_guard):
     with pytest.raises(InvalidValue, match="CN=root, did not sign"):
         make_guard([ROOT], crl=pki.crl(pki.issue("root", ca=True)))
 
 
-def test_overdue_list_applies_and_counts_as_stale(make_guard):
+def test_overdue_crl_still_applies_and_counts_as_stale(make_guard):
     guard = make_guard([ROOT], crl=pki.crl(GOOD, ALICE, days=-1))
     assert guard.stale_settings == 1
     with pytest.raises(Unauthenticated, match="revoked"):
         login(guard, ALICE, GOOD)
 
 
-def test_concatenated_lists_form_a_union():
+def test_concatenated_crls_are_merged():
     pem = pki.crl(GOOD, MASTER, number=3) + pki.crl(GOOD, ALICE, number=2, days=-1) + pki.crl(ROOT)
     found = parse_revocations("crl", "test", pem)
     assert found.entries == {("CN=good", 7), ("CN=good", MASTER.certificate.serial_number)}
@@ -225,7 +227,7 @@ def test_concatenated_lists_form_a_union():
     assert found.overdue(time.time()) == []
 
 
-def test_expiry_is_the_earliest_on_the_own_path(make_guard):
+def test_expiry_is_the_earliest_in_the_certificates_own_chain(make_guard):
     brief, unrelated = pki.issue("brief", ROOT, ca=True, days=2), pki.issue("x", ca=True, days=1)
     chain = (pki.issue("master", brief, days=300), brief)
     guard, expected = make_guard([ROOT, unrelated], chain), brief.certificate.not_valid_after_utc
@@ -256,7 +258,7 @@ def test_unusable_chain_is_refused_at_start_and_reload(make_guard, tmp_path, key
     assert (guard.stale_settings, guard.tls.current.chain[0]) == (1, MASTER.certificate)
 
 
-async def test_client_key_that_grpcio_rejects_is_explained(make_guard, client):
+async def test_client_key_type_unsupported_by_grpcio_gives_a_clear_error(make_guard, client):
     own = pki.issue("alice", ROOT, key=ec.generate_private_key(ec.SECP521R1()))
     async with over_grpcio(make_guard([ROOT])) as ask:
         assert "gRPC needs RSA, P-256 or P-384" in await ask(client(own))
@@ -267,7 +269,7 @@ def test_https_only_server_may_use_p521(make_guard):
     assert make_guard([ROOT], [own], flags=SecurityFlags).tls.current.chain == [own.certificate]
 
 
-def test_server_may_have_another_root_than_its_clients(make_guard):
+def test_server_and_clients_may_have_different_root_cas(make_guard):
     guard = make_guard([OTHER], (MASTER, GOOD, ROOT))
     assert login(guard, BOB).principal == "bob"
 

@@ -7,7 +7,7 @@ from mesos_py.security.policy.contents import PolicyText
 from mesos_py.security.policy.directory import HISTORY_FILE, PolicyDirectory
 
 
-def test_a_directory_knows_its_earlier_policies_but_not_those_of_a_copy(security, tmp_path):
+def test_directory_recognizes_its_past_policies_but_a_stale_copy_does_not(security, tmp_path):
     own = PolicyDirectory(tmp_path / "s")
     old = PolicyDirectory(shutil.copytree(tmp_path / "s", tmp_path / "old", symlinks=True))
     first = own.read()
@@ -16,7 +16,7 @@ def test_a_directory_knows_its_earlier_policies_but_not_those_of_a_copy(security
     assert old.unknown_parts(own.read(), old.read()) == ["acls", "tokens"]
 
 
-def test_replacing_the_files_keeps_those_that_differ(security, tmp_path):
+def test_replace_backs_up_the_policy_files_that_differ(security, tmp_path):
     files = PolicyDirectory(tmp_path / "s")
     before = files.read()
     fetched = before._replace(acls='{"permissive": true}')
@@ -24,7 +24,7 @@ def test_replacing_the_files_keeps_those_that_differ(security, tmp_path):
     assert (files.read(), backup.read_text().strip()) == (fetched, before.acls)
 
 
-def test_a_history_of_format_1_is_read(tmp_path):
+def test_policy_history_in_format_1_is_readable(tmp_path):
     content = {"format": 1, "digests": ["44136fa355b3678a1146ad16f7e8649e"]}
     (tmp_path / HISTORY_FILE).write_text(json.dumps(content))
     assert PolicyDirectory(tmp_path).unknown_parts(PolicyText("{}"), PolicyText()) == []

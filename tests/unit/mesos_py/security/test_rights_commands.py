@@ -24,7 +24,7 @@ def add_rule(tmp_path, action, **rule):
         acls[action].insert(0, rule)
 
 
-def test_rights_include_any_rules_and_permissive(security, tmp_path):
+def test_rights_include_those_from_any_principal_rules_and_permissive_mode(security, tmp_path):
     security("issue", "user", "ann", "--run-as", "web", "--role", "eng/%")
     add_rule(tmp_path, "run_tasks", principals=ANY, users={"values": ["nobody"]})
     add_rule(tmp_path, "view_roles", principals={"type": "NONE"}, roles={"values": ["eng/hr"]})
@@ -53,7 +53,9 @@ def test_rights_include_any_rules_and_permissive(security, tmp_path):
         ("--reserve --role eng", "reserve_resources eng", "reserve_resources ops"),
     ],
 )
-def test_remove_rights_takes_only_the_selection_of_one_principal(security, options, lost, kept):
+def test_remove_rights_removes_only_the_selected_rights_of_one_principal(
+    security, options, lost, kept
+):
     for name in ("ann", "bea"):
         security("issue", "user", name, "--run-as=web,db", "--role=eng,ops", "--reserve")
         security("issue", "user", name, "--metrics")
@@ -66,7 +68,7 @@ def test_remove_rights_takes_only_the_selection_of_one_principal(security, optio
     assert {action: row["objects"] for action, row in rights(security, "bea").items()} == others
 
 
-def test_remove_rights_takes_everything_by_default_but_keeps_denials(security, tmp_path):
+def test_remove_rights_removes_all_grants_by_default_but_keeps_denials(security, tmp_path):
     security("issue", "user", "ann", "--run-as", "web", "--metrics")
     add_rule(tmp_path, "run_tasks", principals={"values": ["ann"]}, users={"type": "NONE"})
     assert security("remove-rights", "ann")[0] == 0
@@ -83,7 +85,7 @@ def test_remove_rights_fails_if_another_rule_still_allows(security, tmp_path, op
     assert (code, "still has some of these rights through" in output) == (1, True)
 
 
-def test_last_administrator_keeps_its_rights(security):
+def test_remove_rights_refuses_the_last_administrator(security):
     security("issue", "user", "gone", "--admin")
     security("revoke", "gone")
     for options in ([], ["--admin"]):
@@ -102,7 +104,7 @@ def test_revoking_the_last_administrator_warns(security):
 
 
 @pytest.mark.parametrize("kind", [[], ["--token"]])
-def test_revoked_name_gets_only_the_requested_rights(security, kind):
+def test_reissued_revoked_principal_gets_only_the_requested_rights(security, kind):
     security("issue", "user", "sam", "--admin", *kind)
     security("revoke", "sam")
     output = security("issue", "user", "sam", "--run-as", "nobody", "--role", "interns")[1]
@@ -111,7 +113,7 @@ def test_revoked_name_gets_only_the_requested_rights(security, kind):
     assert not any(row["any"] for row in rights(security, "sam").values())
 
 
-def test_renewal_keeps_and_names_the_rights(security, tmp_path):
+def test_renewal_keeps_and_prints_the_existing_rights(security, tmp_path):
     add_rule(tmp_path, "run_tasks", principals={"values": ["ann"]}, users={"values": ["db"]})
     security("issue", "user", "ann", "--run-as", "web", "--role", "eng")
     output = security("issue", "user", "ann")[1]
@@ -144,7 +146,7 @@ def test_each_revocation_increases_the_crl_number(security, tmp_path):
     assert numbers == [2, 3]
 
 
-def test_a_tenant_gains_a_user_or_a_role_without_gaining_the_default_role(security):
+def test_reissue_adds_a_user_or_role_without_granting_the_default_role(security):
     security("issue", "user", "ann", "--run-as", "web", "--role", "eng")
     assert security("issue", "user", "ann", "--run-as", "db")[0] == 0
     assert security("issue", "user", "ann", "--role", "ads")[0] == 0

@@ -14,7 +14,7 @@ def listed(security):
     return json.loads(security("list", "--json")[1])
 
 
-def test_the_generated_config_secures_everything_wherever_it_is_moved(security, tmp_path):
+def test_generated_config_secures_all_realms_even_after_being_moved(security, tmp_path):
     moved = (tmp_path / "s").rename(tmp_path / "moved")
     flags = config.from_command(
         MasterFlags, ENV_PREFIX, {"config": f"{moved}/master/master.conf"}, {}
@@ -28,7 +28,7 @@ def test_the_generated_config_secures_everything_wherever_it_is_moved(security, 
     assert {each.stat().st_mode & 0o777 for each in moved.glob("*/key.pem")} == {0o600}
 
 
-def test_users_get_only_what_was_asked_for(security):
+def test_issued_principals_get_only_the_requested_permissions(security):
     assert security("issue", "user", "ann", "--run-as", "web", "--role", "eng/%")[0] == 0
     assert security("issue", "agent", "a1")[0] == 0
     for request, code in {
@@ -66,7 +66,7 @@ def test_only_the_hash_of_a_token_is_in_the_policy(security, tmp_path):
     assert "web" not in [row["principal"] for row in listed(security)]
 
 
-def test_an_overridden_grant_is_an_error(security, tmp_path):
+def test_issue_fails_if_an_existing_denial_overrides_the_grant(security, tmp_path):
     rule = {"principals": {"type": "NONE"}, "users": {"values": ["root"]}}
     (tmp_path / "s/policy/acls.json").write_text(json.dumps({"run_tasks": [rule]}))
     code, output = security("issue", "user", "ann", "--run-as", "root")
@@ -95,7 +95,7 @@ def test_an_overridden_grant_is_an_error(security, tmp_path):
         ("check ann run_tasks", 2, "is required"),
     ],
 )
-def test_bad_input_changes_nothing(security, tmp_path, args, code, message):
+def test_invalid_command_fails_and_changes_no_files(security, tmp_path, args, code, message):
     def files():
         paths = (tmp_path / "s").rglob("*")
         return {each: each.is_file() and each.read_bytes() for each in paths if each.name != "lock"}

@@ -1,4 +1,4 @@
-"""More is logged for a time."""
+"""Temporary increases of the log verbosity."""
 
 import asyncio
 
@@ -19,7 +19,7 @@ def verbosity():
     logs.set_level(usual)
 
 
-async def test_the_level_is_as_before_when_the_time_is_over(verbosity):
+async def test_log_level_is_restored_when_the_duration_expires(verbosity):
     verbosity.set(2, 0.0)
     assert (verbosity.level, logs.level()) == (2, "debug")
     later = asyncio.Event()
@@ -28,7 +28,7 @@ async def test_the_level_is_as_before_when_the_time_is_over(verbosity):
     assert logs.level() == "error"
 
 
-async def test_the_newest_word_counts(verbosity):
+async def test_latest_verbosity_setting_wins(verbosity):
     verbosity.set(1, 3600.0)
     verbosity.set(3, 3600.0)
     assert (verbosity.level, logs.level()) == (3, "debug")
@@ -39,7 +39,7 @@ async def test_the_newest_word_counts(verbosity):
 
 
 @pytest.mark.parametrize("duration_s", [-1.0, 366 * 86400.0, float("nan")])
-async def test_a_time_that_is_none_changes_nothing(verbosity, duration_s):
+async def test_invalid_duration_is_rejected_and_keeps_the_log_level(verbosity, duration_s):
     with pytest.raises(InvalidValue, match="duration"):
         verbosity.set(1, duration_s)
     assert (verbosity.level, logs.level()) == (0, "error")

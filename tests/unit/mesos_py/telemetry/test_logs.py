@@ -17,7 +17,7 @@ MOMENT = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z"
 
 @pytest.fixture(autouse=True)
 def restored():
-    """Puts the process-wide state of logging back."""
+    """Restore the process-wide logging state."""
     root, ours = logging.getLogger(), logging.getLogger(logs.ROOT)
     before = list(root.handlers), ours.level
     yield
@@ -32,12 +32,12 @@ def written(fmt: str = "text", level: str = "info") -> io.StringIO:
 
 
 def parsed(line: str) -> dict[str, str]:
-    """The fields of a line, read as a program would that knows key=value."""
+    """Parse the fields of a line as a generic key=value parser would."""
     pairs = re.findall(r'([A-Za-z0-9_.-]+)=("(?:[^"\\]|\\.)*"|[^\s"=\\]+)', line)
     return {key: json.loads(value) if value[0] == '"' else value for key, value in pairs}
 
 
-def test_a_record_is_a_line_of_message_and_fields() -> None:
+def test_text_record_is_one_line_with_message_and_fields() -> None:
     stream = written()
     logs.get("master.api").info("agent registered", agent="S0", cpus=4.0, roles=["a", "b"])
     assert re.fullmatch(
@@ -46,7 +46,7 @@ def test_a_record_is_a_line_of_message_and_fields() -> None:
     )
 
 
-def test_json_has_types() -> None:
+def test_json_format_preserves_field_types() -> None:
     stream = written("json")
     logs.get("agent").warning(
         "task lost",
@@ -74,7 +74,7 @@ def test_json_has_types() -> None:
     }
 
 
-def test_a_field_hides_nothing_that_every_json_line_has() -> None:
+def test_field_colliding_with_a_standard_json_key_gets_an_underscore() -> None:
     stream = written("json")
     logs.get("x").info("hello", message="mine", level=3)
     line = json.loads(stream.getvalue())
@@ -82,7 +82,7 @@ def test_a_field_hides_nothing_that_every_json_line_has() -> None:
     assert (line["level"], line["level_"]) == ("info", 3)
 
 
-def test_bound_fields_come_first_and_the_nearest_wins() -> None:
+def test_bound_fields_come_first_and_later_values_override_them() -> None:
     stream = written()
     log = logs.get("x").bind(agent="S0", epoch=1).bind(epoch=2)
     log.info("offer sent", offer="O1")
@@ -93,7 +93,7 @@ def test_bound_fields_come_first_and_the_nearest_wins() -> None:
 
 
 @given(st.text(max_size=300))
-def test_any_value_is_one_line_and_read_back_exactly(value: str) -> None:
+def test_any_field_value_stays_on_one_line_and_round_trips(value: str) -> None:
     event = str(logs.Event("something happened", {"before": 1, "value": value, "after": 2}))
     assert len(event.splitlines()) == 1
     assert event.isprintable()
@@ -109,7 +109,7 @@ def test_any_message_and_name_stay_on_one_line(message: str, name: str) -> None:
 
 
 @given(st.text(max_size=300), st.text(max_size=300))
-def test_json_lines_are_one_line_and_read_back_exactly(message: str, value: str) -> None:
+def test_json_record_is_one_ascii_line_and_round_trips(message: str, value: str) -> None:
     record = logging.LogRecord("mesos_py.x", 20, "", 1, logs.Event(message, {"v": value}), (), None)
     line = logs.JsonFormatter().format(record)
     assert len(line.splitlines()) == 1
@@ -123,7 +123,7 @@ def test_json_lines_are_one_line_and_read_back_exactly(message: str, value: str)
     ["token", "JOIN_TOKEN", "password", "db_passwd", "secret", "credentials", "api_key", "apiKey"],
 )
 @pytest.mark.parametrize("fmt", ["text", "json"])
-def test_secrets_never_get_out(name: str, fmt: str) -> None:
+def test_fields_with_secret_names_are_masked(name: str, fmt: str) -> None:
     stream = written(fmt)
     logs.get("x").info("joined", **{name: "hunter2", "environment": {name: "hunter2"}})
     assert "hunter2" not in stream.getvalue()
@@ -149,11 +149,11 @@ def test_secrets_never_get_out(name: str, fmt: str) -> None:
         ("\x7f\x1b[31m", r'"\u007f\u001b[31m"'),
     ],
 )
-def test_how_values_are_shown(value: object, shown: str) -> None:
+def test_field_values_are_formatted_and_escaped_by_type(value: object, shown: str) -> None:
     assert str(logs.Event("m", {"v": value})) == f"m v={shown}"
 
 
-def test_a_value_that_cannot_be_shown_does_not_cost_the_record() -> None:
+def test_unprintable_value_is_logged_as_a_placeholder() -> None:
     class Broken:
         def __str__(self) -> str:
             raise RuntimeError("broken")
@@ -162,16 +162,16 @@ def test_a_value_that_cannot_be_shown_does_not_cost_the_record() -> None:
     assert str(event) == 'm v="<unprintable Broken>" w=1'
 
 
-def test_an_int_too_long_to_print_does_not_cost_the_record() -> None:
+def test_int_too_long_to_print_is_logged_as_a_placeholder() -> None:
     assert str(logs.Event("m", {"v": 10**5000})) == 'm v="<unprintable int>"'
 
 
-def test_long_values_are_cut() -> None:
+def test_long_values_are_truncated() -> None:
     event = logs.Event("m", {"text": "x" * 10**6, "many": range(3), "list": list(range(10**5))})
     assert len(str(event)) < 3 * logs.MAX_VALUE_CHARS
 
 
-def test_an_exception_is_told_on_the_same_line() -> None:
+def test_exception_and_traceback_are_logged_on_one_line() -> None:
     stream = written()
     try:
         raise ValueError("bad\nthing")
@@ -184,7 +184,7 @@ def test_an_exception_is_told_on_the_same_line() -> None:
     assert fields["task"] == "t1"
 
 
-def test_an_exception_in_json() -> None:
+def test_json_record_includes_the_exception() -> None:
     stream = written("json")
     try:
         raise ValueError("bad")
@@ -193,13 +193,13 @@ def test_an_exception_in_json() -> None:
     assert json.loads(stream.getvalue())["error"] == "ValueError: bad"
 
 
-def test_exception_outside_of_an_exception_is_an_error_without_one() -> None:
+def test_exception_call_outside_a_handler_logs_a_plain_error() -> None:
     stream = written()
     logs.get("x").exception("odd")
     assert stream.getvalue().endswith(" ERROR x odd\n")
 
 
-def test_levels_are_kept_and_can_be_changed() -> None:
+def test_log_level_filters_records_and_can_be_changed() -> None:
     stream = written(level="warning")
     log = logs.get("x")
     log.debug("a")
@@ -223,7 +223,7 @@ def test_fields_are_not_rendered_when_the_level_is_off() -> None:
     logs.get("x").debug("m", value=Costly())
 
 
-def test_setup_again_replaces_its_own_handler_only() -> None:
+def test_repeated_setup_replaces_only_its_own_handler() -> None:
     other = logging.NullHandler()
     logging.getLogger().addHandler(other)
     first, second = written(), written()
@@ -234,7 +234,7 @@ def test_setup_again_replaces_its_own_handler_only() -> None:
 
 
 @pytest.mark.parametrize("fmt", ["text", "json"])
-def test_other_libraries_get_one_line_too(fmt: str) -> None:
+def test_third_party_warning_is_logged_on_one_line(fmt: str) -> None:
     stream = written(fmt)
     logging.getLogger("kazoo.client").warning("lost %s\nand %d", "a", 1)
     logging.getLogger("kazoo.client").info("not of interest")
@@ -242,7 +242,7 @@ def test_other_libraries_get_one_line_too(fmt: str) -> None:
     assert r"lost a\nand 1" in line
 
 
-def test_a_format_that_does_not_fit_its_arguments_does_not_cost_the_record() -> None:
+def test_record_with_mismatched_format_arguments_is_still_logged() -> None:
     record = logging.LogRecord("kazoo", 30, "", 1, "lost %d of them", ("a",), None)
     assert logs.TextFormatter().format(record).endswith(" WARNING kazoo lost %d of them")
 

@@ -6,28 +6,28 @@ from prometheus_client import CollectorRegistry
 from mesos_py.telemetry.metrics import CONTENT_TYPE, MAX_DROP_REASONS, Metrics
 
 
-def test_metrics_of_one_name_are_one() -> None:
+def test_registering_a_name_twice_returns_the_same_metric() -> None:
     metrics = Metrics()
     metrics.counter("offers_total", "Offers").inc()
     metrics.counter("offers_total", "Offers").inc(2)
     assert metrics.snapshot()["offers_total"] == 3
 
 
-def test_two_daemons_in_a_process_share_nothing() -> None:
+def test_metrics_instances_are_independent() -> None:
     first, second = Metrics(), Metrics()
     first.counter("offers_total", "Offers").inc()
     second.counter("offers_total", "Offers")
     assert second.snapshot()["offers_total"] == 0
 
 
-def test_the_registry_is_the_callers() -> None:
+def test_metrics_register_in_the_given_registry_with_the_prefix() -> None:
     registry = CollectorRegistry()
     Metrics(registry, prefix="mesos_py_master_").gauge("agents", "Agents").set(3)
     assert registry.get_sample_value("mesos_py_master_agents") == 3
 
 
 @pytest.mark.parametrize("labels", [(), ("other",)])
-def test_a_name_keeps_its_type_and_labels(labels: tuple[str, ...]) -> None:
+def test_reregistering_a_name_with_another_type_or_labels_raises(labels: tuple[str, ...]) -> None:
     metrics = Metrics()
     metrics.gauge("agents", "Agents", ("role",))
     with pytest.raises(ValueError, match="agents"):
@@ -36,12 +36,12 @@ def test_a_name_keeps_its_type_and_labels(labels: tuple[str, ...]) -> None:
         metrics.histogram("agents", "Agents", ("role",))
 
 
-def test_a_counter_is_named_as_one() -> None:
+def test_counter_name_must_end_in_total() -> None:
     with pytest.raises(ValueError, match="_total"):
         Metrics().counter("offers", "Offers")
 
 
-def test_snapshot_names_labels() -> None:
+def test_snapshot_keys_include_the_labels() -> None:
     metrics = Metrics()
     metrics.gauge("free", "Free", ("resource", "role")).labels("cpus", "*").set(1.5)
     assert metrics.snapshot()['free{resource="cpus",role="*"}'] == 1.5
@@ -55,7 +55,7 @@ def test_snapshot_of_a_histogram_is_its_count_and_sum() -> None:
     assert metrics.snapshot() == {"cycle_seconds_count": 2, "cycle_seconds_sum": 2.5}
 
 
-def test_a_watched_number_is_read_when_asked() -> None:
+def test_watched_value_is_read_at_snapshot_time() -> None:
     metrics = Metrics()
     tasks: list[int] = []
     metrics.watch("tasks", "Tasks", lambda: len(tasks))
@@ -63,7 +63,7 @@ def test_a_watched_number_is_read_when_asked() -> None:
     assert metrics.snapshot()["tasks"] == 1
 
 
-def test_a_watch_that_fails_takes_no_other_number_away() -> None:
+def test_failing_watch_does_not_affect_other_metrics() -> None:
     metrics = Metrics()
     metrics.watch("broken", "Broken", lambda: 1 / 0)
     metrics.gauge("fine", "Fine").set(1)
@@ -81,7 +81,7 @@ def test_drops_are_counted_by_reason() -> None:
     assert snapshot['drops_total{reason="late"}'] == 1
 
 
-def test_reasons_that_should_have_been_constant_do_not_fill_the_memory() -> None:
+def test_drop_reasons_beyond_the_limit_are_counted_as_other() -> None:
     metrics = Metrics()
     for number in range(MAX_DROP_REASONS + 50):
         metrics.drop(f"unknown task {number}")

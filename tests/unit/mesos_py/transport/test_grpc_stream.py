@@ -1,4 +1,4 @@
-"""One stream from the client's side: its watch, its writer, its ends."""
+"""The client side of a gRPC stream: liveness checks, the writer, and termination."""
 
 import asyncio
 from typing import Any
@@ -13,7 +13,7 @@ from mesos_py.transport.grpc_stream import RpcConversation
 
 
 class FakeCall:
-    """What gRPC gives for a stream: batches from a queue, `None` for its end in order."""
+    """Fake gRPC stream call that yields batches from a queue; `None` ends it cleanly."""
 
     def __init__(self) -> None:
         self.written: list[Any] = []
@@ -40,7 +40,7 @@ class FakeCall:
 
 
 class Peer:
-    """A conversation on a fake call, and what it takes and receives."""
+    """Stream on a fake call, with the batches to send and those received."""
 
     def __init__(self, answer_s: float = 1000) -> None:
         self.call = FakeCall()
@@ -81,7 +81,7 @@ def status(code: grpc.StatusCode, details: str) -> grpc.aio.AioRpcError:
     return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
 
 
-async def test_opening_comes_first_and_everything_after_it_in_order():
+async def test_opening_is_written_first_and_later_batches_in_order():
     peer = Peer()
     peer.to_write = ["a", "b"]
     peer.conversation.wake()
@@ -100,32 +100,32 @@ async def test_opening_comes_first_and_everything_after_it_in_order():
     assert peer.received == ["x"]
 
 
-async def test_end_that_was_not_asked_for_is_a_lost_link():
+async def test_unexpected_end_of_stream_returns_unavailable():
     peer = Peer()
     peer.call.arriving.put_nowait(None)
     assert isinstance(await peer.ended(), Unavailable)
 
 
-async def test_status_is_turned_into_an_error_of_ours():
+async def test_grpc_status_is_converted_to_a_mesos_py_error():
     peer = Peer()
     peer.call.arriving.put_nowait(status(grpc.StatusCode.PERMISSION_DENIED, "no"))
     assert isinstance(await peer.ended(), Refused)
 
 
-async def test_status_that_a_failed_write_has_hidden_is_a_lost_link():
+async def test_internal_status_from_a_failed_write_returns_unavailable():
     peer = Peer()
     peer.call.arriving.put_nowait(status(grpc.StatusCode.INTERNAL, "Internal error from Core"))
     assert isinstance(await peer.ended(), Unavailable)
 
 
-async def test_failed_write_leaves_the_reason_to_the_reader():
+async def test_failed_write_reports_the_status_that_the_reader_receives():
     peer = Peer()
     peer.call.write_error = asyncio.InvalidStateError()
     peer.call.arriving.put_nowait(status(grpc.StatusCode.PERMISSION_DENIED, "no"))
     assert isinstance(await peer.ended(), Refused)
 
 
-async def test_bug_in_what_gives_the_batches_ends_the_stream_with_it():
+async def test_exception_in_the_batch_source_ends_the_stream_as_internal_error():
     peer = Peer()
     peer.to_write = [ZeroDivisionError("my bug")]
     peer.conversation.wake()
@@ -134,7 +134,7 @@ async def test_bug_in_what_gives_the_batches_ends_the_stream_with_it():
     assert isinstance(error.__cause__, ZeroDivisionError)
 
 
-async def test_first_cut_counts():
+async def test_stream_cut_twice_ends_with_the_first_reason():
     peer = Peer()
     first, second = Refused("first"), Refused("second")
     peer.conversation.cut(first)
@@ -143,7 +143,7 @@ async def test_first_cut_counts():
     assert peer.call.written == []
 
 
-async def test_cut_while_it_runs():
+async def test_cut_ends_a_running_stream_with_the_given_reason():
     peer = Peer()
     running = asyncio.create_task(peer.ended())
     await asyncio.sleep(0)
@@ -152,13 +152,13 @@ async def test_cut_while_it_runs():
     assert await running is reason
 
 
-async def test_call_cancelled_by_grpc_alone_is_a_lost_link():
+async def test_call_cancelled_by_grpc_returns_unavailable():
     peer = Peer()
     peer.call.cancel()
     assert isinstance(await peer.ended(), Unavailable)
 
 
-async def test_cancelled_task_is_cancelled():
+async def test_cancelling_the_stream_task_raises_cancelled_error():
     running = asyncio.create_task(Peer().ended())
     await asyncio.sleep(0)
     running.cancel()
@@ -166,7 +166,7 @@ async def test_cancelled_task_is_cancelled():
         await running
 
 
-async def test_no_answer_in_time_ends_the_stream():
+async def test_first_response_timeout_ends_the_stream():
     peer = Peer(answer_s=0.01)
     error = await peer.ended()
     assert isinstance(error, Unavailable)
@@ -174,7 +174,7 @@ async def test_no_answer_in_time_ends_the_stream():
     assert peer.conversation.unanswered
 
 
-async def test_silence_after_the_answer_ends_the_stream():
+async def test_idle_timeout_ends_an_established_stream():
     peer = Peer()
     running = asyncio.create_task(peer.ended())
     await asyncio.sleep(0)
@@ -183,13 +183,13 @@ async def test_silence_after_the_answer_ends_the_stream():
     assert not peer.conversation.unanswered
 
 
-async def test_peer_that_does_not_end_the_stream_is_not_waited_for():
+async def test_finish_times_out_if_the_peer_does_not_end_the_stream():
     peer = Peer()
     peer.conversation.finish(0.01)
     assert "did not end the stream" in str(await peer.ended())
 
 
-async def test_no_silence_is_seen_while_the_receiver_holds_the_peer_back():
+async def test_idle_timeout_is_suspended_during_receiver_backpressure():
     peer = Peer()
     running = asyncio.create_task(peer.ended())
     peer.holding.clear()
@@ -204,7 +204,7 @@ async def test_no_silence_is_seen_while_the_receiver_holds_the_peer_back():
     assert await running is None
 
 
-async def test_watch_that_comes_late_proves_nothing_since_this_process_was_stopped():
+async def test_liveness_check_delayed_by_a_process_pause_does_not_end_the_stream():
     peer = Peer()
     running = asyncio.create_task(peer.ended())
     await asyncio.sleep(0)
@@ -218,16 +218,16 @@ async def test_watch_that_comes_late_proves_nothing_since_this_process_was_stopp
     assert isinstance(await running, Unavailable)
 
 
-async def test_a_machine_that_stood_still_for_longer_than_the_silence_proves_nothing():
+async def test_machine_pause_longer_than_the_idle_timeout_does_not_end_the_stream():
     peer = Peer()
     running = asyncio.create_task(peer.ended())
     await asyncio.sleep(0)
     peer.conversation.expect(2.0)
     now = asyncio.get_running_loop().time()
-    # Its last word, and then nothing of the machine ran for 2.3 s.
+    # The machine was paused for 2.3 s right after the last message.
     peer.conversation._last_received_s = peer.conversation._idle_since_s = now - 2.3
     peer.conversation._check_liveness(now - 0.3)
-    assert peer.call.arriving.empty()  # nobody has cut it
+    assert peer.call.arriving.empty()  # still connected
     for _ in range(LOOKS - 1):
         peer.conversation._check_liveness(now)
     assert isinstance(await running, Unavailable)

@@ -10,7 +10,7 @@ from mesos_py.errors import Unavailable
 from mesos_py.transport.outbox import Outbox
 
 
-async def test_all_that_is_queued_is_one_batch() -> None:
+async def test_all_queued_items_are_returned_in_one_batch() -> None:
     outbox: Outbox[int] = Outbox()
     assert all(outbox.put(n) for n in range(1000))
     batches = outbox.batches()
@@ -27,7 +27,7 @@ async def test_a_waiting_reader_is_woken_once_for_many_items() -> None:
     assert await reader == ["a", "b"]
 
 
-async def test_batches_keep_to_their_item_limit() -> None:
+async def test_batches_respect_the_item_limit() -> None:
     outbox: Outbox[int] = Outbox()
     for n in range(5):
         outbox.put(n)
@@ -35,7 +35,7 @@ async def test_batches_keep_to_their_item_limit() -> None:
     assert [batch async for batch in outbox.batches(max_items=2)] == [[0, 1], [2, 3], [4]]
 
 
-async def test_batches_keep_to_their_byte_limit_and_a_large_item_goes_alone() -> None:
+async def test_batches_respect_the_byte_limit_and_an_oversized_item_goes_alone() -> None:
     outbox: Outbox[str] = Outbox()
     for item, size in [("a", 40), ("b", 60), ("c", 1), ("huge", 500), ("d", 1)]:
         outbox.put(item, size)
@@ -49,7 +49,9 @@ async def test_batches_keep_to_their_byte_limit_and_a_large_item_goes_alone() ->
     st.integers(1, 10),
     st.integers(1, 400),
 )
-def test_nothing_is_lost_or_reordered(sizes: list[int], max_items: int, max_bytes: int) -> None:
+def test_batching_neither_loses_nor_reorders_items(
+    sizes: list[int], max_items: int, max_bytes: int
+) -> None:
     async def run() -> None:
         outbox: Outbox[tuple[int, int]] = Outbox()
         sent = list(enumerate(sizes))
@@ -67,7 +69,7 @@ def test_nothing_is_lost_or_reordered(sizes: list[int], max_items: int, max_byte
     asyncio.run(run())
 
 
-async def test_too_many_items_cut_the_peer_off() -> None:
+async def test_exceeding_the_item_limit_overflows_the_outbox() -> None:
     reasons: list[str] = []
     outbox: Outbox[int] = Outbox(max_items=2, on_overflow=reasons.append)
     assert [outbox.put(n) for n in range(4)] == [True, True, False, False]
@@ -77,7 +79,7 @@ async def test_too_many_items_cut_the_peer_off() -> None:
     assert len(outbox) == 0
 
 
-async def test_too_many_bytes_cut_the_peer_off() -> None:
+async def test_exceeding_the_byte_limit_overflows_and_closes_the_outbox() -> None:
     outbox: Outbox[str] = Outbox(max_bytes=100)
     assert outbox.put("a", 100)
     assert not outbox.put("b", 1)
@@ -94,7 +96,7 @@ async def test_the_reader_of_an_overflowed_outbox_gets_the_reason_and_no_items()
         await anext(outbox.batches())
 
 
-async def test_a_waiting_reader_learns_of_an_overflow() -> None:
+async def test_waiting_reader_gets_unavailable_on_overflow() -> None:
     outbox: Outbox[int] = Outbox(max_items=0)
     reader = asyncio.ensure_future(anext(outbox.batches()))
     await asyncio.sleep(0)
@@ -103,7 +105,7 @@ async def test_a_waiting_reader_learns_of_an_overflow() -> None:
         await reader
 
 
-async def test_close_lets_what_is_queued_go_out_first() -> None:
+async def test_close_drains_queued_items_and_rejects_new_ones() -> None:
     outbox: Outbox[int] = Outbox()
     outbox.put(1)
     outbox.close("the end")
@@ -113,7 +115,7 @@ async def test_close_lets_what_is_queued_go_out_first() -> None:
     assert [batch async for batch in outbox.batches()] == [[1]]
 
 
-async def test_close_can_drop_what_is_queued() -> None:
+async def test_close_without_drain_discards_queued_items() -> None:
     outbox: Outbox[int] = Outbox()
     outbox.put(1)
     outbox.close("the end", drain=False)
@@ -129,7 +131,7 @@ async def test_close_ends_a_waiting_reader() -> None:
     assert await reader is None
 
 
-async def test_there_is_one_reader_at_a_time() -> None:
+async def test_second_concurrent_reader_is_rejected() -> None:
     outbox: Outbox[int] = Outbox()
     first = asyncio.ensure_future(anext(outbox.batches()))
     await asyncio.sleep(0)
@@ -137,12 +139,12 @@ async def test_there_is_one_reader_at_a_time() -> None:
         await anext(outbox.batches())
     first.cancel()
     await asyncio.wait([first])
-    # A reader that was cancelled leaves its place and loses nothing.
+    # A cancelled reader frees the slot and loses no items.
     outbox.put(1)
     assert await anext(outbox.batches()) == [1]
 
 
-def test_who_does_not_wait_is_told_of_each_item_and_of_the_end() -> None:
+def test_on_some_callback_fires_for_each_item_and_on_close() -> None:
     outbox: Outbox[int] = Outbox(max_items=3)
     reported: list[int] = []
     outbox.on_some = lambda: reported.append(len(outbox))
@@ -157,7 +159,7 @@ def test_who_does_not_wait_is_told_of_each_item_and_of_the_end() -> None:
     assert not outbox.put(4)
 
 
-def test_who_does_not_wait_is_told_of_an_overflow() -> None:
+def test_on_some_callback_fires_on_overflow() -> None:
     outbox: Outbox[int] = Outbox(max_items=1)
     reported: list[str | None] = []
     outbox.on_some = lambda: reported.append(outbox.overflow)

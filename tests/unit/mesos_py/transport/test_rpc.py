@@ -29,7 +29,7 @@ pytestmark = pytest.mark.long
 LOOPBACK = "127.0.0.1"
 
 
-def test_the_version_is_that_of_the_distribution() -> None:
+def test_version_constant_matches_pyproject() -> None:
     text = Path("pyproject.toml").read_text(encoding="utf-8")
     source = tomllib.loads(text)["tool"]["setuptools"]["dynamic"]["version"]["attr"]
     assert pkgutil.resolve_name(source) == VERSION
@@ -38,13 +38,13 @@ def test_the_version_is_that_of_the_distribution() -> None:
 # --- versions ---------------------------------------------------------------
 
 
-def test_a_version_that_both_speak_is_chosen() -> None:
+def test_negotiate_picks_a_version_that_both_sides_support() -> None:
     assert rpc.negotiate(1) == 1
-    # A peer that says nothing speaks the first version.
+    # A peer that sends no version speaks version 1.
     assert rpc.negotiate(0) == 1
 
 
-def test_a_newer_peer_is_refused_with_both_versions() -> None:
+def test_newer_peer_is_refused_with_an_error_naming_both_versions() -> None:
     with pytest.raises(
         errors.UnsupportedProtocol, match=r"version 7, .* here speaks 1: "
     ) as caught:
@@ -52,7 +52,7 @@ def test_a_newer_peer_is_refused_with_both_versions() -> None:
     assert caught.value.fields == {"peer_version": 7, "oldest": 1, "newest": 1}
 
 
-def test_an_older_peer_is_told_to_update(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_too_old_peer_is_refused_with_an_update_hint(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rpc, "PROTOCOL_VERSION", 5)
     monkeypatch.setattr(rpc, "OLDEST_PROTOCOL_VERSION", 3)
     assert rpc.negotiate(4) == 4
@@ -60,7 +60,7 @@ def test_an_older_peer_is_told_to_update(monkeypatch: pytest.MonkeyPatch) -> Non
         rpc.negotiate(2)
 
 
-def test_an_agent_is_silent_after_all_its_pings() -> None:
+def test_default_heartbeat_is_15_s_and_agent_timeout_is_75_s() -> None:
     assert rpc.LINK_TIMEOUTS.heartbeat_s == 15
     assert rpc.LINK_TIMEOUTS.agent_silence_s == 75
 
@@ -93,43 +93,43 @@ def returned(error: BaseException) -> errors.MesosPyError:
     return rpc.from_rpc_error(ended(status.code, status.details, *status.metadata), "peer:1")
 
 
-def test_an_inherited_code_decodes_to_the_base_class() -> None:
+def test_error_code_shared_with_a_subclass_decodes_to_the_base_class() -> None:
     assert rpc._classes_by_code(errors.MesosPyError)[UnsupportedFormat.code] is errors.InvalidValue
 
 
 @pytest.mark.parametrize("error", [*SPECIAL, *PLAIN], ids=repr)
-def test_each_error_comes_back_as_it_was(error: errors.MesosPyError) -> None:
+def test_each_error_type_round_trips_through_a_grpc_status(error: errors.MesosPyError) -> None:
     back = returned(error)
     assert type(back) is type(error)
     assert str(back) == str(error)
 
 
-def test_each_class_of_the_tree_was_tried() -> None:
+def test_round_trip_examples_cover_every_error_class() -> None:
     assert {type(error) for error in [*SPECIAL, *PLAIN]} == set(tree())
 
 
-def test_the_nearest_class_in_the_table_counts() -> None:
+def test_status_code_comes_from_the_nearest_mapped_base_class() -> None:
     class Special(errors.NotFound): ...
 
     assert rpc.status_code(Special("task", "t1")) is grpc.StatusCode.NOT_FOUND
     assert rpc.status_code(errors.InsufficientResources("m")) is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-def test_the_leader_stands_where_the_protocol_says() -> None:
+def test_not_leader_status_carries_the_leader_in_its_metadata() -> None:
     status = rpc.to_status(errors.NotLeader("a:1"))
     assert status.code is grpc.StatusCode.FAILED_PRECONDITION
     assert ("leader", "a:1") in status.metadata
 
 
 @pytest.mark.parametrize("leader", ["", "nonsense", b"\xff"])
-def test_a_leader_that_makes_no_sense_is_none(leader: str | bytes) -> None:
+def test_invalid_leader_metadata_decodes_to_an_unknown_leader(leader: str | bytes) -> None:
     error = ended(grpc.StatusCode.FAILED_PRECONDITION, "no", ("leader", leader))
     back = rpc.from_rpc_error(error, "peer:1")
     assert isinstance(back, errors.NotLeader)
     assert back.leader is None
 
 
-def test_an_error_that_is_not_ours_tells_its_type_only() -> None:
+def test_unexpected_exception_reveals_only_its_type() -> None:
     back = returned(KeyError("hunter2"))
     assert isinstance(back, errors.InternalError)
     assert "KeyError" in str(back)
@@ -161,7 +161,7 @@ def test_an_error_that_is_not_ours_tells_its_type_only() -> None:
         (grpc.StatusCode.FAILED_PRECONDITION, "no", errors.Refused, "FAILED_PRECONDITION"),
     ],
 )
-def test_what_strangers_and_the_network_say(
+def test_plain_grpc_statuses_map_to_mesos_py_errors(
     code: grpc.StatusCode, details: str | None, cls: type[Exception], text: str
 ) -> None:
     back = rpc.from_rpc_error(ended(code, details), Address("peer", 1))
@@ -185,22 +185,24 @@ def test_what_strangers_and_the_network_say(
         ]
     )
 )
-def test_nonsense_in_the_metadata_is_ignored(packed: bytes) -> None:
+def test_malformed_error_metadata_is_ignored(packed: bytes) -> None:
     error = ended(grpc.StatusCode.NOT_FOUND, "gone", (rpc.ERROR_KEY, packed))
     assert type(rpc.from_rpc_error(error, "peer:1")) is errors.Refused
 
 
 @given(st.text(), st.text(), st.text())
-def test_any_text_in_an_error_can_travel(field: str, value: str, reason: str) -> None:
+def test_status_of_an_error_with_long_text_fits_the_grpc_metadata_limit(
+    field: str, value: str, reason: str
+) -> None:
     status = rpc.to_status(errors.InvalidValue(field * 500, value * 500, reason * 500))
-    # Together below the 8 KiB that gRPC allows, however they are encoded on the wire.
+    # The total stays below gRPC's 8 KiB limit, in any wire encoding.
     ((_, packed),) = status.metadata
     assert isinstance(packed, bytes)
     assert len(quote(status.details)) + len(b64encode(packed)) < 7500
 
 
 @pytest.mark.parametrize("value", [float("nan"), None, True, object, 10**30])
-def test_values_of_any_type_can_travel(value: object) -> None:
+def test_error_with_a_value_of_any_type_can_be_serialized(value: object) -> None:
     status = rpc.to_status(errors.InvalidValue("cpus", value, "no"))
     assert json.loads(dict(status.metadata)[rpc.ERROR_KEY])["code"] == "invalid-value"
 
@@ -211,7 +213,7 @@ METHOD = "/test.Echo/Call"
 
 
 class Echo(grpc.GenericRpcHandler):
-    """Answers each message with itself, or ends the call with the error it is given."""
+    """Handler that echoes each message, or aborts the call with the given error."""
 
     def __init__(self, error: BaseException | None = None) -> None:
         self._error = error
@@ -257,13 +259,13 @@ async def call(port: int, *sent: bytes, method: str = METHOD) -> list[bytes]:
         return [answer async for answer in received]
 
 
-async def test_messages_may_be_larger_than_the_four_megabytes_of_grpc() -> None:
+async def test_messages_larger_than_the_grpc_default_of_4_mb_are_delivered() -> None:
     large = b"x" * (8 * 1024 * 1024)
     async with serving() as port:
         assert await call(port, b"a", large) == [b"a", large]
 
 
-async def test_an_oversized_message_is_an_error_that_says_so() -> None:
+async def test_oversized_message_raises_too_large() -> None:
     async with serving() as port:
         with pytest.raises(errors.TooLarge, match="larger than max"):
             await call(port, b"x" * (rpc.MAX_MESSAGE_BYTES + 1))
@@ -279,27 +281,27 @@ async def test_an_oversized_message_is_an_error_that_says_so() -> None:
     ],
     ids=lambda error: error.code,
 )
-async def test_an_error_crosses_a_real_link(error: errors.MesosPyError) -> None:
+async def test_error_keeps_its_type_over_a_real_grpc_connection(error: errors.MesosPyError) -> None:
     async with serving(error) as port:
         with pytest.raises(type(error)) as caught:
             await call(port, b"a")
     assert str(caught.value)[:30] == str(error)[:30]
 
 
-async def test_a_redirect_arrives_also_at_a_client_that_goes_on_writing() -> None:
+async def test_not_leader_reaches_a_client_that_is_still_writing() -> None:
     async with serving(errors.NotLeader("a:1")) as port:
         for _ in range(20):
             with pytest.raises(errors.NotLeader):
                 await call(port, *[b"x" * 1000] * 20)
 
 
-async def test_a_call_that_the_peer_does_not_know_is_a_protocol_error() -> None:
+async def test_unknown_method_raises_unsupported_protocol() -> None:
     async with serving() as port:
         with pytest.raises(errors.UnsupportedProtocol, match="does not support this call"):
             await call(port, b"a", method="/test.Echo/Other")
 
 
-async def test_nobody_there_is_unavailable_and_named() -> None:
+async def test_refused_connection_raises_unavailable_naming_the_address() -> None:
     with socket.socket() as unused:
         unused.bind((LOOPBACK, 0))
         port = unused.getsockname()[1]
@@ -307,7 +309,7 @@ async def test_nobody_there_is_unavailable_and_named() -> None:
             await call(port, b"a")
 
 
-async def test_writing_to_a_call_that_has_ended_is_told_as_such() -> None:
+async def test_write_to_an_ended_call_returns_false() -> None:
     async with serving(errors.Refused("no")) as port:
         async with rpc.open_channel(Address(LOOPBACK, port)) as channel, asyncio.timeout(20):
             stream = streaming(channel)
@@ -318,7 +320,7 @@ async def test_writing_to_a_call_that_has_ended_is_told_as_such() -> None:
             assert not await rpc.write(stream, b"b")
 
 
-async def test_what_was_sent_before_the_end_is_read_also_after_it() -> None:
+async def test_messages_sent_before_an_abort_are_still_readable() -> None:
     async with serving(errors.Refused("no")) as port:
         async with rpc.open_channel(Address(LOOPBACK, port)) as channel, asyncio.timeout(20):
             stream = streaming(channel)
@@ -330,7 +332,7 @@ async def test_what_was_sent_before_the_end_is_read_also_after_it() -> None:
                 await anext(received)
 
 
-async def test_a_cancellation_of_our_own_stays_one() -> None:
+async def test_cancelling_the_reader_raises_cancelled_error() -> None:
     async with serving() as port, rpc.open_channel(Address(LOOPBACK, port)) as channel:
         stream = streaming(channel)
         await stream.wait_for_connection()
@@ -341,7 +343,7 @@ async def test_a_cancellation_of_our_own_stays_one() -> None:
             await reader
 
 
-async def test_a_call_that_grpc_gave_up_is_a_lost_link_and_no_cancellation() -> None:
+async def test_cancelled_grpc_call_raises_unavailable_not_cancelled_error() -> None:
     async with serving() as port, rpc.open_channel(Address(LOOPBACK, port)) as channel:
         stream = streaming(channel)
         await stream.wait_for_connection()
@@ -364,18 +366,18 @@ async def test_a_port_in_use_is_an_error_that_names_it() -> None:
         await second.stop(None)
 
 
-async def test_a_port_that_was_given_back_can_be_bound_at_once() -> None:
+async def test_released_port_can_be_rebound_at_once() -> None:
     async with serving() as port:
         await call(port, b"a")
     server = rpc.new_server()
     assert rpc.bind(server, LOOPBACK, port) == port
-    # One that was bound and never started would keep the socket.
+    # A server that is bound but never started would keep the socket open.
     await server.start()
     await server.stop(None)
 
 
 @pytest.mark.parametrize("ip", ["192.0.2.1", "2001:db8::1", "not an ip"])
-async def test_an_ip_of_another_machine_is_refused(ip: str) -> None:
+async def test_binding_a_non_local_or_invalid_ip_is_refused(ip: str) -> None:
     server = rpc.new_server()
     with pytest.raises(errors.InvalidValue, match="cannot be bound") as caught:
         rpc.bind(server, ip, 0)
@@ -383,11 +385,11 @@ async def test_an_ip_of_another_machine_is_refused(ip: str) -> None:
     await server.stop(None)
 
 
-def test_options_say_what_the_links_rely_on() -> None:
+def test_grpc_options_set_keepalive_and_message_limits_and_disable_reuseport() -> None:
     server, channel = dict(rpc.server_options()), dict(rpc.channel_options())
     assert server["grpc.so_reuseport"] == 0
     assert channel["grpc.keepalive_time_ms"] == channel["grpc.keepalive_timeout_ms"] == 10_000
-    # Else a peer that stands still is noticed after a minute more.
+    # Otherwise a stalled peer is detected a minute later.
     assert channel["grpc.http2.ping_timeout_ms"] == 10_000
     for options in (server, channel):
         assert options["grpc.max_send_message_length"] == 32 * 1024 * 1024
@@ -400,13 +402,13 @@ LOST = grpc.StatusCode.INTERNAL, "Internal error from Core"
 
 
 class Ending:
-    """A call that a write of ours ended, whose status changes as grpc.aio's does."""
+    """Call ended by a failed local write, whose status changes as in grpc.aio."""
 
     def __init__(self, *statuses: tuple[grpc.StatusCode, str]) -> None:
         self._left = list(statuses)
 
     def add_done_callback(self, callback) -> None:
-        # As with grpc.aio: told of the first status, not of what replaces it.
+        # As in grpc.aio, the callback sees the first status, not its replacement.
         callback(self)
 
     async def details(self) -> str:
@@ -445,17 +447,19 @@ REFUSAL = grpc.StatusCode.PERMISSION_DENIED, "no"
 
 
 @pytest.mark.parametrize("statuses", [(REFUSAL, LOST), (LOST, REFUSAL)])
-async def test_the_peers_word_counts_before_and_after_a_failed_write(
+async def test_peers_status_takes_precedence_over_a_failed_write(
     monkeypatch: pytest.MonkeyPatch, statuses
 ) -> None:
     assert isinstance(await how_it_ended(monkeypatch, *statuses), errors.Refused)
 
 
-async def test_a_peer_that_ended_in_order_did_so_also_while_we_wrote(
+async def test_ok_status_after_a_failed_write_is_a_clean_end(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     assert await how_it_ended(monkeypatch, LOST, (grpc.StatusCode.OK, "")) is None
 
 
-async def test_without_the_peers_word_the_link_was_cut(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_failed_write_without_a_peer_status_raises_unavailable(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     assert isinstance(await how_it_ended(monkeypatch, LOST), errors.Unavailable)

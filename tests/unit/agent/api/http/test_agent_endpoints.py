@@ -1,4 +1,6 @@
-"""Whatever is asked of whichever endpoint of an agent: a status, a reason, nothing half done."""
+"""Fuzzing of all agent endpoints: every request gets a status and a reason, and has no partial
+effect.
+"""
 
 from __future__ import annotations
 
@@ -23,14 +25,14 @@ from tests.kit.master.fuzz import Fuzz
 
 ExecutorCall = executor_pb2.Call
 ROUNDS = 1
-# All that is running there.
+# The only executor on the agent.
 EXECUTOR = (FRAMEWORK, "ex")
-# What says all that a refused request could have changed.
+# Calls that show all state that a rejected request could have changed.
 SHOWN = (Call.GET_STATE, Call.GET_AGENT, Call.GET_OPERATIONS, Call.GET_TASKS)
 
 
 class Executors:
-    """What an agent hears of its executors: there is one."""
+    """A recorder of the calls that the agent receives from its single executor."""
 
     def __init__(self) -> None:
         self.received: list[bytes] = []
@@ -59,18 +61,18 @@ async def agent(tmp_path: Path) -> AsyncIterator[ServedAgent]:
     async with served(tmp_path) as made:
         (made.sandbox / "link").symlink_to("/etc/passwd")
         made.world.run(command("t1"), command("t2"))
-        # None runs: who waits for the end of a container has an answer at once.
+        # No task is left running, so calls that wait for a container return at once.
         for task_id in ("t1", "t2"):
             made.world.started(task_id, pid=7)
             made.world.ended(task_id)
         made.open()
         yield made
-        # The level of logging is the whole process's.
+        # Reset the log level, which is process-wide.
         await made.get("/logging/toggle?level=0&duration=1secs")
 
 
 def operator_calls() -> list[Call]:
-    """One of each type, with what it has a member for."""
+    """Return one call of each type, with its payload field filled in."""
     container = pb.ContainerID(value="c9", parent=pb.ContainerID(value="c1"))
     calls = [Call(type=number) for number in Call.Type.values()]
     for call in calls:
@@ -100,7 +102,7 @@ def executor_calls() -> list[ExecutorCall]:
 
 
 def endpoints(rng: random.Random) -> dict[str, Endpoint]:
-    """For each path of an agent what comes near to what it takes."""
+    """Return a generator of nearly valid requests for each agent path."""
     fuzz = Fuzz(rng, [*EXECUTOR, "t1", "c1", SANDBOX])
     to_agent, to_executors = operator_calls(), executor_calls()
 
@@ -139,7 +141,7 @@ def endpoints(rng: random.Random) -> dict[str, Endpoint]:
 
 
 async def standing(agent: ServedAgent, executors: Executors) -> object:
-    """All that a request may not have changed that was refused."""
+    """Return all state that a rejected request must leave unchanged."""
     answers = [await agent.operator.answer(Call(type=kind)) for kind in SHOWN]
     shown = [answer.SerializeToString(deterministic=True) for answer in answers]
     kept = sorted(str(path) for path in agent.sandbox.parent.rglob("*"))
@@ -149,7 +151,9 @@ async def standing(agent: ServedAgent, executors: Executors) -> object:
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
 @pytest.mark.extended_except("1")
-async def test_requests_of_every_kind(agent: ServedAgent, seed: int) -> None:
+async def test_fuzzed_requests_never_crash_and_rejected_ones_change_nothing(
+    agent: ServedAgent, seed: int
+) -> None:
     rng = random.Random(seed)
     known = endpoints(rng)
     executors = Executors()

@@ -1,4 +1,6 @@
-"""Whatever an agent is asked over HTTP: a status (no 500) and a reason, and it goes on."""
+"""Fuzzing of the agent's HTTP API: every request gets a status other than 500 and a reason, and the
+agent keeps serving.
+"""
 
 import json
 import random
@@ -14,7 +16,7 @@ from tests.kit.agent.http_app import SANDBOX, served
 from tests.kit.master.fuzz import Fuzz
 
 ROUNDS = 30
-# Of letters: a null, a line end, "%", ".", "/" and some that are no ASCII.
+# Code points: NUL, newline, "%", ".", "/" and some non-ASCII ones.
 ODD = (0, 10, 37, 46, 47, 255, 0xFFFD)
 ENDPOINTS = (
     *("/health", "/version", "/flags", "/state", "/containers", "/monitor/statistics"),
@@ -23,7 +25,7 @@ ENDPOINTS = (
     *("/api/v1", "/api/v1/executor", "/metrics", "/files", "/slave(1)", "/nowhere", "/"),
 )
 QUERIES = ("path", "offset", "length", "jsonp", "timeout", "container_id", "level", "x")
-# As they come, and with a few letters of them changed.
+# Used as they are, or with a few characters changed.
 VALUES = (
     *(SANDBOX, f"{SANDBOX}/stdout", f"{SANDBOX}/link", f"{SANDBOX}/pipe", f"{SANDBOX}/../x"),
     *("0", "-1", "1e9", "9" * 30, "NaN", "", "a b", "é", "\0", "%2e%2e", "/" * 300, "x" * 3000),
@@ -70,7 +72,7 @@ def altered(rng, text):
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
 @pytest.mark.extended_except("1")
-async def test_calls(agent, seed):
+async def test_fuzzed_operator_calls_never_cause_a_server_error(agent, seed):
     rng = random.Random(seed)
     fuzz = Fuzz(rng, ids=["F1", "t1", "c1", SANDBOX])
     seen = set()
@@ -92,7 +94,7 @@ async def test_calls(agent, seed):
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
-async def test_queries(agent, seed):
+async def test_fuzzed_query_strings_never_cause_a_server_error(agent, seed):
     rng = random.Random(seed)
     seen = set()
     for _ in range(ROUNDS * 10):
@@ -104,7 +106,7 @@ async def test_queries(agent, seed):
         status, reason = await agent.get(path)
         seen.add(status)
         allowed = (200, 400, 403, 404, 405)
-        # Executors have not been let in.
+        # The executor API has not been opened.
         assert status in allowed or "executor" in path, (path, status, reason)
     assert {200, 400, 404} <= seen
     assert agent.http._server.failures == 0

@@ -1,4 +1,4 @@
-"""What is refused of an executor's call before anything is done about it."""
+"""Validation of executor calls before they are handled."""
 
 import uuid
 
@@ -38,7 +38,7 @@ def update(**status: object) -> Call:
         call(Call.SUBSCRIBE, subscribe=Call.Subscribe()),
         call(Call.MESSAGE, message=Call.Message(data=b"")),
         call(Call.HEARTBEAT),
-        # There is such a type; what it means is asked later.
+        # The type exists; its meaning is checked later.
         call(Call.UNKNOWN),
         update(),
         update(state=pb.TASK_STARTING),
@@ -51,7 +51,7 @@ def update(**status: object) -> Call:
         update(check_status=CheckStatus(type=pb.CheckInfo.TCP, tcp=CheckStatus.Tcp())),
     ],
 )
-def test_calls_that_are_as_mesos_wants_them(fine):
+def test_valid_executor_calls_pass_validation(fine):
     check(fine)
 
 
@@ -81,17 +81,17 @@ def test_calls_that_are_as_mesos_wants_them(fine):
         ),
     ],
 )
-def test_a_call_that_mesos_would_refuse_is_refused_by_field(wrong, field):
+def test_invalid_executor_call_is_rejected_naming_the_field(wrong, field):
     with pytest.raises(InvalidValue, match=f"^{field}: "):
         check(wrong)
 
 
-def test_an_executor_reads_of_one_port_and_of_nothing_that_mesos_does_not_have():
+def test_subscribed_event_has_the_http_port_and_only_mesos_fields():
     info = pb.AgentInfo(hostname="h", ip="10.0.0.1", port=5061, http_port=5051)
     event = Event(type=Event.SUBSCRIBED, subscribed=Event.Subscribed(agent_info=info))
     converted = as_mesos(event)
     assert converted.subscribed.agent_info.port == 5051
-    assert event.subscribed.agent_info.port == 5061  # not ours to change
+    assert event.subscribed.agent_info.port == 5061  # input is unchanged
     assert b'"agent_info":{"hostname":"h","port":5051}' in Media.JSON.dumps(converted)
     launch = Event(type=Event.LAUNCH)
     assert as_mesos(launch) is launch

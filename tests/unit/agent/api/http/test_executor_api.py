@@ -1,4 +1,4 @@
-"""The Executor API before there is an agent, and with executors that read too slowly."""
+"""The executor API during agent recovery, and with executors that read too slowly."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ KEY = (FRAMEWORK, "ex")
 
 
 class Agent:
-    """An agent's shell as its streams see it: all that is asked is allowed, or all refused."""
+    """A fake agent shell for the executor streams that accepts or rejects every call."""
 
     def __init__(self) -> None:
         self.refusal: str | None = None
@@ -81,7 +81,7 @@ async def executor(http: AgentHttp) -> AsyncIterator[HttpExecutor]:
         yield made
 
 
-async def test_an_agent_that_recovers_asks_for_patience_whatever_is_wanted(http, executor):
+async def test_executor_api_returns_503_for_any_request_during_recovery(http, executor):
     for request in ({"body": b"", "method": "GET"}, {"body": b"{"}, {"body": executor.ids}):
         reply = await executor.ask(**request)
         assert (reply.status, reply.body) == (503, b"Agent has not finished recovery\n")
@@ -92,7 +92,7 @@ async def test_an_agent_that_recovers_asks_for_patience_whatever_is_wanted(http,
 
 
 @pytest.mark.long
-async def test_one_that_reads_too_slowly_is_cut_off_and_others_are_not(http, executor):
+async def test_slow_reading_executor_is_disconnected_and_others_are_unaffected(http, executor):
     agent = Agent()
     http.executors.open(agent.streams)
     await executor.subscribe()
@@ -101,7 +101,7 @@ async def test_one_that_reads_too_slowly_is_cut_off_and_others_are_not(http, exe
         await other.subscribe()
         await other.event("SUBSCRIBED")
         message = Event(type=Event.MESSAGE, message=Event.Message(data=b"x" * 1_000_000))
-        # More than its socket and its queue hold.
+        # More than the executor's socket and queue can buffer.
         for _ in range(100):
             agent.streams.send(KEY, message)
             await asyncio.sleep(0)
@@ -111,7 +111,7 @@ async def test_one_that_reads_too_slowly_is_cut_off_and_others_are_not(http, exe
         await other.event("SHUTDOWN")
 
 
-async def test_a_fault_of_ours_is_not_the_executors(http, executor):
+async def test_internal_error_returns_503_and_executor_error_returns_400(http, executor):
     agent = Agent()
     http.executors.open(agent.streams)
     agent.refusal = INTERNAL
@@ -123,14 +123,14 @@ async def test_a_fault_of_ours_is_not_the_executors(http, executor):
     assert (subscribe.status, subscribe.body) == (400, b"an executor may not report it\n")
 
 
-async def test_a_body_over_the_bound_is_refused(http, executor):
+async def test_body_over_the_size_limit_returns_413(http, executor):
     agent = Agent()
     http.executors.open(agent.streams)
     assert (await executor.call("HEARTBEAT", more="x" * 4096)).status == 413
     assert (await executor.call("HEARTBEAT", more="x")).status == 202
 
 
-async def test_what_is_answered_and_refused_is_counted(http, executor):
+async def test_metrics_count_all_and_rejected_http_requests(http, executor):
     metrics = Metrics()
     http.count(metrics)
     http.executors.open(Agent().streams)
@@ -142,7 +142,7 @@ async def test_what_is_answered_and_refused_is_counted(http, executor):
     assert (numbers["http_requests_failed"], numbers["http_crowded_out"]) == (0, 0)
 
 
-async def test_only_what_there_is_has_a_path(http, executor):
+async def test_unknown_paths_return_404_and_wrong_methods_405(http, executor):
     for path, method, status in (
         ("/", "GET", 404),
         ("/executor", "POST", 404),

@@ -1,4 +1,4 @@
-"""/files/browse, read and debug: what they answer of a real sandbox."""
+"""Responses of /files/browse, /files/read and /files/debug for a real sandbox."""
 
 import json
 import os
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.long
 
 
 class Place:
-    """One sandbox and the endpoints over it."""
+    """One sandbox and the file endpoints that serve it."""
 
     def __init__(self, tmp_path):
         self.world = AgentWorld()
@@ -65,7 +65,7 @@ def place(tmp_path):
     os.close(made.log_fd)
 
 
-async def test_a_directory_is_listed_under_the_path_that_was_asked_for(place):
+async def test_browse_lists_entries_under_the_requested_path(place):
     (place.sandbox / "stdout").write_text("hello\n")
     (place.sandbox / "sub").mkdir()
     (place.sandbox / "link").symlink_to("/etc/passwd")
@@ -74,7 +74,7 @@ async def test_a_directory_is_listed_under_the_path_that_was_asked_for(place):
     link, file, sub = found
     assert set(file) == {"gid", "mode", "mtime", "nlink", "path", "size", "uid"}
     assert (file["mode"][0], file["size"], file["nlink"]) == ("-", 6, 1)
-    # Not what it leads to.
+    # The mode is that of the symlink, not of its target.
     assert (link["mode"][0], sub["mode"][0]) == ("l", "d")
     assert file["mtime"] == float(int(file["mtime"]))
     short = "/frameworks/F1/executors/t1/runs/latest"
@@ -86,14 +86,14 @@ async def test_a_directory_is_listed_under_the_path_that_was_asked_for(place):
     ]
 
 
-async def test_what_is_no_directory_has_nothing_in_it(place):
+async def test_browsing_a_fifo_or_socket_returns_an_empty_list(place):
     os.mkfifo(place.sandbox / "pipe")
     os.mknod(place.sandbox / "socket", stat.S_IFSOCK | 0o600)
     for name in ("pipe", "socket"):
         assert await place.get("browse", path=place.path(name)) == []
 
 
-async def test_a_file_is_read_from_where_one_says(place):
+async def test_read_honors_offset_and_length(place):
     (place.sandbox / "stdout").write_text("hällo\n")
     read = partial(place.get, "read", path=place.path("stdout"))
     assert await read() == {"data": "", "offset": 7}
@@ -106,7 +106,7 @@ async def test_a_file_is_read_from_where_one_says(place):
     assert await read(offset=0, length=1, jsonp="cb") == 'cb({"data":"h","offset":0})'
 
 
-async def test_one_answer_has_an_end(place):
+async def test_read_caps_the_response_size_and_replaces_invalid_utf8(place):
     (place.sandbox / "big").write_bytes(b"x" * (MAX_READ_BYTES + 1))
     for more in ({}, {"length": 10**9}):
         found = await place.get("read", path=place.path("big"), offset=0, **more)
@@ -136,7 +136,7 @@ async def test_one_answer_has_an_end(place):
         ("browse", {"name": "", "jsonp": "a("}),
     ],
 )
-async def test_what_cannot_be_done_is_a_bad_request(place, name, query):
+async def test_invalid_path_or_query_parameter_is_a_bad_request(place, name, query):
     (place.sandbox / "sub").mkdir()
     (place.sandbox / "link").symlink_to("/etc/passwd")
     os.mkfifo(place.sandbox / "pipe")
@@ -149,7 +149,7 @@ async def test_what_cannot_be_done_is_a_bad_request(place, name, query):
 
 
 @pytest.mark.parametrize("name", ["browse", "read", "download"])
-async def test_what_is_not_there_is_not_found(place, name):
+async def test_missing_or_non_sandbox_path_is_not_found(place, name):
     (place.sandbox / "stdout").touch()
     (place.sandbox / "sub").mkdir()
     os.mkfifo(place.sandbox / "sub/pipe")
@@ -162,7 +162,7 @@ async def test_what_is_not_there_is_not_found(place, name):
             await place.get(name, path=path, offset=0)
 
 
-async def test_the_agents_own_log_if_that_is_a_file(place):
+async def test_agent_log_is_served_only_if_it_is_a_regular_file(place):
     assert (await place.get("read", path=OWN_LOG, offset=0))["data"] == "up\n"
     assert (await place.get("debug"))[OWN_LOG] == str(place.log)
     reading, writing = os.pipe()
@@ -178,7 +178,7 @@ async def test_the_agents_own_log_if_that_is_a_file(place):
         os.close(writing)
 
 
-async def test_which_path_leads_where(place):
+async def test_files_debug_maps_virtual_paths_to_sandbox_directories(place):
     place.world.run(command("t1"), command("t2"))
     place.world.started("t1")
     place.world.ended("t1")

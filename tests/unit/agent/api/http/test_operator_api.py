@@ -1,4 +1,4 @@
-"""POST /api/v1 of an agent: which request gets which status, and what answers look like."""
+"""The agent's POST /api/v1: status codes and response formats."""
 
 import json
 from typing import Any
@@ -51,7 +51,7 @@ async def answered(scene, name):
     return json.loads(body)
 
 
-async def test_an_agent_that_recovers_asks_for_patience(recovering):
+async def test_state_endpoints_return_503_during_recovery_and_static_ones_200(recovering):
     assert (await recovering.ask(b"", {}, "GET"))[0] == 503
     for path in (
         *("/state", "/containers", "/monitor/statistics", "/metrics/snapshot"),
@@ -62,7 +62,7 @@ async def test_an_agent_that_recovers_asks_for_patience(recovering):
         assert (await recovering.ask(b"", {}, "GET", path))[0] == 200, path
 
 
-async def test_the_order_in_which_a_request_is_looked_at(scene):
+async def test_request_checks_run_in_order_method_content_type_body_accept(scene):
     async def status(body=b"{", headers=JSON, method="POST", **more):
         got, text = await scene.ask(body, {**headers, **more}, method)
         assert text.endswith(b"\n")
@@ -82,7 +82,7 @@ async def test_the_order_in_which_a_request_is_looked_at(scene):
     assert await status(b" " * 3000) == 413
 
 
-async def test_what_a_client_may_accept(scene):
+async def test_accept_headers_select_the_response_type_or_are_rejected(scene):
     assert (await call(scene, "GET_HEALTH", Accept="application/recordio"))[0] == 406
     assert (await call(scene, "GET_HEALTH", Message_Accept="application/json"))[0] == 406
     assert (await call(scene, "GET_HEALTH", Message_Content_Type="application/json"))[0] == 415
@@ -92,7 +92,7 @@ async def test_what_a_client_may_accept(scene):
     assert Response.FromString(body).get_health.healthy
 
 
-async def test_a_call_in_protobuf(scene):
+async def test_protobuf_call_is_accepted_and_malformed_protobuf_returns_400(scene):
     status, body = await scene.ask(binary(Call(type=Call.GET_VERSION)), PROTOBUF)
     assert status == 200
     assert json.loads(body)["get_version"]["version_info"]["version"] == "1.11.0"
@@ -101,12 +101,12 @@ async def test_a_call_in_protobuf(scene):
 
 
 @pytest.mark.parametrize("path", ["/api/v1/", "/api/v1/more", "/slave(1)/api/v1"])
-async def test_where_it_is_found(scene, path):
+async def test_api_v1_is_served_under_subpaths_and_the_slave_prefix(scene, path):
     assert (await scene.ask({"type": "GET_HEALTH"}, path=path))[0] == 200
     assert (await scene.ask({"type": "GET_HEALTH"}, path="/api"))[0] == 404
 
 
-async def test_streams_of_calls(scene):
+async def test_invalid_recordio_call_streams_get_the_matching_4xx_status(scene):
     async def status(body, headers=RECORDS):
         return (await scene.ask(body, headers))[0]
 
@@ -124,14 +124,14 @@ async def test_streams_of_calls(scene):
 
 
 @pytest.mark.parametrize("name", [*BODIES, *PROVIDERS, *LAUNCHED])
-async def test_a_call_must_have_its_member(scene, name):
+async def test_call_without_its_payload_field_returns_400_naming_the_field(scene, name):
     status, body = await scene.ask({"type": name})
     assert status == 400
     assert name.lower().encode() in body
 
 
 @pytest.mark.parametrize("name", LAUNCHED)
-async def test_the_id_of_a_container_must_be_one(scene, name):
+async def test_invalid_container_id_returns_400(scene, name):
     async def status(container_id):
         member = {"container_id": container_id}
         if name == "ATTACH_CONTAINER_INPUT":
@@ -148,13 +148,13 @@ async def test_the_id_of_a_container_must_be_one(scene, name):
 
 
 @pytest.mark.parametrize("name", PROVIDERS)
-async def test_what_is_not_there(scene, name):
+async def test_resource_provider_calls_return_501(scene, name):
     status, body = await scene.ask({"type": name, name.lower(): {}})
     assert status == 501
     assert b"this agent" in body
 
 
-async def test_containers_of_their_own_are_not_launched(scene):
+async def test_launching_a_standalone_container_returns_501(scene):
     member = {"container_id": {"value": "c9"}, "command": {"value": "true"}}
     status, body = await scene.ask({"type": "LAUNCH_CONTAINER", "launch_container": member})
     assert status == 501
@@ -162,7 +162,7 @@ async def test_containers_of_their_own_are_not_launched(scene):
 
 
 def within(name, *above, outermost="c1", **more):
-    """The member of a call about a container within another."""
+    """Return the payload of a call about a nested container."""
     found = {"value": outermost}
     for each in (*above, name):
         found = {"value": each, "parent": found}
@@ -170,7 +170,7 @@ def within(name, *above, outermost="c1", **more):
 
 
 @pytest.mark.parametrize("kind", ["CONTAINER", "NESTED_CONTAINER"])
-async def test_containers_within_others_by_both_names_of_the_calls(scene, kind):
+async def test_nested_container_lifecycle_works_through_both_call_name_variants(scene, kind):
     async def ask(verb, member):
         name = f"{verb}_{kind}"
         return await scene.ask({"type": name, name.lower(): member})
@@ -203,7 +203,7 @@ async def test_containers_within_others_by_both_names_of_the_calls(scene, kind):
         assert (await ask(verb, within("a", outermost="c9")))[0] == 404, verb
 
 
-async def test_what_is_in_a_container_has_nothing_of_its_own(scene):
+async def test_nested_container_with_own_resources_or_limits_returns_400(scene):
     resources = [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}]
     limits = {"mem": {"value": 1}}
     for more in ({"resources": resources}, {"limits": limits}):
@@ -213,7 +213,7 @@ async def test_what_is_in_a_container_has_nothing_of_its_own(scene):
         assert next(iter(more)).encode() in body
 
 
-async def test_every_other_call_is_answered_under_its_own_name(scene):
+async def test_supported_calls_return_200_with_a_response_of_the_same_type(scene):
     for name in NAMES:
         if name in (*PROVIDERS, *LAUNCHED):
             continue
@@ -227,7 +227,7 @@ async def test_every_other_call_is_answered_under_its_own_name(scene):
             assert answer["type"] == name
 
 
-async def test_what_is_answered(scene):
+async def test_read_only_calls_return_the_agents_current_state(scene):
     scene.world.run(command("t1"), command("t2"))
     scene.world.started("t2", pid=7)
     scene.world.ended("t2")
@@ -254,7 +254,7 @@ async def test_what_is_answered(scene):
     assert (file["path"].rpartition("/")[2], file["size"]) == ("stdout", 5)
 
 
-async def test_lists_are_there_when_they_are_empty(scene):
+async def test_empty_lists_are_present_in_json_responses(scene):
     lists: dict[str, Any] = {
         "get_tasks": {
             key: []
@@ -274,7 +274,7 @@ def more_for(seconds):
     return {"type": "SET_LOGGING_LEVEL", "set_logging_level": asked}
 
 
-async def test_the_log_says_more_for_a_time(scene):
+async def test_set_logging_level_raises_verbosity_until_reset(scene):
     usual = logs.level()
     try:
         logs.set_level("warning")
@@ -289,7 +289,7 @@ async def test_the_log_says_more_for_a_time(scene):
         logs.set_level(usual)
 
 
-async def test_what_a_path_leads_to(scene):
+async def test_file_calls_reject_bad_paths_and_read_nothing_past_the_end(scene):
     for name, status in (("nope", 404), ("..", 400), ("", 404)):
         path = f"{SANDBOX}/{name}" if name else ""
         for kind in ("LIST_FILES", "READ_FILE"):

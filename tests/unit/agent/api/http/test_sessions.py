@@ -1,4 +1,4 @@
-"""Streams of the agent's operator API: what a session writes goes out, what is sent goes in."""
+"""Streaming calls of the agent's operator API: session output and input."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ COMMAND = {"value": "sleep 9"}
 
 
 class Scene:
-    """An agent with a task; sessions within that, whose processes are the test's own."""
+    """An agent with one task, and nested sessions whose processes the test plays."""
 
     def __init__(self, agent: ServedAgent) -> None:
         self.agent = agent
@@ -52,7 +52,7 @@ class Scene:
         agent.world.started("t1")
 
     def process(self) -> list[io.FileIO]:
-        """What it reads, and what it writes to."""
+        """Return the session process's stdin, stdout and stderr."""
         return self.host.opened[MARK]
 
     def session(self) -> Session:
@@ -106,12 +106,12 @@ def output_record(kind: str, text: bytes) -> dict[str, Any]:
 
 
 async def record(connection: Connection) -> Any:
-    """The next one; each is a chunk."""
+    """Return the next record. Each record is one HTTP chunk."""
     (found,) = Reader().feed(await connection.chunk())
     return json.loads(found)
 
 
-async def test_what_a_session_writes_is_its_answer(scene, client):
+async def test_session_stdout_and_stderr_are_streamed_in_the_response(scene, client):
     head, _ = await scene.open(client)
     assert (head.status, head.headers["content-type"]) == (200, "application/json")
     _, out, err = scene.process()
@@ -128,7 +128,7 @@ async def test_what_a_session_writes_is_its_answer(scene, client):
     assert json.loads(answer)["wait_container"] == {"exit_status": 768}
 
 
-async def test_the_forms_of_an_answer(scene, client):
+async def test_session_stream_media_types_follow_the_accept_headers(scene, client):
     for accept in ("text/plain", ""):
         assert (await scene.open(client, Accept=accept))[0].status == 406
     records = "application/recordio"
@@ -145,7 +145,7 @@ async def test_the_forms_of_an_answer(scene, client):
     )
 
 
-async def test_a_session_ends_with_its_client(scene, client):
+async def test_session_is_killed_when_its_client_disconnects(scene, client):
     await scene.open(client)
     await client.close()
     await scene.signalled()
@@ -153,7 +153,7 @@ async def test_a_session_ends_with_its_client(scene, client):
     scene.over(9)
 
 
-async def test_what_runs_already_or_cannot_be_started_is_no_stream(scene, client, other):
+async def test_duplicate_session_returns_202_and_failed_launch_returns_400(scene, client, other):
     await scene.open(client)
     assert (await scene.open(other))[0].status == 202
     scene.host.refusal = "no"
@@ -163,7 +163,7 @@ async def test_what_runs_already_or_cannot_be_started_is_no_stream(scene, client
     assert await scene.refused(body(LAUNCH, ("c9", "u"), command=COMMAND)) == 400
 
 
-async def test_a_client_that_takes_nothing_is_cut_off(scene, client, monkeypatch):
+async def test_session_is_killed_when_its_client_stops_reading(scene, client, monkeypatch):
     monkeypatch.setattr(sessions, "MAX_STALL_S", 0.1)
     await scene.open(client)
     _, out, _ = scene.process()
@@ -179,7 +179,9 @@ async def test_a_client_that_takes_nothing_is_cut_off(scene, client, monkeypatch
     await writing
 
 
-async def test_a_client_that_does_not_take_the_end_is_cut_off(scene, client, monkeypatch):
+async def test_client_that_stalls_at_the_end_of_the_stream_is_disconnected(
+    scene, client, monkeypatch
+):
     async def never(_: web.StreamResponse, data: bytes = b"") -> None:
         await asyncio.Event().wait()
 
@@ -191,7 +193,9 @@ async def test_a_client_that_does_not_take_the_end_is_cut_off(scene, client, mon
         assert await client.ended()
 
 
-async def test_nothing_goes_out_behind_the_end_for_which_no_other_waits(scene, client, monkeypatch):
+async def test_session_is_closed_and_heartbeats_stop_before_eof_is_written(
+    scene, client, monkeypatch
+):
     beaten = asyncio.Event()
     closed = []
     write_eof = web.StreamResponse.write_eof
@@ -211,17 +215,17 @@ async def test_nothing_goes_out_behind_the_end_for_which_no_other_waits(scene, c
     monkeypatch.setattr(web.StreamResponse, "write_eof", end)
     await scene.open(client)
     session = scene.session()
-    # When that has come, heartbeats have begun.
+    # Once this record arrives, heartbeats have started.
     scene.process()[1].write(b"x")
     assert await record(client) == output_record("STDOUT", b"x")
     scene.over()
     async with asyncio.timeout(WITHIN_S):
         assert await client.chunk() == b""
-    # (aiohttp ends it once more.)
+    # Check only the first call: aiohttp calls write_eof again.
     assert closed[0]
 
 
-async def test_others_look_on_until_the_end(scene, client, other):
+async def test_attached_client_receives_output_until_the_session_ends(scene, client, other):
     await scene.open(client)
     head, _ = await scene.open(other, "ATTACH_CONTAINER_OUTPUT")
     assert (head.status, head.headers["content-type"]) == (200, "application/json")
@@ -231,7 +235,7 @@ async def test_others_look_on_until_the_end(scene, client, other):
     assert await other.chunk() == await client.chunk() == b""
 
 
-async def test_one_who_looks_on_and_falls_behind_is_cut_off(scene, client, other, monkeypatch):
+async def test_attached_client_that_falls_behind_is_disconnected(scene, client, other, monkeypatch):
     monkeypatch.setattr(sessions, "MAX_BEHIND_BYTES", 100)
     await scene.open(client)
     await scene.open(other, "ATTACH_CONTAINER_OUTPUT")
@@ -241,7 +245,7 @@ async def test_one_who_looks_on_and_falls_behind_is_cut_off(scene, client, other
 
 
 @pytest.mark.parametrize("kind", [LAUNCH, "ATTACH_CONTAINER_OUTPUT"])
-async def test_a_stream_has_heartbeats(scene, client, other, kind):
+async def test_session_output_stream_sends_heartbeats(scene, client, other, kind):
     await scene.open(client)
     scene.agent.http.operator._heartbeat_s = 0.01
     if kind == LAUNCH:
@@ -254,9 +258,9 @@ async def test_a_stream_has_heartbeats(scene, client, other, kind):
         assert await record(other) == {"type": "CONTROL", "control": control}
 
 
-async def test_only_sessions_are_attached_to(scene, client):
+async def test_attaching_to_anything_but_a_session_is_rejected(scene, client):
     for kind in (LAUNCH, "ATTACH_CONTAINER_OUTPUT"):
-        # Over gRPC, and to a container of their own.
+        # Calls without a payload are rejected too.
         assert await scene.refused({"type": kind}) == 400
     for names, status in (((*NAMES,), 404), (("c1",), 400), (("c9",), 404)):
         assert await scene.refused(body("ATTACH_CONTAINER_OUTPUT", names)) == status
@@ -267,7 +271,7 @@ async def test_only_sessions_are_attached_to(scene, client):
 
 
 async def again(scene: Scene, client: Connection) -> Connection:
-    """A new one: what was answered before its request had ended is not used any more."""
+    """Return a new connection. One that was answered in mid-request cannot be reused."""
     await client.close()
     made = await asyncio.open_connection("127.0.0.1", scene.agent.http.port)
     return Connection(*made)
@@ -277,7 +281,7 @@ async def again(scene: Scene, client: Connection) -> Connection:
 
 
 class Sending:
-    """A request that goes on."""
+    """A chunked request that is still being sent."""
 
     def __init__(self, connection: Connection) -> None:
         self._connection = connection
@@ -300,7 +304,7 @@ class Sending:
 
 
 async def sending(connection: Connection, names: tuple[str, ...] = NAMES) -> Sending:
-    """Begin to send input for that container."""
+    """Start an input stream for the container."""
     headers = {**RECORDS, "Transfer-Encoding": "chunked"}
     await connection.send(request("POST", "/api/v1", headers, None))
     stream = Sending(connection)
@@ -314,7 +318,7 @@ async def read(file: io.FileIO, size: int) -> bytes:
         return await asyncio.to_thread(file.read, size)
 
 
-async def test_what_is_sent_goes_into_the_session(scene, client, other):
+async def test_attached_input_is_written_to_the_sessions_stdin(scene, client, other):
     await scene.open(client)
     reading, _, _ = scene.process()
     stream = await sending(other)
@@ -329,7 +333,7 @@ async def test_what_is_sent_goes_into_the_session(scene, client, other):
     assert (await other.head()).status == 200
 
 
-async def test_many_records_at_once_leave_the_others_their_turn():
+async def test_reading_many_buffered_records_yields_to_the_event_loop():
     turn = asyncio.Event()
     asyncio.get_running_loop().call_soon(turn.set)
 
@@ -344,7 +348,7 @@ async def test_many_records_at_once_leave_the_others_their_turn():
     assert turn.is_set()
 
 
-async def test_input_without_an_end_can_be_gone_on_with(scene, client, other):
+async def test_input_can_resume_on_a_new_stream_but_concurrent_input_is_409(scene, client, other):
     await scene.open(client)
     reading, _, _ = scene.process()
     stream = await sending(other)
@@ -360,7 +364,7 @@ async def test_input_without_an_end_can_be_gone_on_with(scene, client, other):
         assert (await third.head()).status == 409
 
 
-async def test_a_client_that_goes_while_the_process_takes_nothing_makes_room_for_another(
+async def test_disconnect_while_stdin_is_full_frees_the_input_for_another_client(
     scene, client, other, monkeypatch
 ):
     found = asyncio.Event()
@@ -385,7 +389,7 @@ async def test_a_client_that_goes_while_the_process_takes_nothing_makes_room_for
 
 
 @pytest.mark.parametrize("end", ["peer", "transport", "request"])
-async def test_that_a_client_has_gone_is_found_without_reading(monkeypatch, end):
+async def test_client_disconnect_is_detected_without_reading_the_socket(monkeypatch, end):
     monkeypatch.setattr(sessions, "_DISCONNECT_POLL_S", 0.0)
     ours, theirs = socket.socketpair()
     closing = False
@@ -409,7 +413,7 @@ async def test_that_a_client_has_gone_is_found_without_reading(monkeypatch, end)
             await watching
 
 
-async def test_the_end_of_the_session_answers_who_has_nothing_to_say(scene, client, other):
+async def test_idle_input_stream_gets_200_when_the_session_ends(scene, client, other):
     await scene.open(client)
     stream = await sending(other)
     await stream.data(b"a")
@@ -426,7 +430,7 @@ WRONG: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("what", WRONG)
-async def test_what_is_no_input_is_refused(scene, client, other, what):
+async def test_invalid_input_record_returns_400_naming_the_problem(scene, client, other, what):
     await scene.open(client)
     stream = await sending(other)
     await stream.io(**WRONG[what])
@@ -435,7 +439,7 @@ async def test_what_is_no_input_is_refused(scene, client, other, what):
     assert what.encode() in await other.body(head)
 
 
-async def test_data_of_a_type_that_is_unknown_here_is_refused(scene, client):
+async def test_input_data_of_an_unknown_type_returns_400(scene, client):
     await scene.open(client)
     first = Call(type=Call.ATTACH_CONTAINER_INPUT)
     asked = first.attach_container_input
@@ -445,7 +449,7 @@ async def test_data_of_a_type_that_is_unknown_here_is_refused(scene, client):
     asked = second.attach_container_input
     asked.type = Call.AttachContainerInput.PROCESS_IO
     asked.process_io.type = ProcessIO.DATA
-    # As a newer peer may have it.
+    # An enum value that a newer peer might send.
     asked.process_io.data.type = 99  # type: ignore[assignment]
     asked.process_io.data.data = b"x"
     content = b"".join(framed(to_binary(each)) for each in (first, second))
@@ -455,7 +459,9 @@ async def test_data_of_a_type_that_is_unknown_here_is_refused(scene, client):
     assert b"process_io.data.type: '99': must be STDIN" in answer
 
 
-async def test_only_the_first_record_names_the_container(scene, client, other):
+async def test_input_stream_must_name_the_container_once_in_a_valid_first_record(
+    scene, client, other
+):
     await scene.open(client)
     stream = await sending(other)
     await stream.record("CONTAINER_ID", container_id={"value": "c1"})

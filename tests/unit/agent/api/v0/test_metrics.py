@@ -1,4 +1,4 @@
-"""/metrics/snapshot of an agent: the names that people's alerts have."""
+"""The agent's /metrics/snapshot, with the metric names that existing alerts use."""
 
 import pytest
 
@@ -6,8 +6,7 @@ from agent.api.v0.metrics import RecoveryStats, snapshot
 from mesos_py.v1 import types_pb2 as pb
 from tests.kit.agent.core import AgentWorld, command, for_executor, status
 
-# What an agent of Apache Mesos 1.11 was seen to have and this one has not: what is peculiar to
-# its make.
+# The names observed on an Apache Mesos 1.11 agent, except those specific to its implementation.
 NAMES = [
     "containerizer/fetcher/cache_size_total_bytes",
     "containerizer/fetcher/cache_size_used_bytes",
@@ -88,7 +87,7 @@ def numbers(world, **ours):
     )
 
 
-def test_all_names_are_there_and_are_numbers(world):
+def test_snapshot_has_all_mesos_metric_names_with_float_values(world):
     found = numbers(world)
     assert sorted(found) == sorted(NAMES)
     assert all(isinstance(value, float) for value in found.values())
@@ -98,16 +97,16 @@ def test_all_names_are_there_and_are_numbers(world):
     assert numbers(AgentWorld(registered=False))["slave/registered"] == 0.0
 
 
-def test_what_is_used(world):
+def test_resource_metrics_report_total_used_and_percent(world):
     world.run(command("t1", cpus=2))
     found = numbers(world)
     named = found["slave/cpus_total"], found["slave/cpus_used"], found["slave/cpus_percent"]
     assert named == (8.0, 2.0, 0.25)
-    # Of what there is not nothing is used, and nothing is divided by it.
+    # An absent resource shows 0 percent instead of dividing by zero.
     assert (found["slave/gpus_percent"], found["slave/disk_percent"]) == (0.0, 0.0)
 
 
-def test_tasks_now_and_so_far(world):
+def test_task_and_executor_metrics_count_live_and_terminal_states(world):
     world.run(command("t1"), command("t2"), command("t3"))
     world.started("t1")
     world.started("t2")
@@ -120,7 +119,7 @@ def test_tasks_now_and_so_far(world):
     assert found["slave/frameworks_active"] == 1.0
 
 
-def test_executors_on_their_way(world):
+def test_metrics_track_executor_states_and_status_update_validity(world):
     world.run(for_executor("a"))
     assert numbers(world)["slave/executors_registering"] == 1.0
     world.started("ex")
@@ -136,7 +135,7 @@ def test_executors_on_their_way(world):
     assert numbers(world)["slave/executors_terminating"] == 1.0
 
 
-def test_numbers_of_ours_that_count_the_same(world):
+def test_native_metrics_are_exposed_under_their_mesos_names(world):
     found = numbers(world, fetcher_cache_bytes=7.0, sandbox_age_limit_seconds=3.0)
     assert found["containerizer/fetcher/cache_size_used_bytes"] == 7.0
     assert found["slave/executor_directory_max_allowed_age_secs"] == 3.0

@@ -1,5 +1,8 @@
-"""/state and its siblings of an agent: what is in them.  Keys: those that an agent of Apache
-Mesos 1.11 was seen to answer, but for what only it can know (git_sha, git_tag)."""
+"""The contents of the agent's /state and related endpoints.
+
+The keys are those observed on an Apache Mesos 1.11 agent, except its build-specific git_sha and
+git_tag.
+"""
 
 import asyncio
 import json
@@ -53,7 +56,7 @@ def world():
 
 @pytest.fixture
 def pages(world):
-    """Each entry is a slice of its own."""
+    """Provide pages that yield to the event loop after every entry."""
 
     async def containers():
         found = operator_views.containers(world.core.state)
@@ -70,7 +73,7 @@ async def state(pages):
     return json.loads(await pages.state())
 
 
-async def test_an_agent_that_has_nothing_has_all_that_is_always_there(world, pages):
+async def test_state_of_an_idle_agent_has_all_mandatory_keys(world, pages):
     found = await state(pages)
     assert set(found) == keys(STATE_KEYS)
     amounts = {"cpus": 8.0, "gpus": 0.0, "mem": 1024.0, "disk": 0.0}
@@ -81,7 +84,7 @@ async def test_an_agent_that_has_nothing_has_all_that_is_always_there(world, pag
     assert found["unreserved_resources_full"][0]["role"] == "*"
 
 
-async def test_who_it_is(world, pages):
+async def test_state_reports_agent_identity_attributes_and_capabilities(world, pages):
     info = world.core.state.info
     info.ip, info.port, info.http_port = "10.0.0.7", 5061, 5051
     info.attributes.add(name="rack", type=pb.Value.TEXT, text=pb.Value.Text(value="r1"))
@@ -98,7 +101,7 @@ async def test_who_it_is(world, pages):
     ]
 
 
-async def test_the_master_is_named_while_there_is_one():
+async def test_state_has_master_hostname_only_while_registered():
     world = AgentWorld(registered=False)
     pages = Pages(world.core.state, ABOUT, lambda: pytest.fail("not asked"), as_object)
     assert "master_hostname" not in await state(pages)
@@ -111,19 +114,19 @@ async def test_the_master_is_named_while_there_is_one():
     assert "master_hostname" not in await state(pages)
 
 
-async def test_the_file_that_it_logs_to_is_named_if_there_is_one(world):
+async def test_state_reports_the_external_log_file(world):
     about = replace(ABOUT, log_file="/var/log/agent")
     found = await state(Pages(world.core.state, about, lambda: pytest.fail("asked"), as_object))
     assert found["external_log_file"] == "/var/log/agent"
 
 
-async def test_a_drain_is_shown(world, pages):
+async def test_state_reports_the_drain_config(world, pages):
     drain = agent_pb2.Event.Drain(config=pb.DrainConfig(mark_gone=True))
     world.master(agent_pb2.Event(type=agent_pb2.Event.DRAIN, drain=drain))
     assert (await state(pages))["drain_config"] == {"mark_gone": True}
 
 
-async def test_a_command_is_a_task_of_an_executor_of_its_own(world, pages):
+async def test_command_task_appears_under_its_own_executor(world, pages):
     world.run(command("t1", "sleep 9", cpus=2, labels=pb.Labels(labels=[pb.Label(key="x")])))
     world.started("t1", pid=7)
     found = await state(pages)
@@ -147,7 +150,7 @@ async def test_a_command_is_a_task_of_an_executor_of_its_own(world, pages):
     }
 
 
-async def test_what_has_ended_is_completed(world, pages):
+async def test_finished_executors_and_frameworks_move_to_the_completed_lists(world, pages):
     world.run(command("t1"), command("t2"))
     world.started("t1")
     world.ended("t1")
@@ -166,7 +169,7 @@ async def test_what_has_ended_is_completed(world, pages):
     assert [each["id"] for each in framework["completed_executors"]] == ["t1", "t2"]
 
 
-async def test_tasks_of_an_executor_that_is_not_there_yet_are_queued(world, pages):
+async def test_tasks_are_listed_as_queued_until_their_executor_subscribes(world, pages):
     custom = executor_info(name="mine", source="src", type=pb.ExecutorInfo.CUSTOM)
     world.run(for_executor("a", custom), for_executor("b", custom))
     ((executor,),) = [each["executors"] for each in (await state(pages))["frameworks"]]
@@ -185,7 +188,7 @@ async def test_tasks_of_an_executor_that_is_not_there_yet_are_queued(world, page
     assert executor["queued_tasks"] == []
 
 
-async def test_a_framework_of_several_roles_has_a_list(world, pages):
+async def test_multi_role_framework_has_roles_instead_of_role(world, pages):
     capability = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
     world.framework.capabilities.append(capability)
     world.framework.roles.extend(["a", "b"])
@@ -199,7 +202,7 @@ async def test_a_framework_of_several_roles_has_a_list(world, pages):
     assert framework["executors"][0]["role"] == framework["executors"][0]["tasks"][0]["role"] == "b"
 
 
-async def test_containers_and_what_they_use(world, pages):
+async def test_containers_and_statistics_pages_report_usage_per_container(world, pages):
     task = command("t1", cpus=2)
     task.resources.extend(Resources.of(mem=32).to_proto())
     world.run(task, command("t2"))
@@ -226,7 +229,7 @@ async def test_containers_and_what_they_use(world, pages):
     assert json.loads(await pages.containers("no such")) == []
 
 
-async def test_a_container_of_which_nothing_is_known_is_not_in_the_statistics(world):
+async def test_container_without_usage_data_is_omitted_from_statistics(world):
     async def containers():
         return operator_views.containers(world.core.state)
 
@@ -237,8 +240,8 @@ async def test_a_container_of_which_nothing_is_known_is_not_in_the_statistics(wo
     assert "statistics" not in container
 
 
-async def test_others_have_their_turn_between_executors(world, pages):
-    """Each of a command has one task: a slice must not be a list's."""
+async def test_rendering_state_yields_to_the_event_loop_between_executors(world, pages):
+    """Slice across lists, because each command executor has only one task."""
     world.run(*(command(f"t{number}") for number in range(5)))
     turns = 0
 
@@ -254,7 +257,7 @@ async def test_others_have_their_turn_between_executors(world, pages):
     assert turns >= 5
 
 
-async def test_a_volume_is_reserved_disk_that_says_what_it_is(world, pages):
+async def test_persistent_volume_appears_as_reserved_disk_with_its_id(world, pages):
     kept = volume(by("ads"), 10)
     world.core.state.total = amount(cpus=8, mem=1024) + kept
     task = command("t")

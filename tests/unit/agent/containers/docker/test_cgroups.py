@@ -1,4 +1,4 @@
-"""Where cgroups are mounted."""
+"""Discovery of cgroup mount points."""
 
 from pathlib import Path
 
@@ -12,6 +12,6 @@ MOUNTS = """\
 """
 
 
-def test_hierarchies_of_both_versions_are_found():
+def test_cgroup_v1_and_v2_hierarchies_are_found_in_mountinfo():
     found = hierarchies(MOUNTS)
     assert found == [Path("/sys/fs/cgroup/cpu,cpuacct"), Path("/sys/fs/cgroup/unified")]

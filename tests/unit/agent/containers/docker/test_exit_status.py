@@ -1,4 +1,4 @@
-"""How a container ended, by what dockerd says of it."""
+"""A container's exit status, derived from the state that dockerd reports."""
 
 import pytest
 
@@ -11,7 +11,7 @@ def standing(**state):
     return parse_state({"Id": "abc", "State": {"Status": "exited", **state}, "Config": config})
 
 
-def test_a_look_at_one_that_runs():
+def test_running_container_state_is_parsed_with_id_pid_and_labels():
     found = standing(Status="running", Pid=7)
     assert (found.docker_id, found.pid, found.alive, found.is_new) == ("abc", 7, True, False)
     assert found.labels == {"k": "v"}
@@ -24,7 +24,7 @@ def test_a_look_at_one_that_runs():
         *(("created", False), ("exited", False), ("dead", False), ("removing", False)),
     ],
 )
-def test_only_what_has_processes_is_alive(status, alive):
+def test_only_running_paused_and_restarting_containers_are_alive(status, alive):
     assert standing(Status=status).alive is alive
 
 
@@ -40,7 +40,7 @@ def test_only_what_has_processes_is_alive(status, alive):
         (0, 15, Exit(0)),
     ],
 )
-def test_a_signal_is_one_only_if_it_was_sent(exit_code, sent, exit):
+def test_exit_code_above_128_is_a_signal_only_if_the_agent_sent_it(exit_code, sent, exit):
     assert standing(ExitCode=exit_code).exit(sent) == exit
 
 
@@ -48,13 +48,13 @@ def test_a_signal_is_one_only_if_it_was_sent(exit_code, sent, exit):
     ("exit_code", "oom_killed", "out_of_memory"),
     [(137, True, True), (1, True, True), (0, True, False), (137, False, False)],
 )
-def test_memory_is_the_cause_only_if_dockerd_says_so_and_it_ended_badly(
+def test_out_of_memory_requires_oom_killed_and_a_nonzero_exit_code(
     exit_code, oom_killed, out_of_memory
 ):
     found = standing(ExitCode=exit_code, OOMKilled=oom_killed)
     assert found.out_of_memory is out_of_memory
 
 
-def test_an_answer_without_its_parts_is_no_error():
+def test_empty_inspect_response_parses_to_defaults():
     found = parse_state({})
     assert (found.status, found.pid, found.alive, found.labels) == ("", 0, False, {})

@@ -1,4 +1,4 @@
-"""Progress of a pull, in few words."""
+"""The progress summary of an image pull."""
 
 from agent.containers.docker.images import Progress
 
@@ -17,5 +17,5 @@ def test_progress_counts_layers_and_bytes():
     assert str(progress) == "2 of 3 layers done, 2.0 MB downloaded"
 
 
-def test_before_anything_is_known_there_is_nothing():
+def test_initial_pull_progress_shows_zero_layers_and_bytes():
     assert str(Progress()) == "0 of 0 layers done, 0.0 MB downloaded"

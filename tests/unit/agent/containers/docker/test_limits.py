@@ -23,7 +23,7 @@ QUOTA = DockerSettings(cpu_quota=True)
         ("cpus:1000", 1_024_000, 32),
     ],
 )
-def test_shares_and_memory_have_mesos_least_amounts(text, shares, mem_mb):
+def test_cpu_shares_and_memory_are_raised_to_the_mesos_minimums(text, shares, mem_mb):
     limits = limits_of(Resources.parse(text), PLAIN)
     assert (limits.cpu_shares, limits.mem_bytes) == (shares, mem_mb * 2**20)
     assert limits.cpu_quota_us == 0
@@ -32,19 +32,19 @@ def test_shares_and_memory_have_mesos_least_amounts(text, shares, mem_mb):
 @pytest.mark.parametrize(
     ("cpus", "quota_us"), [(1, 100_000), (0.5, 50_000), (0.001, 1_000), (2.5, 250_000)]
 )
-def test_a_quota_is_set_if_the_operator_wants_it(cpus, quota_us):
+def test_cpu_quota_is_proportional_to_cpus_when_enabled(cpus, quota_us):
     arguments = limits_of(Resources.of(cpus=cpus), QUOTA).arguments()
     assert (arguments["cpu_quota"], arguments["cpu_period"]) == (quota_us, 100_000)
 
 
-def test_there_is_no_swap_beyond_memory():
+def test_swap_limit_equals_the_memory_limit():
     arguments = limits_of(Resources.of(mem=64), PLAIN).arguments()
     assert arguments["memswap_limit"] == arguments["mem_limit"] == 64 << 20
     assert "cpu_quota" not in arguments
 
 
 @pytest.mark.parametrize(("isolation", "weighted"), [(("posix",), False), (("cgroups",), True)])
-def test_the_parent_is_weighted_only_beside_the_cgroups_isolator(isolation, weighted):
+def test_parent_cgroup_is_weighted_only_with_the_cgroups_isolator(isolation, weighted):
     flags = AgentFlags(
         master="m:1", work_dir=Path("/w"), isolation=isolation, docker_cgroup_root="root"
     )

@@ -1,4 +1,4 @@
-"""Docker's output streams: frames, positions, and going on after a break."""
+"""Docker's log streams: frames, read positions and resuming after an interruption."""
 
 import pytest
 from hypothesis import assume, given
@@ -24,7 +24,7 @@ def time(number: int) -> str:
     st.lists(st.tuples(st.sampled_from([1, 2]), st.binary(max_size=20)), max_size=8),
     st.lists(st.integers(1, 40), max_size=30),
 )
-def test_frames_are_found_however_they_are_cut(texts, cuts):
+def test_log_frames_are_parsed_for_any_chunk_boundaries(texts, cuts):
     whole = b"".join(frame(kind, time(0).encode() + b" " + data) for kind, data in texts)
     frames, entries = Frames(), []
     for cut in cuts:
@@ -38,7 +38,7 @@ def test_frames_are_found_however_they_are_cut(texts, cuts):
     "data",
     [b"hello world", frame(3, b"t x"), b"\x01\0\0\0\xff\xff\xff\xff", frame(1, b"no-space")],
 )
-def test_what_is_no_frame_is_an_error(data):
+def test_invalid_log_frame_raises_value_error(data):
     with pytest.raises(ValueError, match=r"invalid Docker log frame|without a timestamp"):
         Frames().feed(data)
 
@@ -57,7 +57,7 @@ ENTRIES = st.lists(
 
 
 def entries_of(drawn) -> list[Entry]:
-    """In an order as dockerd keeps: no stream's times fall, and both are nearly in order."""
+    """Return entries in dockerd's order: each stream is monotonic, and both are nearly sorted."""
     now, newest = 0, [0, 0]
     entries = []
     for stream, step, late, data in drawn:
@@ -68,7 +68,7 @@ def entries_of(drawn) -> list[Entry]:
 
 
 def told_since(entries: list[Entry], since: str) -> list[Entry]:
-    """What dockerd sends again: all from a time on."""
+    """Return the entries that dockerd resends from the given time on."""
     seconds = float(since)
     if not seconds:
         return entries
@@ -86,7 +86,7 @@ def by_stream(entries: list[Entry]) -> list[bytes]:
 
 
 @given(ENTRIES, st.lists(st.integers(0, 12), max_size=4))
-def test_after_any_breaks_all_is_written_once(drawn, breaks):
+def test_output_is_written_exactly_once_despite_stream_interruptions(drawn, breaks):
     entries = entries_of(drawn)
     positions = Positions()
     written = [b"", b""]
@@ -105,7 +105,7 @@ def test_after_any_breaks_all_is_written_once(drawn, breaks):
 
 
 @given(ENTRIES, st.integers(0, 12), st.integers(0, 12))
-def test_a_restart_goes_on_from_an_old_note_and_the_files_sizes(drawn, noted_at, killed_at):
+def test_restart_resumes_from_a_stale_saved_position_and_file_sizes(drawn, noted_at, killed_at):
     entries = entries_of(drawn)
     noted_at, killed_at = sorted((min(noted_at, len(entries)), min(killed_at, len(entries))))
     before = Positions()
@@ -122,7 +122,7 @@ def test_a_restart_goes_on_from_an_old_note_and_the_files_sizes(drawn, noted_at,
 
 
 @given(ENTRIES, st.integers(0, 12), st.integers(1, 12))
-def test_the_last_entries_are_enough_if_the_first_of_them_is_known(drawn, read, tail):
+def test_log_tail_completes_the_output_if_its_first_entry_was_already_read(drawn, read, tail):
     entries = entries_of(drawn)
     positions = Positions()
     written = positions.take(entries[:read])
@@ -135,12 +135,12 @@ def test_the_last_entries_are_enough_if_the_first_of_them_is_known(drawn, read, 
 
 
 @given(ENTRIES, st.integers(0, 12), st.integers(0, 12))
-def test_what_dockerd_sends_twice_is_written_once(drawn, at, back):
-    """As it does when it rotates its files."""
+def test_entries_resent_by_dockerd_are_written_once(drawn, at, back):
+    """Cover the duplicates that dockerd sends when it rotates its log files."""
     entries = entries_of(drawn)
     times = [entry.time for entry in entries]
     resume = entries[max(0, at - back) : at]
-    # The last entry alone cannot be told from one with the same time.
+    # A single repeated entry is indistinguishable from a new one with the same timestamp.
     assume(all(times.count(each.time) == 1 for each in resume) and len(resume) != 1)
     by_itself = {0: [e for e in resume if not e.stream], 1: [e for e in resume if e.stream]}
     assume(all(len(each) != 1 for each in by_itself.values()))
@@ -148,7 +148,7 @@ def test_what_dockerd_sends_twice_is_written_once(drawn, at, back):
     assert positions.take([*entries[:at], *resume, *entries[at:]]) == by_stream(entries)
 
 
-def test_a_clock_that_is_set_back_costs_no_output():
+def test_backward_clock_step_loses_no_output():
     positions = Positions()
     entries = [Entry(0, time(n), b"%d" % n) for n in (50, 51, 20, 21, 22, 51, 52)]
     assert positions.take(entries[:5]) == [b"5051202122", b""]
@@ -156,14 +156,14 @@ def test_a_clock_that_is_set_back_costs_no_output():
 
 
 @pytest.mark.parametrize("note", ["", "{", "null"])
-def test_without_a_note_what_is_in_the_files_came_from_the_beginning(note):
+def test_without_a_saved_position_existing_file_bytes_are_skipped(note):
     entries = [Entry(0, time(1), b"one"), Entry(1, time(1), b"e"), Entry(0, time(2), b"two")]
     after = Positions.resumed(note, [3, 0])
     assert after.since() == "0"
     assert after.take(entries) == [b"two", b"e"]
 
 
-def test_a_file_that_was_rotated_loses_nothing():
+def test_resume_after_sandbox_file_rotation_writes_only_new_entries():
     before = Positions()
     before.take([Entry(0, time(1), b"one"), Entry(0, time(2), b"two")])
     after = Positions.resumed(before.to_text([6, 0]), [0, 0])
@@ -175,7 +175,7 @@ def test_a_file_that_was_rotated_loses_nothing():
 # ---- Files -----------------------------------------------------------------------------------
 
 
-def test_output_is_appended_and_sizes_are_told(tmp_path):
+def test_append_writes_output_and_returns_the_file_sizes(tmp_path):
     (tmp_path / "a" / "b").mkdir(parents=True)
     files = OutputFiles(str(tmp_path), ("a", "b"), str(tmp_path / "note"))
     assert files.append([b"one", b""]) == [3, 0]
@@ -183,7 +183,7 @@ def test_output_is_appended_and_sizes_are_told(tmp_path):
     assert (tmp_path / "a/b/stdout").read_bytes() == b"onetwo"
 
 
-def test_a_link_in_the_place_of_a_file_is_not_followed(tmp_path):
+def test_symlink_in_place_of_an_output_file_is_not_followed(tmp_path):
     (tmp_path / "a").mkdir()
     (tmp_path / "secret").write_text("")
     (tmp_path / "a" / "stdout").symlink_to(tmp_path / "secret")
@@ -193,7 +193,7 @@ def test_a_link_in_the_place_of_a_file_is_not_followed(tmp_path):
     assert (tmp_path / "secret").read_text() == ""
 
 
-def test_a_note_is_kept_until_it_is_forgotten(tmp_path):
+def test_saved_log_position_is_kept_until_forget(tmp_path):
     files = OutputFiles(str(tmp_path), (), str(tmp_path / "note"))
     assert files.load_position() == ""
     files.save_position("x")

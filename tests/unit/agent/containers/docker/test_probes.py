@@ -14,7 +14,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 
 class Scene:
-    """A container in which commands end when the test says so."""
+    """A fake container whose commands exit under the test's control."""
 
     def __init__(self) -> None:
         self.probes = DockerProbes(self.run_in, self)
@@ -60,7 +60,7 @@ class Scene:
         (None, None, None, "the container is not running"),
     ],
 )
-async def test_what_came_of_it(ran, good, value, text):
+async def test_docker_exec_result_maps_to_the_probe_outcome(ran, good, value, text):
     scene = Scene()
     scene.probe()
     await scene.settle()
@@ -80,7 +80,7 @@ async def test_what_came_of_it(ran, good, value, text):
         ({"shell": False, "value": "/bin/look"}, ["/bin/look"]),
     ],
 )
-async def test_what_is_run(command, argv):
+async def test_probe_command_maps_to_docker_exec_argv_and_environment(command, argv):
     scene = Scene()
     given = pb.Environment.Variable(name="A", value="1")
     scene.probe(**command, environment=pb.Environment(variables=[given]))
@@ -90,7 +90,7 @@ async def test_what_is_run(command, argv):
     await scene.notified.wait()
 
 
-async def test_what_is_stopped_is_killed_and_not_told_and_the_next_one_comes_after():
+async def test_stopped_probe_is_killed_unreported_and_the_next_one_runs():
     scene = Scene()
     scene.probe(1)
     await scene.settle()
@@ -105,7 +105,7 @@ async def test_what_is_stopped_is_killed_and_not_told_and_the_next_one_comes_aft
     scene.probes.stop_probe("c", "health")
 
 
-async def test_at_the_agents_end_nothing_is_left_running():
+async def test_close_kills_running_probes_without_reporting_them():
     scene = Scene()
     scene.probe()
     await scene.settle()

@@ -1,4 +1,4 @@
-"""A container's description as what dockerd is asked to make."""
+"""Translation of a container spec into dockerd's create request."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def refusal(container: pb.ContainerInfo, **settings) -> str:
 # ---- What is always there -----------------------------------------------------------------
 
 
-def test_name_labels_and_sandbox_are_the_containers():
+def test_request_has_the_container_name_id_labels_and_sandbox_mount():
     made = request()
     assert (made.name, made.image) == ("mesos-c1", "tiny:1")
     assert made.config["labels"] == {
@@ -47,7 +47,7 @@ def test_name_labels_and_sandbox_are_the_containers():
     assert made.mounts == [SANDBOX]
 
 
-def test_the_environment_is_mesos_without_our_path_and_the_frameworks_wins():
+def test_environment_has_mesos_variables_no_path_and_framework_overrides():
     spec = container_spec()
     spec.environment |= {"MESOS_TASK_ID": "t"}
     spec.command_environment = {"MESOS_TASK_ID": "mine"}
@@ -71,17 +71,17 @@ def test_a_custom_executor_is_given_the_agents_socket():
     assert MountPoint("/srv/docker/socket", "/mnt/mesos/agent", read_only=True) in made.mounts
 
 
-def test_a_dockerd_without_an_init_process_is_asked_for_none():
+def test_init_is_not_requested_if_dockerd_has_none():
     made = request(container_spec("exec server"), dockerd=Dockerd(has_init=False))
     assert made.host["init"] is False
     assert "TINI_KILL_PROCESS_GROUP" not in made.config["environment"]
     assert made.config["command"] == ["-c", "exec server"]
 
 
-def test_a_shells_text_replaces_the_entry_point():
+def test_shell_command_replaces_the_image_entrypoint():
     made = request(container_spec("echo $X"))
     assert made.config["entrypoint"] == ["/bin/sh"]
-    # With the init in front, the shell waits for what it runs when both are asked to end.
+    # Behind the init process, the trap makes the shell wait for its command when both get SIGTERM.
     assert made.config["command"] == ["-c", "trap 'exit $(($? ? $? : 143))' TERM; echo $X"]
 
 
@@ -89,35 +89,35 @@ def test_a_shells_text_replaces_the_entry_point():
     ("value", "arguments", "words"),
     [("prog", ["a", "b"], ["prog", "a", "b"]), ("", ["a"], ["a"]), ("", [], None)],
 )
-def test_words_are_arguments_of_the_images_entry_point(value, arguments, words):
+def test_non_shell_command_becomes_arguments_of_the_image_entrypoint(value, arguments, words):
     command = pb.CommandInfo(shell=False, value=value, arguments=arguments)
     config = request(container_spec(command=command)).config
     assert "entrypoint" not in config
     assert config.get("command") == words
 
 
-def test_only_a_user_whom_the_command_names_replaces_the_images():
+def test_image_user_is_overridden_only_if_the_command_names_a_user():
     assert "user" not in request().config
     made = request(container_spec(command=pb.CommandInfo(value="id", user="u")))
     assert made.config["user"] == "1001:1002"
     assert made.host["group_add"] == ["1002", "20"]
 
 
-def test_an_image_must_be_named():
+def test_empty_image_name_is_rejected():
     assert refusal(container_info(image="")) == "container.docker.image: must name an image"
 
 
 # ---- Limits -----------------------------------------------------------------------------------
 
 
-def test_limits_are_those_of_the_resources():
+def test_cpu_shares_and_memory_limits_follow_the_resources():
     host = request(container_spec(resources=Resources.of(cpus=0.5, mem=100))).host
     limits = {name: host.get(name) for name in ("cpu_shares", "mem_limit", "memswap_limit")}
     assert limits == {"cpu_shares": 512, "mem_limit": 100 << 20, "memswap_limit": 100 << 20}
     assert "cpu_quota" not in host
 
 
-def test_the_agents_bound_on_processes_holds_and_may_be_lowered():
+def test_task_may_lower_but_not_raise_the_agents_pids_limit():
     assert request(pids_limit=100).host["pids_limit"] == 100
     fewer, more, endless = container_info(), container_info(), container_info()
     fewer.docker.parameters.add(key="pids-limit", value="10")
@@ -144,7 +144,7 @@ def test_the_cgroup_parent_carries_the_full_id_of_the_agent(driver, parent):
     assert request(spec, dockerd=dockerd).host["cgroup_parent"] is None
 
 
-def test_rlimits_are_ulimits():
+def test_rlimits_are_translated_to_docker_ulimits():
     container = container_info()
     kinds = pb.RLimitInfo.RLimit
     container.rlimit_info.rlimits.add(type=kinds.RLMT_NOFILE, soft=10, hard=20)
@@ -188,7 +188,7 @@ def test_persistent_volumes_are_mounts_and_relative_paths_are_in_the_sandbox():
     ]
 
 
-def test_two_slashes_at_the_beginning_are_one():
+def test_mount_target_with_a_double_leading_slash_is_still_a_duplicate():
     spec = container_spec()
     keys = [VolumeKey("ads", name) for name in ("v1", "v2")]
     spec.volumes = [VolumeMount(keys[0], "/d"), VolumeMount(keys[1], "//d")]
@@ -196,14 +196,14 @@ def test_two_slashes_at_the_beginning_are_one():
         request(spec)
 
 
-def test_a_persistent_volume_is_not_mounted_over_another():
+def test_two_persistent_volumes_at_the_same_path_are_rejected():
     spec = container_spec()
     spec.volumes = [VolumeMount(VolumeKey("ads", name), "data") for name in ("v1", "v2")]
     with pytest.raises(InvalidValue, match="is already mounted"):
         request(spec)
 
 
-def test_volumes_are_mounts_and_relative_paths_are_the_sandboxes():
+def test_volumes_become_mounts_with_relative_paths_in_the_sandbox():
     container = container_info()
     container.volumes.add(host_path="/data:1", container_path="/d", mode=pb.Volume.RO)
     container.volumes.add(host_path="a/./b", container_path="c", mode=pb.Volume.RW)
@@ -238,13 +238,13 @@ def test_volumes_are_mounts_and_relative_paths_are_the_sandboxes():
         ),
     ],
 )
-def test_volumes_that_cannot_be_are_refused(volume, refused):
+def test_invalid_volumes_are_rejected_naming_the_field(volume, refused):
     container = container_info()
     container.volumes.add(**volume)
     assert refusal(container) == f"container.volumes[0].{refused}"
 
 
-def test_a_directory_outside_the_sandbox_is_not_made():
+def test_relative_host_path_escaping_the_sandbox_is_rejected():
     container = container_info()
     container.volumes.add(host_path="a/../../b", container_path="/y", mode=pb.Volume.RW)
     with pytest.raises(InvalidValue, match="beneath the sandbox"):
@@ -258,11 +258,11 @@ def test_a_directory_outside_the_sandbox_is_not_made():
     ("network", "mode"),
     [(Docker.HOST, "host"), (Docker.BRIDGE, "bridge"), (Docker.NONE, "none"), (0, "host")],
 )
-def test_the_network_is_the_one_that_is_asked_for(network, mode):
+def test_network_mode_follows_the_request_and_defaults_to_host(network, mode):
     assert of_container(container_info(network)).host["network_mode"] == mode
 
 
-def test_a_network_of_dockers_is_named_by_network_infos():
+def test_user_network_requires_exactly_one_name_in_network_infos():
     container = container_info(Docker.USER)
     text = "container.network_infos: must name exactly one Docker network for USER"
     assert refusal(container) == text
@@ -272,13 +272,13 @@ def test_a_network_of_dockers_is_named_by_network_infos():
     assert refusal(container) == text
 
 
-def test_a_name_is_of_no_use_for_other_networks():
+def test_network_name_is_rejected_unless_the_mode_is_user():
     container = container_info(Docker.BRIDGE)
     container.network_infos.add(name="blue")
     assert refusal(container) == ("container.network_infos.name: requires network USER, not BRIDGE")
 
 
-def test_a_host_name_needs_a_network_of_its_own():
+def test_hostname_is_applied_on_bridge_and_rejected_on_host_network():
     container = container_info(Docker.BRIDGE)
     container.hostname = "h"
     assert of_container(container).config["hostname"] == "h"
@@ -295,7 +295,7 @@ def mapped(*mappings: tuple[int, int, str], network=Docker.BRIDGE) -> pb.Contain
     return container
 
 
-def test_ports_are_mapped_exactly_as_offered():
+def test_port_mappings_become_docker_port_bindings():
     made = of_container(mapped((31000, 80, ""), (31001, 80, "TCP"), (31000, 53, "udp")))
     assert made.host["port_bindings"] == {"80/tcp": [31000, 31001], "53/udp": [31000]}
     assert made.config["ports"] == [(80, "tcp"), (53, "udp")]
@@ -314,11 +314,11 @@ def test_ports_are_mapped_exactly_as_offered():
         (mapped((31000, 80, ""), network=Docker.NONE), ": require network BRIDGE or USER"),
     ],
 )
-def test_ports_that_were_not_offered_are_refused(container, refused):
+def test_invalid_or_unallocated_port_mappings_are_rejected(container, refused):
     assert refusal(container) == f"container.docker.port_mappings{refused}"
 
 
-def test_port_mappings_in_the_wrong_place_are_not_left_out():
+def test_port_mappings_in_network_infos_are_rejected_not_ignored():
     container = container_info(Docker.BRIDGE)
     container.network_infos.add().port_mappings.add(host_port=31000, container_port=80)
     assert "are in container.docker.port_mappings" in refusal(container)
@@ -327,7 +327,7 @@ def test_port_mappings_in_the_wrong_place_are_not_left_out():
 # ---- Privileges --------------------------------------------------------------------------------
 
 
-def test_privileged_is_for_agents_that_allow_it():
+def test_privileged_container_requires_a_privileged_agent():
     container = container_info(privileged=True)
     assert refusal(container) == (
         "container.docker.privileged: this agent does not allow privileged containers"
@@ -381,7 +381,7 @@ def test_without_switch_user_the_image_chooses_the_user():
     assert "user" not in request(spec, switch_user=False).config
 
 
-def test_isolated_users_cannot_choose_another_user_or_mount_a_sandbox_path():
+def test_isolate_users_rejects_user_overrides_and_sandbox_relative_mounts():
     made = request(isolate_users=True)
     assert (made.config["user"], made.host["security_opt"]) == ("1001:1002", ["no-new-privileges"])
     as_root, relative = container_info(), container_info()

@@ -1,4 +1,4 @@
-"""Containers within others: started once, ended with what they are in, bounded, forgotten."""
+"""Nested containers: single start, termination with the parent, limits and removal."""
 
 from __future__ import annotations
 
@@ -41,12 +41,12 @@ async def over(scene: NestedScene, *names: str) -> Exit:
 
 
 async def asked(scene: NestedScene) -> None:
-    """Until the warden is to start the next one."""
+    """Wait until the warden is asked to start the next container."""
     async with asyncio.timeout(WITHIN_S):
         await scene.host.asked.wait()
 
 
-async def test_it_is_started_in_its_container_with_a_directory_of_its_own(scene):
+async def test_nested_container_starts_in_its_parent_with_its_own_directory(scene):
     assert await scene.launch("a")
     what, request, (container_id, stdio) = scene.host.request()
     assert (what, container_id, stdio) == ("within", scene.outermost, None)
@@ -61,7 +61,7 @@ async def test_it_is_started_in_its_container_with_a_directory_of_its_own(scene)
     assert shown.container_status.executor_pid == 1000
 
 
-async def test_a_session_looks_into_the_other_container(scene):
+async def test_session_uses_the_parents_sandbox_and_is_killed_when_ended(scene):
     session = await scene.nested.open_session(scene.id("s"), WANTED)
     assert session is scene.nested.session(scene.id("s"))
     _, request, (_, stdio) = scene.host.request()
@@ -78,7 +78,7 @@ async def test_a_session_looks_into_the_other_container(scene):
         scene.nested.session(scene.id("s"))
 
 
-async def test_nothing_is_launched_within_a_session(scene):
+async def test_launching_a_container_inside_a_session_is_rejected(scene):
     session = await scene.nested.open_session(scene.id("s"), WANTED)
     with pytest.raises(InvalidValue, match=r"'c1\.s': is a session"):
         await scene.launch("s", "a")
@@ -88,7 +88,7 @@ async def test_nothing_is_launched_within_a_session(scene):
     scene.nested.end_session(scene.id("s"), session)
 
 
-async def test_a_session_with_a_terminal_is_started_with_that(scene):
+async def test_tty_session_is_started_with_one_terminal_for_stdio(scene):
     scene.host.silent = True
     with_terminal = replace(WANTED, terminal=(0, 0))
     opening = asyncio.create_task(scene.nested.open_session(scene.id("s"), with_terminal))
@@ -103,7 +103,7 @@ async def test_a_session_with_a_terminal_is_started_with_that(scene):
     assert session.closed.done()
 
 
-async def test_what_is_no_session_is_none(scene):
+async def test_session_lookup_rejects_non_session_and_unknown_containers(scene):
     await scene.launch("a")
     for names in ((), ("a",)):
         with pytest.raises(InvalidValue, match="is not a session"):
@@ -113,13 +113,13 @@ async def test_what_is_no_session_is_none(scene):
             scene.nested.session(unknown)
 
 
-async def test_a_session_whose_client_goes_while_it_is_started_is_ended(scene):
+async def test_session_is_killed_if_its_client_disconnects_during_start(scene):
     scene.host.silent = True
     opening = asyncio.create_task(scene.nested.open_session(scene.id("s"), WANTED))
     await asked(scene)
     opening.cancel()
     await asyncio.wait([opening])
-    # As long as the warden may open them they are nobody else's.
+    # The descriptors stay open, and cannot be reused, while the warden may still open them.
     _, _, (_, stdio) = scene.host.request()
     for path in stdio:
         io.FileIO(path, "r" if path == stdio[0] else "w").close()
@@ -130,14 +130,14 @@ async def test_a_session_whose_client_goes_while_it_is_started_is_ended(scene):
     scene.ended("s", status=9)
 
 
-async def test_a_session_that_cannot_be_started_leaves_nothing_open(scene):
+async def test_session_that_fails_to_start_raises_and_leaks_no_descriptors(scene):
     scene.host.refusal = "no"
     for names in (("s",), ("m", "s")):
         with pytest.raises(InvalidValue):
             await scene.nested.open_session(scene.id(*names), WANTED)
 
 
-async def test_a_session_that_may_not_be_named_so_leaves_nothing_open(scene, monkeypatch):
+async def test_session_with_an_invalid_id_leaks_no_descriptors(scene, monkeypatch):
     made: list[Session] = []
 
     def kept(terminal: Size | None) -> Session:
@@ -152,7 +152,7 @@ async def test_a_session_that_may_not_be_named_so_leaves_nothing_open(scene, mon
     assert not any(each._child_fds or not each.closed.done() for each in made)
 
 
-async def test_while_it_runs_it_is_not_started_again_and_afterwards_it_is(scene):
+async def test_relaunch_is_a_no_op_while_running_and_works_after_exit(scene):
     assert await scene.launch("a")
     assert not await scene.launch("a")
     scene.ended("a", status=3 << 8)
@@ -161,7 +161,7 @@ async def test_while_it_runs_it_is_not_started_again_and_afterwards_it_is(scene)
     assert scene.list_running() == ["a"]
 
 
-async def test_what_it_would_be_in_must_be_there(scene):
+async def test_launch_requires_an_existing_started_non_docker_parent(scene):
     with pytest.raises(InvalidValue, match=r"c1.m': does not exist"):
         await scene.launch("m", "z")
     unknown = pb.ContainerID(value="a", parent=pb.ContainerID(value="c9"))
@@ -178,7 +178,7 @@ async def test_what_it_would_be_in_must_be_there(scene):
     assert scene.host.sent == []
 
 
-async def test_nothing_is_launched_within_what_has_ended_and_waits_for_the_others(scene):
+async def test_launch_inside_a_terminating_parent_is_rejected(scene):
     await scene.launch("m")
     await scene.launch("m", "z")
     scene.ended("m", status=9)
@@ -188,7 +188,7 @@ async def test_nothing_is_launched_within_what_has_ended_and_waits_for_the_other
     assert await over(scene, "m") == Exit(9)
 
 
-async def test_nothing_is_launched_within_what_may_yet_fail_to_start(scene):
+async def test_launch_inside_a_parent_that_is_still_starting_is_rejected(scene):
     scene.host.silent = True
     launching = asyncio.create_task(scene.launch("m"))
     await asked(scene)
@@ -202,7 +202,7 @@ async def test_nothing_is_launched_within_what_may_yet_fail_to_start(scene):
     assert len([each for each in scene.host.sent if each[0] == "within"]) == 1
 
 
-async def test_whoever_asks_can_name_no_directory_but_its_own(tmp_path: Path):
+async def test_container_id_with_path_characters_is_rejected(tmp_path: Path):
     scene = NestedScene(tmp_path)
     sandbox = tmp_path.joinpath(*scene.world.specs()[-1].sandbox)
     victim = tmp_path / "elsewhere" / "victim"
@@ -222,14 +222,14 @@ async def test_whoever_asks_can_name_no_directory_but_its_own(tmp_path: Path):
 
 
 def known_users(monkeypatch: pytest.MonkeyPatch, scene: NestedScene) -> None:
-    """alice and al are names of one account."""
+    """Stub the user lookup, with alice and al as names of one account."""
     numbers = {"": 0, "alice": 7, "al": 7, "bob": 8}
     monkeypatch.setattr(
         scene.host.users, "find", lambda name: User(numbers[name], numbers[name], None)
     )
 
 
-async def test_it_runs_as_the_user_of_what_it_is_in_unless_any_is_allowed(monkeypatch):
+async def test_nested_container_runs_as_the_parents_user_unless_any_is_allowed(monkeypatch):
     scene = NestedScene()
     known_users(monkeypatch, scene)
     scene.world.core.state.containers["c1"].framework.info.user = "alice"
@@ -247,20 +247,20 @@ async def test_it_runs_as_the_user_of_what_it_is_in_unless_any_is_allowed(monkey
     assert scene.host.request()[1]["owner"] == (8, 8)
 
 
-async def test_it_can_be_forbidden():
+async def test_nested_launch_is_refused_when_the_policy_is_off():
     scene = NestedScene(allowed=NestedPolicy.OFF)
     with pytest.raises(Refused, match=r"nested containers are disabled"):
         await scene.launch("a")
     assert scene.host.sent == []
 
 
-async def test_nothing_is_launched_in_place_of_a_task(scene):
+async def test_launch_without_a_parent_id_is_rejected(scene):
     with pytest.raises(InvalidValue, match=r"^container_id.parent: '': is required"):
         await scene.launch()
     assert scene.host.sent == []
 
 
-async def test_what_cannot_be_started_is_said_and_forgotten(scene):
+async def test_failed_launch_reports_the_cause_and_frees_the_id(scene):
     scene.host.refusal = "cannot run '/no': No such file"
     with pytest.raises(InvalidValue, match=r"c1.a': cannot be launched: cannot run '/no': No such"):
         await scene.launch("a")
@@ -272,7 +272,7 @@ async def test_what_cannot_be_started_is_said_and_forgotten(scene):
     assert await scene.launch("a")
 
 
-async def test_signals_reach_it_as_long_as_it_runs(scene):
+async def test_kill_delivers_valid_signals_only_while_the_container_runs(scene):
     await scene.launch("a")
     scene.nested.kill(scene.id("a"), TERM)
     scene.nested.kill(scene.id("a"))
@@ -286,7 +286,7 @@ async def test_signals_reach_it_as_long_as_it_runs(scene):
             scene.nested.kill(scene.id(*names))
 
 
-async def test_a_signal_that_comes_during_the_start_is_sent_after_it(scene):
+async def test_kill_during_start_is_delivered_after_the_start(scene):
     scene.host.silent = True
     launching = asyncio.create_task(scene.launch("a"))
     await asked(scene)
@@ -298,7 +298,7 @@ async def test_a_signal_that_comes_during_the_start_is_sent_after_it(scene):
     assert scene.host.signals() == [(scene.mark("a"), KILL)]
 
 
-async def test_who_goes_away_does_not_keep_it_from_being_started(scene):
+async def test_cancelling_the_launch_request_does_not_abort_the_start(scene):
     scene.host.silent = True
     launching = asyncio.create_task(scene.launch("a"))
     await asked(scene)
@@ -311,7 +311,7 @@ async def test_who_goes_away_does_not_keep_it_from_being_started(scene):
     assert await over(scene, "a") == Exit(0)
 
 
-async def test_it_ends_after_those_within_it_which_end_with_it(scene):
+async def test_parent_exit_kills_descendants_and_is_reported_after_theirs(scene):
     await scene.launch("m")
     await scene.launch("m", "z")
     await scene.launch("m", "z", "y")
@@ -325,7 +325,7 @@ async def test_it_ends_after_those_within_it_which_end_with_it(scene):
     assert scene.list_running() == []
 
 
-async def test_the_end_of_the_outermost_is_that_of_all(scene):
+async def test_top_level_container_exit_terminates_all_nested_containers(scene):
     await scene.launch("a")
     await scene.launch("b")
     waiting = [asyncio.create_task(over(scene, *names)) for names in ((), ("a",), ("b",))]
@@ -336,13 +336,13 @@ async def test_the_end_of_the_outermost_is_that_of_all(scene):
     assert (outermost, ended) == (Exit(15), Exit(9))
     assert (unknown.status, unknown.unknown) == (None, "its parent container exited")
     assert scene.host.signals() == [(scene.mark("b"), KILL)]
-    # What the warden says afterwards is heard and changes nothing.
+    # A later warden message is accepted and changes nothing.
     scene.ended("b")
     with pytest.raises(NotFound):
         await over(scene, "a")
 
 
-async def test_one_that_is_being_started_when_the_outermost_ends_is_not(scene):
+async def test_pending_launch_fails_when_the_top_level_container_exits(scene):
     scene.host.silent = True
     launching = asyncio.create_task(scene.launch("a"))
     await asked(scene)
@@ -354,7 +354,7 @@ async def test_one_that_is_being_started_when_the_outermost_ends_is_not(scene):
         await launching
 
 
-async def test_the_containers_of_tasks_are_ended_by_kill_and_term_alone(scene):
+async def test_top_level_container_accepts_only_sigterm_and_sigkill(scene):
     scene.nested.kill(scene.id())
     scene.nested.kill(scene.id(), TERM)
     assert scene.host.killed == [("c1", Signal.KILL), ("c1", Signal.TERM)]
@@ -367,7 +367,7 @@ async def test_the_containers_of_tasks_are_ended_by_kill_and_term_alone(scene):
         await scene.nested.remove(scene.id())
 
 
-async def test_removed_it_is_forgotten_with_its_directory(tmp_path: Path):
+async def test_remove_deletes_an_exited_containers_state_and_directory(tmp_path: Path):
     scene = NestedScene(tmp_path)
     await scene.launch("m")
     await scene.launch("m", "z")
@@ -388,7 +388,9 @@ async def test_removed_it_is_forgotten_with_its_directory(tmp_path: Path):
     await scene.nested.remove(scene.id("never"))
 
 
-async def test_while_it_is_removed_nothing_takes_its_id(tmp_path: Path, monkeypatch):
+async def test_container_id_cannot_be_reused_while_removal_is_in_progress(
+    tmp_path: Path, monkeypatch
+):
     scene = NestedScene(tmp_path)
     await scene.launch("a")
     await scene.launch("m")
@@ -408,7 +410,7 @@ async def test_while_it_is_removed_nothing_takes_its_id(tmp_path: Path, monkeypa
     try:
         async with asyncio.timeout(WITHIN_S):
             await begun.wait()
-        # Whoever asked may go away: the directory is still being removed.
+        # The removal continues even if the caller disconnects.
         removing.cancel()
         await asyncio.wait([removing])
         for again in (scene.launch("a"), scene.nested.remove(scene.id("a"))):
@@ -423,7 +425,7 @@ async def test_while_it_is_removed_nothing_takes_its_id(tmp_path: Path, monkeypa
     assert await scene.launch("a")
 
 
-async def test_there_are_bounds(scene, monkeypatch):
+async def test_running_and_remembered_nested_containers_are_limited(scene, monkeypatch):
     monkeypatch.setattr(manager, "MAX_RUNNING", 2)
     monkeypatch.setattr(manager, "MAX_ENDED", 2)
     for name in ("a", "b"):
@@ -439,14 +441,14 @@ async def test_there_are_bounds(scene, monkeypatch):
     assert await over(scene, "a") == await over(scene, "c") == Exit(0)
 
 
-async def test_a_warden_that_is_too_old_is_not_asked(scene):
+async def test_launch_is_rejected_if_the_warden_is_too_old(scene):
     scene.host.nested_processes.supported = False
     with pytest.raises(InvalidValue, match=r"cannot be launched: .* an earlier version without"):
         await scene.launch("a")
     assert scene.host.sent == []
 
 
-async def test_with_its_warden_it_is_lost(scene):
+async def test_warden_loss_fails_pending_launches_and_ends_running_containers(scene):
     await scene.launch("a")
     scene.host.silent = True
     scene.host.asked.clear()

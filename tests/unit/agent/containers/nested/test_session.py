@@ -1,4 +1,4 @@
-"""The pipes of a session: all that comes out is read, what goes in waits for its reader."""
+"""A session's pipes: all output is read, and input waits for its reader."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ WITHIN_S = 60
 
 
 class Scene:
-    """A session, and the process's ends of it."""
+    """A session and the process's ends of its pipes."""
 
     def __init__(self) -> None:
         self.session = Session()
@@ -58,7 +58,7 @@ async def scene() -> AsyncIterator[Scene]:
     made.close()
 
 
-async def test_what_is_written_comes_out_until_it_is_over(scene):
+async def test_session_output_stream_stays_open_until_the_process_exits(scene):
     reading = asyncio.create_task(scene.all())
     scene.out.write(b"out")
     scene.err.write(b"err")
@@ -68,7 +68,7 @@ async def test_what_is_written_comes_out_until_it_is_over(scene):
     scene.err.close()
     for _ in range(9):
         await asyncio.sleep(0)
-    # It may have closed its output, and go on.
+    # The process may close its output and keep running.
     assert not reading.done()
     scene.session.mark_exited()
     found = await reading
@@ -76,7 +76,7 @@ async def test_what_is_written_comes_out_until_it_is_over(scene):
     assert b"".join(data for kind, data in found if kind is Kind.STDERR) == b"errmore"
 
 
-async def test_what_is_in_the_pipes_at_the_end_is_all_whoever_has_them_open(scene):
+async def test_output_is_drained_and_ends_at_exit_even_if_pipes_stay_open(scene):
     reading = asyncio.create_task(scene.all())
     await asyncio.sleep(0)
     scene.out.write(b"last")
@@ -84,7 +84,7 @@ async def test_what_is_in_the_pipes_at_the_end_is_all_whoever_has_them_open(scen
     assert await reading == [(Kind.STDOUT, b"last")]
 
 
-async def test_who_writes_on_when_it_is_over_keeps_it_from_no_end(scene):
+async def test_pipe_writes_after_exit_do_not_keep_the_stream_open(scene):
     scene.out.write(b"last")
     scene.session.mark_exited()
     found = []
@@ -96,7 +96,7 @@ async def test_who_writes_on_when_it_is_over_keeps_it_from_no_end(scene):
     assert found == [b"last"]
 
 
-async def test_who_writes_on_to_the_terminal_keeps_it_from_no_end():
+async def test_terminal_writes_after_exit_do_not_keep_the_stream_open():
     session = Session((0, 0))
     process = os.open(session.stdio(os.getuid(), os.getgid())[0], os.O_RDWR | os.O_NOCTTY)
     session.close_child_fds()
@@ -113,7 +113,7 @@ async def test_who_writes_on_to_the_terminal_keeps_it_from_no_end():
     session.close()
 
 
-async def test_one_that_writes_on_and_on_leaves_the_others_their_turn(scene):
+async def test_continuous_output_yields_to_the_event_loop(scene):
     turn = asyncio.Event()
     asyncio.get_running_loop().call_soon(turn.set)
     scene.out.write(b"x")
@@ -124,7 +124,7 @@ async def test_one_that_writes_on_and_on_leaves_the_others_their_turn(scene):
     assert turn.is_set()
 
 
-async def test_what_nobody_takes_waits_in_the_process(scene):
+async def test_unread_output_applies_backpressure_to_the_process(scene):
     size = fcntl.fcntl(scene.out, fcntl.F_GETPIPE_SZ)
     os.set_blocking(scene.out.fileno(), False)
     assert scene.out.write(b"x" * size * 2) == size
@@ -134,7 +134,7 @@ async def test_what_nobody_takes_waits_in_the_process(scene):
     assert (kind, len(data)) == (Kind.STDOUT, min(CHUNK_BYTES, size))
 
 
-async def test_others_are_told_and_hear_of_the_end(scene):
+async def test_subscribers_receive_output_and_the_end_notification(scene):
     first, second = Listener(), Listener()
     with scene.session.subscribe(first):
         scene.out.write(b"a")
@@ -151,7 +151,7 @@ async def test_others_are_told_and_hear_of_the_end(scene):
         assert late.over
 
 
-async def test_not_any_number_looks_on(scene):
+async def test_number_of_attached_clients_is_limited(scene):
     with contextlib.ExitStack() as stack:
         for _ in range(MAX_LISTENERS):
             stack.enter_context(scene.session.subscribe(Listener()))
@@ -164,7 +164,7 @@ async def test_not_any_number_looks_on(scene):
         pass
 
 
-async def test_input_waits_for_the_process_and_has_an_end(scene):
+async def test_input_write_waits_for_the_reader_and_end_input_sends_eof(scene):
     size = fcntl.fcntl(scene.input, fcntl.F_GETPIPE_SZ)
     content = os.urandom(size * 3)
     writing = asyncio.create_task(scene.session.write(content))
@@ -182,7 +182,7 @@ async def test_input_waits_for_the_process_and_has_an_end(scene):
 
 
 @pytest.mark.parametrize("what", ["close", "mark_exited", "reader"])
-async def test_input_that_nobody_takes_any_more_ends(scene, what):
+async def test_blocked_input_write_fails_when_the_session_or_reader_closes(scene, what):
     size = fcntl.fcntl(scene.input, fcntl.F_GETPIPE_SZ)
     writing = asyncio.create_task(scene.session.write(b"x" * (size + 1)))
     await asyncio.sleep(0)
@@ -195,9 +195,9 @@ async def test_input_that_nobody_takes_any_more_ends(scene, what):
         assert not await writing
 
 
-async def test_a_terminal_is_one_for_input_and_output():
+async def test_terminal_session_uses_one_resizable_pty_for_input_and_output():
     session = Session((33, 77))
-    # As most systems have it.
+    # The default mode on most systems.
     os.fchmod(session._child_fds[0], 0o620)
     name, *others = session.stdio(os.getuid(), os.getgid())
     assert others == [name, name]
@@ -221,7 +221,7 @@ async def test_a_terminal_is_one_for_input_and_output():
         assert await asyncio.to_thread(os.read, process, 9) == b"in\n"
     finally:
         os.close(process)
-    # What was typed is shown; then nobody has it open any more.
+    # The input is echoed, and then no process has the terminal open.
     session.mark_exited()
     async with asyncio.timeout(WITHIN_S):
         assert b"".join([data async for _, data in session.pieces()]) == b"in\r\n"
@@ -229,7 +229,7 @@ async def test_a_terminal_is_one_for_input_and_output():
     session.resize((1, 1))
 
 
-async def test_a_terminal_that_was_closed_can_be_opened_again():
+async def test_output_resumes_when_the_process_reopens_its_terminal():
     session = Session((0, 0))
     name = session.stdio(os.getuid(), os.getgid())[0]
     session.close_child_fds()
@@ -238,7 +238,7 @@ async def test_a_terminal_that_was_closed_can_be_opened_again():
             coming = asyncio.create_task(anext(pieces))
             for _ in range(9):
                 await asyncio.sleep(0)
-            # Nobody has it open now.
+            # No process has the terminal open now.
             assert not coming.done()
             process = os.open(name, os.O_RDWR | os.O_NOCTTY)
             os.write(process, text)
@@ -249,12 +249,12 @@ async def test_a_terminal_that_was_closed_can_be_opened_again():
     session.close()
 
 
-async def test_pipes_have_no_size(scene):
+async def test_resize_without_a_terminal_is_rejected(scene):
     with pytest.raises(InvalidValue, match="the session has no terminal"):
         scene.session.resize((1, 1))
 
 
-async def test_one_writes_at_a_time(scene):
+async def test_only_one_client_may_write_input_at_a_time(scene):
     with (
         scene.session.writing(),
         pytest.raises(Conflict, match="another client"),
@@ -265,7 +265,7 @@ async def test_one_writes_at_a_time(scene):
         pass
 
 
-async def test_one_that_was_left_is_closed_when_it_is_over(scene):
+async def test_detached_session_is_closed_when_the_process_exits(scene):
     scene.session.detach()
     assert not scene.session.closed.done()
     scene.session.mark_exited()

@@ -1,4 +1,4 @@
-"""A start that takes too long: whoever asked hears so, and nothing is left behind."""
+"""Nested launches that time out: the caller gets an error, and nothing is left behind."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ TOO_LONG = r"container_id: 'c1\.a': cannot be launched: it has not started withi
 
 @pytest.fixture
 async def scene(tmp_path: Path) -> AsyncIterator[NestedScene]:
-    """Nobody has any time, and the warden does not answer."""
+    """Provide a scene with a zero start timeout and an unresponsive warden."""
     made = NestedScene(tmp_path, start_limit_s=0.0)
     made.host.silent = True
     yield made
@@ -31,7 +31,7 @@ async def scene(tmp_path: Path) -> AsyncIterator[NestedScene]:
 
 @pytest.fixture
 def at_once(monkeypatch) -> None:
-    """All that would be done in threads: the warden is asked before anybody's time is up."""
+    """Run thread work inline, so that the warden is asked before the timeout expires."""
 
     async def here(do: Callable[..., Any], *args: Any) -> Any:
         return do(*args)
@@ -40,7 +40,7 @@ def at_once(monkeypatch) -> None:
 
 
 def directory_of(scene: NestedScene, tmp_path: Path) -> Path:
-    """As the warden makes it."""
+    """Create the container's directory as the warden would."""
     made = tmp_path.joinpath(*scene.world.specs()[-1].sandbox, "containers", "a")
     made.mkdir(parents=True)
     (made / "stdout").write_text("hello")
@@ -54,7 +54,7 @@ async def settled(scene: NestedScene) -> None:
 
 
 async def started(scene: NestedScene, name: str = "a") -> None:
-    """Later than anybody wants it."""
+    """Confirm the start after the timeout, and check that the container is killed."""
     scene.host.answer(scene.mark(name))
     async with asyncio.timeout(WITHIN_S):
         await scene.host.signalled.wait()
@@ -70,7 +70,7 @@ async def forgotten(scene: NestedScene) -> None:
     assert await scene.launch("a")
 
 
-async def test_what_starts_later_is_ended_at_once_and_forgotten(scene, at_once, tmp_path):
+async def test_container_starting_after_the_timeout_is_killed_and_removed(scene, at_once, tmp_path):
     with pytest.raises(Unavailable, match=TOO_LONG):
         await scene.launch("a")
     directory = directory_of(scene, tmp_path)
@@ -83,7 +83,7 @@ async def test_what_starts_later_is_ended_at_once_and_forgotten(scene, at_once, 
     await forgotten(scene)
 
 
-async def test_what_could_not_be_started_in_the_end_is_forgotten(scene, at_once, tmp_path):
+async def test_timed_out_launch_that_later_fails_is_cleaned_up(scene, at_once, tmp_path):
     with pytest.raises(Unavailable, match=TOO_LONG):
         await scene.launch("a")
     directory = directory_of(scene, tmp_path)
@@ -96,7 +96,7 @@ async def test_what_could_not_be_started_in_the_end_is_forgotten(scene, at_once,
     await forgotten(scene)
 
 
-async def test_what_is_given_up_before_the_warden_was_asked_is_not_asked_for(scene, monkeypatch):
+async def test_launch_timing_out_during_user_lookup_never_reaches_the_warden(scene, monkeypatch):
     goes_on = threading.Event()
     find = scene.host.users.find
 
@@ -115,7 +115,7 @@ async def test_what_is_given_up_before_the_warden_was_asked_is_not_asked_for(sce
     await forgotten(scene)
 
 
-async def test_as_long_as_something_may_come_of_it_its_id_is_taken(scene, at_once):
+async def test_id_stays_reserved_while_a_timed_out_launch_is_pending(scene, at_once):
     with pytest.raises(Unavailable):
         await scene.launch("a")
     with pytest.raises(Conflict, match=r"c1\.a': a timed-out launch with this id is still being"):
@@ -129,7 +129,7 @@ async def test_as_long_as_something_may_come_of_it_its_id_is_taken(scene, at_onc
         assert await waiting == Exit(9)
 
 
-async def test_a_session_that_starts_later_is_ended_and_closed(scene, at_once, tmp_path):
+async def test_session_starting_after_the_timeout_is_killed_and_closed(scene, at_once, tmp_path):
     directory = directory_of(scene, tmp_path).parent.parent
     with pytest.raises(Unavailable, match=r"c1\.s': cannot be launched"):
         await scene.nested.open_session(scene.id("s"), WANTED)
@@ -138,11 +138,11 @@ async def test_a_session_that_starts_later_is_ended_and_closed(scene, at_once, t
     scene.ended("s", status=9)
     assert session.closed.done()
     await settled(scene)
-    # Which is that of the container that it looked into.
+    # The session's directory is its parent's sandbox, which must survive.
     assert (directory / "containers" / "a" / "stdout").exists()
 
 
-async def test_what_an_earlier_one_of_its_id_has_left_stays(scene, at_once, tmp_path):
+async def test_timed_out_relaunch_keeps_the_earlier_containers_directory(scene, at_once, tmp_path):
     scene.nested._start_limit_s = WITHIN_S
     scene.host.silent = False
     assert await scene.launch("a")
@@ -158,8 +158,8 @@ async def test_what_an_earlier_one_of_its_id_has_left_stays(scene, at_once, tmp_
     assert (directory / "stdout").read_text() == "hello"
 
 
-async def test_what_one_has_left_that_is_not_known_any_more_stays(scene, at_once, tmp_path):
-    # The agent was started anew since, or has forgotten the oldest of many.
+async def test_timed_out_launch_keeps_a_preexisting_untracked_directory(scene, at_once, tmp_path):
+    # The agent has restarted since, or has evicted its oldest records.
     directory = directory_of(scene, tmp_path)
     with pytest.raises(Unavailable, match=TOO_LONG):
         await scene.launch("a")
@@ -169,7 +169,7 @@ async def test_what_one_has_left_that_is_not_known_any_more_stays(scene, at_once
     assert (directory / "stdout").read_text() == "hello"
 
 
-async def test_the_end_of_the_outermost_is_that_of_one_that_is_given_up(scene, at_once):
+async def test_timed_out_container_is_killed_even_after_its_parent_exited(scene, at_once):
     with pytest.raises(Unavailable):
         await scene.launch("a")
     scene.outermost_ended()

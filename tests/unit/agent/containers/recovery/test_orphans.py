@@ -1,4 +1,4 @@
-"""What a lost warden has left is ended by the agent, whatever it shows of itself."""
+"""The agent's termination of processes orphaned by a lost warden, whatever their environment."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ class Scene:
         self.started: list[subprocess.Popen[bytes]] = []
 
     def start(self, mark: str = "") -> int:
-        """A process that leads a session, as the first one of a container does."""
+        """Start a session leader, like a container's first process."""
         given = {"MESOS_CONTAINER_ID": mark} if mark else {"A": "1"}
         process = subprocess.Popen(["/bin/sleep", "600"], env=given, start_new_session=True)
         self.started.append(process)
-        # Popen returns in the middle of the exec, when nothing can be told yet.
+        # Popen returns during the exec, before the process can be identified.
         until(lambda: container_of(process.pid) == mark)
         return process.pid
 
@@ -48,13 +48,13 @@ async def scene() -> AsyncIterator[Scene]:
         process.wait()
 
 
-async def test_one_that_has_cleared_its_environment_is_killed_all_the_same(scene):
+async def test_orphan_that_cleared_its_environment_is_still_killed(scene):
     scene.strays.kill_child("c1..a", scene.start())
     await scene.gone()
     assert scene.ended == {"c1..a": Exit(9)}
 
 
-async def test_its_number_may_be_that_of_another_container_by_now(scene):
+async def test_orphan_pid_reused_by_another_container_is_not_sent_sigkill(scene):
     pid = scene.start("c2")
     scene.strays.kill_child("c1..a", pid)
     scene.strays.signal("c1..a", signal.SIGTERM)
@@ -62,7 +62,7 @@ async def test_its_number_may_be_that_of_another_container_by_now(scene):
     assert scene.ended == {"c1..a": Exit(15)}
 
 
-async def test_at_the_end_all_are_killed_also_those_that_nobody_knows(scene):
+async def test_kill_all_kills_top_level_and_nested_orphans(scene):
     for mark in ("c1", "c1..a"):
         scene.strays.add_child(mark, scene.start(mark))
     scene.strays.kill_all()

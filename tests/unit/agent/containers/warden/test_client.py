@@ -1,4 +1,4 @@
-"""A warden of an earlier agent: which version of the protocol it speaks."""
+"""The protocol version of a warden left by an earlier agent."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from agent.containers.warden.client import Attached
 
 
 @pytest.mark.parametrize(("version", "can"), [(1, False), (protocol.VERSION, True)])
-def test_whether_it_has_containers_within_others_is_told_by_the_version_it_says(version, can):
+def test_warden_version_from_ready_message_determines_nested_support(version, can):
     messages = [["have", "c1", 7], ["ended", "c2", 0], ["ready", version], ["started", "c3", 8]]
     with socket.socket(socket.AF_UNIX) as link:
         found = Attached(link, 1, messages, protocol.Unpacker()).version

@@ -1,4 +1,4 @@
-"""What is reserved while the agent runs: written down, told, never forgotten."""
+"""Dynamic reservations on the agent: checkpointing, reporting and recovery."""
 
 import pytest
 
@@ -22,7 +22,7 @@ Call = agent_pb2.Call
 ADS = by("ads", "alice")
 TWO = amount(ADS, cpus=2)
 TOTAL = amount(cpus=8, mem=1024)
-# Of the machine: so many seconds pass without anybody being heard.
+# Simulated time that passes without any message.
 HOUR_S = 3600
 
 
@@ -32,7 +32,7 @@ def world():
 
 
 def apply(world, info, number=1, framework=FRAMEWORK):
-    """Have the agent do it; what it says to the master."""
+    """Apply the operation and return the updates that the agent sends to the master."""
     operation = pb.Operation(info=info, uuid=pb.UUID(value=uuid(number)))
     operation.framework_id.value = framework
     order = Event.ApplyOperation(operation=operation)
@@ -64,7 +64,7 @@ def has(world):
     return world.core.state.total
 
 
-def test_one_without_an_id_is_done_in_silence(world):
+def test_reserve_without_an_operation_id_is_applied_with_no_update(world):
     assert not apply(world, reserve(TWO))
     assert has(world) == TWO + amount(cpus=6, mem=1024)
     reported = registered(world)
@@ -73,7 +73,7 @@ def test_one_without_an_id_is_done_in_silence(world):
     assert Resources.from_proto("it", reported.agent_info.resources) == TOTAL
 
 
-def test_what_is_unreserved_is_as_the_operator_said(world):
+def test_unreserve_restores_the_configured_resources(world):
     apply(world, reserve(TWO), 1)
     apply(world, unreserve(amount(ADS, cpus=1)), 2)
     assert has(world) == amount(ADS, cpus=1) + amount(cpus=7, mem=1024)
@@ -82,15 +82,15 @@ def test_what_is_unreserved_is_as_the_operator_said(world):
     assert not registered(world).reserved
 
 
-def test_the_next_run_goes_on_with_it(world):
+def test_reservation_survives_an_agent_restart(world):
     apply(world, reserve(TWO))
     world.restart()
     assert has(world).contains(TWO)
     assert Resources.from_proto("it", registered(world).reserved) == TWO
 
 
-def test_an_agent_that_was_stopped_is_a_new_one_with_the_same_reservations(world):
-    """Its end leaves no other record (Checkpoint.end)."""
+def test_cleanly_stopped_agent_registers_without_id_and_keeps_reservations(world):
+    """Keep only the reservation record, as Checkpoint.end does."""
     apply(world, reserve(TWO, "op"))
     world.records = {(Kind.RESERVED, RESERVED_KEY): world.records[Kind.RESERVED, RESERVED_KEY]}
     assert world.restart().info is None
@@ -100,7 +100,7 @@ def test_an_agent_that_was_stopped_is_a_new_one_with_the_same_reservations(world
     assert not reported.operations
 
 
-def test_the_outcome_is_told_until_it_is_acknowledged(world):
+def test_operation_update_is_retried_until_acknowledged(world):
     (first,) = apply(world, reserve(TWO, "op"))
     assert first.latest_status.state == pb.OPERATION_FINISHED
     assert first.latest_status.operation_id.value == "op"
@@ -116,7 +116,7 @@ def test_the_outcome_is_told_until_it_is_acknowledged(world):
     assert has(world).contains(TWO)
 
 
-def test_an_outcome_outlives_the_agent_with_the_framework_that_waits_for_it(world):
+def test_unacknowledged_operation_and_its_framework_survive_a_restart(world):
     (first,) = apply(world, reserve(TWO, "op"))
     world.restart()
     reported = registered(world)
@@ -126,7 +126,7 @@ def test_an_outcome_outlives_the_agent_with_the_framework_that_waits_for_it(worl
     assert reported_operations(world.effects) == [first]
 
 
-def test_a_new_link_or_a_new_scheduler_hears_it_at_once(world):
+def test_operation_update_is_resent_on_reconnect_or_scheduler_failover(world):
     (first,) = apply(world, reserve(TWO, "op"))
     world.core.on_disconnected()
     assert reported_operations(world.advance(HOUR_S)) == []
@@ -136,7 +136,7 @@ def test_a_new_link_or_a_new_scheduler_hears_it_at_once(world):
     assert reported_operations(world.scheduler_resubscribed()) == [first]
 
 
-def test_what_a_framework_has_reserved_stays_when_it_is_gone(world):
+def test_reservation_stays_after_its_framework_is_removed(world):
     apply(world, reserve(TWO, "op"))
     world.shut_down_framework()
     assert not registered(world).operations
@@ -145,8 +145,8 @@ def test_what_a_framework_has_reserved_stays_when_it_is_gone(world):
     assert has(world).contains(TWO)
 
 
-def test_many_operations_of_one_step_are_written_down_once(world, monkeypatch):
-    """Each for itself, and all that is reserved with each, took an agent minutes."""
+def test_reservations_are_checkpointed_once_per_batch_of_operations(world, monkeypatch):
+    """Cover a bug: writing all reservations after each operation took an agent minutes."""
     written = []
     to_proto = Resources.to_proto
 
@@ -167,14 +167,14 @@ def test_many_operations_of_one_step_are_written_down_once(world, monkeypatch):
     assert written == [world.core.state.reserved]
 
 
-def test_the_same_operation_twice_is_done_once(world):
+def test_duplicate_operation_is_applied_once(world):
     apply(world, reserve(TWO))
     apply(world, reserve(TWO))
     assert has(world) == TWO + amount(cpus=6, mem=1024)
     assert "operation has come twice" in world.drops()
 
 
-def test_only_the_last_ones_are_remembered(world):
+def test_set_of_seen_operation_uuids_is_bounded(world):
     for number in range(MAX_REMEMBERED + 1):
         apply(world, reserve(amount(ADS, mem=0.001)), number)
     assert len(world.core.state.operations._seen) == MAX_REMEMBERED
@@ -188,7 +188,7 @@ def test_only_the_last_ones_are_remembered(world):
         (pb.Offer.Operation(type=pb.Offer.Operation.CREATE_DISK), "is not supported"),
     ],
 )
-def test_what_cannot_be_done_is_said_once_and_changes_nothing(world, operation, why):
+def test_impossible_operation_is_dropped_once_and_changes_nothing(world, operation, why):
     (reported,) = apply(world, operation)
     assert reported.latest_status.state == pb.OPERATION_DROPPED
     assert why in reported.latest_status.message
@@ -197,8 +197,8 @@ def test_what_cannot_be_done_is_said_once_and_changes_nothing(world, operation, 
     assert not registered(world).operations
 
 
-def test_there_is_an_end_to_what_is_reserved_whatever_the_master_says(world, monkeypatch):
-    """An agent that could not register any more would be lost, and what runs there."""
+def test_reservation_over_the_agents_size_limit_is_dropped(world, monkeypatch):
+    """Enforce the limit, because an agent too large to register would be lost with its tasks."""
     names = [key_of("mem", by("ads", f"p{number}")) for number in range(3)]
     monkeypatch.setattr(operations, "MAX_RESERVED_BYTES", len(names[0]) + len(names[1]))
     for number in range(2):
@@ -212,7 +212,7 @@ def test_there_is_an_end_to_what_is_reserved_whatever_the_master_says(world, mon
     assert not apply(world, reserve(amount(by("ads", "p2"), mem=1)), 4)
 
 
-def test_there_is_an_end_to_operations_that_nobody_acknowledges(world, monkeypatch):
+def test_operations_are_dropped_while_too_many_are_unacknowledged(world, monkeypatch):
     (first,) = apply(world, reserve(amount(ADS, mem=1), "op1"), 1)
     monkeypatch.setattr(operation_updates, "MAX_WAITING_BYTES", 2 * first.ByteSize())
     apply(world, reserve(amount(ADS, mem=1), "op2"), 2)
@@ -229,12 +229,12 @@ def test_there_is_an_end_to_operations_that_nobody_acknowledges(world, monkeypat
     assert Resources.from_proto("it", registered(world).reserved) == amount(ADS, mem=4)
 
 
-def test_an_acknowledgement_of_nothing_is_passed_over(world):
+def test_acknowledgement_of_an_unknown_operation_is_ignored(world):
     acknowledge(world)
     assert "acknowledgement of an unknown operation" in world.drops()
 
 
-def test_a_task_on_what_is_reserved_runs_on_over_a_restart(world):
+def test_task_on_reserved_resources_is_recovered_after_a_restart(world):
     apply(world, reserve(TWO))
     task = command("t1")
     task.ClearField("resources")
@@ -246,7 +246,7 @@ def test_a_task_on_what_is_reserved_runs_on_over_a_restart(world):
     assert saved.resources == TWO
 
 
-def test_the_agent_does_not_start_with_less_than_is_reserved(world, monkeypatch):
+def test_agent_refuses_to_start_with_fewer_resources_than_are_reserved(world, monkeypatch):
     apply(world, reserve(amount(ADS, cpus=7)))
     less = pb.AgentInfo(hostname="host", resources=amount(cpus=6, mem=1024).to_proto())
     monkeypatch.setattr(core, "agent_info", lambda: less)
@@ -254,7 +254,7 @@ def test_the_agent_does_not_start_with_less_than_is_reserved(world, monkeypatch)
         world.restart()
 
 
-def test_more_than_before_is_welcome(world, monkeypatch):
+def test_restart_with_more_resources_keeps_the_reservations(world, monkeypatch):
     apply(world, reserve(amount(ADS, cpus=7)))
     more = pb.AgentInfo(hostname="host", resources=amount(cpus=10).to_proto())
     monkeypatch.setattr(core, "agent_info", lambda: more)
@@ -262,14 +262,14 @@ def test_more_than_before_is_welcome(world, monkeypatch):
     assert has(world) == amount(ADS, cpus=7) + amount(cpus=3)
 
 
-def test_a_damaged_record_of_what_is_reserved_keeps_the_agent_from_starting(world):
-    """To go on without it would give away what is somebody's."""
+def test_corrupt_reservation_record_prevents_agent_start(world):
+    """Refuse to start, because continuing would give away reserved resources."""
     apply(world, reserve(TWO))
     with pytest.raises(InvalidValue, match=r"reservations record.*cannot be read"):
         world.restart(damaged={(Kind.RESERVED, RESERVED_KEY)})
 
 
-def test_a_damaged_record_of_an_operation_costs_its_outcome_only(world):
+def test_corrupt_operation_record_loses_only_its_status_update(world):
     apply(world, reserve(TWO, "op"))
     restored = world.restart(damaged={(Kind.OPERATION, (uuid(1).hex(),))})
     assert len(restored.damaged) == 1
@@ -277,15 +277,15 @@ def test_a_damaged_record_of_an_operation_costs_its_outcome_only(world):
     assert has(world).contains(TWO)
 
 
-def test_an_agent_of_which_nothing_was_ever_reserved_writes_nothing_of_it(world):
+def test_agent_without_reservations_checkpoints_no_reservation_records(world):
     world.run(command("t1"))
     world.restart()
     assert world.core.state.reserved is EMPTY
     assert not {Kind.RESERVED, Kind.OPERATION} & {kind for kind, _ in world.records}
 
 
-def test_operations_that_come_together_name_their_framework_once(world):
-    """Also when the first of them cannot be done."""
+def test_framework_info_sent_with_the_first_operation_serves_later_ones(world):
+    """Keep the framework info even if the first operation is dropped."""
     first, second = reserve(amount(ADS, cpus=9), "a"), reserve(TWO, "b")
     (outcome,) = apply(world, first, 1)
     assert outcome.latest_status.state == pb.OPERATION_DROPPED

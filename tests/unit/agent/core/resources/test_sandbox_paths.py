@@ -1,4 +1,4 @@
-"""Volumes that are directories in sandboxes: what can be had, and what is refused in words."""
+"""Validation of volumes that are directories in sandboxes."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ SandboxPath = Source.SandboxPath
 
 
 def container(**volume: Any) -> pb.ContainerInfo:
-    """With one that is fine but for what is said."""
+    """Return a container with one volume that is valid except for the given overrides."""
     given = {"container_path": "shown", "mode": pb.Volume.RW, **volume}
     return pb.ContainerInfo(type=pb.ContainerInfo.MESOS, volumes=[pb.Volume(**given)])
 
@@ -24,7 +24,7 @@ def sandbox_path(type: int = SandboxPath.PARENT, path: str = "data") -> Source:
     return Source(type=Source.SANDBOX_PATH, sandbox_path=found)
 
 
-def test_without_volumes_there_are_no_links():
+def test_container_without_volumes_has_no_links():
     assert links_of("container", pb.ContainerInfo()) == []
 
 
@@ -36,7 +36,7 @@ def test_without_volumes_there_are_no_links():
         ({"source": sandbox_path()}, "source.sandbox_path.path", True),
     ],
 )
-def test_what_a_task_of_a_group_can_have(volume, field, of_parent):
+def test_group_task_can_link_its_own_or_the_parents_sandbox_path(volume, field, of_parent):
     where = "container.volumes[0]"
     (link,) = links_of("container", container(**volume), in_group=True)
     assert link == Link(where, f"{where}.{field}", "shown", "data", of_parent)
@@ -79,18 +79,18 @@ def test_what_a_task_of_a_group_can_have(volume, field, of_parent):
         ),
     ],
 )
-def test_what_cannot_be_is_refused_with_field_and_value(volume, text):
+def test_invalid_sandbox_volume_is_rejected_naming_field_and_value(volume, text):
     with pytest.raises(InvalidValue) as caught:
         links_of("container", container(**volume), in_group=True)
     assert text in caught.value.message
 
 
-def test_who_is_alone_has_no_parent():
+def test_parent_sandbox_path_is_rejected_outside_a_task_group():
     with pytest.raises(InvalidValue, match="'PARENT': must be SELF: only tasks of a group"):
         links_of("container", container(source=sandbox_path()))
 
 
-def test_the_volume_that_is_wrong_is_told():
+def test_error_names_the_index_of_the_invalid_volume():
     two = container(host_path="data")
     two.volumes.append(container(host_path="/x").volumes[0])
     with pytest.raises(InvalidValue, match=r"executor\.container\.volumes\[1\]\.host_path"):

@@ -1,4 +1,4 @@
-"""Volumes of an agent: operations, who uses them, what is written down of them."""
+"""Persistent volumes on the agent: operations, use by tasks and checkpointing."""
 
 import pytest
 
@@ -47,7 +47,7 @@ def erased(world):
     return [effect.generation for effect in world.of(EraseVolumes)]
 
 
-def test_a_volume_is_made_told_and_known_to_the_next_run(world, directories):
+def test_created_volume_is_reported_and_survives_a_restart(world, directories):
     (reported,) = world.apply(CREATE_2)
     assert reported.state == pb.OPERATION_FINISHED
     assert directories.done == ["create ads v1", "create ads v2"]
@@ -58,12 +58,12 @@ def test_a_volume_is_made_told_and_known_to_the_next_run(world, directories):
     assert observed.contains(ads_volume() + ads_volume("v2"))
 
 
-def test_the_master_is_told_that_this_agent_knows_volumes(world):
+def test_agent_registers_with_the_resize_volume_capability(world):
     capabilities = world.core.register_call("v", 1).register.capabilities
     assert pb.AgentInfo.Capability.RESIZE_VOLUME in [each.type for each in capabilities]
 
 
-def test_a_volume_that_is_destroyed_is_put_aside_and_then_erased(world, directories):
+def test_destroyed_volume_is_moved_aside_and_then_erased(world, directories):
     world.apply(create(ads_volume()))
     world.apply(destroy(ads_volume()))
     assert directories.done == ["create ads v1", "destroy ads v1"]
@@ -73,7 +73,7 @@ def test_a_volume_that_is_destroyed_is_put_aside_and_then_erased(world, director
     assert world.core.saved_volumes() == (set(), 2)
 
 
-def test_a_volume_grows_and_shrinks_where_it_is(world, directories):
+def test_volume_grows_and_shrinks_in_place(world, directories):
     world.apply(create(ads_volume()))
     world.apply(grow(ads_volume(), amount(ADS, disk=5)), shrink(ads_volume(disk_mb=15), 8))
     assert has(world).contains(ads_volume(disk_mb=7) + amount(ADS, disk=93))
@@ -82,13 +82,13 @@ def test_a_volume_grows_and_shrinks_where_it_is(world, directories):
     assert has(world).contains(ads_volume(disk_mb=7))
 
 
-def test_where_it_is_seen_is_not_what_a_volume_is_told_by(world):
+def test_destroy_matches_a_volume_regardless_of_its_container_path(world):
     world.apply(create(ads_volume()))
     world.apply(destroy(volume(ADS, 10, path="elsewhere")))
     assert world.core.saved_volumes()[0] == set()
 
 
-def test_where_no_directory_can_be_had_nothing_is_done_and_that_is_said(world, directories):
+def test_create_is_dropped_if_the_directory_cannot_be_made(world, directories):
     before = has(world)
     directories.full = True
     (reported,) = world.apply(create(ads_volume()))
@@ -97,7 +97,7 @@ def test_where_no_directory_can_be_had_nothing_is_done_and_that_is_said(world, d
     assert (Kind.VOLUMES, VOLUMES_KEY) not in world.records
 
 
-def test_a_volume_that_cannot_be_put_aside_stays(world, directories):
+def test_destroy_is_dropped_if_the_directory_cannot_be_moved(world, directories):
     world.apply(create(ads_volume()))
     directories.full = True
     (reported,) = world.apply(destroy(ads_volume()))
@@ -106,14 +106,14 @@ def test_a_volume_that_cannot_be_put_aside_stays(world, directories):
     assert erased(world) == []
 
 
-def test_one_id_is_had_once_by_a_role(world, directories):
+def test_duplicate_volume_id_within_a_role_is_rejected(world, directories):
     world.apply(create(ads_volume()))
     (reported,) = world.apply(create(ads_volume(disk_mb=20)))
     assert "already has a volume with this id" in reported.message
     assert directories.done == ["create ads v1"]
 
 
-def test_what_a_volume_is_made_of_cannot_be_unreserved(world):
+def test_disk_backing_a_volume_cannot_be_unreserved(world):
     world.apply(create(ads_volume(disk_mb=100)))
     (reported,) = world.apply(unreserve(amount(ADS, disk=1)))
     assert reported.state == pb.OPERATION_DROPPED
@@ -123,9 +123,9 @@ def test_what_a_volume_is_made_of_cannot_be_unreserved(world):
     "operation", [destroy(ads_volume()), shrink(ads_volume(), 5)], ids=["away", "less"]
 )
 @pytest.mark.parametrize("whose", ["command", "task", "executor"])
-def test_a_volume_in_use_stays_as_it_is_whatever_the_master_says(world, whose, operation):
+def test_volume_in_use_cannot_be_destroyed_or_shrunk(world, whose, operation):
     world.apply(create(ads_volume()))
-    # It says anew where it is to be seen.
+    # The user of the volume chooses a different container path.
     own = volume(ADS, 10, path="mine")
     if whose == "command":
         world.run(using(command("t1"), own))
@@ -139,7 +139,7 @@ def test_a_volume_in_use_stays_as_it_is_whatever_the_master_says(world, whose, o
     assert has(world).contains(ads_volume())
 
 
-def test_a_volume_that_nobody_uses_any_more_can_be_destroyed(world):
+def test_volume_can_be_destroyed_after_its_command_task_ends(world):
     world.apply(create(ads_volume()))
     world.run(using(command("t1"), ads_volume()))
     world.started("t1")
@@ -147,7 +147,7 @@ def test_a_volume_that_nobody_uses_any_more_can_be_destroyed(world):
     assert not world.apply(destroy(ads_volume()))
 
 
-def test_of_a_task_of_an_executor_it_is_free_when_the_task_has_ended(world):
+def test_volume_can_be_destroyed_after_its_executors_task_finishes(world):
     world.apply(create(ads_volume()))
     world.run(using(for_executor("t1"), ads_volume()))
     world.started("ex")
@@ -158,8 +158,8 @@ def test_of_a_task_of_an_executor_it_is_free_when_the_task_has_ended(world):
 
 @pytest.mark.parametrize("asked", [ads_volume("v2"), ads_volume(disk_mb=11)], ids=["other", "size"])
 @pytest.mark.parametrize("kind", [command, for_executor])
-def test_a_task_on_a_volume_that_is_not_here_is_not_started(world, asked, kind):
-    """The master took the operation to be done before the agent's word."""
+def test_task_using_a_missing_volume_is_lost_without_starting(world, asked, kind):
+    """Cover a master that assumed the operation was done before the agent confirmed it."""
     world.apply(create(ads_volume()))
     world.run(using(kind("t1"), asked))
     assert world.specs() == []
@@ -169,13 +169,13 @@ def test_a_task_on_a_volume_that_is_not_here_is_not_started(world, asked, kind):
     assert "this agent has no volume" in reported.message
 
 
-def test_an_executor_on_a_volume_that_is_not_here_is_not_started(world):
+def test_executor_using_a_missing_volume_is_not_started(world):
     world.run(for_executor("t1", using(executor_info(), ads_volume())))
     assert world.specs() == []
     assert world.last("t1").reason == pb.TaskStatus.REASON_RESOURCES_UNKNOWN
 
 
-def test_a_group_on_a_volume_that_is_not_here_is_not_started(world):
+def test_task_group_using_a_missing_volume_is_not_started(world):
     tasks = [for_executor("t1"), using(for_executor("t2"), ads_volume())]
     world.run_group(*tasks)
     assert world.specs() == []
@@ -194,13 +194,13 @@ def test_a_group_on_a_volume_that_is_not_here_is_not_started(world):
     ids=["destroy", "create", "grow", "shrink"],
 )
 @pytest.mark.parametrize("whose", ["command", "task", "executor"])
-def test_no_task_uses_what_was_to_be_another_volume(world, directories, whose, operation):
-    """What follows an operation that was not done may rest on it."""
+def test_task_using_a_volume_whose_operation_failed_is_lost(world, directories, whose, operation):
+    """Reject such tasks, because they may depend on the failed operation."""
     world.apply(create(ads_volume() + ads_volume("v2")))
     directories.full = True
     (reported,) = world.apply(operation)
     assert reported.state == pb.OPERATION_DROPPED
-    # It says anew where it is to be seen.
+    # The user of the volume chooses a different container path.
     own = volume(ADS, 10, path="mine")
     if whose == "command":
         world.run(using(command("t1"), own))
@@ -218,17 +218,17 @@ def test_no_task_uses_what_was_to_be_another_volume(world, directories, whose, o
     assert len(world.specs()) == 1
 
 
-def test_of_a_group_nor(world, directories):
+def test_task_group_using_a_volume_whose_operation_failed_is_not_started(world, directories):
     world.apply(create(ads_volume()))
     directories.full = True
     world.apply(destroy(ads_volume()), create(ads_volume()))
     world.run_group(for_executor("t1"), using(for_executor("t2"), ads_volume()))
     assert world.specs() == []
-    # The first of what was not done is the cause of the others.
+    # The first failed operation is reported as the cause of the others.
     assert [world.last(each).message[-13:] for each in ("t1", "t2")] == ["no space left"] * 2
 
 
-def test_once_the_master_has_heard_what_there_is_the_volume_is_used_again(world, directories):
+def test_volume_is_usable_again_after_reregistration(world, directories):
     world.apply(create(ads_volume()))
     directories.full = True
     world.apply(destroy(ads_volume()))
@@ -238,8 +238,8 @@ def test_once_the_master_has_heard_what_there_is_the_volume_is_used_again(world,
     assert len(world.specs()) == 1
 
 
-def test_what_was_not_done_is_said_once_more_at_the_next_registration(world, directories):
-    """The master closes the stream at the first of it, and may have read no more."""
+def test_dropped_operations_are_reported_again_at_the_next_registration(world, directories):
+    """Repeat them, because the master closes the stream at the first one and may miss the rest."""
     directories.full = True
     world.apply(
         create(ads_volume(), "op1"), create(ads_volume("v2")), create(ads_volume("v3"), "op2")
@@ -255,7 +255,7 @@ def test_what_was_not_done_is_said_once_more_at_the_next_registration(world, dir
     assert not world.core.register_call("v", 1).register.not_done
 
 
-def test_what_is_said_of_it_is_bounded(monkeypatch, world, directories):
+def test_list_of_dropped_operations_in_register_is_bounded(monkeypatch, world, directories):
     monkeypatch.setattr(operation_updates, "MAX_REMEMBERED", 2)
     directories.full = True
     world.apply(*(create(ads_volume(f"v{number}"), f"op{number}") for number in range(3)))
@@ -263,7 +263,7 @@ def test_what_is_said_of_it_is_bounded(monkeypatch, world, directories):
     assert [each.latest_status.operation_id.value for each in reported] == ["op1", "op2"]
 
 
-def test_an_operation_that_names_no_volume_puts_none_in_doubt(world):
+def test_dropped_operation_naming_no_valid_volume_blocks_no_volume(world):
     broken = destroy(ads_volume())
     broken.destroy.volumes[0].disk.persistence.id = "a/b"
     world.apply(create(ads_volume()))
@@ -274,14 +274,14 @@ def test_an_operation_that_names_no_volume_puts_none_in_doubt(world):
     assert len(world.specs()) == 1
 
 
-def test_what_is_in_a_volume_is_not_the_containers(world):
+def test_volume_disk_is_excluded_from_the_containers_resources(world):
     world.apply(create(ads_volume()))
     (launched,) = [using(command("t1"), ads_volume() + amount(ADS, disk=3))]
     world.run(launched)
     assert world.specs()[0].resources() == Resources.of(cpus=1, disk=3)
 
 
-def test_nor_is_it_of_an_executor_whose_tasks_come_and_go(world):
+def test_volume_disk_is_excluded_from_executor_resource_updates(world):
     world.apply(create(ads_volume()))
     world.run(using(for_executor("t1"), ads_volume()))
     world.started("ex")
@@ -289,7 +289,7 @@ def test_nor_is_it_of_an_executor_whose_tasks_come_and_go(world):
     assert world.of(UpdateContainer)[-1].resources == Resources.of(cpus=1.5)
 
 
-def test_a_task_goes_on_over_a_restart_wherever_it_sees_its_volume(world):
+def test_task_with_a_remapped_volume_path_is_recovered_after_restart(world):
     world.apply(create(ads_volume()))
     world.run(using(command("t1"), volume(ADS, 10, path="mine")))
     world.started("t1")
@@ -300,19 +300,19 @@ def test_a_task_goes_on_over_a_restart_wherever_it_sees_its_volume(world):
     assert world.apply(destroy(ads_volume()))[0].state == pb.OPERATION_DROPPED
 
 
-def test_a_damaged_record_of_what_was_put_aside_keeps_the_agent_from_starting(world):
-    """What was in a volume would be erased, or given to the next."""
+def test_corrupt_volumes_record_prevents_agent_start(world):
+    """Refuse to start, because volume data could be erased or given to the next user."""
     world.apply(create(ads_volume()))
     with pytest.raises(InvalidValue, match=r"volumes record.*cannot be read"):
         world.restart(damaged={(Kind.VOLUMES, VOLUMES_KEY)})
 
 
-def test_an_agent_without_volumes_writes_nothing_of_them(world):
+def test_agent_without_volumes_checkpoints_no_volumes_record(world):
     assert (Kind.RESERVED, RESERVED_KEY) in world.records
     assert (Kind.VOLUMES, VOLUMES_KEY) not in world.records
 
 
-def test_a_core_that_keeps_no_volumes_says_so(monkeypatch):
+def test_create_is_rejected_by_an_agent_without_volume_support(monkeypatch):
     monkeypatch.setattr(agent_core, "agent_info", agent_with_disk)
     world = VolumeWorld(AgentWorld().directories)
     (reported,) = world.apply(create(ads_volume()))

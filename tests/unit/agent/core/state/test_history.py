@@ -1,4 +1,4 @@
-"""What operators are shown of what is over."""
+"""The history of completed executors and tasks shown to operators."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def status(state, **fields):
     return pb.TaskStatus(state=state, **fields)
 
 
-def test_a_command_that_has_ended_is_remembered_with_its_story():
+def test_completed_command_task_is_kept_with_its_status_history():
     world = AgentWorld()
     world.run(command("t1"))
     world.started("t1", pid=7)
@@ -47,7 +47,7 @@ def test_a_command_that_has_ended_is_remembered_with_its_story():
     assert (tally.updates, tally.executors_ended, tally.ended) == (3, 1, {pb.TASK_FINISHED: 1})
 
 
-def test_a_command_that_could_not_be_started_is_counted():
+def test_failed_command_launch_is_counted_and_listed_as_completed():
     world = AgentWorld()
     world.run(command("t1"))
     world.failed("t1", "no such user")
@@ -55,7 +55,7 @@ def test_a_command_that_could_not_be_started_is_counted():
     assert [each.key[1] for each in world.core.state.completed_executors] == ["t1"]
 
 
-def test_a_custom_executor_that_runs_on_has_had_tasks():
+def test_running_custom_executor_lists_its_completed_tasks():
     world = AgentWorld()
     world.run(for_executor("t1"), for_executor("t2"))
     world.started("ex", pid=7)
@@ -67,7 +67,7 @@ def test_a_custom_executor_that_runs_on_has_had_tasks():
     assert not len(world.core.state.completed_executors)
 
 
-def test_what_waits_for_its_acknowledgement_is_known_after_a_restart():
+def test_unacknowledged_finished_task_is_listed_as_completed_after_restart():
     world = AgentWorld()
     world.run(command("t1"))
     world.started("t1", pid=7)
@@ -77,7 +77,7 @@ def test_what_waits_for_its_acknowledgement_is_known_after_a_restart():
     assert [story(each) for each in ended.completed] == [["FINISHED"]]
 
 
-def test_a_story_repeats_nothing_and_has_an_end():
+def test_status_history_collapses_repeated_states_and_is_bounded():
     task_info = task(executor())
     record_status(task_info, status(pb.TASK_RUNNING, message="first"))
     record_status(task_info, status(pb.TASK_RUNNING, message="second"))
@@ -88,7 +88,7 @@ def test_a_story_repeats_nothing_and_has_an_end():
     assert len(task_info.statuses) == MAX_STATUSES
 
 
-def test_data_is_not_kept_but_stays_with_the_update():
+def test_history_strips_data_fields_without_mutating_the_originals():
     its = executor()
     task_info = task(its, data=b"x" * 1000, executor=pb.ExecutorInfo(data=b"y"))
     given, info = status(pb.TASK_FINISHED, data=b"z"), task_info.info
@@ -102,7 +102,7 @@ def test_data_is_not_kept_but_stays_with_the_update():
     assert kept.info.HasField("executor")
 
 
-def test_an_info_without_data_is_not_copied():
+def test_task_info_without_data_is_not_copied_into_the_history():
     task_info = task(executor())
     info = task_info.info
     record_completion(task_info)
@@ -110,7 +110,7 @@ def test_an_info_without_data_is_not_copied():
     assert not task_info.info.HasField("executor")
 
 
-def test_an_executor_remembers_its_newest_tasks():
+def test_executor_keeps_only_its_newest_completed_tasks():
     its = executor()
     for number in range(MAX_TASKS + 2):
         record_completion(task(its, f"t{number}"))
@@ -121,7 +121,7 @@ def test_an_executor_remembers_its_newest_tasks():
 
 
 @pytest.mark.parametrize(("limit", "left"), [(0, []), (1, ["c3"]), (3, ["c2", "c3"])])
-def test_the_oldest_executors_are_forgotten_with_their_tasks(limit, left):
+def test_oldest_completed_executors_are_evicted_over_the_task_limit(limit, left):
     past = CompletedExecutors(limit)
     for number, tasks in ((1, 2), (2, 2), (3, 1)):
         its = executor(f"c{number}")
@@ -132,7 +132,7 @@ def test_the_oldest_executors_are_forgotten_with_their_tasks(limit, left):
     assert [past.get(each) is not None for each in ("c1", "c3")] == [False, bool(left)]
 
 
-def test_an_executor_that_is_added_again_is_counted_anew():
+def test_readding_a_completed_executor_does_not_count_it_twice():
     past, its, other = CompletedExecutors(2), executor("c1"), executor("c2")
     past.add(its)
     record_completion(task(its))

@@ -1,4 +1,4 @@
-"""One acknowledged stream per task: order, repeats, acknowledgements, pauses."""
+"""Per-task status update streams: ordering, retries, acknowledgements and pauses."""
 
 from agent.core.state.journal import Journal
 from agent.core.state.status_streams import (
@@ -45,7 +45,7 @@ class Streams:
         return [uuid for uuid, _ in self.sent]
 
 
-def test_only_the_head_is_in_flight_and_the_next_goes_out_after_its_acknowledgement():
+def test_next_update_is_sent_only_after_the_previous_is_acknowledged():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -64,7 +64,7 @@ def test_every_update_carries_the_newest_state():
     assert s.sent == [("1", "TASK_STARTING"), ("2", "TASK_RUNNING"), ("3", "TASK_FINISHED")]
 
 
-def test_an_unacknowledged_head_is_repeated_at_doubling_intervals_for_ever():
+def test_unacknowledged_update_is_retried_with_capped_exponential_backoff():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     began = s.clock.monotonic_s
@@ -80,7 +80,7 @@ def test_an_unacknowledged_head_is_repeated_at_doubling_intervals_for_ever():
     assert set(s.uuids()) == {"1"}
 
 
-def test_the_interval_starts_anew_with_each_head():
+def test_retry_backoff_resets_for_each_new_update():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -89,7 +89,7 @@ def test_the_interval_starts_anew_with_each_head():
     assert s.streams.next_s() == s.clock.monotonic_s + FIRST_RETRY_S
 
 
-def test_an_end_behind_an_unacknowledged_head_is_told_soon_so_that_resources_are_freed():
+def test_terminal_state_behind_an_unacknowledged_update_is_sent_early():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_FINISHED)
@@ -98,7 +98,7 @@ def test_an_end_behind_an_unacknowledged_head_is_told_soon_so_that_resources_are
     assert s.sent[-1] == ("1", "TASK_FINISHED")
 
 
-def test_an_end_shortly_before_the_repeat_waits_for_it():
+def test_terminal_state_shortly_before_a_retry_is_sent_with_that_retry():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.advance(FIRST_RETRY_S - TERMINAL_RETRY_S / 2)
@@ -108,7 +108,7 @@ def test_an_end_shortly_before_the_repeat_waits_for_it():
     assert s.sent[-1] == ("1", "TASK_FINISHED")
 
 
-def test_nothing_is_repeated_while_there_is_no_master():
+def test_updates_are_not_retried_while_disconnected_from_the_master():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.pause()
@@ -116,7 +116,7 @@ def test_nothing_is_repeated_while_there_is_no_master():
     assert s.uuids() == ["1"]
 
 
-def test_an_acknowledgement_of_another_update_changes_nothing():
+def test_mismatched_or_unknown_acknowledgement_changes_nothing():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -127,7 +127,7 @@ def test_an_acknowledgement_of_another_update_changes_nothing():
     assert s.ack("1") is Ack.MISMATCH
 
 
-def test_after_the_acknowledged_end_the_stream_is_closed():
+def test_stream_closes_when_the_terminal_update_is_acknowledged():
     s = Streams()
     s.add("1", pb.TASK_FAILED)
     assert s.streams.ended(KEY)
@@ -137,7 +137,7 @@ def test_after_the_acknowledged_end_the_stream_is_closed():
     assert s.ack("1") is Ack.UNKNOWN
 
 
-def test_nothing_is_sent_while_there_is_no_master_and_all_heads_when_there_is():
+def test_updates_are_held_while_disconnected_and_sent_on_resume():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.pause()
@@ -149,7 +149,7 @@ def test_nothing_is_sent_while_there_is_no_master_and_all_heads_when_there_is():
     assert s.streams.next_s() == s.clock.monotonic_s + FIRST_RETRY_S
 
 
-def test_an_acknowledgement_that_comes_while_paused_is_taken():
+def test_acknowledgement_is_accepted_while_sending_is_paused():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -159,7 +159,7 @@ def test_an_acknowledgement_that_comes_while_paused_is_taken():
     assert s.uuids() == ["1", "2"]
 
 
-def test_a_removed_frameworks_streams_go():
+def test_removing_a_framework_drops_its_update_streams():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.add("2", pb.TASK_RUNNING, ("F2", "t"))
@@ -167,7 +167,7 @@ def test_a_removed_frameworks_streams_go():
     assert list(s.streams) == [("F2", "t")]
 
 
-def test_uuids_are_known_until_the_stream_is_closed():
+def test_acknowledged_uuid_is_remembered_while_the_stream_is_open():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.ack("1")
@@ -178,7 +178,7 @@ def test_uuids_are_known_until_the_stream_is_closed():
 # ---- A scheduler that has subscribed anew ---------------------------------------------------
 
 
-def test_a_scheduler_that_subscribed_anew_is_sent_all_heads_at_once_and_intervals_start_anew():
+def test_resubscribed_scheduler_gets_pending_updates_and_a_reset_backoff():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.add("2", pb.TASK_FINISHED)
@@ -195,19 +195,19 @@ def test_a_scheduler_that_subscribed_anew_is_sent_all_heads_at_once_and_interval
     assert s.uuids() == ["1", "u"]
 
 
-def test_of_a_framework_without_updates_nothing_is_repeated():
+def test_resend_for_a_framework_without_updates_sends_nothing():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.resend_framework("F9", s.clock.now())
     assert s.uuids() == ["1"]
 
 
-def test_thousands_of_heads_go_out_in_slices_each_once():
+def test_large_resend_is_sent_in_slices_with_each_update_once():
     s = Streams()
     count = 2 * SLICE + 1
     for number in range(count):
         s.add(str(number), pb.TASK_FINISHED, ("F1", str(number)))
-    # The agent's own repeat, of which the order makes nothing later.
+    # The regular retry is nearly due, and the resend request must not delay it.
     s.advance(FIRST_RETRY_S - SLICE_S / 2)
     s.sent.clear()
     s.streams.resend_framework("F1", s.clock.now())
@@ -218,7 +218,7 @@ def test_thousands_of_heads_go_out_in_slices_each_once():
     assert len(set(s.uuids())) == SLICE + 1
 
 
-def test_orders_to_repeat_that_come_in_a_row_send_no_more_than_the_slices_hold():
+def test_repeated_resend_requests_do_not_exceed_the_slice_rate():
     s = Streams()
     for number in range(3 * SLICE):
         s.add(str(number), pb.TASK_FINISHED, ("F1", str(number)))
@@ -231,7 +231,7 @@ def test_orders_to_repeat_that_come_in_a_row_send_no_more_than_the_slices_hold()
     assert len(set(s.uuids())) == 3 * SLICE
 
 
-def test_what_is_asked_for_while_there_is_no_master_goes_out_once_when_there_is():
+def test_resend_requested_while_disconnected_is_sent_once_on_resume():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.pause()
@@ -241,7 +241,7 @@ def test_what_is_asked_for_while_there_is_no_master_goes_out_once_when_there_is(
     assert s.uuids() == ["1", "1"]
 
 
-def test_what_was_acknowledged_before_its_slice_came_is_not_sent():
+def test_update_acknowledged_before_its_resend_slice_is_not_resent():
     s = Streams()
     for number in range(SLICE + 2):
         s.add(str(number), pb.TASK_FINISHED, ("F1", str(number)))

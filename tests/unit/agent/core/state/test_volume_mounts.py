@@ -1,4 +1,4 @@
-"""Where tasks and executors see the persistent volumes of an agent."""
+"""Mounting of persistent volumes for tasks and executors."""
 
 import pytest
 
@@ -46,13 +46,13 @@ def with_docker(world):
     return world
 
 
-def test_a_command_sees_its_volume_where_it_says(world):
+def test_command_task_gets_its_volume_at_the_requested_path(world):
     world.apply(create(ads_volume()))
     world.run(using(command("t1"), volume(ADS, 10, path="mine")))
     assert world.specs()[0].volumes == [seen("mine")]
 
 
-def test_an_executor_has_its_own_from_the_start_and_its_tasks_theirs_with_them(world):
+def test_executor_volumes_mount_at_start_and_task_volumes_per_task(world):
     world.apply(create(ads_volume() + ads_volume("v2")))
     executor = using(executor_info(), ads_volume())
     world.run(using(for_executor("t1", executor), volume(ADS, 10, "v2", "other")))
@@ -68,7 +68,7 @@ def test_an_executor_has_its_own_from_the_start_and_its_tasks_theirs_with_them(w
     assert (unlinked.sandbox, unlinked.volumes) == (linked.sandbox, linked.volumes)
 
 
-def test_a_launch_that_came_too_early_is_repeated_with_its_volumes(world):
+def test_launch_resent_after_agent_restart_links_its_volumes_again(world):
     world.apply(create(ads_volume()))
     world.run(using(for_executor("t1"), ads_volume()))
     world.started("ex")
@@ -78,7 +78,7 @@ def test_a_launch_that_came_too_early_is_repeated_with_its_volumes(world):
     assert [each.tasks for each in world.of(LinkVolumes)] == [(("F1", "t1"),)]
 
 
-def test_a_task_whose_volume_cannot_be_shown_fails_and_its_executor_goes_on(world):
+def test_volume_link_failure_fails_the_task_but_not_its_executor(world):
     world.apply(create(ads_volume()))
     world.run(using(for_executor("t1"), ads_volume()))
     world.started("ex")
@@ -91,12 +91,12 @@ def test_a_task_whose_volume_cannot_be_shown_fails_and_its_executor_goes_on(worl
     assert reported.reason == pb.TaskStatus.REASON_CONTAINER_UPDATE_FAILED
     assert world.kills() == []
     assert world.limits()[-1] == "cpus:0.5"
-    # What comes of it once more is nothing.
+    # A repeated failure report has no effect.
     world.core.on_volumes_not_linked(linked, "again", world.clock.now())
     assert not world.apply(destroy(ads_volume()))
 
 
-def test_a_group_of_a_custom_executor_is_handed_over_with_all_its_volumes_or_fails(world):
+def test_volume_link_failure_fails_the_whole_group_of_a_custom_executor(world):
     world.apply(create(ads_volume() + ads_volume("v2")))
     first = using(for_executor("t1"), ads_volume())
     world.run_group(first, using(for_executor("t2"), volume(ADS, 10, "v2", "other")))
@@ -109,7 +109,7 @@ def test_a_group_of_a_custom_executor_is_handed_over_with_all_its_volumes_or_fai
     assert world.last("t1").state == world.last("t2").state == pb.TASK_FAILED
 
 
-def test_our_own_executor_makes_the_links_of_its_tasks_itself(world):
+def test_agent_leaves_volume_links_to_the_default_executor(world):
     world.apply(create(ads_volume()))
     world.restart(default_executor=("python",))
     world.register()
@@ -135,7 +135,7 @@ def test_our_own_executor_makes_the_links_of_its_tasks_itself(world):
     ],
 )
 @pytest.mark.parametrize("whose", ["command", "task", "executor"])
-def test_what_no_link_can_be_is_refused_in_words(world, whose, use, why):
+def test_volume_mount_that_a_symlink_cannot_provide_is_a_task_error(world, whose, use, why):
     world.apply(create(ads_volume()))
     own = volume(ADS, 10, **use)
     if whose == "command":
@@ -149,19 +149,19 @@ def test_what_no_link_can_be_is_refused_in_words(world, whose, use, why):
     assert why in world.last("t1").message
 
 
-def test_in_a_docker_container_a_volume_can_be_anywhere_and_be_read_only(with_docker):
+def test_docker_task_can_mount_a_volume_read_only_at_an_absolute_path(with_docker):
     own = volume(ADS, 10, path="/data", read_only=True)
     with_docker.run(using(docker(command("t1")), own))
     assert with_docker.specs()[0].volumes == [seen("/data", read_only=True)]
 
 
-def test_a_docker_container_that_runs_gets_no_further_volumes(with_docker):
+def test_task_volume_is_rejected_for_an_executor_in_docker(with_docker):
     with_docker.run(using(for_executor("t1", docker(executor_info())), ads_volume()))
     assert with_docker.specs() == []
     assert "attach it to the executor" in with_docker.last("t1").message
 
 
-def test_a_drain_ends_an_executor_whose_last_task_could_not_see_its_volume(world):
+def test_drain_terminates_an_executor_after_its_last_tasks_link_fails(world):
     world.apply(create(ads_volume()))
     world.run(for_executor("t0"))
     world.started("ex")
@@ -176,19 +176,19 @@ def test_a_drain_ends_an_executor_whose_last_task_could_not_see_its_volume(world
     assert world.core.state.executors[linked.key].terminating
 
 
-def test_a_link_goes_though_the_agent_died_between_the_end_and_that(world):
+def test_finished_tasks_volume_link_is_removed_after_an_agent_restart(world):
     world.apply(create(ads_volume()))
     world.run(using(for_executor("t1"), ads_volume()), for_executor("t2"))
     world.started("ex")
     world.subscribe("ex")
     world.report("ex", status_of("t1", pb.TASK_FINISHED))
-    # The checkpoint has it; what followed from it may not have been done.
+    # The task's end is checkpointed, but its effects may not have run.
     world.restart()
     (gone,) = world.of(UnlinkVolumes)
     assert gone.volumes == [VolumeMount(VolumeKey("ads", "v1"), "data")]
 
 
-def test_a_link_stays_that_the_next_task_has_at_the_same_place(world):
+def test_restart_keeps_a_volume_link_that_a_later_task_reuses(world):
     world.apply(create(ads_volume()))
     world.run(using(for_executor("t1"), ads_volume()))
     world.started("ex")
@@ -197,5 +197,5 @@ def test_a_link_stays_that_the_next_task_has_at_the_same_place(world):
     assert len(world.of(UnlinkVolumes)) == 1
     world.run(using(for_executor("t2"), ads_volume()))
     world.restart()
-    # The end of t1 is not acknowledged yet, and t2 is there.
+    # The terminal update of t1 is unacknowledged, and t2 uses the same path.
     assert world.of(UnlinkVolumes) == []

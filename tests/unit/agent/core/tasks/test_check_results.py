@@ -1,4 +1,4 @@
-"""When tasks are probed, and what comes of it."""
+"""Scheduling of task probes and handling of their results."""
 
 import pytest
 
@@ -22,7 +22,7 @@ CheckInfo = pb.CheckInfo
 
 
 def checked(world: AgentWorld, health=None, check=None, task_id: str = "t", **info) -> None:
-    """A running task with these checks, whose updates so far are acknowledged."""
+    """Start a task with the given checks and acknowledge its updates so far."""
     world.run(command(task_id, health_check=health, check=check, **info))
     world.started(task_id)
     world.acknowledge_all(task_id)
@@ -38,7 +38,7 @@ def tcp_check(**times) -> CheckInfo:
 
 
 def healths(world: AgentWorld, task_id: str = "t") -> list[bool]:
-    """What was told of its health, each update once."""
+    """Return the reported health values, counting each update once."""
     reported = {update.status.uuid: update.status for update in world.updates(task_id)}
     return [status.healthy for status in reported.values() if status.HasField("healthy")]
 
@@ -53,7 +53,7 @@ def fail(world: AgentWorld, times: int = 1) -> None:
 # ---- When -------------------------------------------------------------------------------
 
 
-def test_nothing_is_probed_before_the_task_runs_and_its_delay_is_over():
+def test_first_probe_waits_for_task_start_and_the_initial_delay():
     world = AgentWorld()
     world.run(command("t", health_check=tcp()))
     world.advance(60)
@@ -65,7 +65,7 @@ def test_nothing_is_probed_before_the_task_runs_and_its_delay_is_over():
     assert [each.number for each in world.probes("t")] == [1]
 
 
-def test_the_probe_is_what_the_framework_asked_for():
+def test_http_probe_uses_the_health_checks_url_and_timeout():
     world = AgentWorld()
     checked(world, health_http(8080, "/ok?x=1", scheme="https", ipv6=True, delay_s=0, timeout_s=7))
     world.advance(0)
@@ -75,12 +75,12 @@ def test_the_probe_is_what_the_framework_asked_for():
     assert probe.timeout_s == 7
 
 
-def test_the_next_probe_comes_an_interval_after_the_end_of_the_last():
+def test_next_probe_starts_one_interval_after_the_previous_ends():
     world = AgentWorld()
     checked(world, tcp(timeout_s=60))
     world.advance(2)
     world.advance(30)
-    assert len(world.probes("t")) == 1  # in flight still: no second beside it
+    assert len(world.probes("t")) == 1  # still in flight, so no second one
     world.probed("t", True)
     world.advance(4.9)
     assert len(world.probes("t")) == 1
@@ -88,7 +88,7 @@ def test_the_next_probe_comes_an_interval_after_the_end_of_the_last():
     assert len(world.probes("t")) == 2
 
 
-def test_without_times_those_of_mesos_count():
+def test_health_check_timings_default_to_the_mesos_values():
     world = AgentWorld()
     checked(world, pb.HealthCheck(command=pb.CommandInfo(value="true")))
     world.advance(14.9)
@@ -100,10 +100,10 @@ def test_without_times_those_of_mesos_count():
     world.advance(0.1 + 20)
     assert healths(world) == [True]
     world.acknowledge_all("t")
-    assert healths(world) == [True, False]  # after 20 s without an answer
+    assert healths(world) == [True, False]  # after the 20 s timeout
 
 
-def test_a_timeout_of_zero_is_none():
+def test_probe_with_a_zero_timeout_never_times_out():
     world = AgentWorld()
     checked(world, tcp(timeout_s=0))
     world.advance(100_000)
@@ -111,7 +111,7 @@ def test_a_timeout_of_zero_is_none():
     assert world.stopped_probes() == []
 
 
-def test_a_task_of_a_custom_executor_is_left_to_that():
+def test_agent_does_not_probe_tasks_of_a_custom_executor():
     world = AgentWorld()
     world.run(for_executor("t", executor_info(), health_check=tcp(delay_s=0), check=tcp_check()))
     world.started("ex")
@@ -123,7 +123,7 @@ def test_a_task_of_a_custom_executor_is_left_to_that():
 # ---- What becomes of outcomes -----------------------------------------------------------
 
 
-def test_the_first_success_is_told_and_the_next_ones_are_not():
+def test_only_the_first_of_consecutive_health_successes_is_reported():
     world = AgentWorld()
     checked(world, tcp())
     world.advance(2)
@@ -138,7 +138,7 @@ def test_the_first_success_is_told_and_the_next_ones_are_not():
     assert healths(world) == [True]
 
 
-def test_each_failure_is_told_and_so_is_the_recovery():
+def test_every_health_failure_and_the_recovery_are_reported():
     world = AgentWorld()
     checked(world, tcp(failures=3))
     world.advance(2)
@@ -151,7 +151,7 @@ def test_each_failure_is_told_and_so_is_the_recovery():
     assert world.kills() == []
 
 
-def test_the_running_update_comes_first_and_says_nothing_of_health():
+def test_task_running_is_sent_without_health_before_the_first_result():
     world = AgentWorld()
     world.run(command("t", health_check=tcp(delay_s=0)))
     world.started("t")
@@ -162,7 +162,7 @@ def test_the_running_update_comes_first_and_says_nothing_of_health():
     assert [u.status.HasField("healthy") for u in world.updates("t")] == [False, False, True]
 
 
-def test_failures_in_a_row_kill_the_task_with_its_grace_as_not_healthy():
+def test_consecutive_health_failures_kill_the_task_gracefully_as_unhealthy():
     world = AgentWorld()
     world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
     checked(world, tcp(failures=3, delay_s=5), grace_s=4)
@@ -184,7 +184,7 @@ def test_failures_in_a_row_kill_the_task_with_its_grace_as_not_healthy():
     assert ended.exit_status.signal == 9
 
 
-def test_a_success_starts_the_count_anew():
+def test_health_success_resets_the_consecutive_failure_count():
     world = AgentWorld()
     checked(world, tcp(failures=2, delay_s=5))
     for _ in range(5):
@@ -196,7 +196,7 @@ def test_a_success_starts_the_count_anew():
 
 
 @pytest.mark.parametrize("failures", [0, 1])
-def test_one_failure_is_enough_if_one_is_asked_for(failures):
+def test_first_failure_kills_the_task_if_the_threshold_is_zero_or_one(failures):
     world = AgentWorld()
     health = tcp(delay_s=5)
     health.consecutive_failures = failures
@@ -205,7 +205,7 @@ def test_one_failure_is_enough_if_one_is_asked_for(failures):
     assert [name for _, name in world.kills()] == ["TERM"]
 
 
-def test_a_task_that_ends_by_itself_is_not_called_unhealthy_at_its_end():
+def test_task_that_exits_on_its_own_has_no_healthy_field_at_the_end():
     world = AgentWorld()
     checked(world, tcp(delay_s=5))
     fail(world)
@@ -214,7 +214,7 @@ def test_a_task_that_ends_by_itself_is_not_called_unhealthy_at_its_end():
     assert not world.last("t").HasField("healthy")
 
 
-def test_failures_within_the_grace_count_only_after_the_first_success():
+def test_health_failures_are_ignored_until_the_grace_period_expires():
     world = AgentWorld()
     checked(world, tcp(failures=1, delay_s=5, grace_s=12))
     fail(world, 2)  # 5 s and 10 s after the start
@@ -225,7 +225,7 @@ def test_failures_within_the_grace_count_only_after_the_first_success():
     assert len(world.kills()) == 1
 
 
-def test_the_grace_ends_with_the_first_success():
+def test_first_health_success_ends_the_grace_period():
     world = AgentWorld()
     checked(world, tcp(failures=2, delay_s=5, grace_s=1000))
     world.advance(5)
@@ -235,7 +235,7 @@ def test_the_grace_ends_with_the_first_success():
     assert healths(world) == [True, False]
 
 
-def test_a_probe_that_does_not_answer_is_stopped_and_has_failed():
+def test_timed_out_probe_is_stopped_and_counts_as_a_failure():
     world = AgentWorld()
     checked(world, tcp())
     world.advance(2 + 3)
@@ -248,7 +248,7 @@ def test_a_probe_that_does_not_answer_is_stopped_and_has_failed():
     assert world.drops() == ["outcome of a probe that was given up"]
 
 
-def test_a_probe_that_was_lost_says_nothing_and_is_done_again():
+def test_lost_probe_is_not_reported_and_is_retried():
     world = AgentWorld()
     checked(world, tcp(failures=1))
     world.advance(2)
@@ -270,7 +270,7 @@ def results(world: AgentWorld) -> list[bool | None]:
     ]
 
 
-def test_a_check_tells_each_change_of_its_result_and_kills_nothing():
+def test_general_check_reports_each_result_change_and_never_kills():
     world = AgentWorld()
     checked(world, check=tcp_check())
     world.advance(2)
@@ -283,11 +283,11 @@ def test_a_check_tells_each_change_of_its_result_and_kills_nothing():
     assert world.kills() == []
 
 
-def test_a_check_without_an_answer_has_an_empty_result():
+def test_timed_out_general_check_reports_an_empty_result():
     world = AgentWorld()
     checked(world, check=tcp_check())
     world.advance(2 + 3)
-    assert results(world) == [None, None]  # as empty as before: no news
+    assert results(world) == [None, None]  # still empty, so no update
     world.advance(5)
     world.probed("t", True, 1, kind="check")
     world.acknowledge_all("t")
@@ -315,7 +315,7 @@ def test_a_check_without_an_answer_has_an_empty_result():
         (CheckInfo(type=CheckInfo.TCP, tcp=CheckInfo.Tcp(port=80)), 0, "tcp { succeeded: false }"),
     ],
 )
-def test_every_status_of_a_task_with_a_check_has_its_result(check, value, reported):
+def test_all_updates_carry_the_check_type_and_check_updates_the_result(check, value, reported):
     world = AgentWorld()
     checked(world, check=check)
     world.advance(15)
@@ -332,7 +332,7 @@ def test_every_status_of_a_task_with_a_check_has_its_result(check, value, report
     ]
 
 
-def test_health_and_check_go_on_side_by_side_and_each_update_has_both():
+def test_update_carries_both_health_and_general_check_results():
     world = AgentWorld()
     checked(world, tcp(), tcp_check(delay_seconds=3))
     world.advance(3)
@@ -351,7 +351,7 @@ def test_health_and_check_go_on_side_by_side_and_each_update_has_both():
 
 
 @pytest.mark.parametrize("how", ["kill", "end", "limit", "stop"])
-def test_a_task_that_ends_is_probed_no_more_and_nothing_of_its_probes_is_left(how):
+def test_probes_stop_when_the_task_ends_or_is_being_killed(how):
     world = AgentWorld()
     checked(world, tcp(), tcp_check(), grace_s=1000)
     world.advance(2)
@@ -388,23 +388,23 @@ def test_a_task_killed_before_it_ran_is_not_probed():
 # ---- Standing still, and slow frameworks --------------------------------------------------
 
 
-def test_an_agent_that_stood_still_counts_nothing_of_that_time():
+def test_agent_stall_counts_toward_neither_probe_timeout_nor_grace_period():
     world = AgentWorld()
     checked(world, tcp(failures=1, grace_s=20))
     world.advance(2)
-    world.clock.advance(60)  # stopped while the probe was in flight
+    world.clock.advance(60)  # stalled with a probe in flight
     world.core.on_time(world.clock.now())
     world.collect()
     assert healths(world) == []
     assert world.stopped_probes() == [(world.container("t"), "health")]
-    assert [each.number for each in world.probes("t")] == [1, 2]  # anew, at once
+    assert [each.number for each in world.probes("t")] == [1, 2]  # restarted now
     world.probed("t", False, number=1)
     world.probed("t", False)
-    assert healths(world) == []  # the grace has not gone by either
+    assert healths(world) == []  # still within the grace period
     assert world.kills() == []
 
 
-def test_checks_add_nothing_to_a_queue_that_nobody_empties_and_the_newest_is_told_then():
+def test_check_update_backlog_is_bounded_and_ends_with_the_latest_result():
     world = AgentWorld()
     checked(world, check=tcp_check())
     world.core.on_disconnected()
@@ -425,7 +425,7 @@ def test_checks_add_nothing_to_a_queue_that_nobody_empties_and_the_newest_is_tol
 # ---- Bad ones ---------------------------------------------------------------------------
 
 
-def test_a_check_that_cannot_be_is_a_task_error_that_names_it():
+def test_invalid_health_check_is_a_task_error_naming_the_field():
     world = AgentWorld()
     world.run(command("t", health_check=pb.HealthCheck(type=pb.HealthCheck.TCP)))
     assert world.states("t") == ["ERROR"]
@@ -434,7 +434,7 @@ def test_a_check_that_cannot_be_is_a_task_error_that_names_it():
     assert world.specs() == []
 
 
-def test_a_command_probe_has_its_command():
+def test_command_probe_carries_the_health_checks_arguments():
     world = AgentWorld()
     checked(world, health_command(["curl", "-f", "x"], delay_s=0))
     world.advance(0)
@@ -446,7 +446,7 @@ def test_a_command_probe_has_its_command():
 # ---- After a restart of the agent ---------------------------------------------------------
 
 
-def test_after_a_restart_of_the_agent_checks_start_anew():
+def test_agent_restart_resets_check_delay_grace_and_failure_count():
     world = AgentWorld()
     checked(world, tcp(failures=2, delay_s=5, grace_s=7), tcp_check())
     fail(world)
@@ -455,7 +455,7 @@ def test_after_a_restart_of_the_agent_checks_start_anew():
     world.advance(4.9)
     assert world.probes("t") == []
     world.advance(0.1)
-    world.probed("t", False)  # within the grace again
+    world.probed("t", False)  # in the grace period
     assert healths(world) == []
     world.advance(5)
     world.probed("t", True)
@@ -464,7 +464,7 @@ def test_after_a_restart_of_the_agent_checks_start_anew():
     assert world.kills() == []
 
 
-def test_a_task_that_was_being_killed_for_its_health_is_told_so_after_a_restart():
+def test_unhealthy_kill_reason_survives_an_agent_restart():
     world = AgentWorld()
     checked(world, tcp(failures=1, delay_s=5), grace_s=100)
     fail(world)
@@ -478,7 +478,7 @@ def test_a_task_that_was_being_killed_for_its_health_is_told_so_after_a_restart(
     assert world.last("t").message.startswith("Health check failed (1 of 1 in a row)")
 
 
-def test_a_task_that_was_not_started_yet_is_checked_once_it_is():
+def test_task_unstarted_at_agent_restart_is_probed_once_it_starts():
     world = AgentWorld()
     world.run(command("t", health_check=tcp()))
     world.restart()

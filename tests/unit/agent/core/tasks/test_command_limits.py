@@ -1,4 +1,4 @@
-"""Command tasks whose time or limits end them; agents that shut them down."""
+"""Command tasks terminated by time limits, resource limits or agent shutdown."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def test_max_completion_time_kills_without_grace_and_fails_the_task():
     assert last.reason == pb.TaskStatus.REASON_MAX_COMPLETION_TIME_REACHED
 
 
-def test_task_that_succeeded_before_a_late_deadline_is_finished():
+def test_task_exiting_zero_after_its_deadline_is_still_finished():
     world = AgentWorld()
     running(world, max_completion_time=pb.DurationInfo(nanoseconds=5 * 10**9))
     world.advance(8)
@@ -29,7 +29,7 @@ def test_task_that_succeeded_before_a_late_deadline_is_finished():
     assert world.last("t").state == pb.TASK_FINISHED
 
 
-def test_a_kill_before_max_completion_time_stands():
+def test_max_completion_time_does_not_override_an_earlier_kill():
     world = AgentWorld()
     running(world, max_completion_time=pb.DurationInfo(nanoseconds=10**9))
     world.kill("t", grace_s=5)
@@ -39,7 +39,7 @@ def test_a_kill_before_max_completion_time_stands():
     assert world.last("t").state == pb.TASK_KILLED
 
 
-def test_a_container_over_its_limit_is_killed_and_its_task_failed_with_the_reason():
+def test_container_over_its_limit_is_killed_and_reports_the_limitation():
     world = AgentWorld()
     running(world)
     limitation = pb.TaskResourceLimitation(resources=[pb.Resource(name="mem")])
@@ -59,7 +59,7 @@ def test_a_container_over_its_limit_is_killed_and_its_task_failed_with_the_reaso
     assert last.exit_status.signal == 9
 
 
-def test_a_limit_reached_while_being_killed_leaves_it_killed():
+def test_limit_reached_during_a_kill_still_gives_task_killed():
     world = AgentWorld()
     running(world)
     world.kill("t")
@@ -74,7 +74,7 @@ def test_a_limit_reached_while_being_killed_leaves_it_killed():
     assert world.last("t").state == pb.TASK_KILLED
 
 
-def test_shutdown_of_the_executor_of_a_command_is_a_kill_with_that_grace():
+def test_command_executor_shutdown_kills_the_task_with_the_shutdown_grace():
     world = AgentWorld()
     running(world)
     world.shut_down_executor("t")
@@ -86,7 +86,7 @@ def test_shutdown_of_the_executor_of_a_command_is_a_kill_with_that_grace():
     assert world.last("t").state == pb.TASK_KILLED
 
 
-def test_a_removed_framework_is_told_nothing_but_the_master_learns_when_its_tasks_are_gone():
+def test_framework_removal_reports_task_ends_without_acknowledgement_uuids():
     world = AgentWorld()
     running(world)
     world.run(command("done"))
@@ -94,7 +94,7 @@ def test_a_removed_framework_is_told_nothing_but_the_master_learns_when_its_task
     world.ended("done", 0)
     before = len(world.updates("t"))
     world.shut_down_framework()
-    # It had ended, but only its first update was on its way.
+    # The task had finished, but only its first update was in flight.
     assert world.states("done") == ["STARTING", "FINISHED"]
     assert not world.last("done").HasField("uuid")
     assert signals(world) == ["TERM"]
@@ -109,13 +109,13 @@ def test_a_removed_framework_is_told_nothing_but_the_master_learns_when_its_task
     assert not world.core.state.frameworks
 
 
-def test_an_end_that_still_waits_behind_the_head_is_told_when_the_framework_goes():
-    """Else the master would keep the room of the task for nobody."""
+def test_queued_terminal_state_is_sent_when_the_framework_is_removed():
+    """Report it, or the master would never free the task's resources."""
     world = AgentWorld()
     world.run(command("t"))
     world.started("t")
     world.ended("t", 0)
-    assert world.states("t") == ["STARTING"]  # not acknowledged, so the others wait
+    assert world.states("t") == ["STARTING"]  # unacknowledged, so the rest wait
     world.shut_down_framework()
     settled = world.updates("t")[-1]
     assert settled.latest_state == pb.TASK_FINISHED
@@ -123,7 +123,7 @@ def test_an_end_that_still_waits_behind_the_head_is_told_when_the_framework_goes
     assert not world.core.state.tasks
 
 
-def test_the_agents_stop_kills_all_tasks_and_then_says_so():
+def test_agent_stop_kills_all_tasks_and_completes_after_they_exit():
     world = AgentWorld()
     running(world, "a")
     running(world, "b", grace_s=1)
@@ -139,14 +139,14 @@ def test_the_agents_stop_kills_all_tasks_and_then_says_so():
     assert world.states("a")[-1] == world.states("b")[-1] == "KILLED"
 
 
-def test_a_stop_with_nothing_running_is_at_once():
+def test_agent_stop_without_tasks_completes_immediately():
     world = AgentWorld()
     world.core.on_stop(world.clock.now())
     world.collect()
     assert len(world.stops()) == 1
 
 
-def test_asked_to_stop_at_once_there_is_no_grace():
+def test_immediate_agent_stop_skips_the_grace_period():
     world = AgentWorld()
     running(world)
     world.core.on_stop(world.clock.now())
@@ -155,7 +155,7 @@ def test_asked_to_stop_at_once_there_is_no_grace():
     assert signals(world) == TERM_THEN_KILL
 
 
-def test_a_task_that_arrives_during_the_stop_is_dropped():
+def test_task_arriving_during_agent_shutdown_is_lost():
     world = AgentWorld()
     running(world)
     world.core.on_stop(world.clock.now())
@@ -165,7 +165,7 @@ def test_a_task_that_arrives_during_the_stop_is_dropped():
     assert len(world.specs()) == 1
 
 
-def test_news_of_containers_that_are_not_here_changes_nothing():
+def test_events_for_unknown_containers_are_dropped():
     world = AgentWorld()
     now = world.clock.now()
     world.core.on_container_started("c9", 1, now)
@@ -179,7 +179,7 @@ def test_news_of_containers_that_are_not_here_changes_nothing():
     ]
 
 
-def test_how_many_tasks_have_unacknowledged_updates_is_known():
+def test_core_counts_tasks_with_unacknowledged_updates():
     world = AgentWorld()
     running(world, "a")
     world.run(command("b"))
@@ -188,7 +188,7 @@ def test_how_many_tasks_have_unacknowledged_updates_is_known():
     assert world.core.unacknowledged == 0
 
 
-def test_the_end_of_one_framework_leaves_the_others():
+def test_shutdown_of_another_framework_or_unknown_executor_kills_nothing():
     world = AgentWorld()
     running(world)
     world.framework.id.value = "F2"
@@ -198,7 +198,7 @@ def test_the_end_of_one_framework_leaves_the_others():
     assert world.drops() == ["shutdown of an unknown executor"]
 
 
-def test_followers_of_a_log_are_told_when_the_task_has_ended():
+def test_log_followers_are_notified_when_the_task_ends():
     world = AgentWorld()
     running(world)
     assert world.task_ends() == []
@@ -214,7 +214,7 @@ def test_followers_of_a_log_are_told_when_the_task_has_ended():
     assert place.sandbox == world.specs()[0].sandbox
 
 
-def test_only_so_many_ended_tasks_are_remembered():
+def test_completed_task_history_is_limited_by_max_completed_tasks():
     world = AgentWorld(max_completed_tasks=2)
     for name in ("a", "b", "c"):
         running(world, name)
@@ -237,7 +237,7 @@ def hurt(world: AgentWorld, message: str = "a child was killed") -> None:
     world.collect()
 
 
-def test_a_task_that_lost_a_part_of_itself_is_told_and_goes_on():
+def test_non_fatal_limitation_is_reported_and_the_task_keeps_running():
     world = AgentWorld()
     running(world)
     hurt(world)
@@ -252,7 +252,7 @@ def test_a_task_that_lost_a_part_of_itself_is_told_and_goes_on():
     assert world.last("t").message == "Command exited with status 0"
 
 
-def test_a_failure_says_what_was_lost_before():
+def test_failure_message_includes_an_earlier_non_fatal_limitation():
     world = AgentWorld()
     running(world)
     hurt(world)
@@ -263,7 +263,7 @@ def test_a_failure_says_what_was_lost_before():
     assert not world.last("t").HasField("reason")
 
 
-def test_a_part_lost_by_an_unknown_container_is_dropped():
+def test_non_fatal_limitation_of_an_unknown_container_is_dropped():
     world = AgentWorld()
     world.core.on_container_limited(
         "unknown",
@@ -277,7 +277,7 @@ def test_a_part_lost_by_an_unknown_container_is_dropped():
     assert world.drops() == ["limit of an unknown container"]
 
 
-def test_a_containers_own_addresses_are_in_its_tasks_statuses():
+def test_task_status_includes_the_containers_ip_addresses():
     world = AgentWorld()
     world.run(command("t"))
     world.acknowledge("t")
@@ -319,7 +319,7 @@ Docker = pb.ContainerInfo.DockerInfo
         ),
     ],
 )
-def test_a_container_on_the_agents_network_is_found_at_the_agents_address(container, found):
+def test_status_has_the_agent_ip_only_for_host_network_containers(container, found):
     world = AgentWorld(provided=frozenset({"networks", "docker"}))
     world.core.state.info.ip = "10.0.0.2"
     world.run(command("t", container=container) if container is not None else command("t"))
@@ -333,7 +333,7 @@ def test_a_container_on_the_agents_network_is_found_at_the_agents_address(contai
     assert addresses == (["10.0.0.2"] if found else [])
 
 
-def test_addresses_of_a_container_that_nobody_knows_are_dropped():
+def test_addresses_of_an_unknown_container_are_dropped():
     world = AgentWorld()
     world.core.on_container_addressed("nobody", ("10.213.0.2",))
     world.collect()

@@ -1,4 +1,4 @@
-"""Command tasks, from acceptance to the acknowledged end."""
+"""Command tasks, from acceptance to the acknowledged terminal update."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def running(world: AgentWorld, task_id: str = "t", **info) -> None:
     world.acknowledge_all(task_id)
 
 
-def test_a_task_reports_starting_then_running_with_its_pid_then_its_end():
+def test_task_reports_starting_then_running_with_pid_then_finished():
     world = AgentWorld()
     world.run(command("t"))
     world.started("t", pid=77)
@@ -47,7 +47,7 @@ def test_a_task_reports_starting_then_running_with_its_pid_then_its_end():
         (40, "FAILED", "Command terminated with signal 40"),
     ],
 )
-def test_the_wait_status_decides_the_end(status, state, message):
+def test_wait_status_determines_the_terminal_state_and_message(status, state, message):
     world = AgentWorld()
     running(world)
     world.ended("t", status)
@@ -55,7 +55,7 @@ def test_the_wait_status_decides_the_end(status, state, message):
     assert world.last("t").message == message
 
 
-def test_exit_137_and_sigkill_are_told_apart():
+def test_exit_code_137_and_sigkill_are_distinguished():
     world = AgentWorld()
     running(world, "exits")
     running(world, "killed")
@@ -67,7 +67,7 @@ def test_exit_137_and_sigkill_are_told_apart():
     assert not world.last("killed").exit_status.HasField("exit_code")
 
 
-def test_an_end_that_nobody_saw_is_failed_and_says_so():
+def test_unknown_exit_status_fails_the_task_with_an_explanation():
     world = AgentWorld()
     running(world)
     world.ended("t", None, "the warden was lost")
@@ -75,7 +75,7 @@ def test_an_end_that_nobody_saw_is_failed_and_says_so():
     assert world.last("t").message == "Command ended, exit status unknown: the warden was lost"
 
 
-def test_a_command_that_cannot_be_started_failed_with_the_reason():
+def test_launch_failure_gives_task_failed_with_the_reason():
     world = AgentWorld()
     world.run(command("t"))
     world.failed("t", "cannot run '/x': No such file or directory")
@@ -90,7 +90,7 @@ def test_a_command_that_cannot_be_started_failed_with_the_reason():
 # ---- Kill ---------------------------------------------------------------------------
 
 
-def test_kill_asks_first_and_kills_at_the_end_of_the_grace():
+def test_kill_sends_sigterm_then_sigkill_after_the_grace_period():
     world = AgentWorld()
     running(world)
     world.kill("t", grace_s=5)
@@ -103,7 +103,7 @@ def test_kill_asks_first_and_kills_at_the_end_of_the_grace():
     assert world.states("t")[-1] == "KILLED"
 
 
-def test_a_killed_task_is_killed_however_it_ends():
+def test_killed_task_is_task_killed_even_if_it_exits_zero():
     world = AgentWorld()
     running(world)
     world.kill("t")
@@ -115,7 +115,7 @@ def test_a_killed_task_is_killed_however_it_ends():
 @pytest.mark.parametrize(
     ("in_kill", "in_task", "expected"), [(7, 4, 7), (None, 4, 4), (None, None, 3), (0, 4, 0)]
 )
-def test_the_grace_is_that_of_the_kill_then_of_the_task_then_three_seconds(
+def test_grace_period_comes_from_the_kill_then_the_task_then_the_default(
     in_kill, in_task, expected
 ):
     world = AgentWorld()
@@ -146,7 +146,7 @@ def test_a_second_kill_may_only_shorten_the_grace():
     assert signals(world) == TERM_THEN_KILL
 
 
-def test_killing_is_reported_to_frameworks_that_can_take_it():
+def test_task_killing_is_sent_once_to_frameworks_with_the_capability():
     world = AgentWorld()
     world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
     running(world)
@@ -169,7 +169,7 @@ def test_a_kill_before_the_process_exists_stops_the_launch():
     assert last.reason == pb.TaskStatus.REASON_TASK_KILLED_DURING_LAUNCH
 
 
-def test_a_kill_that_crosses_the_start_is_an_ordinary_kill():
+def test_kill_racing_with_the_start_is_handled_as_a_normal_kill():
     world = AgentWorld()
     world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
     world.run(command("t"))
@@ -180,7 +180,7 @@ def test_a_kill_that_crosses_the_start_is_an_ordinary_kill():
     assert world.states("t") == ["STARTING", "RUNNING", "KILLING", "KILLED"]
 
 
-def test_a_kill_after_the_end_changes_nothing():
+def test_kill_of_a_finished_task_changes_nothing():
     world = AgentWorld()
     running(world)
     world.ended("t", 0)
@@ -195,7 +195,7 @@ def test_a_kill_after_the_end_changes_nothing():
     ("capabilities", "state"),
     [((), pb.TASK_LOST), ((CAPABILITY.PARTITION_AWARE,), pb.TASK_DROPPED)],
 )
-def test_a_kill_of_a_task_that_was_never_here_is_answered(capabilities, state):
+def test_kill_of_an_unknown_task_reports_lost_or_dropped_once(capabilities, state):
     world = AgentWorld()
     world.framework = framework_info(*capabilities)
     world.run(command("other"))

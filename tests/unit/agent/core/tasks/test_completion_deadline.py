@@ -1,4 +1,4 @@
-"""Tasks that have run for as long as they may, in custom executors and on room for short ones."""
+"""Tasks that exceed max_completion_time, in custom executors and on short-task capacity."""
 
 from mesos_py.v1 import executor_pb2
 from mesos_py.v1 import types_pb2 as pb
@@ -17,7 +17,7 @@ def limited(task_id: str, seconds: float = 60, **info) -> pb.TaskInfo:
 
 
 def told_kills(world: AgentWorld) -> list[tuple[str, float]]:
-    """Tasks that the executor was told to kill, and within which grace."""
+    """Return the tasks that the executor was asked to kill, with their grace periods."""
     return [
         (event.kill.task_id.value, event.kill.kill_policy.grace_period.nanoseconds / 1e9)
         for event in world.executor_events("ex")
@@ -35,7 +35,7 @@ def running_for(world: AgentWorld, *tasks: pb.TaskInfo) -> AgentWorld:
     return world
 
 
-def test_a_task_out_of_time_is_killed_by_its_executor_and_has_failed_for_that():
+def test_overdue_task_is_killed_via_its_executor_and_reported_as_failed():
     world = running_for(AgentWorld(), limited("a"))
     world.advance(59.9)
     assert told_kills(world) == []
@@ -52,7 +52,7 @@ def test_a_task_out_of_time_is_killed_by_its_executor_and_has_failed_for_that():
     assert [task.key[1] for task in world.core.state.tasks.values()] == ["first"]
 
 
-def test_a_task_on_room_for_short_tasks_hears_that():
+def test_overdue_short_task_gets_the_short_task_limit_message():
     world = running_for(AgentWorld(), limited("a", 1.5, short=True))
     world.advance(1.5)
     world.report("ex", status("a", pb.TASK_FAILED, uuid(9)))
@@ -60,7 +60,7 @@ def test_a_task_on_room_for_short_tasks_hears_that():
     assert world.last("a").message == ("Task exceeded the limit of 1.5 s for short tasks")
 
 
-def test_a_task_that_finishes_just_then_has_finished():
+def test_task_finishing_at_its_deadline_is_reported_as_finished():
     world = running_for(AgentWorld(), limited("a"))
     world.advance(60)
     world.report("ex", status("a", pb.TASK_FINISHED, uuid(9)))
@@ -68,7 +68,7 @@ def test_a_task_that_finishes_just_then_has_finished():
     assert world.states("a")[-1] == "FINISHED"
 
 
-def test_an_executor_that_does_not_end_a_task_out_of_time_is_ended_with_all_it_has():
+def test_executor_ignoring_a_deadline_kill_is_killed_with_all_its_tasks():
     world = running_for(AgentWorld(kill_grace_s=3), limited("a"))
     world.advance(62.9)
     assert not world.kills()
@@ -82,7 +82,7 @@ def test_an_executor_that_does_not_end_a_task_out_of_time_is_ended_with_all_it_h
     assert last.message == "Executor did not end task 'a' after its max_completion_time"
 
 
-def test_a_kill_that_came_before_stands_and_is_not_waited_for_without_end():
+def test_earlier_kill_keeps_its_grace_past_the_deadline_then_escalates():
     world = running_for(AgentWorld(kill_grace_s=3), limited("a"))
     world.advance(50)
     world.kill("a", grace_s=20)
@@ -94,7 +94,7 @@ def test_a_kill_that_came_before_stands_and_is_not_waited_for_without_end():
     assert world.kills()
 
 
-def test_an_executor_that_is_away_is_told_when_it_comes_back():
+def test_deadline_kill_is_sent_when_the_executor_resubscribes():
     world = running_for(AgentWorld(), limited("a"))
     world.advance(50)
     world.core.on_executor_disconnected((FRAMEWORK, "ex"), world.clock.now())
@@ -104,21 +104,21 @@ def test_an_executor_that_is_away_is_told_when_it_comes_back():
     assert told_kills(world) == [("a", 0.0)]
 
 
-def test_time_does_not_begin_before_the_executor_has_the_task_nor_twice():
+def test_deadline_starts_at_first_delivery_to_the_executor():
     world = AgentWorld()
     world.run(limited("a"))
     world.started("ex")
     world.advance(50)
     world.subscribe("ex")
     world.advance(30)
-    world.subscribe("ex")  # it comes back, and is sent the task again
+    world.subscribe("ex")  # resubscribes and gets the task again
     world.advance(29.9)
     assert told_kills(world) == []
     world.advance(0.1)
     assert told_kills(world) == [("a", 0.0)]
 
 
-def test_over_a_restart_of_the_agent_time_goes_on_and_the_reason_is_the_same():
+def test_deadline_and_its_failure_reason_survive_an_agent_restart():
     world = running_for(AgentWorld(), limited("a"))
     world.advance(60)
     world.restart()
@@ -131,7 +131,7 @@ def test_over_a_restart_of_the_agent_time_goes_on_and_the_reason_is_the_same():
     assert world.last("a").reason == REASON.REASON_MAX_COMPLETION_TIME_REACHED
 
 
-def test_a_command_on_room_for_short_tasks_hears_that():
+def test_overdue_short_command_task_gets_the_short_task_limit_message():
     world = AgentWorld()
     limit = pb.DurationInfo(nanoseconds=10**9)
     world.run(command("t", max_completion_time=limit, short=True))

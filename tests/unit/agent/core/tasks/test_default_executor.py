@@ -1,4 +1,4 @@
-"""The agent's own executor for groups: started, ended with its last task, refused in words."""
+"""The default executor for task groups: start, shutdown after its last task, and rejections."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def shut_down(world):
     return world.executor_event_types("ex").count("SHUTDOWN")
 
 
-def test_it_is_started_as_the_agent_with_a_sandbox_for_the_frameworks_user(world):
+def test_default_executor_runs_as_the_agent_in_the_framework_users_sandbox(world):
     world.run_group(*group("a"))
     (spec,) = world.specs()
     assert (spec.executable, tuple(spec.argv)) == (PROGRAM[0], PROGRAM)
@@ -45,19 +45,19 @@ def test_it_is_started_as_the_agent_with_a_sandbox_for_the_frameworks_user(world
     assert spec.environment["MESOS_EXECUTOR_ID"] == "ex"
 
 
-def test_an_agent_without_one_says_so():
+def test_task_group_is_a_task_error_if_the_agent_has_no_default_executor():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     assert world.last("b").state == pb.TASK_ERROR
     assert "no default executor" in world.last("a").message
 
 
-def test_it_ends_with_its_last_task_and_takes_no_group_any_more(world):
+def test_default_executor_shuts_down_after_its_last_task_and_rejects_groups(world):
     running(world, "a", "b")
     world.report("ex", status("a", pb.TASK_FINISHED))
     assert shut_down(world) == 0
     world.report("ex", status("b", pb.TASK_FINISHED))
-    # What it has said is acknowledged before.
+    # Its update is acknowledged before the shutdown.
     assert world.executor_event_types("ex")[-2:] == ["ACKNOWLEDGED", "SHUTDOWN"]
     world.run_group(*group("c"), new=())
     assert world.last("c").reason == pb.TaskStatus.REASON_EXECUTOR_TERMINATED
@@ -67,7 +67,7 @@ def test_it_ends_with_its_last_task_and_takes_no_group_any_more(world):
     assert len(world.specs()) == 2
 
 
-def test_a_custom_executor_without_tasks_stays():
+def test_custom_executor_without_tasks_is_not_shut_down():
     world = AgentWorld()
     world.run_group(for_executor("a"))
     world.started("ex")
@@ -76,7 +76,7 @@ def test_a_custom_executor_without_tasks_stays():
     assert shut_down(world) == 0
 
 
-def test_one_that_comes_back_without_tasks_is_told_to_end(world):
+def test_default_executor_resubscribing_without_tasks_is_shut_down(world):
     running(world, "a")
     world.restart()
     last = executor_pb2.Call.Update(status=status("a", pb.TASK_FINISHED))
@@ -84,7 +84,7 @@ def test_one_that_comes_back_without_tasks_is_told_to_end(world):
     assert world.executor_event_types("ex") == ["SUBSCRIBED", "ACKNOWLEDGED", "SHUTDOWN"]
 
 
-def test_each_task_has_a_directory_in_its_sandbox(world):
+def test_each_group_task_has_a_directory_in_the_executors_sandbox(world):
     running(world, "a", "b")
     sandbox = world.specs()[0].sandbox
     place = world.core.find_task(("F1", "a"))
@@ -122,7 +122,7 @@ def test_each_task_has_a_directory_in_its_sandbox(world):
         ),
     ],
 )
-def test_what_it_cannot_give_one_task_keeps_the_group_from_starting(world, asked, words):
+def test_unsupported_container_setting_in_one_task_fails_the_whole_group(world, asked, words):
     world.run_group(*group("a"), *group("b", **asked))
     for task_id in ("a", "b"):
         assert world.last(task_id).state == pb.TASK_FAILED
@@ -130,11 +130,11 @@ def test_what_it_cannot_give_one_task_keeps_the_group_from_starting(world, asked
     assert world.specs() == []
 
 
-def test_a_container_that_asks_for_nothing_is_fine(world):
+def test_group_task_with_only_default_container_settings_is_accepted(world):
     plain = pb.ContainerInfo(
         type=pb.ContainerInfo.MESOS,
         mesos=pb.ContainerInfo.MesosInfo(),
-        # The network of the group, as any that has no name.
+        # A network without a name is the group's network.
         network_infos=[pb.NetworkInfo()],
     )
     plain.linux_info.share_cgroups = plain.linux_info.share_pid_namespace = True
@@ -150,12 +150,12 @@ def with_directory(task_id):
     return group(task_id, container=pb.ContainerInfo(volumes=[volume]))
 
 
-def test_a_task_may_have_a_directory_of_its_executors_sandbox(world):
+def test_group_task_may_mount_a_directory_of_the_executors_sandbox(world):
     world.run_group(*with_directory("a"))
     assert len(world.specs()) == 1
 
 
-def test_so_may_further_ones_after_a_restart_of_the_agent(world):
+def test_recovered_default_executor_accepts_groups_with_sandbox_volumes(world):
     running(world, "a")
     world.restart()
     world.register()
@@ -164,13 +164,13 @@ def test_so_may_further_ones_after_a_restart_of_the_agent(world):
     assert world.executor_event_types("ex")[-1] == "LAUNCH_GROUP"
 
 
-def test_an_executor_that_an_older_agent_has_started_is_given_nobody_with_volumes(world):
+def test_executor_started_before_an_upgrade_gets_no_tasks_with_volumes(world):
     running(world, "a")
     (record,) = [each for each in world.records if each[0] is Kind.CONTAINER]
     saved = checkpoint_pb2.Container.FromString(world.records[record])
     saved.ClearField("knows_volumes")
     world.records[record] = saved.SerializeToString()
-    for _ in range(2):  # what is written down anew says the same
+    for _ in range(2):  # the rewritten record says the same
         world.restart()
         world.register()
         world.subscribe("ex")
@@ -187,7 +187,7 @@ def test_an_executor_that_an_older_agent_has_started_is_given_nobody_with_volume
     assert world.executor_event_types("ex")[-1] == "LAUNCH_GROUP"
 
 
-def test_the_logs_of_its_tasks_are_looked_after_as_its_own_are(world):
+def test_executor_log_directories_include_those_of_its_live_tasks(world):
     running(world, "a", "b")
     world.report("ex", status("a", pb.TASK_FINISHED))
     (executor,) = world.core.state.executors.values()

@@ -1,4 +1,4 @@
-"""Durations as Mesos writes them; the variables that name a task's own ports."""
+"""Durations in Mesos' format, and the environment variables for a task's ports."""
 
 import pytest
 
@@ -28,7 +28,7 @@ from tests.kit.agent.core import AgentWorld, command, executor_info, for_executo
         (1209600, "2weeks"),
     ],
 )
-def test_durations_are_written_as_mesos_does(seconds, text):
+def test_durations_are_formatted_as_in_mesos(seconds, text):
     assert duration_text(seconds) == text
 
 
@@ -36,11 +36,11 @@ def ports(*pairs):
     return Resources.of(cpus=1, ports=pairs).to_proto()
 
 
-def test_a_task_without_ports_is_told_of_none():
+def test_task_without_ports_gets_no_port_variables():
     assert port_variables(Resources.of(cpus=1).to_proto()) == {}
 
 
-def test_a_task_is_told_its_ports_in_rising_order():
+def test_port_variables_list_ports_in_ascending_order():
     assert port_variables(ports((31005, 31005), (31000, 31001))) == {
         "MESOS_PORTS": "31000,31001,31005",
         "PORTS": "31000,31001,31005",
@@ -51,20 +51,20 @@ def test_a_task_is_told_its_ports_in_rising_order():
     }
 
 
-def test_thousand_ports_are_listed_one_by_one_but_not_each_has_a_variable():
+def test_mesos_ports_lists_all_ports_but_numbered_variables_are_capped():
     reported = port_variables(ports((31000, 31999)))
     assert len(reported["MESOS_PORTS"].split(",")) == 1000
     assert f"PORT{NUMBERED_PORTS - 1}" in reported
     assert f"PORT{NUMBERED_PORTS}" not in reported
 
 
-def test_more_ports_than_fit_a_variable_are_told_as_ranges():
+def test_very_large_port_sets_are_written_as_ranges():
     reported = port_variables(ports((1, 1), (3, 65535)))
     assert reported["MESOS_PORTS"] == "1,3-65535"
     assert (reported["PORT0"], reported["PORT1"]) == ("1", "3")
 
 
-def test_a_command_finds_its_ports_in_its_environment_and_may_set_others():
+def test_command_gets_port_variables_and_may_override_them():
     world = AgentWorld()
     task = command("t")
     del task.resources[:]
@@ -76,7 +76,7 @@ def test_a_command_finds_its_ports_in_its_environment_and_may_set_others():
     assert (spec.environment["PORT"], spec.command_environment["PORT"]) == ("31000", "80")
 
 
-def test_an_executor_is_told_its_own_ports_and_not_those_of_its_tasks():
+def test_executor_environment_has_its_own_ports_not_those_of_its_tasks():
     world = AgentWorld()
     info = executor_info("e")
     info.resources.extend(ports((31000, 31000)))

@@ -1,4 +1,4 @@
-"""Custom executors: started once, tasks in order, updates acknowledged, ends told."""
+"""Custom executors: single start, ordered task delivery, acknowledged updates and exit reports."""
 
 import pytest
 
@@ -20,7 +20,7 @@ Update = executor_pb2.Call.Update
 
 
 def subscribed(*tasks: str) -> AgentWorld:
-    """A world with one executor that is there and has `tasks`."""
+    """Return a world with one subscribed executor that has `tasks`."""
     world = AgentWorld()
     world.run(*(for_executor(task) for task in tasks))
     world.started("ex", pid=42)
@@ -40,7 +40,7 @@ def uuid(number: int) -> bytes:
     return bytes([number]) * 16
 
 
-def test_an_executor_is_started_once_and_gets_its_tasks_in_order_when_it_is_there():
+def test_executor_starts_once_and_gets_tasks_in_order_after_subscribing():
     world = AgentWorld()
     world.run(for_executor("a"), for_executor("b"))
     world.run(for_executor("c"))
@@ -51,10 +51,10 @@ def test_an_executor_is_started_once_and_gets_its_tasks_in_order_when_it_is_ther
     world.run(for_executor("d"))
     assert world.executor_event_types("ex") == ["SUBSCRIBED", *["LAUNCH"] * 4]
     assert launches(world) == ["a", "b", "c", "d"]
-    assert world.updates("a") == []  # its own business
+    assert world.updates("a") == []  # executor reports
 
 
-def test_subscribed_names_executor_framework_agent_and_container():
+def test_subscribed_event_names_executor_framework_agent_and_container():
     world = subscribed("a")
     event = world.executor_events("ex")[0].subscribed
     assert event.executor_info.executor_id.value == "ex"
@@ -64,7 +64,7 @@ def test_subscribed_names_executor_framework_agent_and_container():
     assert event.container_id.value == world.container("ex")
 
 
-def test_its_container_grows_before_tasks_are_delivered_and_shrinks_when_they_end():
+def test_executor_limits_grow_before_delivery_and_shrink_when_tasks_end():
     world = AgentWorld()
     world.run(for_executor("a"), for_executor("b"))
     assert str(world.specs()[0].resources()) == "cpus:1.5"
@@ -75,21 +75,21 @@ def test_its_container_grows_before_tasks_are_delivered_and_shrinks_when_they_en
     assert world.limits() == ["cpus:2.5", "cpus:1.5"]
 
 
-def test_a_task_names_the_framework_of_its_executor_as_the_executor_does():
+def test_launched_task_carries_the_executor_info_with_its_framework_id():
     world = subscribed("a")
     launch = world.executor_events("ex")[1].launch
     assert launch.task.executor.framework_id.value == "F1"
     assert launch.task.executor == world.executor_events("ex")[0].subscribed.executor_info
 
 
-def test_a_stranger_is_refused():
+def test_subscription_of_an_unknown_executor_is_rejected():
     world = AgentWorld()
     refusal = world.subscribe("nobody")
     assert refusal is not None
     assert "nobody" in refusal
 
 
-def test_an_update_is_completed_acknowledged_and_forwarded():
+def test_executor_update_is_filled_in_acknowledged_and_forwarded():
     world = subscribed("a")
     assert world.report("ex", status("a", pb.TASK_RUNNING, data=b"d", message="m")) is None
     acknowledged = world.executor_events("ex")[-1].acknowledged
@@ -102,7 +102,7 @@ def test_an_update_is_completed_acknowledged_and_forwarded():
     assert sent.timestamp == world.clock.wall_s
 
 
-def test_the_same_update_twice_is_acknowledged_twice_and_counted_once():
+def test_duplicate_update_is_acknowledged_twice_and_forwarded_once():
     world = subscribed("a")
     world.report("ex", status("a", pb.TASK_RUNNING))
     world.acknowledge("a")
@@ -112,7 +112,7 @@ def test_the_same_update_twice_is_acknowledged_twice_and_counted_once():
     assert world.drops() == ["update came twice"]
 
 
-def test_updates_after_the_end_are_acknowledged_and_dropped():
+def test_updates_after_a_terminal_state_are_acknowledged_and_dropped():
     world = subscribed("a")
     world.report("ex", status("a", pb.TASK_FINISHED, uuid(1)))
     world.report("ex", status("a", pb.TASK_RUNNING, uuid(2)))
@@ -144,7 +144,7 @@ def test_a_late_update_never_moves_the_latest_state_back():
         (status("a", pb.TASK_RUNNING, source=pb.TaskStatus.SOURCE_MASTER), "SOURCE_EXECUTOR"),
     ],
 )
-def test_an_update_that_an_executor_may_not_send_is_refused(bad, words):
+def test_update_with_an_invalid_state_uuid_or_source_is_rejected(bad, words):
     world = subscribed("a")
     refusal = world.report("ex", bad)
     assert refusal is not None
@@ -152,18 +152,18 @@ def test_an_update_that_an_executor_may_not_send_is_refused(bad, words):
     assert not world.updates("a")
 
 
-def test_an_executor_that_has_ended_is_told_so():
+def test_update_from_an_exited_executor_is_rejected():
     world = AgentWorld()
     assert world.report("ex", status("a", pb.TASK_RUNNING)) == "executor 'ex' has ended"
 
 
-def test_the_time_that_an_executor_gave_is_kept():
+def test_executors_status_timestamp_is_preserved():
     world = subscribed("a")
     world.report("ex", status("a", pb.TASK_RUNNING, timestamp=12.5))
     assert world.last("a").timestamp == 12.5
 
 
-def test_an_executor_may_connect_before_it_is_heard_that_it_has_started():
+def test_executor_may_subscribe_before_its_container_start_is_reported():
     world = AgentWorld()
     world.run(for_executor("a"))
     assert world.subscribe("ex") is None
@@ -174,7 +174,7 @@ def test_an_executor_may_connect_before_it_is_heard_that_it_has_started():
     assert not world.kills()
 
 
-def test_kills_are_passed_on_with_their_grace():
+def test_kill_is_forwarded_to_the_executor_with_its_grace_period():
     world = subscribed("a")
     world.kill("a", grace_s=9)
     event = world.executor_events("ex")[-1]
@@ -186,7 +186,7 @@ def test_kills_are_passed_on_with_their_grace():
     assert not world.kills()
 
 
-def test_a_kill_before_delivery_ends_the_task_and_an_executor_started_for_it_alone():
+def test_killing_the_only_undelivered_task_also_terminates_its_executor():
     world = AgentWorld()
     world.run(for_executor("a"))
     world.started("ex")
@@ -201,7 +201,7 @@ def test_a_kill_before_delivery_ends_the_task_and_an_executor_started_for_it_alo
     assert len(world.calls(4)) == 1
 
 
-def test_a_kill_before_delivery_leaves_an_executor_that_has_other_tasks():
+def test_killing_an_undelivered_task_keeps_an_executor_with_other_tasks():
     world = AgentWorld()
     world.run(for_executor("a"), for_executor("b"))
     world.kill("a")
@@ -211,7 +211,7 @@ def test_a_kill_before_delivery_leaves_an_executor_that_has_other_tasks():
     assert launches(world) == ["b"]
 
 
-def test_an_executor_that_does_not_connect_in_time_is_killed_and_its_tasks_failed():
+def test_registration_timeout_kills_the_executor_and_fails_its_tasks():
     world = AgentWorld(executor_registration_timeout_s=60)
     world.run(for_executor("a"), for_executor("b"))
     world.started("ex")
@@ -226,7 +226,7 @@ def test_an_executor_that_does_not_connect_in_time_is_killed_and_its_tasks_faile
         assert world.last(task).reason == REASON.REASON_EXECUTOR_REGISTRATION_TIMEOUT
 
 
-def test_the_time_to_connect_begins_with_its_process_not_while_its_uris_are_fetched():
+def test_registration_timeout_starts_at_process_start_not_during_fetch():
     world = AgentWorld(executor_registration_timeout_s=60)
     world.run(for_executor("a"))
     world.advance(1000)
@@ -238,13 +238,13 @@ def test_the_time_to_connect_begins_with_its_process_not_while_its_uris_are_fetc
     assert [name for _, name in world.kills()] == ["KILL"]
 
 
-def test_an_executor_in_time_is_left_alone():
+def test_subscribed_executor_is_not_killed_by_the_registration_timeout():
     world = subscribed("a")
     world.advance(1000)
     assert not world.kills()
 
 
-def test_time_in_which_the_agent_itself_was_stopped_does_not_count():
+def test_agent_stall_does_not_count_toward_the_registration_timeout():
     world = AgentWorld(executor_registration_timeout_s=60)
     world.run(for_executor("a"))
     world.started("ex")
@@ -255,7 +255,7 @@ def test_time_in_which_the_agent_itself_was_stopped_does_not_count():
     assert not world.kills()
 
 
-def test_an_executor_that_cannot_be_started_fails_its_tasks_and_is_reported_gone():
+def test_executor_launch_failure_fails_its_tasks_and_reports_its_exit():
     world = AgentWorld()
     world.run(for_executor("a"), for_executor("b"))
     world.failed("ex", "cannot run './executor'")
@@ -265,7 +265,7 @@ def test_an_executor_that_cannot_be_started_fails_its_tasks_and_is_reported_gone
     assert (gone.executor_exited.executor_id.value, gone.executor_exited.status) == ("ex", -1)
 
 
-def test_the_exit_of_an_executor_fails_its_live_tasks_and_is_told_to_the_master():
+def test_executor_exit_fails_its_live_tasks_and_is_reported_to_the_master():
     world = subscribed("a", "b")
     world.report("ex", status("a", pb.TASK_FINISHED))
     world.ended("ex", 1 << 8)
@@ -280,7 +280,7 @@ def test_the_exit_of_an_executor_fails_its_live_tasks_and_is_told_to_the_master(
     assert gone.executor_exited.status == 1 << 8
 
 
-def test_shutdown_tells_the_executor_and_kills_it_at_the_end_of_the_grace():
+def test_shutdown_notifies_the_executor_once_and_kills_it_after_the_grace():
     world = subscribed("a")
     world.shut_down_executor("ex")
     world.shut_down_executor("ex")
@@ -292,7 +292,7 @@ def test_shutdown_tells_the_executor_and_kills_it_at_the_end_of_the_grace():
     assert world.last("a").reason == REASON.REASON_EXECUTOR_TERMINATED
 
 
-def test_the_executors_own_grace_is_kept():
+def test_executors_own_shutdown_grace_period_is_honored():
     world = AgentWorld()
     own = executor_info(shutdown_grace_period=pb.DurationInfo(nanoseconds=20 * 10**9))
     world.run(for_executor("a", own))
@@ -307,7 +307,7 @@ def test_the_executors_own_grace_is_kept():
     assert world.kills()
 
 
-def test_an_executor_that_connects_while_it_is_to_end_is_told_so_and_gets_no_task():
+def test_executor_subscribing_during_shutdown_gets_shutdown_and_no_tasks():
     world = AgentWorld()
     world.run(for_executor("a"))
     world.started("ex")
@@ -317,7 +317,7 @@ def test_an_executor_that_connects_while_it_is_to_end_is_told_so_and_gets_no_tas
     assert world.executor_event_types("ex") == ["SUBSCRIBED", "SHUTDOWN"]
 
 
-def test_a_task_for_an_executor_that_is_ending_is_dropped():
+def test_task_for_a_terminating_executor_is_dropped():
     world = subscribed("a")
     world.shut_down_executor("ex")
     world.run(for_executor("b"))
@@ -327,21 +327,21 @@ def test_a_task_for_an_executor_that_is_ending_is_dropped():
     assert len(world.specs()) == 2
 
 
-def test_an_executor_info_that_names_its_framework_is_the_same():
+def test_executor_info_differing_only_in_framework_id_matches_the_executor():
     world = subscribed("a")
     named = executor_info(framework_id=pb.FrameworkID(value="F1"))
     world.run(for_executor("b", named))
     assert launches(world) == ["a", "b"]
 
 
-def test_a_task_with_another_executor_info_under_the_same_id_is_an_error():
+def test_conflicting_executor_info_under_the_same_id_is_a_task_error():
     world = subscribed("a")
     world.run(for_executor("b", executor_info(name="other")))
     assert world.last("b").state == pb.TASK_ERROR
     assert "differs" in world.last("b").message
 
 
-def test_messages_go_both_ways_and_are_dropped_where_nobody_is():
+def test_framework_messages_are_relayed_and_dropped_if_the_peer_is_away():
     world = subscribed("a")
     world.core.on_executor_message(("F1", "ex"), b"up")
     world.collect()
@@ -370,7 +370,7 @@ def test_messages_go_both_ways_and_are_dropped_where_nobody_is():
 # ---- Coming back --------------------------------------------------------------------
 
 
-def test_a_lost_stream_of_an_executor_that_ends_or_is_not_there_changes_nothing():
+def test_disconnect_of_a_terminating_or_unknown_executor_changes_nothing():
     world = subscribed("a")
     world.shut_down_executor("ex")
     for executor in ("ex", "ex", "nobody"):
@@ -379,7 +379,7 @@ def test_a_lost_stream_of_an_executor_that_ends_or_is_not_there_changes_nothing(
     assert [name for _, name in world.kills()] == ["KILL"]
 
 
-def test_a_stall_of_the_agent_gives_only_those_more_time_who_are_waited_for():
+def test_agent_stall_restarts_the_timeout_only_for_awaited_executors():
     world = subscribed("a")
     world.run(for_executor("b", executor_info("other")))
     world.started("other")
@@ -390,7 +390,7 @@ def test_a_stall_of_the_agent_gives_only_those_more_time_who_are_waited_for():
     assert world.kills() == [(world.container("other"), "KILL")]
 
 
-def test_an_executor_that_comes_back_is_given_what_it_never_got_and_no_task_twice():
+def test_resubscribed_executor_gets_only_the_tasks_it_never_received():
     world = subscribed("heard", "held", "lost")
     world.report("ex", status("heard", pb.TASK_RUNNING, uuid(1)))
     world.core.on_executor_disconnected(("F1", "ex"), world.clock.now())
@@ -401,7 +401,7 @@ def test_an_executor_that_comes_back_is_given_what_it_never_got_and_no_task_twic
     assert launches(world) == ["lost", "new"]
 
 
-def test_updates_that_were_not_acknowledged_are_taken_when_it_comes_back():
+def test_unacknowledged_updates_are_accepted_when_the_executor_resubscribes():
     world = subscribed("a")
     world.report("ex", status("a", pb.TASK_RUNNING, uuid(1)))
     world.core.on_executor_disconnected(("F1", "ex"), world.clock.now())
@@ -415,7 +415,7 @@ def test_updates_that_were_not_acknowledged_are_taken_when_it_comes_back():
     assert world.executor_event_types("ex").count("ACKNOWLEDGED") == 3
 
 
-def test_a_kill_that_came_meanwhile_is_told_when_it_comes_back():
+def test_kill_during_a_disconnect_is_sent_when_the_executor_resubscribes():
     world = subscribed("a")
     world.report("ex", status("a", pb.TASK_RUNNING, uuid(1)))
     world.core.on_executor_disconnected(("F1", "ex"), world.clock.now())
@@ -425,7 +425,7 @@ def test_a_kill_that_came_meanwhile_is_told_when_it_comes_back():
     assert world.executor_event_types("ex") == ["SUBSCRIBED", "KILL"]
 
 
-def test_an_executor_that_stays_away_is_killed_and_its_tasks_are_gone():
+def test_reregistration_timeout_kills_the_executor_with_task_gone():
     world = AgentWorld()
     world.framework = framework_info(CAPABILITY.PARTITION_AWARE)
     world.run(for_executor("a"))
@@ -442,7 +442,7 @@ def test_an_executor_that_stays_away_is_killed_and_its_tasks_are_gone():
     )
 
 
-def test_updates_for_a_removed_framework_are_acknowledged_and_go_no_further():
+def test_updates_for_a_removed_framework_are_acknowledged_not_forwarded():
     world = subscribed("a")
     world.shut_down_framework()
     world.report("ex", status("a", pb.TASK_RUNNING))
@@ -450,7 +450,7 @@ def test_updates_for_a_removed_framework_are_acknowledged_and_go_no_further():
     assert not world.updates("a")
 
 
-def test_a_removed_frameworks_executor_ends_and_the_master_hears_of_each_task():
+def test_framework_removal_shuts_down_its_executor_and_reports_each_task():
     world = subscribed("a", "b")
     world.shut_down_framework()
     assert world.executor_event_types("ex")[-1] == "SHUTDOWN"
@@ -463,35 +463,35 @@ def test_a_removed_frameworks_executor_ends_and_the_master_hears_of_each_task():
     assert not len(world.core.state.updates)
 
 
-def test_an_update_for_a_removed_framework_is_acknowledged_by_the_uuid_that_it_came_with():
+def test_update_for_a_removed_framework_is_acknowledged_with_its_uuid():
     world = subscribed("a")
     world.shut_down_framework()
     world.report("ex", status("a", pb.TASK_KILLED, uuid(7)))
     assert world.executor_events("ex")[-1].acknowledged.uuid == uuid(7)
 
 
-def test_it_is_known_who_speaks_as_an_executor():
+def test_executor_status_tracks_subscription_across_disconnect_and_restart():
     world = AgentWorld()
     assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.NO_FRAMEWORK
     world.run(for_executor("a"), command("c"))
     assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.NOT_SUBSCRIBED
     assert world.core.executor_status(("F2", "ex")) is SubscriptionStatus.NO_FRAMEWORK
     assert world.core.executor_status(("F1", "other")) is SubscriptionStatus.UNKNOWN
-    # The agent itself runs a command: nobody may speak for it.
+    # The agent runs command tasks itself, so no executor may claim that ID.
     assert world.core.executor_status(("F1", "c")) is SubscriptionStatus.UNKNOWN
     world.started("ex")
     world.subscribe("ex")
     assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.SUBSCRIBED
     world.core.on_executor_disconnected(("F1", "ex"), world.clock.now())
     assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.SUBSCRIBED
-    # A new run of the agent waits until it has subscribed there.
+    # After a restart, the agent waits for the executor to subscribe again.
     world.restart()
     assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.NOT_SUBSCRIBED
     world.subscribe("ex")
     assert world.core.executor_status(("F1", "ex")) is SubscriptionStatus.SUBSCRIBED
 
 
-def test_an_update_that_comes_again_and_cannot_be_taken_is_counted():
+def test_invalid_update_resent_at_subscription_is_dropped():
     world = subscribed("a")
     bad = Update(status=status("a", pb.TASK_RUNNING, uuid=b"short"))
     world.core.on_executor_disconnected(("F1", "ex"), world.clock.now())

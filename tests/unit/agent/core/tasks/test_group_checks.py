@@ -1,4 +1,4 @@
-"""Checks of tasks of groups: those that the agent's own executor runs."""
+"""Checks of task group members that the default executor runs."""
 
 import itertools
 
@@ -41,7 +41,7 @@ UUIDS = itertools.count(1)
 
 
 def status(task_id: str, state: int, **more) -> pb.TaskStatus:
-    """As its executor says, each anew."""
+    """Return an executor's status update with a fresh UUID."""
     return core.status(task_id, state, uuid=b"%016d" % next(UUIDS), **more)
 
 
@@ -52,7 +52,7 @@ def launched(world, *infos: pb.TaskInfo) -> None:
 
 
 def running(world, *infos: pb.TaskInfo) -> None:
-    """A group that runs, whose updates so far are acknowledged."""
+    """Start a group and acknowledge its updates so far."""
     launched(world, *infos)
     for info in infos:
         for state in (pb.TASK_STARTING, pb.TASK_RUNNING):
@@ -61,7 +61,7 @@ def running(world, *infos: pb.TaskInfo) -> None:
 
 
 def name(world, task_id: str, kind: str = "health") -> str:
-    """Of the task's check, as probes have it."""
+    """Return the name under which the task's check is probed."""
     checks = world.core.state.tasks["F1", task_id].checks
     (found,) = [str(each.name) for each in checks if each.kind == kind]
     return found
@@ -76,7 +76,7 @@ def killed(world) -> list[str]:
     return [each.kill.task_id.value for each in events]
 
 
-def test_each_is_checked_from_when_its_executor_says_that_it_runs(world):
+def test_group_task_checks_start_when_its_executor_reports_task_running(world):
     launched(world, of_group("a", health_check=tcp()), of_group("b", health_check=tcp()))
     world.report("ex", status("a", pb.TASK_STARTING))
     world.advance(60)
@@ -84,7 +84,7 @@ def test_each_is_checked_from_when_its_executor_says_that_it_runs(world):
     world.report("ex", status("a", pb.TASK_RUNNING))
     world.advance(1)
     world.report("ex", status("b", pb.TASK_RUNNING))
-    world.report("ex", status("b", pb.TASK_RUNNING))  # which begins nothing anew
+    world.report("ex", status("b", pb.TASK_RUNNING))  # the delay is not reset
     world.advance(1)
     assert [each.kind for each in world.of(StartProbe)] == [name(world, "a")]
     world.advance(1)
@@ -92,7 +92,7 @@ def test_each_is_checked_from_when_its_executor_says_that_it_runs(world):
     assert {each.container_id for each in world.of(StartProbe)} == {world.container("ex")}
 
 
-def test_what_is_found_is_told_of_that_task_alone(world):
+def test_check_results_are_reported_only_for_the_checked_task(world):
     running(world, of_group("a", health_check=tcp(), check=tcp_check()), of_group("b"))
     world.advance(2)
     probed(world, "a", True)
@@ -113,7 +113,7 @@ def test_what_is_found_is_told_of_that_task_alone(world):
     assert not world.last("b").HasField("healthy")
 
 
-def test_what_its_executor_says_has_the_results_too(world):
+def test_executor_updates_are_annotated_with_the_latest_check_results(world):
     launched(world, of_group("a", health_check=tcp(), check=tcp_check()))
     world.report("ex", status("a", pb.TASK_STARTING))
     assert world.last("a").check_status == pb.CheckStatusInfo(
@@ -133,7 +133,7 @@ def test_what_its_executor_says_has_the_results_too(world):
     assert not world.last("a").check_status.tcp.HasField("succeeded")
 
 
-def test_one_that_is_not_well_is_killed_by_its_executor_and_takes_its_group_with_it(world):
+def test_unhealthy_task_is_killed_and_checks_stop_for_its_whole_group(world):
     patient = tcp(timeout_s=0, failures=100)
     running(world, of_group("a", health_check=tcp(failures=2)), of_group("b", health_check=patient))
     for _ in range(2):
@@ -142,7 +142,7 @@ def test_one_that_is_not_well_is_killed_by_its_executor_and_takes_its_group_with
         world.acknowledge_all("a")
     assert killed(world) == ["a"]
     world.advance(100)
-    assert len(world.probes("ex", name(world, "a"))) == 2  # nobody looks at it any more
+    assert len(world.probes("ex", name(world, "a"))) == 2  # no further probes
     assert world.kills() == []
     world.report("ex", status("a", pb.TASK_KILLED, message="Command terminated"))
     world.acknowledge_all("a")
@@ -153,7 +153,7 @@ def test_one_that_is_not_well_is_killed_by_its_executor_and_takes_its_group_with
     )
     before = len(world.probes("ex", name(world, "b")))
     world.advance(100)
-    # The executor is about to end it: its answers say nothing of it.
+    # The executor is about to kill it, so probe results would be meaningless.
     assert len(world.probes("ex", name(world, "b"))) == before
     world.report("ex", status("b", pb.TASK_KILLED))
     world.acknowledge_all("b")
@@ -161,7 +161,7 @@ def test_one_that_is_not_well_is_killed_by_its_executor_and_takes_its_group_with
 
 
 @pytest.mark.parametrize("state", [pb.TASK_FINISHED, pb.TASK_KILLING])
-def test_the_end_of_one_leaves_the_checks_of_the_others(world, state):
+def test_finishing_or_killing_one_task_keeps_its_siblings_checks_running(world, state):
     running(world, of_group("a", health_check=tcp()), of_group("b", health_check=tcp()))
     world.advance(2)
     stopped = (world.container("ex"), name(world, "a"))
@@ -173,7 +173,7 @@ def test_the_end_of_one_leaves_the_checks_of_the_others(world, state):
     assert [each.number for each in world.probes("ex", name(world, "b"))] == [1, 2]
 
 
-def test_another_group_of_the_executor_is_not_touched(world):
+def test_failure_in_one_group_does_not_stop_checks_of_another_group(world):
     running(world, of_group("a", health_check=tcp()))
     world.run_group(of_group("z", health_check=tcp()), new=())
     world.report("ex", status("z", pb.TASK_RUNNING))
@@ -182,7 +182,7 @@ def test_another_group_of_the_executor_is_not_touched(world):
     assert len(world.probes("ex", name(world, "z"))) == 1
 
 
-def test_nobody_looks_at_what_is_being_killed(world):
+def test_tasks_being_killed_or_shut_down_are_not_probed(world):
     running(world, of_group("a", health_check=tcp()), of_group("b", health_check=tcp()))
     world.kill("a", grace_s=1000)
     world.report("ex", status("a", pb.TASK_RUNNING))
@@ -193,7 +193,7 @@ def test_nobody_looks_at_what_is_being_killed(world):
     assert world.stopped_probes() == [(world.container("ex"), name(world, "b"))]
 
 
-def test_the_end_of_its_executor_stops_all(world):
+def test_executor_exit_stops_all_probes_of_its_tasks(world):
     running(world, of_group("a", health_check=tcp(timeout_s=0)), of_group("b", check=tcp_check()))
     world.advance(2)
     names = {name(world, "a"), name(world, "b", "check")}
@@ -203,14 +203,14 @@ def test_the_end_of_its_executor_stops_all(world):
     assert len(world.of(StartProbe)) == 2
 
 
-def test_one_without_time_is_not_looked_at_any_more(world):
+def test_task_past_its_max_completion_time_is_not_probed(world):
     most = pb.DurationInfo(nanoseconds=10**9)
     running(world, of_group("a", health_check=tcp(), max_completion_time=most))
     world.advance(2.5)
     assert world.of(StartProbe) == []
 
 
-def test_checks_start_anew_after_a_restart_of_the_agent(world):
+def test_group_checks_restart_with_their_delay_after_an_agent_restart(world):
     running(world, of_group("a", health_check=tcp()), of_group("b"))
     world.advance(2)
     before = name(world, "a")
@@ -219,11 +219,11 @@ def test_checks_start_anew_after_a_restart_of_the_agent(world):
     world.advance(1.9)
     assert world.of(StartProbe) == []
     world.advance(0.1)
-    # By its name what is left of the last probe is known.
+    # The stable name identifies leftovers of the previous probe.
     assert [(each.kind, each.number) for each in world.of(StartProbe)] == [(before, 1)]
 
 
-def test_a_kill_for_health_is_remembered_over_a_restart(world):
+def test_unhealthy_kill_of_a_group_task_survives_an_agent_restart(world):
     running(world, of_group("a", health_check=tcp(failures=1)))
     world.advance(2)
     probed(world, "a", False)
@@ -241,7 +241,7 @@ def test_a_kill_for_health_is_remembered_over_a_restart(world):
 
 @pytest.mark.parametrize("end", [pb.TASK_FAILED, pb.TASK_KILLED])
 @pytest.mark.parametrize("acknowledged", [False, True])
-def test_who_ends_with_its_group_is_not_looked_at_after_a_restart_either(world, end, acknowledged):
+def test_sibling_of_a_failed_task_is_not_probed_after_an_agent_restart(world, end, acknowledged):
     running(world, of_group("a"), of_group("b", health_check=tcp(failures=1)))
     world.report("ex", status("a", end))
     if acknowledged:
@@ -251,7 +251,7 @@ def test_who_ends_with_its_group_is_not_looked_at_after_a_restart_either(world, 
     world.subscribe("ex")
     world.advance(100)
     assert world.of(StartProbe) == []
-    # Which an executor may say again that comes back.
+    # A resubscribing executor may repeat TASK_RUNNING.
     world.report("ex", status("b", pb.TASK_RUNNING))
     world.advance(100)
     assert world.of(StartProbe) == []
@@ -259,7 +259,7 @@ def test_who_ends_with_its_group_is_not_looked_at_after_a_restart_either(world, 
     assert not world.last("b").HasField("healthy")
 
 
-def test_another_group_of_the_same_executor_is_looked_at_after_a_restart(world):
+def test_unaffected_group_of_the_same_executor_is_probed_after_a_restart(world):
     running(world, of_group("a"), of_group("b"))
     running(world, of_group("c", health_check=tcp()))
     world.report("ex", status("a", pb.TASK_FAILED))
@@ -269,7 +269,7 @@ def test_another_group_of_the_same_executor_is_looked_at_after_a_restart(world):
     assert [each.kind for each in world.of(StartProbe)] == [name(world, "c")]
 
 
-def test_what_an_older_agent_wrote_of_a_kill_for_health_counts(world):
+def test_unhealthy_kill_in_the_older_checkpoint_format_is_recovered(world):
     world.run(command("t", health_check=tcp(failures=1), grace_s=1000))
     world.started("t")
     world.acknowledge_all("t")
@@ -291,7 +291,7 @@ def test_what_an_older_agent_wrote_of_a_kill_for_health_counts(world):
     assert "in a row): closed; Command terminated" in world.last("t").message
 
 
-def test_a_check_that_cannot_be_is_said_of_the_whole_group(world):
+def test_invalid_check_of_one_task_is_a_task_error_for_the_whole_group(world):
     world.run_group(of_group("a"), of_group("b", check=pb.CheckInfo(type=pb.CheckInfo.TCP)))
     for task_id in ("a", "b"):
         last = world.last(task_id)
@@ -303,7 +303,7 @@ def test_a_check_that_cannot_be_is_said_of_the_whole_group(world):
     assert world.specs() == []
 
 
-def test_the_name_of_a_check_is_a_short_word_whatever_the_task_is_called(world):
+def test_check_name_is_short_and_alphanumeric_for_any_task_id(world):
     long = "..".join(["ä b"] * 20)
     running(world, of_group(long, health_check=health_command("true")), of_group("b"))
     found = name(world, long)

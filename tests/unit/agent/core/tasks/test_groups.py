@@ -1,4 +1,4 @@
-"""Groups of tasks: their executor gets them together, or the agent answers for all."""
+"""Task groups, which are delivered to their executor together or rejected as a whole."""
 
 import pytest
 
@@ -33,7 +33,7 @@ def subscribed(*task_ids: str) -> AgentWorld:
 
 
 def groups(world: AgentWorld) -> list[list[str]]:
-    """The tasks of each LAUNCH_GROUP."""
+    """Return the task IDs of each LAUNCH_GROUP event."""
     return [
         [task.task_id.value for task in event.launch_group.task_group.tasks]
         for event in world.executor_events("ex")
@@ -51,7 +51,7 @@ def ends(world: AgentWorld, *task_ids: str) -> set[tuple[str, str]]:
     }
 
 
-def test_a_group_starts_its_executor_once_with_room_for_all_and_comes_in_one_event():
+def test_group_starts_one_executor_sized_for_all_tasks_with_one_event():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     (spec,) = world.specs()
@@ -70,7 +70,7 @@ def test_a_group_starts_its_executor_once_with_room_for_all_and_comes_in_one_eve
     assert world.limits() == ["cpus:2.5", "cpus:3.5", "cpus:4.5"]
 
 
-def test_queued_groups_stay_apart():
+def test_queued_groups_are_delivered_as_separate_events():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     world.run_group(*group("c", "d"), new=())
@@ -79,7 +79,7 @@ def test_queued_groups_stay_apart():
     assert groups(world) == [["a", "b"], ["c", "d"]]
 
 
-def test_a_kill_before_it_is_delivered_ends_the_whole_group_and_its_executor():
+def test_kill_before_delivery_kills_the_whole_group_and_its_executor():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     world.kill("b")
@@ -99,14 +99,14 @@ def test_a_kill_before_delivery_leaves_other_groups_of_the_executor_alone():
     assert world.limits() == ["cpus:1.5"]
 
 
-def test_a_kill_after_delivery_is_the_executors_business():
+def test_kill_after_delivery_is_forwarded_to_the_executor_for_that_task():
     world = subscribed("a", "b")
     world.kill("a", grace_s=2)
     assert [event.kill.task_id.value for event in world.executor_events("ex")[2:]] == ["a"]
     assert world.states("b") == []
 
 
-def test_a_drain_ends_a_queued_group_once():
+def test_drain_kills_each_task_of_a_queued_group_once():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     drain = agent_pb2.Event.Drain(config=pb.DrainConfig())
@@ -116,7 +116,7 @@ def test_a_drain_ends_a_queued_group_once():
     assert world.states("b") == ["KILLED"]
 
 
-def test_a_group_that_waits_comes_whole_after_a_restart():
+def test_queued_groups_are_delivered_intact_after_an_agent_restart():
     world = AgentWorld()
     world.run_group(*group("z", "b"))
     world.run_group(*group("y", "c"), new=())
@@ -125,7 +125,7 @@ def test_a_group_that_waits_comes_whole_after_a_restart():
     assert sorted(sorted(each) for each in groups(world)) == [["b", "z"], ["c", "y"]]
 
 
-def test_a_group_whose_event_was_lost_comes_again_and_one_that_arrived_does_not():
+def test_group_is_redelivered_only_if_the_executor_did_not_receive_it():
     world = subscribed("a", "b")
     world.core.on_executor_disconnected(("F1", "ex"), world.clock.now())
     world.effects.clear()
@@ -136,14 +136,14 @@ def test_a_group_whose_event_was_lost_comes_again_and_one_that_arrived_does_not(
     assert groups(world) == [["a", "b"]]
 
 
-def test_all_of_a_group_is_written_down_in_the_step_in_which_it_comes():
+def test_all_tasks_of_a_group_are_checkpointed_in_one_step():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     tasks = [key[1] for kind, key in world.records if kind is Kind.TASK]
     assert sorted(tasks) == ["a", "b"]
 
 
-def test_the_same_order_twice_starts_a_group_once():
+def test_duplicate_launch_of_a_group_is_dropped():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     world.run_group(*group("a", "b"), new=())
@@ -151,7 +151,7 @@ def test_the_same_order_twice_starts_a_group_once():
     assert world.states("a") == []
 
 
-def test_a_group_is_refused_whole_when_one_of_its_ids_is_taken():
+def test_whole_group_is_rejected_if_one_task_id_is_in_use():
     world = AgentWorld()
     world.run(command("b"))
     world.run_group(*group("a", "b"))
@@ -160,7 +160,7 @@ def test_a_group_is_refused_whole_when_one_of_its_ids_is_taken():
     assert [spec.executor_id for spec in world.specs()] == ["b"]
 
 
-def test_an_executor_that_has_ended_meanwhile_is_not_started_by_a_group():
+def test_group_for_an_exited_executor_is_dropped_without_restarting_it():
     world = AgentWorld()
     world.framework = framework_info(CAPABILITY.PARTITION_AWARE)
     world.run_group(*group("a", "b"), new=())
@@ -168,14 +168,14 @@ def test_an_executor_that_has_ended_meanwhile_is_not_started_by_a_group():
     assert world.specs() == []
 
 
-def test_an_executor_that_is_ending_takes_no_group():
+def test_group_for_a_terminating_executor_is_lost():
     world = subscribed("a")
     world.shut_down_executor("ex")
     world.run_group(*group("b", "c"), new=())
     assert ends(world, "b", "c") == {("TASK_LOST", "REASON_EXECUTOR_TERMINATED")}
 
 
-def test_an_executor_that_could_not_be_started_fails_all_tasks():
+def test_executor_launch_failure_fails_all_tasks_of_the_group():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     world.failed("ex")
@@ -197,16 +197,16 @@ def test_an_executor_that_could_not_be_started_fails_all_tasks():
         ),
     ],
 )
-def test_what_is_wrong_with_one_task_is_said_of_all(tasks, state, reason):
+def test_one_invalid_task_fails_every_task_of_the_group(tasks, state, reason):
     world = AgentWorld()
     world.run_group(*tasks)
     assert ends(world, "a", "b") == {(state, reason)}
     assert world.specs() == []
-    # The master has charged the executor, and hears that it does not run.
+    # The master has accounted for the executor and must learn that it is not running.
     assert len(world.calls(agent_pb2.Call.EXECUTOR_EXITED)) == 1
 
 
-def test_an_agent_that_is_drained_drops_the_group():
+def test_draining_agent_drops_a_new_group():
     world = AgentWorld()
     drain = agent_pb2.Event.Drain(config=pb.DrainConfig())
     world.master(agent_pb2.Event(type=agent_pb2.Event.DRAIN, drain=drain))
@@ -214,7 +214,7 @@ def test_an_agent_that_is_drained_drops_the_group():
     assert ends(world, "a", "b") == {("TASK_LOST", "REASON_AGENT_DRAINING")}
 
 
-def test_the_end_of_a_groups_task_is_its_own():
+def test_finished_group_task_releases_only_its_own_resources():
     world = subscribed("a", "b")
     world.report("ex", status("a", pb.TASK_FINISHED))
     assert world.states("a") == ["FINISHED"]

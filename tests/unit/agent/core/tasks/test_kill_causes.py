@@ -1,4 +1,4 @@
-"""A task that the master takes back says so when it ends, if it is that which ended it."""
+"""The preemption reason in the terminal status of tasks that a revocation killed."""
 
 from typing import Any
 
@@ -25,7 +25,7 @@ def world():
 
 @pytest.fixture
 def running(world):
-    """A command that runs, its updates so far acknowledged."""
+    """Start a command task and acknowledge its updates so far."""
     world.run(command("t"))
     world.started("t")
     world.acknowledge_all("t")
@@ -34,7 +34,7 @@ def running(world):
 
 @pytest.fixture
 def custom(world):
-    """A custom executor with a task that runs."""
+    """Start a custom executor with one running task."""
     world.run(for_executor("t"))
     world.started("ex")
     world.subscribe("ex")
@@ -43,7 +43,7 @@ def custom(world):
     return world
 
 
-def test_a_command_says_why_it_was_killed_and_how_it_ended(running):
+def test_preempted_command_reports_the_reason_and_its_exit_signal(running):
     running.kill("t", **CAUSE)
     running.ended("t", status=15)
     last = running.last("t")
@@ -51,7 +51,7 @@ def test_a_command_says_why_it_was_killed_and_how_it_ended(running):
     assert last.message == "Preempted: for B (Command terminated with signal SIGTERM)"
 
 
-def test_a_task_of_a_custom_executor_says_it_too(custom):
+def test_preempted_custom_executor_task_reports_the_reason(custom):
     custom.kill("t", **CAUSE)
     custom.report("ex", status("t", pb.TASK_KILLED, b"2" * 16, message="bye"))
     last = custom.last("t")
@@ -59,7 +59,7 @@ def test_a_task_of_a_custom_executor_says_it_too(custom):
     assert last.message == "Preempted: for B (bye)"
 
 
-def test_it_says_so_while_it_is_being_killed():
+def test_task_killing_update_carries_the_preemption_reason():
     world = AgentWorld()
     world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
     world.run(command("t"))
@@ -69,28 +69,28 @@ def test_it_says_so_while_it_is_being_killed():
     assert (world.last("t").state, world.last("t").reason) == (pb.TASK_KILLING, PREEMPTED)
 
 
-def test_a_task_that_its_executor_was_never_sent_says_it(world):
+def test_preempted_undelivered_task_reports_the_reason(world):
     world.run(for_executor("t"))
     world.kill("t", **CAUSE)
     assert (world.last("t").state, world.last("t").reason) == (pb.TASK_KILLED, PREEMPTED)
 
 
 @pytest.mark.parametrize("state", [pb.TASK_FINISHED, pb.TASK_FAILED])
-def test_a_task_that_ended_by_itself_meanwhile_says_nothing_of_it(custom, state):
+def test_task_that_ends_on_its_own_during_preemption_is_not_preempted(custom, state):
     custom.kill("t", **CAUSE)
     custom.report("ex", status("t", state, b"2" * 16))
     assert custom.last("t").state == state
     assert custom.last("t").reason != PREEMPTED
 
 
-def test_a_command_that_ended_before_the_order_finished(running):
+def test_command_that_exited_before_the_preemption_stays_finished(running):
     running.ended("t")
     running.kill("t", **CAUSE)
     assert running.last("t").state == pb.TASK_FINISHED
     assert "kill of a task that has ended" in running.drops()
 
 
-def test_the_first_kill_counts(running):
+def test_preemption_does_not_override_an_earlier_framework_kill(running):
     running.kill("t")
     running.kill("t", **CAUSE)
     running.ended("t", status=15)
@@ -98,7 +98,7 @@ def test_the_first_kill_counts(running):
     assert running.last("t").reason != PREEMPTED
 
 
-def test_a_later_kill_of_the_framework_does_not_hide_it(running):
+def test_later_framework_kill_keeps_the_preemption_reason(running):
     running.kill("t", **CAUSE)
     running.kill("t", grace_s=0)
     running.ended("t", status=9)
@@ -106,7 +106,7 @@ def test_a_later_kill_of_the_framework_does_not_hide_it(running):
 
 
 @pytest.mark.parametrize("again", [True, False])
-def test_a_command_knows_it_after_a_restart_of_the_agent(running, again):
+def test_commands_preemption_reason_survives_an_agent_restart(running, again):
     running.kill("t", **CAUSE)
     running.restart()
     running.register()
@@ -116,7 +116,7 @@ def test_a_command_knows_it_after_a_restart_of_the_agent(running, again):
     assert (running.last("t").state, running.last("t").reason) == (pb.TASK_KILLED, PREEMPTED)
 
 
-def test_a_custom_executor_that_is_back_after_a_restart_is_told_and_it_is_known(custom):
+def test_preemption_is_resent_to_the_executor_after_an_agent_restart(custom):
     custom.kill("t", **CAUSE)
     custom.core.on_executor_disconnected(("F1", "ex"), custom.clock.now())
     custom.restart()
@@ -128,7 +128,7 @@ def test_a_custom_executor_that_is_back_after_a_restart_is_told_and_it_is_known(
     assert custom.last("t").message == "Preempted: for B"
 
 
-def test_an_agent_that_is_drained_says_that(running):
+def test_draining_reason_overrides_the_preemption_reason(running):
     running.kill("t", **CAUSE)
     running.core.state.drain = pb.DrainConfig()
     running.ended("t", status=15)

@@ -1,4 +1,4 @@
-"""RUN_TASKS: what is started, how, and what is refused with which words."""
+"""RUN_TASKS: how tasks are started, and the error messages for rejected ones."""
 
 import pytest
 
@@ -16,7 +16,7 @@ from tests.kit.agent.core import (
 REASON = pb.TaskStatus
 
 
-def test_a_shell_command_is_given_to_sh():
+def test_shell_command_runs_through_sh_dash_c():
     world = AgentWorld()
     world.run(command("t", "echo $HOME | wc"))
     spec = world.specs()[0]
@@ -32,14 +32,14 @@ def test_without_a_shell_the_arguments_are_the_whole_argv(arguments, argv):
     assert (spec.executable, spec.argv) == ("prog", argv)
 
 
-def test_the_sandbox_is_filed_under_agent_framework_executor_and_container():
+def test_sandbox_path_has_agent_framework_executor_and_container_ids():
     world = AgentWorld()
     world.run(command("t"))
     spec = world.specs()[0]
     assert "/".join(spec.sandbox) == f"agents/A1/frameworks/F1/executors/t/runs/{spec.container_id}"
 
 
-def test_the_environment_is_what_mesos_sets_and_nothing_of_the_agents():
+def test_task_environment_has_only_path_and_the_mesos_variables():
     world = AgentWorld()
     resources = [
         pb.Resource(
@@ -69,7 +69,7 @@ def test_the_environment_is_what_mesos_sets_and_nothing_of_the_agents():
     }
 
 
-def test_an_executors_environment_says_where_the_agent_is_and_how_long_it_may_take_to_end():
+def test_executor_environment_has_agent_endpoints_and_shutdown_grace():
     world = AgentWorld(http_endpoint="10.0.0.2:5051")
     world.run(for_executor("t"))
     spec = world.specs()[0]
@@ -94,7 +94,7 @@ def test_an_executors_environment_says_where_the_agent_is_and_how_long_it_may_ta
     }
 
 
-def test_the_users_variables_stay_apart_so_that_isolators_come_before_them():
+def test_command_variables_are_kept_separate_from_the_base_environment():
     world = AgentWorld()
     variables = [pb.Environment.Variable(name="PATH", value="/opt/bin")]
     info = pb.CommandInfo(value="x", environment=pb.Environment(variables=variables))
@@ -105,7 +105,7 @@ def test_the_users_variables_stay_apart_so_that_isolators_come_before_them():
 @pytest.mark.parametrize(
     ("in_command", "in_framework", "expected"), [("ann", "bob", "ann"), ("", "bob", "bob")]
 )
-def test_the_user_is_the_commands_or_else_the_frameworks(in_command, in_framework, expected):
+def test_command_user_overrides_the_framework_user(in_command, in_framework, expected):
     world = AgentWorld()
     world.framework = framework_info(user=in_framework)
     info = pb.CommandInfo(value="x")
@@ -115,7 +115,7 @@ def test_the_user_is_the_commands_or_else_the_frameworks(in_command, in_framewor
     assert world.specs()[0].user == expected
 
 
-def test_the_same_order_twice_starts_the_task_once():
+def test_duplicate_launch_starts_the_task_once():
     world = AgentWorld()
     world.run(command("t"))
     world.run(command("t"), command("u"))
@@ -159,7 +159,7 @@ BOTH.command.value = "x"
         (for_executor("t", pb.ExecutorInfo(executor_id=pb.ExecutorID(value="e"))), "is required"),
     ],
 )
-def test_a_task_that_makes_no_sense_is_an_error_and_starts_nothing(task, words):
+def test_invalid_task_gets_task_error_and_is_not_started(task, words):
     world = AgentWorld()
     world.run(task, command("good"))
     last = world.last(task.task_id.value)
@@ -200,7 +200,7 @@ DOCKER = pb.ContainerInfo(
         ),
     ],
 )
-def test_what_the_agent_cannot_do_is_refused_in_words_and_not_left_out(task, words):
+def test_unsupported_container_feature_fails_the_task_with_a_message(task, words):
     world = AgentWorld()
     world.run(task)
     last = world.last("t")
@@ -214,9 +214,9 @@ def test_what_the_agent_cannot_do_is_refused_in_words_and_not_left_out(task, wor
     [{}, {"name": ""}, {"port_mappings": [{"host_port": 31000, "container_port": 80}]}],
     ids=["nothing", "no name", "ports"],
 )
-def test_a_network_without_a_name_is_the_agents_where_it_has_no_other(asked):
+def test_unnamed_network_is_the_host_network_without_a_network_isolator(asked):
     for provided, addresses in ((frozenset(), ["10.0.0.2"]), (frozenset({"networks"}), [])):
-        # Where there are others the container has its own address, which is not known yet.
+        # With a network isolator the container gets its own address, which is not known yet.
         world = AgentWorld(provided=provided)
         world.core.state.info.ip = "10.0.0.2"
         world.run(command("t", container=in_network(**asked)))
@@ -225,9 +225,9 @@ def test_a_network_without_a_name_is_the_agents_where_it_has_no_other(asked):
         assert [each.ip_address for info in found for each in info.ip_addresses] == addresses
 
 
-def test_docker_containers_are_for_agents_that_run_them():
+def test_agent_with_docker_accepts_docker_tasks_even_without_a_command():
     world = AgentWorld(provided=frozenset({"docker"}))
-    own = pb.CommandInfo(shell=False)  # what the image says
+    own = pb.CommandInfo(shell=False)  # the image's default
     world.run(command("t", container=DOCKER), command("u", command=own, container=DOCKER))
     world.run(for_executor("v", executor_info(container=DOCKER)))
     assert [spec.container for spec in world.specs()] == [DOCKER] * 3
@@ -235,20 +235,20 @@ def test_docker_containers_are_for_agents_that_run_them():
     assert "must name the executable" in world.last("w").message
 
 
-def test_a_container_that_asks_for_nothing_special_is_none():
+def test_plain_mesos_container_info_is_accepted():
     world = AgentWorld()
     world.run(command("t", container=pb.ContainerInfo(type=pb.ContainerInfo.MESOS)))
     assert len(world.specs()) == 1
 
 
-def test_a_secret_that_is_given_by_value_is_a_variable():
+def test_secret_given_by_value_becomes_an_environment_variable():
     world = AgentWorld()
     secret = pb.Secret(type=pb.Secret.VALUE, value=pb.Secret.Value(data=b"s3"))
     world.run(_variable("KEY", type=SECRET, secret=secret))
     assert world.specs()[0].command_environment == {"KEY": "s3"}
 
 
-def test_limits_without_isolators_are_refused():
+def test_task_with_limits_is_lost_on_an_agent_without_isolators():
     world = AgentWorld()
     task = command("t")
     task.limits["mem"].value = 64
@@ -273,7 +273,7 @@ def test_an_executor_whose_id_is_that_of_a_running_command_is_dropped():
     assert (last.state, last.reason) == (pb.TASK_LOST, REASON.REASON_TASK_INVALID)
 
 
-def test_tasks_of_an_executor_are_of_the_same_in_whatever_form_its_resources_are_said():
+def test_executor_resources_are_compared_by_value_not_by_encoding():
     world = AgentWorld()
     world.run(for_executor("t1", executor_info("e")))
     info = executor_info("e")
@@ -286,7 +286,7 @@ def test_tasks_of_an_executor_are_of_the_same_in_whatever_form_its_resources_are
     assert world.last("t3").state == pb.TASK_ERROR
 
 
-def test_frameworks_that_are_not_used_any_more_are_forgotten():
+def test_unused_frameworks_are_removed_from_the_agent_state():
     world = AgentWorld()
     world.run(command("t"))
     world.started("t")

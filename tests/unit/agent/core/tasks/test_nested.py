@@ -1,4 +1,4 @@
-"""Containers within others: their names, what they may ask for, what they take over."""
+"""Nested containers: their IDs, allowed settings and what they inherit."""
 
 import pytest
 
@@ -17,18 +17,18 @@ def chain(*names: str) -> pb.ContainerID:
     return nested.id_of(names)
 
 
-def test_a_name_is_that_of_all_that_it_is_in():
+def test_nested_container_path_includes_all_ancestor_ids():
     assert container_path("id", chain("c1", "a", "b")) == ("c1", "a", "b")
     assert nested.format_path(("c1", "a", "b")) == "c1.a.b"
     assert nested.warden_id_of(("c1", "a", "b")) == "c1..a.b"
     assert nested.is_nested_id("c1..a")
-    # The id of a container, and that of a check of it.
+    # A top-level container ID, and the ID of its health check.
     assert not nested.is_nested_id("c1")
     assert not nested.is_nested_id("c1.health")
 
 
 @pytest.mark.parametrize("name", ["", "a.b", "..", "a/b", "a" * 243, "\u00e4", "a\n", "a\0"])
-def test_what_would_be_another_name_or_a_path_is_no_id(name):
+def test_invalid_id_at_any_nesting_level_is_rejected_naming_the_field(name):
     for place, given in (
         ("value", chain("c1", "a", name)),
         ("parent.value", chain("c1", name, "b")),
@@ -41,14 +41,14 @@ def test_what_would_be_another_name_or_a_path_is_no_id(name):
         assert caught.value.field == f"id.{place}"
 
 
-def test_they_are_not_in_one_another_without_end():
+def test_nesting_depth_is_limited():
     most = ["n"] * nested.MAX_DEPTH
     assert len(container_path("id", chain(*most))) == nested.MAX_DEPTH
     with pytest.raises(InvalidValue, match=r"^id: 'n': is nested more than 7 levels deep"):
         container_path("id", chain("n", *most))
 
 
-def test_what_is_wanted():
+def test_parse_spec_extracts_command_environment_and_user():
     environment = pb.Environment(variables=[Variable(name="A", value="1")])
     given = pb.CommandInfo(value="env", user="bob", environment=environment)
     found = nested.parse_spec(given, pb.ContainerInfo(type=pb.ContainerInfo.MESOS))
@@ -95,7 +95,7 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("field", REFUSED)
-def test_what_it_would_have_for_itself_is_refused_by_name(field):
+def test_own_isolation_settings_are_rejected_naming_the_field(field):
     with pytest.raises(InvalidValue) as caught:
         nested.parse_spec(COMMAND, REFUSED[field])
     assert str(caught.value).startswith(field)
@@ -115,7 +115,7 @@ def test_resources_limits_and_uris_are_refused_by_name():
             nested.parse_spec(missing, nothing)
 
 
-def test_a_session_may_have_a_terminal_of_some_size():
+def test_session_terminal_size_is_parsed_and_range_checked():
     def terminal(tty: pb.TTYInfo) -> nested.Size | None:
         return nested.parse_spec(COMMAND, pb.ContainerInfo(tty_info=tty), session=True).terminal
 
@@ -132,7 +132,7 @@ def outer(world: AgentWorld, executor_id: str) -> ParentContext:
     return nested.parent_context(state, state.containers[world.container(executor_id)])
 
 
-def test_of_a_command_it_takes_over_user_directory_and_environment():
+def test_parent_context_of_a_command_has_its_user_sandbox_and_environment():
     world = AgentWorld()
     task = command("t1", "env")
     task.command.environment.variables.add(name="GIVEN", value="1")
@@ -144,7 +144,7 @@ def test_of_a_command_it_takes_over_user_directory_and_environment():
     assert found.environment["MESOS_TASK_ID"] == "t1"
 
 
-def test_of_an_executor_the_same_also_when_it_has_no_task():
+def test_parent_context_of_an_executor_is_available_even_without_tasks():
     world = AgentWorld()
     own = pb.CommandInfo(value="./executor", user="bob")
     world.run(for_executor("t1", executor_info(command=own)))
@@ -156,7 +156,7 @@ def test_of_an_executor_the_same_also_when_it_has_no_task():
 
 
 @pytest.mark.parametrize("kind", [Kind.FRAMEWORK, Kind.TASK])
-def test_whose_user_was_written_down_and_is_damaged_takes_in_nobody(kind):
+def test_parent_whose_user_record_is_corrupt_rejects_nested_containers(kind):
     world = AgentWorld()
     world.run(command("t1"), for_executor("t2"))
     for name in ("t1", "ex"):
@@ -173,7 +173,7 @@ def test_whose_user_was_written_down_and_is_damaged_takes_in_nobody(kind):
             nested.parent_context(world.core.state, each)
 
 
-def test_a_user_of_its_own_is_known_without_its_framework():
+def test_command_user_is_known_even_if_the_framework_record_is_corrupt():
     world = AgentWorld()
     world.run(command("t1", command=pb.CommandInfo(value="env", user="bob")))
     world.started("t1")
@@ -182,7 +182,7 @@ def test_a_user_of_its_own_is_known_without_its_framework():
     assert nested.parent_context(world.core.state, executor).user == "bob"
 
 
-def test_the_environment_within_is_its_own_and_a_session_has_that_of_the_other():
+def test_only_sessions_inherit_the_parents_environment():
     names = ("c1", "a")
     found = nested.nested_environment(names, "/s/containers/a", {"A": "1", "PATH": "/opt"})
     assert found == {

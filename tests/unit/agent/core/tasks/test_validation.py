@@ -1,4 +1,4 @@
-"""What an agent cannot do is refused in words, before anything is started."""
+"""Rejection of unsupported features with a message, before anything is started."""
 
 import pytest
 
@@ -41,7 +41,7 @@ def task(container: str, *, executor: bool = False) -> pb.TaskInfo:
         ('{"type":"MESOS","hostname":"h"}', "hostnames"),
     ],
 )
-def test_what_is_not_there_is_named(container, why, executor):
+def test_unsupported_container_feature_is_named_in_the_error(container, why, executor):
     found = unsupported_feature(task(container, executor=executor), {"docker"})
     assert found is not None
     assert why in found
@@ -60,7 +60,7 @@ def test_what_is_not_there_is_named(container, why, executor):
         '{"type":"MESOS","volumes":[{"container_path":"v","host_path":"h","mode":"RW"}]}',
     ],
 )
-def test_what_is_there_is_not_refused(container):
+def test_supported_container_settings_are_accepted(container):
     assert unsupported_feature(task(container), {"docker"}) is None
 
 

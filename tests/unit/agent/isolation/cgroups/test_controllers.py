@@ -1,4 +1,4 @@
-"""What each controller writes and reads, on both versions."""
+"""The files that each controller writes and reads, on cgroup v1 and v2."""
 
 from __future__ import annotations
 
@@ -51,12 +51,12 @@ def read(controller, container_id: str, name: str) -> str:
     ("milli", "on_v1", "on_v2"),
     [(0, 2, 1), (1, 2, 1), (100, 102, 10), (1000, 1024, 100), (10**6, 262144, 10000)],
 )
-def test_shares_follow_the_cpus_within_what_the_kernel_takes(milli, on_v1, on_v2):
+def test_cpu_shares_and_weight_scale_with_cpus_within_kernel_bounds(milli, on_v1, on_v2):
     assert (shares(milli), weight(milli)) == (on_v1, on_v2)
 
 
 @pytest.mark.parametrize(("version", "name"), [(1, "cpu.shares"), (2, "cpu.weight")])
-def test_parents_are_weighted_by_the_cpus_allocated_below_them(tree, version, name):
+def test_parent_cgroups_are_weighted_by_the_cpus_allocated_below_them(tree, version, name):
     per_core = {1: 1024, 2: 100}[version]
     cpu = made(tree, Cpu, version)
 
@@ -78,7 +78,7 @@ def test_parents_are_weighted_by_the_cpus_allocated_below_them(tree, version, na
     assert cores() == [{1: 256, 2: 100}[version]] * 2
 
 
-def test_without_the_flag_there_is_no_hard_limit(tree):
+def test_cpu_has_no_hard_limit_unless_cfs_quota_is_enabled(tree):
     cpu = made(tree, Cpu, 1)
     cpu.prepare(container(resources="cpus:0.5"))
     assert read(cpu, "c1", "cpu.shares") == "512"
@@ -87,17 +87,17 @@ def test_without_the_flag_there_is_no_hard_limit(tree):
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_a_hard_limit_grows_and_shrinks_with_the_cpus(tree, version):
+def test_cpu_quota_follows_resource_updates(tree, version):
     cpu = made(tree, Cpu, version, quota=True)
     cpu.prepare(container(resources="cpus:0.5"))
     assert cpu.usage("c1")["cpu_limit_cores"] == 0.5
     cpu.update("c1", Resources.of(cpus=2.5))
     assert cpu.usage("c1")["cpu_limit_cores"] == 2.5
     cpu.update("c1", Resources.of(cpus=0.001))
-    assert cpu.usage("c1")["cpu_limit_cores"] == 0.01  # a millisecond of each tenth second
+    assert cpu.usage("c1")["cpu_limit_cores"] == 0.01  # minimum: 1 ms per 100 ms period
 
 
-def test_throttling_is_counted_in_the_units_of_each_version(tree, tmp_path):
+def test_cpu_throttling_stats_are_converted_from_v1_and_v2_units(tree, tmp_path):
     first = made(tree, Cpu, 1, quota=True)
     first.prepare(container())
     put(first, "c1", "cpu.stat", "nr_periods 9\nnr_throttled 4\nthrottled_time 2500000000\n")
@@ -126,7 +126,7 @@ def test_throttling_is_counted_in_the_units_of_each_version(tree, tmp_path):
     }
 
 
-def test_time_used_is_read_in_nanoseconds_or_else_in_ticks(tree):
+def test_cpu_time_is_read_in_nanoseconds_with_a_fallback_to_ticks(tree):
     cpu = made(tree, CpuAccounting, 1)
     cpu.prepare(container())
     put(cpu, "c1", "cpuacct.usage_user", "1500000000\n")
@@ -137,7 +137,7 @@ def test_time_used_is_read_in_nanoseconds_or_else_in_ticks(tree):
     assert set(cpu.usage("c1")) == {"cpu_user_seconds", "cpu_system_seconds"}
 
 
-def test_figures_of_a_group_that_is_gone_are_left_out(tree):
+def test_usage_of_a_missing_cgroup_is_empty(tree):
     for version, kinds in (
         (1, (Cpu, CpuAccounting, Memory, Pids, Io)),
         (2, (Cpu, Memory, Pids, Io)),
@@ -164,7 +164,7 @@ def test_memory_has_a_hard_and_a_soft_limit_of_at_least_32_mb(tree, version):
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_memory_grows_and_shrinks(tree, version):
+def test_memory_limit_follows_resource_updates(tree, version):
     memory = made(tree, Memory, version)
     memory.prepare(container())
     for mem in (128, 64, 256, 40):
@@ -173,7 +173,7 @@ def test_memory_grows_and_shrinks(tree, version):
 
 
 @pytest.mark.parametrize("grows", [True, False])
-def test_with_swap_limited_memory_and_swap_are_never_less_than_memory(tree, grows):
+def test_v1_limit_write_order_keeps_memsw_at_or_above_the_memory_limit(tree, grows):
     memory = made(tree, Memory, 1, limit_swap=True)
     memory.prepare(container(resources="mem:64"))
     tree.writes.clear()
@@ -183,13 +183,13 @@ def test_with_swap_limited_memory_and_swap_are_never_less_than_memory(tree, grow
     assert names == (wanted if grows else wanted[::-1])
 
 
-def test_v2_without_swap(tree):
+def test_v2_limit_swap_sets_swap_max_to_zero(tree):
     memory = made(tree, Memory, 2, limit_swap=True)
     memory.prepare(container())
     assert read(memory, "c1", "memory.swap.max") == "0"
 
 
-def test_v1_that_refuses_to_shrink_keeps_the_hard_limit_and_lowers_the_soft_one(tree):
+def test_v1_ebusy_on_shrink_keeps_the_hard_limit_and_lowers_the_soft_one(tree):
     memory = made(tree, Memory, 1)
     memory.prepare(container(resources="mem:128"))
     tree.refuse["memory.limit_in_bytes"] = errno.EBUSY
@@ -201,7 +201,7 @@ def test_v1_that_refuses_to_shrink_keeps_the_hard_limit_and_lowers_the_soft_one(
     assert read(memory, "c1", LIMIT[1]) == str(64 * MIB)
 
 
-def test_v2_is_never_told_a_limit_below_what_is_used_since_it_would_kill(tree):
+def test_v2_memory_limit_is_not_lowered_to_near_current_usage(tree):
     memory = made(tree, Memory, 2)
     memory.prepare(container(resources="mem:128"))
     put(memory, "c1", USED[2], str(62 * MIB))
@@ -221,7 +221,7 @@ def test_v2_is_never_told_a_limit_below_what_is_used_since_it_would_kill(tree):
     ],
     ids=["clean", "dirty", "tmpfs"],
 )
-def test_v2_lowers_the_limit_only_past_clean_cache(tree, stat_mb, limit_mb):
+def test_v2_limit_shrinks_below_usage_only_if_the_excess_is_clean_cache(tree, stat_mb, limit_mb):
     memory = made(tree, Memory, 2)
     memory.prepare(container(resources="mem:100"))
     put(memory, "c1", USED[2], str(98 * MIB))
@@ -230,7 +230,7 @@ def test_v2_lowers_the_limit_only_past_clean_cache(tree, stat_mb, limit_mb):
     assert read(memory, "c1", LIMIT[2]) == str(limit_mb * MIB)
 
 
-def test_v2_parents_protect_the_memory_allocated_below_them(tree):
+def test_v2_parent_memory_low_is_the_sum_of_memory_allocated_below(tree):
     memory, other = made(tree, Memory, 2), made(tree, Memory, 2, agent_id="other")
 
     def protected_mb():
@@ -245,14 +245,14 @@ def test_v2_parents_protect_the_memory_allocated_below_them(tree):
     assert protected_mb() == [1000, 0]
 
 
-def test_another_refusal_is_an_error_with_file_and_value(tree):
+def test_rejected_memory_limit_write_raises_naming_file_and_value(tree):
     memory = made(tree, Memory, 1)
     tree.refuse["memory.limit_in_bytes"] = errno.EINVAL
     with pytest.raises(CgroupError, match=r"c1/memory.limit_in_bytes: '67108864': Invalid arg"):
         memory.prepare(container())
 
 
-def test_a_kernel_without_soft_limits_is_good_enough(tree):
+def test_missing_soft_limit_support_is_tolerated(tree):
     memory = made(tree, Memory, 1)
     tree.refuse["memory.soft_limit_in_bytes"] = errno.EOPNOTSUPP
     memory.prepare(container())
@@ -260,7 +260,7 @@ def test_a_kernel_without_soft_limits_is_good_enough(tree):
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_memory_figures(tree, version):
+def test_memory_usage_is_read_from_the_v1_and_v2_files(tree, version):
     memory = made(tree, Memory, version)
     memory.prepare(container())
     put(memory, "c1", USED[version], "5000\n")
@@ -284,7 +284,7 @@ OOM = {
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_kills_are_told_with_limit_and_peak(tree, version):
+def test_oom_kills_are_reported_with_limit_and_peak(tree, version):
     memory = made(tree, Memory, version)
     memory.prepare(container())
     name, text = OOM[version]
@@ -304,7 +304,7 @@ def test_kills_are_told_with_limit_and_peak(tree, version):
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_a_victim_that_was_within_its_limit_is_told_so(tree, version):
+def test_oom_kill_within_the_limit_is_reported_as_agent_out_of_memory(tree, version):
     memory = made(tree, Memory, version)
     memory.prepare(container())
     put(memory, "c1", "memory.events", "low 0\nhigh 0\nmax 137\noom 0\noom_kill 1\n")
@@ -315,7 +315,7 @@ def test_a_victim_that_was_within_its_limit_is_told_so(tree, version):
     assert limitation.message.endswith("of the task, which is still running")
 
 
-def test_v1_counts_what_happened_in_groups_of_the_tasks_own(tree):
+def test_v1_counts_oom_kills_in_the_tasks_own_child_cgroups(tree):
     memory = made(tree, Memory, 1)
     memory.prepare(container())
     own = memory.group("c1").child("own")
@@ -324,7 +324,7 @@ def test_v1_counts_what_happened_in_groups_of_the_tasks_own(tree):
     assert memory.kills("c1") == 3
 
 
-def test_a_v2_without_a_peak_leaves_it_out(tree):
+def test_v2_without_memory_peak_omits_the_peak(tree):
     memory = made(tree, Memory, 2)
     memory.prepare(container())
     Path(memory.group("c1").file("memory.peak")).unlink()
@@ -336,7 +336,7 @@ def test_a_v2_without_a_peak_leaves_it_out(tree):
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_pids_are_limited_by_flag_only(tree, version):
+def test_pids_limit_is_set_only_if_the_flag_is_given(tree, version):
     pids = made(tree, Pids, version, pids_limit=100)
     pids.prepare(container())
     put(pids, "c1", "pids.current", "3\n")
@@ -349,7 +349,7 @@ def test_pids_are_limited_by_flag_only(tree, version):
 # ---- cpuset ---------------------------------------------------------------------------------
 
 
-def test_v1_keeps_all_who_ask_for_nothing_in_one_group(tree):
+def test_v1_containers_without_whole_cores_share_one_cpuset(tree):
     cpuset = made(tree, Cpuset, 1)
     one, two = cpuset.prepare(container("c1")), cpuset.prepare(container("c2"))
     assert one == two
@@ -358,7 +358,7 @@ def test_v1_keeps_all_who_ask_for_nothing_in_one_group(tree):
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_whole_cores_are_taken_from_the_others_and_given_back(tree, version):
+def test_whole_cores_are_removed_from_shared_cpusets_and_then_returned(tree, version):
     cpuset = made(tree, Cpuset, version)
     others = cpuset.prepare(container("c1"))
     mine = cpuset.prepare(container("c2", "cpus:2", whole_cores="true"))
@@ -371,7 +371,7 @@ def test_whole_cores_are_taken_from_the_others_and_given_back(tree, version):
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_one_core_always_stays_shared(tree, version):
+def test_last_shared_core_is_never_given_out_as_a_whole_core(tree, version):
     cpuset = made(tree, Cpuset, version)
     cpuset.prepare(container("c1", "cpus:2", whole_cores="yes"))
     with pytest.raises(InsufficientResources, match="2 whole cores requested, 1 available"):
@@ -387,14 +387,14 @@ def test_one_core_always_stays_shared(tree, version):
         ("cpus:1", "perhaps", "must be true or false"),
     ],
 )
-def test_a_label_that_cannot_be_met_names_itself_and_why(tree, resources, value, why):
+def test_invalid_whole_cores_label_is_rejected_with_a_reason(tree, resources, value, why):
     cpuset = made(tree, Cpuset, 1)
     with pytest.raises(InvalidValue, match=f"labels.mesos_py.whole_cores.*{why}"):
         cpuset.prepare(container("c1", resources, whole_cores=value))
 
 
 @pytest.mark.parametrize("version", [1, 2])
-def test_an_agent_that_was_started_again_knows_whose_cores_are_taken(tree, version):
+def test_whole_core_assignments_are_recovered_after_a_restart(tree, version):
     first = made(tree, Cpuset, version)
     first.prepare(container("c1", "cpus:2", whole_cores="true"))
     first.prepare(container("c2", "cpus:1"))
@@ -411,7 +411,7 @@ def test_an_agent_that_was_started_again_knows_whose_cores_are_taken(tree, versi
 # ---- io -------------------------------------------------------------------------------------
 
 
-def test_limits_are_written_as_each_version_wants_them(tree):
+def test_io_limits_are_written_in_the_v1_and_v2_formats(tree):
     first = made(tree, Io, 1, io_max="8:0 rbps=1000 wiops=5")
     group = first.prepare(container())
     assert group.read("blkio.throttle.read_bps_device").strip() == "8:0 1000"
@@ -420,13 +420,13 @@ def test_limits_are_written_as_each_version_wants_them(tree):
     assert second.prepare(container()).read("io.max").strip() == "8:0 rbps=1000 wiops=5"
 
 
-def test_a_task_can_only_tighten_what_the_operator_allows(tree):
+def test_task_io_label_can_only_tighten_the_operators_limit(tree):
     io = made(tree, Io, 2, io_max="8:0 rbps=1000")
     group = io.prepare(container(io_max="8:0 rbps=5000 wbps=10"))
     assert group.read("io.max").strip() == "8:0 rbps=1000 wbps=10"
 
 
-def test_a_weight_is_written_where_the_kernel_has_them(tree):
+def test_io_weight_is_written_if_supported_and_rejected_otherwise(tree):
     io = made(tree, Io, 2)
     assert io.prepare(container(io_weight="500")).read("io.weight").strip() == "500"
     without = made(tree, Io, 1)
@@ -440,7 +440,7 @@ def test_a_weight_is_written_where_the_kernel_has_them(tree):
     ("scheduler", "qos", "effective"),
     [("bfq", "", True), ("none", "8:0 enable=1 ctrl=auto", True), ("none", "8:0 enable=0", False)],
 )
-def test_a_weight_reaches_bfq_too_and_warns_if_nothing_reads_it(
+def test_io_weight_is_also_set_for_bfq_and_warns_if_it_has_no_effect(
     tree, monkeypatch, caplog, scheduler, qos, effective
 ):
     monkeypatch.setattr("agent.isolation.cgroups.io.io_schedulers", lambda: {scheduler})
@@ -454,7 +454,7 @@ def test_a_weight_reaches_bfq_too_and_warns_if_nothing_reads_it(
 
 
 @pytest.mark.parametrize("value", ["0", "10001", "-1", "1.5", "many", "", "٣", "1_0"])
-def test_a_weight_that_is_none_is_refused(tree, value):
+def test_invalid_io_weight_is_rejected(tree, value):
     with pytest.raises(InvalidValue, match=r"labels\.mesos_py\.io_weight"):
         made(tree, Io, 2).prepare(container(io_weight=value))
 
@@ -463,7 +463,7 @@ def test_a_weight_that_is_none_is_refused(tree, value):
     "text",
     ["8:0", "sda rbps=1", "8:0 rbps=0", "8:0 rbps=-1", "8:0 rbps", "8:0 speed=1", "8 rbps=1"],
 )
-def test_a_limit_that_is_none_is_refused(text):
+def test_invalid_io_limit_is_rejected(text):
     with pytest.raises(InvalidValue, match="cgroups-io-max"):
         parse_limits(text, "cgroups-io-max")
 

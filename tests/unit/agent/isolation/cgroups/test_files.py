@@ -1,4 +1,4 @@
-"""Errors that name what was tried; devices."""
+"""cgroup file access: descriptive errors, and device lookup."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pytest
 from agent.isolation.cgroups.files import CgroupError, Group, device_beneath, is_dying
 
 
-def test_an_error_names_file_value_and_reason(tmp_path):
+def test_write_error_names_file_value_and_reason(tmp_path):
     group = Group(str(tmp_path))
     with pytest.raises(CgroupError) as caught:
         group.write("cpu.shares", 12)
@@ -25,13 +25,13 @@ def test_an_error_names_file_value_and_reason(tmp_path):
     assert (again.message, again.number) == (caught.value.message, errno.ENOENT)
 
 
-def test_a_write_never_makes_a_file(tmp_path):
+def test_write_never_creates_a_missing_file(tmp_path):
     with pytest.raises(CgroupError):
         Group(str(tmp_path)).write("cpu.shares", 12)
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_group_that_cannot_be_made_or_read_is_said_so(tmp_path):
+def test_failed_cgroup_operations_name_the_action_path_and_reason(tmp_path):
     above = Group(str(tmp_path)).child("a")
     with pytest.raises(CgroupError, match=r"cannot create .*/a/b: No such file"):
         above.child("b").make()
@@ -44,13 +44,13 @@ def test_a_group_that_cannot_be_made_or_read_is_said_so(tmp_path):
         above.children()
 
 
-def test_the_deepest_groups_come_first(tmp_path):
+def test_tree_lists_the_deepest_cgroups_first(tmp_path):
     (tmp_path / "a" / "b").mkdir(parents=True)
     names = [each.path.removeprefix(f"{tmp_path}") for each in Group(str(tmp_path)).tree()]
     assert names == ["/a/b", "/a", ""]
 
 
-def test_a_process_on_its_way_out_is_told_from_one_that_runs():
+def test_is_dying_distinguishes_exited_from_running_processes():
     process = subprocess.Popen(["sleep", "1000"])
     try:
         assert not is_dying(process.pid)
@@ -62,7 +62,7 @@ def test_a_process_on_its_way_out_is_told_from_one_that_runs():
     assert is_dying(process.pid)
 
 
-def test_what_is_on_no_disk_has_no_device():
+def test_device_lookup_fails_for_a_virtual_or_missing_path():
     with pytest.raises(CgroupError, match="find the disk of /proc"):
         device_beneath("/proc")
     with pytest.raises(CgroupError, match="No such file"):

@@ -1,4 +1,4 @@
-"""The isolator over fake hierarchies: the steps of a container, orphans, out-of-memory."""
+"""The cgroups isolator on fake hierarchies: container lifecycle, orphans and OOM kills."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def kernel_kills(tree: FakeTree, version: int, how_many: int, container_id: str 
     path.write_text(text.format(how_many))
 
 
-def test_a_container_is_told_to_enter_one_group_per_hierarchy(tree, version):
+def test_prepare_returns_one_cgroup_to_enter_per_hierarchy(tree, version):
     made = isolator(tree, version)
     enter = made.prepare(container()).enter
     assert len(enter) == len(set(enter)) == {1: 7, 2: 1}[version]
@@ -58,7 +58,7 @@ def test_a_container_is_told_to_enter_one_group_per_hierarchy(tree, version):
     assert all(file.endswith(name) and "/agent-S0/" in file for file in enter)
 
 
-def test_one_more_process_enters_the_same_groups(tree, version):
+def test_joining_process_enters_the_containers_cgroups(tree, version):
     made = isolator(tree, version)
     enter = made.prepare(container()).enter
     assert made.join("c1", 7).enter == enter
@@ -67,7 +67,7 @@ def test_one_more_process_enters_the_same_groups(tree, version):
     assert again.join("c1", 7).enter == enter
 
 
-def test_after_the_end_nothing_is_left(tree, version):
+def test_end_and_cleanup_kill_all_processes_and_remove_all_cgroups(tree, version):
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)
@@ -79,7 +79,7 @@ def test_after_the_end_nothing_is_left(tree, version):
     assert tree.groups() == []
 
 
-def test_cleanup_is_for_containers_never_prepared_too_and_twice(tree, version):
+def test_end_and_cleanup_are_idempotent_and_accept_unknown_containers(tree, version):
     made = isolator(tree, version)
     made.prepare(container())
     for container_id in ("c1", "c1", "never"):
@@ -87,7 +87,7 @@ def test_cleanup_is_for_containers_never_prepared_too_and_twice(tree, version):
         made.cleanup(container_id)
 
 
-def test_what_hangs_is_said_to_hang_and_ends_later(tree, version):
+def test_end_raises_while_a_process_hangs_and_succeeds_later(tree, version):
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     tree.immortal.add(7)
@@ -98,12 +98,12 @@ def test_what_hangs_is_said_to_hang_and_ends_later(tree, version):
 
 
 @pytest.mark.parametrize("container_id", ["", "..", "a/b"])
-def test_a_container_id_that_names_no_group_is_refused(tree, container_id):
+def test_container_id_that_is_not_a_valid_cgroup_name_is_rejected(tree, container_id):
     with pytest.raises(InvalidValue, match="container_id"):
         isolator(tree, 1).prepare(container(container_id))
 
 
-def test_a_label_for_a_controller_that_is_missing_is_refused_in_words(tree):
+def test_label_that_needs_a_missing_controller_is_rejected(tree):
     tree.v2_controllers = ("cpu", "memory")
     made = isolator(tree, 2)
     with pytest.raises(InvalidValue, match=r"labels.mesos_py.io_max.*has no io controller"):
@@ -113,7 +113,7 @@ def test_a_label_for_a_controller_that_is_missing_is_refused_in_words(tree):
     made.prepare(container(whole_cores="false"))
 
 
-def test_a_kernel_that_does_not_count_its_victims_is_refused(tree):
+def test_kernel_without_an_oom_kill_counter_is_rejected(tree):
     layout = tree.v1()
     layout.make()
     Path(layout.hierarchies["memory"].agent.file("memory.oom_control")).write_text("under_oom 0\n")
@@ -121,7 +121,7 @@ def test_a_kernel_that_does_not_count_its_victims_is_refused(tree):
         CgroupIsolator(facts(), layout=layout)
 
 
-def test_an_io_limit_of_the_operators_that_is_none_is_refused_at_the_start(tree):
+def test_invalid_io_max_flag_is_rejected_at_startup(tree):
     with pytest.raises(InvalidValue, match="cgroups-io-max: 'speed=1'"):
         CgroupIsolator(facts(cgroups_io_max="8:0 speed=1"), layout=tree.v1())
 
@@ -129,7 +129,7 @@ def test_an_io_limit_of_the_operators_that_is_none_is_refused_at_the_start(tree)
 # ---- After a restart ------------------------------------------------------------------------
 
 
-def test_orphans_are_ended_and_removed_and_those_that_run_stay(tree, version):
+def test_recovery_removes_orphans_and_keeps_known_containers(tree, version):
     first = isolator(tree, version)
     for number, name in enumerate(("c1", "c2", "c3"), start=7):
         tree.enter(number, *first.prepare(container(name)).enter)
@@ -145,7 +145,7 @@ def test_orphans_are_ended_and_removed_and_those_that_run_stay(tree, version):
 
 
 @pytest.mark.parametrize("other", ["agent-S01", "agent-S", "xagent-S0", "agent-S0 "])
-def test_orphans_of_an_agent_whose_name_looks_alike_are_left_alone(tree, version, other):
+def test_recovery_spares_containers_of_an_agent_with_a_similar_id(tree, version, other):
     theirs = isolator(tree, version, other)
     tree.enter(7, *theirs.prepare(container()).enter)
     isolator(tree, version).recover([])
@@ -163,7 +163,7 @@ def test_an_orphan_that_hangs_does_not_keep_the_agent_from_starting(tree, versio
     assert second.layout.containers() == {"c1"}
 
 
-def test_why_a_container_ended_while_no_agent_ran_is_still_told(tree, version):
+def test_oom_kill_during_agent_downtime_is_reported_after_recovery(tree, version):
     isolator(tree, version).prepare(container())
     kernel_kills(tree, version, 1)
     second = isolator(tree, version)
@@ -178,7 +178,7 @@ def test_why_a_container_ended_while_no_agent_ran_is_still_told(tree, version):
 # ---- Out of memory -----------------------------------------------------------------------------
 
 
-def test_a_kill_at_the_end_is_told_with_the_end(tree, version):
+def test_end_returns_a_fatal_limitation_after_an_oom_kill(tree, version):
     made = isolator(tree, version)
     made.prepare(container())
     kernel_kills(tree, version, 1)
@@ -189,28 +189,28 @@ def test_a_kill_at_the_end_is_told_with_the_end(tree, version):
     assert "limit 64 MB" in limitation.message
 
 
-def test_a_killed_child_is_told_once_while_its_parent_lives(tree, version):
+def test_oom_kill_of_a_child_is_reported_once_while_the_task_runs(tree, version):
     limitation: list = []
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)
     made._states["c1"].exceeded = limitation.append
-    assert made._check_oom("c1", True) == 0.005  # v1 tells before it kills
+    assert made._check_oom("c1", True) == 0.005  # v1 notifies, then kills
     kernel_kills(tree, version, 1)
-    assert made._check_oom("c1", False) == 0.5  # the container may be about to end
+    assert made._check_oom("c1", False) == 0.5  # the container may be exiting
     assert not limitation
     assert made._check_oom("c1", False) is None
     assert [(each.fatal, "which is still running" in each.message) for each in limitation] == [
         (False, True)
     ]
-    assert made.end("c1") is None  # no news
+    assert made.end("c1") is None  # not new
     kernel_kills(tree, version, 2)
     again = made.end("c1")
     assert again is not None
     assert "killed 1 process" in again.message
 
 
-def test_a_victim_that_takes_its_time_to_die_is_waited_for(tree, version):
+def test_oom_report_waits_for_a_slowly_dying_victim(tree, version):
     limitation: list = []
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
@@ -220,13 +220,13 @@ def test_a_victim_that_takes_its_time_to_die_is_waited_for(tree, version):
     tree.dying.add(7)
     assert [made._check_oom("c1", number == 0) for number in range(4)] == [0.5] * 4
     tree.dying.clear()
-    assert made._check_oom("c1", False) == 0.5  # and then for what follows from it
+    assert made._check_oom("c1", False) == 0.5  # then wait for the consequences
     assert not limitation
     assert made._check_oom("c1", False) is None
     assert len(limitation) == 1
 
 
-def test_a_killed_first_process_is_left_to_the_end(tree, version):
+def test_oom_kill_of_the_main_process_is_reported_only_by_end(tree, version):
     limitation: list = []
     made = isolator(tree, version)
     tree.enter(8, *made.prepare(container()).enter)
@@ -239,7 +239,7 @@ def test_a_killed_first_process_is_left_to_the_end(tree, version):
     assert made.end("c1") is not None
 
 
-def test_to_count_in_vain_ends_and_begins_anew_when_the_kernel_tells_again(tree, version):
+def test_oom_polling_backs_off_stops_and_restarts_on_a_new_event(tree, version):
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)

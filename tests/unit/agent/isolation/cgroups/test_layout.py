@@ -1,4 +1,4 @@
-"""Where groups are made: v1, v2 and both, delegation, starting twice."""
+"""Placement of cgroups on v1, v2 and hybrid hosts, with delegation and repeated starts."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def test_v1_has_a_group_with_the_full_agent_id_in_each_hierarchy(tree):
     assert layout.hierarchies["cpu"].agent.exists()
 
 
-def test_v2_hands_controllers_down_to_containers(tree):
+def test_v2_enables_controllers_down_to_container_cgroups(tree):
     layout = tree.v2()
     layout.make()
     assert set(layout.hierarchies) == {"cpu", "memory", "pids", "cpuset", "io"}
@@ -46,7 +46,7 @@ def test_v2_hands_controllers_down_to_containers(tree):
     assert made.has("io.max")
 
 
-def test_hybrid_takes_each_controller_from_where_it_is(tree):
+def test_hybrid_layout_uses_each_controller_from_its_own_hierarchy(tree):
     tree.v2_controllers = ("memory", "pids")
     layout = tree.hybrid(("cpu", "cpuacct", "freezer"))
     assert {name: place.version for name, place in layout.hierarchies.items()} == {
@@ -58,25 +58,25 @@ def test_hybrid_takes_each_controller_from_where_it_is(tree):
     }
 
 
-def test_a_v2_without_the_needed_controllers_is_refused_in_words(tree):
+def test_v2_without_required_controllers_is_rejected_with_a_message(tree):
     tree.v2_controllers = ("hugetlb",)
     with pytest.raises(InvalidValue, match=r"needs the cpu controller.*v2 at .*unified lacks it"):
         tree.v2()
 
 
-def test_no_control_groups_at_all_are_refused_in_words(tree):
+def test_host_without_cgroup_mounts_is_rejected_with_a_message(tree):
     with pytest.raises(InvalidValue, match="no cgroup v2 is mounted"):
         tree.layout(None, "a", v1=(), v2=False)
 
 
 @pytest.mark.parametrize("agent_id", ["", ".", "..", "a/b", "a\nb", "a\0b", "x" * 256])
-def test_an_agent_id_that_names_no_group_is_refused(tree, agent_id):
+def test_agent_id_that_is_not_a_valid_cgroup_name_is_rejected(tree, agent_id):
     with pytest.raises(InvalidValue, match="agent_id"):
         tree.v1(agent_id=agent_id)
 
 
 @pytest.mark.parametrize("root", ["", "/", "a/../b", "a//b"])
-def test_a_root_that_names_no_group_is_refused(root):
+def test_invalid_cgroups_root_is_rejected(root):
     with pytest.raises(InvalidValue, match="cgroups-root"):
         Options.of({"cgroups_root": root}, "/")
 
@@ -85,7 +85,7 @@ def test_a_root_that_names_no_group_is_refused(root):
 
 
 def delegated(tree: FakeTree, *pids: int, privileged: bool = False):
-    """The agent runs as /unit.service, which is its own (not privileged: it has no other)."""
+    """Return the layout of an agent in /unit.service, the only cgroup it owns unless privileged."""
     tree.own_v2 = "/unit.service"
     tree.v2()  # mounts
     unit = tree.group(str(tree.root / "unified" / "unit.service"))
@@ -98,14 +98,14 @@ def delegated(tree: FakeTree, *pids: int, privileged: bool = False):
     return tree.v2(privileged=privileged)
 
 
-def test_root_without_a_delegation_works_beneath_the_top(tree):
+def test_privileged_agent_creates_its_cgroups_under_the_hierarchy_root(tree):
     layout = delegated(tree, 10, privileged=True)
     assert where(tree, layout)["cpu"] == "unified/mesos_py/agent-S0"
     layout.make()
     assert tree.text("unified", "unit.service", "cgroup.procs") == "10"
 
 
-def test_in_a_delegated_group_its_processes_move_into_a_leaf(tree):
+def test_processes_of_a_delegated_cgroup_are_moved_into_a_leaf(tree):
     layout = delegated(tree, 10, 11)
     assert where(tree, layout)["cpu"] == "unified/unit.service/mesos_py/agent-S0"
     layout.make()
@@ -128,7 +128,7 @@ def test_a_process_that_cannot_be_moved_is_reported(tree):
         layout.make()
 
 
-def test_an_agent_that_starts_in_the_leaf_of_its_predecessor_uses_the_same_groups(tree):
+def test_agent_started_in_its_predecessors_leaf_uses_the_same_cgroups(tree):
     first = delegated(tree, 10)
     first.make()
     tree.own_v2 = f"/unit.service/{LEAF}"
@@ -137,18 +137,18 @@ def test_an_agent_that_starts_in_the_leaf_of_its_predecessor_uses_the_same_group
     assert where(tree, second) == where(tree, first)
 
 
-def test_in_a_container_with_groups_of_its_own_the_leaf_is_at_the_top(tree):
+def test_agent_in_a_top_level_leaf_creates_cgroups_under_the_root(tree):
     tree.own_v2 = f"/{LEAF}"
     assert where(tree, tree.v2())["cpu"] == "unified/mesos_py/agent-S0"
 
 
-def test_a_root_with_a_slash_is_beneath_the_top_though_a_group_is_delegated(tree):
+def test_absolute_cgroups_root_ignores_the_delegated_cgroup(tree):
     delegated(tree, 10)
     layout = tree.v2(Options(root="/ours"), privileged=False)
     assert where(tree, layout)["cpu"] == "unified/ours/agent-S0"
 
 
-def test_what_the_kernel_refuses_names_file_and_value(tree):
+def test_rejected_subtree_control_write_names_file_and_value(tree):
     layout = tree.v2()
     tree.refuse["cgroup.subtree_control"] = 13
     with pytest.raises(CgroupError, match=r"unified/cgroup.subtree_control: '\+cpu': Permission"):
@@ -158,14 +158,14 @@ def test_what_the_kernel_refuses_names_file_and_value(tree):
 # ---- The end ------------------------------------------------------------------------------
 
 
-def test_nothing_is_left_at_the_end(tree):
+def test_remove_deletes_all_of_the_agents_cgroups(tree):
     layout = tree.v1()
     layout.make()
     layout.remove()
     assert tree.groups() == []
 
 
-def test_what_other_agents_have_stays(tree):
+def test_remove_keeps_the_cgroups_of_other_agents(tree):
     mine, others = tree.v1(), tree.v1(agent_id="agent-S01")
     mine.make()
     others.make()
@@ -174,7 +174,7 @@ def test_what_other_agents_have_stays(tree):
     assert others.hierarchies["cpu"].agent.exists()
 
 
-def test_containers_that_go_on_keep_their_groups(tree):
+def test_remove_keeps_the_cgroups_of_running_containers(tree):
     layout = tree.v1()
     layout.make()
     running = layout.hierarchies["cpu"].agent.child("c1")

@@ -1,4 +1,4 @@
-"""What the kernel says of mounts and groups, from hosts and containers of several kinds."""
+"""Parsing of mountinfo and /proc/self/cgroup from several kinds of hosts and containers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ DOCKER_V1 = """\
 """
 
 
-def test_controllers_that_are_mounted_together_are_found_each():
+def test_co_mounted_controllers_are_all_detected():
     cpu, memory, systemd, unified = mounts_of(HYBRID)
     assert cpu == Mount(1, "/sys/fs/cgroup/cpu,cpuacct", "/", True, frozenset({"cpu", "cpuacct"}))
     assert memory.controllers == {"memory"}
@@ -28,23 +28,23 @@ def test_controllers_that_are_mounted_together_are_found_each():
     assert (unified.version, unified.controllers) == (2, frozenset())
 
 
-def test_the_group_of_a_process_is_found_by_controller():
+def test_own_cgroup_is_parsed_per_controller():
     found = own_groups("4:memory:/a b/c:d\n1:cpu,cpuacct:/\n0::/x (deleted)\nodd\n:::\n")
     assert found == {"memory": "/a b/c:d", "cpu": "/", "cpuacct": "/", "": "/x"}
 
 
-def test_a_mount_that_can_be_written_is_preferred_and_blanks_are_read_right():
+def test_writable_mount_is_preferred_and_escaped_spaces_are_decoded():
     chosen = choose_mounts(mounts_of(DOCKER_V1), {"memory": "/docker/abc"})
     assert chosen["memory"].point == "/opt/my groups/memory"
 
 
-def test_a_mount_at_the_usual_place_is_preferred():
+def test_mount_under_sys_fs_cgroup_is_preferred():
     other = HYBRID.replace("/sys/fs/cgroup/", "/host/")
     for text in (HYBRID + other, other + HYBRID):
         assert choose_mounts(mounts_of(text), {})["memory"].point == "/sys/fs/cgroup/memory"
 
 
-def test_a_mount_over_another_one_is_the_one_that_counts():
+def test_later_mount_on_the_same_point_shadows_the_earlier_one():
     text = V2 + V2.replace(" / /sys", " /below /sys")
     assert choose_mounts(mounts_of(text), {"": "/elsewhere"})[""].root == "/below"
 
@@ -62,5 +62,5 @@ def test_a_mount_over_another_one_is_the_one_that_counts():
         ("/", None, None),
     ],
 )
-def test_ones_own_group_is_found_beneath_a_mount(root, own, found):
+def test_own_cgroup_is_resolved_relative_to_the_mount_root(root, own, found):
     assert Mount(2, "/sys/fs/cgroup", root, True).group_of(own) == found

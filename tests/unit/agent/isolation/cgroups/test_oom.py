@@ -1,4 +1,4 @@
-"""The thread that waits for the kernel, with descriptors of our own."""
+"""The thread that waits for OOM notifications, driven by test descriptors."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ WITHIN_S = 10
 
 
 class Looks:
-    """Keeps what was looked at, and answers as told."""
+    """A check callback that records its calls and returns scripted results."""
 
     def __init__(self) -> None:
         self.seen: queue.Queue[tuple[str, bool]] = queue.Queue()
@@ -49,7 +49,7 @@ def notice() -> tuple[EventSource, int]:
     return EventSource(fd, select.EPOLLIN, counter=True), fd
 
 
-def test_what_the_kernel_tells_is_looked_at_once(watch, looks):
+def test_each_kernel_notification_triggers_one_check(watch, looks):
     one, fd = notice()
     other, _ = notice()
     watch.add("c1", one)
@@ -61,7 +61,7 @@ def test_what_the_kernel_tells_is_looked_at_once(watch, looks):
     assert looks.seen.empty()
 
 
-def test_it_is_looked_at_again_when_that_is_wanted(watch, looks):
+def test_check_is_repeated_after_the_delay_it_returns(watch, looks):
     one, fd = notice()
     watch.add("c1", one)
     looks.answers = [0.001, 0.001, None]
@@ -69,13 +69,13 @@ def test_it_is_looked_at_again_when_that_is_wanted(watch, looks):
     assert [looks.next() for _ in range(3)] == [("c1", True), ("c1", False), ("c1", False)]
 
 
-def test_one_can_ask_for_a_look(watch, looks):
+def test_check_soon_triggers_a_check_without_a_notification(watch, looks):
     watch.add("c1", notice()[0])
     watch.check_soon("c1")
     assert looks.next() == ("c1", True)
 
 
-def test_a_look_that_fails_harms_no_other(watch, looks):
+def test_exception_in_a_check_does_not_stop_later_checks(watch, looks):
     one, fd = notice()
     watch.add("c1", one)
     looks.answers = [RuntimeError("odd")]
@@ -85,7 +85,7 @@ def test_a_look_that_fails_harms_no_other(watch, looks):
     assert looks.next() == ("c1", True)
 
 
-def test_what_is_removed_is_closed_and_may_be_removed_again(watch, looks):
+def test_remove_closes_the_descriptor_and_is_idempotent(watch, looks):
     one, fd = notice()
     watch.add("c1", one)
     watch.remove("c1")
@@ -94,8 +94,9 @@ def test_what_is_removed_is_closed_and_may_be_removed_again(watch, looks):
         os.fstat(fd)
 
 
-def test_a_group_that_is_gone_is_watched_no_more(watch, looks):
-    # A pipe whose other end is closed shows for ever; as the counter it is none, reading fails.
+def test_unreadable_event_source_is_dropped_and_closed(watch, looks):
+    # A pipe whose other end is closed stays ready forever. It is not a counter, so reading it
+    # fails.
     reading, writing = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
     watch.add("c1", EventSource(reading, select.EPOLLIN, counter=False))
     os.write(writing, b"x")
@@ -105,5 +106,5 @@ def test_a_group_that_is_gone_is_watched_no_more(watch, looks):
         os.fstat(reading)
 
 
-def test_to_close_what_never_began_is_fine(looks):
+def test_closing_an_unstarted_watch_is_a_no_op(looks):
     OomWatch(looks).close()

@@ -1,4 +1,4 @@
-"""The kernel's figures."""
+"""Parsing of the kernel's cgroup statistics."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ from agent.isolation.cgroups.stat_parsing import (
         ("9" * 30, None),
     ],
 )
-def test_one_number(text, value):
+def test_number_parses_plain_integers_and_maps_unlimited_or_junk_to_none(text, value):
     assert number(text) == value
 
 
-def test_lines_that_are_odd_are_left_out():
+def test_malformed_stat_lines_are_skipped():
     assert parse_keyed("a 1\nb\n\nc x\n d  2 \n") == {"a": 1, "d": 2}
     assert parse_keyed(None) == {}
     assert io_stat("8:0 rbytes=1 odd wbytes=x\n8:1 rbytes=2\nalone\n") == {"rbytes": 3}
@@ -50,10 +50,10 @@ def test_lines_that_are_odd_are_left_out():
         ("0-99999", set()),
     ],
 )
-def test_lists_of_processors(text, cpus):
+def test_cpu_list_parses_ranges_and_ignores_invalid_ones(text, cpus):
     assert cpu_list(text) == cpus
 
 
-def test_text_of_processors():
+def test_cpu_text_collapses_consecutive_cpus_into_ranges():
     assert cpu_text([7, 0, 1, 2, 4]) == "0-2,4,7"
     assert cpu_text([]) == ""

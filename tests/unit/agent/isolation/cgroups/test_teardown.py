@@ -1,4 +1,4 @@
-"""The complete kill, and the removal of what is still in use for a moment."""
+"""Killing all processes of a cgroup, and removing cgroups that are briefly busy."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def ending(tree, timeout_s: float = 1) -> CgroupKiller:
     return CgroupKiller(tree.version, tree.kill, timeout_s)
 
 
-def test_all_that_is_in_it_and_beneath_it_is_killed(tree):
+def test_end_kills_all_processes_in_the_cgroup_and_its_children(tree):
     group = group_of(tree, 7, 8)
     below = group.child("own")
     below.make()
@@ -43,7 +43,7 @@ def test_all_that_is_in_it_and_beneath_it_is_killed(tree):
     assert sorted(tree.killed) == [7, 8, 9]
 
 
-def test_v1_freezes_before_it_kills_and_thaws_after(tree):
+def test_v1_kills_under_the_freezer_and_v2_uses_cgroup_kill(tree):
     group = group_of(tree, 7)
     tree.writes.clear()
     ending(tree).end(group)
@@ -53,7 +53,7 @@ def test_v1_freezes_before_it_kills_and_thaws_after(tree):
         assert tree.writes == [("cgroup.kill", "1")]
 
 
-def test_a_v2_kernel_without_cgroup_kill_is_served_as_v1_is(tree):
+def test_v2_without_cgroup_kill_falls_back_to_the_freezer(tree):
     if tree.version == 1:
         return
     group = group_of(tree, 7)
@@ -62,7 +62,7 @@ def test_a_v2_kernel_without_cgroup_kill_is_served_as_v1_is(tree):
     assert [value for name, value in tree.writes if name == "cgroup.freeze"] == ["1", "0"]
 
 
-def test_nothing_is_frozen_where_nobody_is_or_nothing_ever_was(tree):
+def test_empty_or_missing_cgroup_is_not_frozen(tree):
     group = group_of(tree)
     tree.writes.clear()
     assert ending(tree).end(group) == 0
@@ -70,14 +70,14 @@ def test_nothing_is_frozen_where_nobody_is_or_nothing_ever_was(tree):
     assert tree.writes == []
 
 
-def test_what_does_not_die_is_an_error_that_names_it(tree):
+def test_unkillable_process_raises_an_error_naming_its_pid(tree):
     group = group_of(tree, 7)
     tree.immortal.add(7)
     with pytest.raises(Unavailable, match=r"1 processes of .*/c1 did not exit: 7"):
         ending(tree, timeout_s=0).end(group)
 
 
-def test_pause_and_resume(tree):
+def test_freeze_and_thaw_work_and_freezing_a_missing_cgroup_returns_false(tree):
     group = group_of(tree, 7)
     held = ending(tree)
     assert held.freeze(group)
@@ -87,14 +87,14 @@ def test_pause_and_resume(tree):
     assert not held.freeze(group.child("never"))
 
 
-def test_a_group_in_use_for_a_moment_is_removed_after_it(tree):
+def test_removal_of_a_briefly_busy_cgroup_is_retried(tree):
     group = group_of(tree)
     tree.busy["c1"] = 3
     remove(group)
     assert not group.exists()
 
 
-def test_a_group_that_stays_in_use_is_an_error_and_the_next_try_succeeds(tree):
+def test_removing_a_busy_cgroup_raises_and_succeeds_once_it_is_empty(tree):
     group = group_of(tree, 7)
     with pytest.raises(Unavailable, match=r"/c1 is in use"):
         remove(group, timeout_s=0)
@@ -103,7 +103,7 @@ def test_a_group_that_stays_in_use_is_an_error_and_the_next_try_succeeds(tree):
     assert not group.exists()
 
 
-def test_groups_of_the_tasks_own_are_removed_with_it(tree):
+def test_remove_also_deletes_child_cgroups(tree):
     group = group_of(tree)
     group.child("own").make()
     group.child("own", "more").make()
@@ -111,5 +111,5 @@ def test_groups_of_the_tasks_own_are_removed_with_it(tree):
     assert not group.exists()
 
 
-def test_to_remove_what_is_not_there_is_fine(tree):
+def test_removing_a_missing_cgroup_is_a_no_op(tree):
     remove(group_of(tree).child("never"))

@@ -1,4 +1,4 @@
-"""Options of the sub-commands: ours and Hadoop's, in any order; flags of the tracker."""
+"""Subcommand options, both mesos-py's and Hadoop's in any order, and the tracker's flags."""
 
 import subprocess
 import sys
@@ -15,20 +15,20 @@ from mesos_py.config.flags import load
 from mesos_py.errors import InvalidValue
 
 
-def test_ours_have_two_dashes_and_the_rest_is_hadoops():
+def test_split_args_separates_double_dash_options_from_hadoop_options():
     words = "-input in --local 2 -mapper cat --quiet -output out --tracker=http://t:1"
     ours, hadoops = split_args(words.split())
     assert ours == ["--local", "2", "--quiet", "--tracker=http://t:1"]
     assert hadoops == ["-input", "in", "-mapper", "cat", "-output", "out"]
 
 
-def test_what_looks_like_ours_as_a_value_of_hadoops_is_a_value():
+def test_double_dash_word_after_a_hadoop_option_is_its_value():
     ours, hadoops = split_args(["-cmdenv", "--local=1", "-mapper", "--quiet"])
     assert ours == []
     assert hadoops == ["-cmdenv", "--local=1", "-mapper", "--quiet"]
 
 
-def test_letters_of_hadoops_options_are_not_ours():
+def test_hadoop_options_are_not_mistaken_for_short_options():
     assert split_args(["-archives", "a", "-help"]) == ([], ["-archives", "a", "-help"])
 
 
@@ -36,14 +36,14 @@ def run(*words):
     return CliRunner().invoke(command, list(words))
 
 
-def test_help_shows_both_kinds():
+def test_run_help_lists_native_and_hadoop_options():
     found = run("run", "--help")
     assert found.exit_code == 0
     assert "--local" in found.output
     assert "-numReduceTasks N" in found.output
 
 
-def test_info_shows_properties():
+def test_info_option_lists_job_properties():
     found = run("run", "-info")
     assert found.exit_code == 0
     assert "mapreduce.map.maxattempts" in found.output
@@ -62,7 +62,7 @@ def test_wrong_options_are_refused_before_anything_runs(words):
     assert isinstance(found.exception, InvalidValue)
 
 
-def test_an_unknown_sub_command_names_the_nearest():
+def test_unknown_subcommand_suggests_the_closest_match():
     found = run("statu")
     assert found.exit_code == 2
     assert "did you mean 'status'?" in found.output
@@ -83,7 +83,7 @@ def flags(**given):
     return load(TrackerFlags, ENV_PREFIX, command_line={"master": "m:1", "state": "/s", **given})
 
 
-def test_flags_become_what_a_tracker_is_given():
+def test_tracker_flags_are_converted_to_tracker_options():
     found = options_of(flags(order="fifo", worker_resources="cpus:0.5;mem:64", idle="2m"))
     assert (found.master, found.state, found.order) == ("m:1", "/s", "fifo")
     assert found.worker_needs == Resources.of(cpus=0.5, mem=64)
@@ -102,7 +102,7 @@ def test_flags_become_what_a_tracker_is_given():
         {"state": ""},
     ],
 )
-def test_bad_flags_are_refused_by_their_names(given):
+def test_invalid_tracker_flag_is_rejected_by_name(given):
     with pytest.raises(InvalidValue) as caught:
         flags(**given)
     assert caught.value.field == next(iter(given)).replace("_", "-")
@@ -114,14 +114,14 @@ def test_too_many_min_slots_are_rejected():
     assert (caught.value.field, caught.value.value) == ("--min-slots", 1000001)
 
 
-def test_a_python_by_a_relative_path_is_refused():
+def test_relative_worker_python_path_is_rejected():
     with pytest.raises(InvalidValue) as caught:
         options_of(flags(worker_python="bin/python"))
     assert caught.value.field == "--worker-python"
 
 
-def test_without_its_extra_it_says_what_brings_it():
-    # None in sys.modules: not to be found.
+def test_missing_mapreduce_extra_gives_an_install_hint():
+    # None in sys.modules makes the import fail.
     script = "import sys; sys.modules['msgspec'] = None; from mesos_py.cli.main import main; main()"
     ended = subprocess.run(
         [sys.executable, "-c", script, "mapreduce", "run"], capture_output=True, text=True
@@ -130,6 +130,6 @@ def test_without_its_extra_it_says_what_brings_it():
     assert "msgspec is not installed: pip install 'mesos-py[mapreduce]'" in ended.stderr
 
 
-def test_cluster_properties_are_reported_for_a_local_run():
+def test_local_run_warns_that_cluster_properties_have_no_effect():
     words = "run --local 1 -D mesos.slots=2 -input missing -output o -mapper cat"
     assert "mesos.slots has no effect with --local" in run(*words.split()).stderr

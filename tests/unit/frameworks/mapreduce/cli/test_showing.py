@@ -1,4 +1,4 @@
-"""Jobs and tasks as people see them: lines while they run, tables, the end."""
+"""Display of jobs and tasks: progress lines, tables and the final summary."""
 
 import pytest
 
@@ -71,7 +71,7 @@ def lines_of(capsys):
     return capsys.readouterr().err.splitlines()
 
 
-def test_lines_come_when_something_has_changed_but_not_all_the_time(capsys):
+def test_progress_lines_are_printed_on_change_and_rate_limited(capsys):
     now = [0.0]
     shown = display.LineDisplay(lambda: now[0])
     for at, done in ((10.0, 12), (11.0, 13), (16.0, 13), (30.0, 13)):
@@ -83,7 +83,7 @@ def test_lines_come_when_something_has_changed_but_not_all_the_time(capsys):
     assert "13 of 40" in output[1]
 
 
-def test_a_failed_attempt_is_said_once_with_its_host(capsys):
+def test_failed_attempt_is_printed_once_with_its_host(capsys):
     shown = display.LineDisplay(lambda: 0.0)
     failed = [task("running", attempt(state="failed", failure=FAILURE), attempt(1))]
     shown.update(view(), failed)
@@ -94,14 +94,14 @@ def test_a_failed_attempt_is_said_once_with_its_host(capsys):
     ]
 
 
-def test_what_it_waits_for_is_said_when_it_changes(capsys):
+def test_unchanged_waiting_reason_is_printed_only_once(capsys):
     shown = display.LineDisplay(lambda: 0.0)
     for _ in range(3):
         shown.update(view(waiting_for="needs 8192 MB, largest offer seen 4096 MB"), ())
     assert sum("needs 8192 MB" in line for line in lines_of(capsys)) == 1
 
 
-def test_the_end_of_a_failed_job_begins_with_what_the_program_said(capsys):
+def test_failed_job_summary_starts_with_the_programs_error_output(capsys):
     cause = attempt(state="failed", failure=FAILURE)
     sibling = attempt(1, state="killed", why=f"stopped since {cause.attempt} had failed")
     display.QuietDisplay().end(
@@ -120,7 +120,7 @@ def test_the_end_of_a_failed_job_begins_with_what_the_program_said(capsys):
     ]
 
 
-def test_the_end_of_a_good_job_has_the_output_and_counters():
+def test_successful_job_summary_has_the_output_path_and_counters():
     counters = {
         "org.apache.hadoop.mapreduce.TaskCounter": {"MAP_INPUT_RECORDS": 5000},
         "mine": {"b": 2, "a": 1},
@@ -130,7 +130,7 @@ def test_the_end_of_a_good_job_has_the_output_and_counters():
     assert output[1:5] == ["Counters:", "  mine", "    a=1", "    b=2"]
 
 
-def test_a_terminal_gets_bars_that_go_away(capsys, monkeypatch):
+def test_progress_bar_display_runs_without_errors(capsys, monkeypatch):
     monkeypatch.setenv("TERM", "xterm")
     monkeypatch.setenv("COLUMNS", "120")
     for name in ("FORCE_COLOR", "TTY_COMPATIBLE", "TTY_INTERACTIVE"):
@@ -161,11 +161,11 @@ def test_a_terminal_gets_bars_that_go_away(capsys, monkeypatch):
         (PhaseView(total=4, done=4, attempts_failed=1), "4 of 4 done, 1 attempt failed"),
     ],
 )
-def test_words_beside_a_bar(phase, words):
+def test_bar_label_summarizes_task_counts_and_time_left(phase, words):
     assert display.format_bar_label(view(), phase) == words
 
 
-def test_a_rate_is_of_the_time_in_which_records_came():
+def test_record_rate_is_records_per_elapsed_second():
     rate = display.Rate("MAP_INPUT_RECORDS")
     group = "org.apache.hadoop.mapreduce.TaskCounter"
     assert rate.format(view(), 100.0) == ""
@@ -176,7 +176,7 @@ def test_a_rate_is_of_the_time_in_which_records_came():
 # ---- Tables ----------------------------------------------------------------------------------
 
 
-def test_a_task_is_shown_by_the_attempt_that_counts():
+def test_task_row_shows_the_current_attempt_and_the_last_failure():
     row = rows.task_row(
         task("running", attempt(state="failed", failure=FAILURE), attempt(1)), 105.0
     )
@@ -186,19 +186,19 @@ def test_a_task_is_shown_by_the_attempt_that_counts():
     assert (done["done"], done["time"], done["note"]) == ("100%", "8.0s", "")
 
 
-def test_a_task_that_nobody_has_begun_has_no_host():
+def test_row_of_an_unstarted_task_has_no_host():
     row = rows.task_row(task("waiting"), 105.0)
     assert (row["host"], row["attempts"], row["time"]) == ("", 0, "")
 
 
-def test_tasks_of_note_come_first():
+def test_tasks_are_sorted_failed_first_and_done_last():
     found = status.sort_by_state(
         [task("done"), task("waiting", number=1), task("failed", number=2)]
     )
     assert [each.state for each in found] == ["failed", "waiting", "done"]
 
 
-def test_a_job_as_a_whole(capsys):
+def test_job_status_shows_name_locality_waiting_reason_and_tasks(capsys):
     maps = PhaseView(total=4, done=4, on_host=3, on_rack=0, elsewhere=1, progress=1.0)
     status.show_job(view(maps=maps, waiting_for="no offers"), [task("done", attempt())], 105.0)
     shown = capsys.readouterr().out
@@ -208,14 +208,14 @@ def test_a_job_as_a_whole(capsys):
     assert "map 0" in shown
 
 
-def test_a_job_in_a_list():
+def test_job_row_shows_map_progress_first_error_line_and_age():
     row = rows.job_row(view("failed", why="exit code 1\nmore"), 130.0)
     assert (row["map_words"], row["note"], row["age"]) == ("12/40", "exit code 1", "30s")
     assert rows.job_json(view())["maps"]["total"] == 40
 
 
-def test_an_output_that_cannot_be_written_is_no_secret(capsys):
-    """What, why, since when, how often, when next: in the table, the status and while it runs."""
+def test_output_commit_trouble_is_shown_in_list_status_and_progress(capsys):
+    """Show the action, cause, start time, number of tries and next retry in each display."""
     trouble = Trouble(
         what="committing the job",
         why="OSError: away",

@@ -1,4 +1,4 @@
-"""The client with a tracker of its own, which may end before its jobs do."""
+"""The client with an embedded tracker, which may stop before its jobs end."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ AGENTS = {"a1": Resources.of(cpus=4, mem=4096)}
 
 
 @pytest.mark.parametrize("end", ["the master", "its state"])
-def test_who_waits_for_a_tracker_that_has_ended_is_told_why(
+def test_waiting_client_gets_an_error_when_the_embedded_tracker_stops(
     tmp_path: Path, end: str, monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(journal, "PAUSES", ())
@@ -61,7 +61,7 @@ def test_who_waits_for_a_tracker_that_has_ended_is_told_why(
                 client.kill(JOB, "the client was interrupted")
         finally:
             client.close()
-        # What is not over may be gone on with.
+        # The state is kept so that unfinished jobs can be resumed.
         assert state.exists()
 
 
@@ -99,7 +99,9 @@ def test_failed_resume_keeps_the_job_and_its_framework(tmp_path: Path, error: ty
             assert client.view(JOB).state in ("waiting", "running")
 
 
-def test_failed_start_up_removes_a_new_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+def test_failed_start_up_removes_a_newly_created_state_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
     fail_start_up(monkeypatch, RuntimeError)
     with FakeWorkers(AGENTS, lambda work: None) as cluster, pytest.raises(RuntimeError):
         EmbeddedClient(Target(master=cluster.address), str(tmp_path / "state"), temporary=True)

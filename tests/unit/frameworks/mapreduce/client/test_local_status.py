@@ -1,4 +1,4 @@
-"""A job in this process is shown as a tracker shows its own."""
+"""The status of an in-process job, in the same form as a tracker reports it."""
 
 from frameworks.mapreduce.client import report
 from frameworks.mapreduce.client.local_status import LocalStatus, sum_counters
@@ -31,7 +31,7 @@ def book():
 FAILURE = Failure(blame="program", message="exit code 1", details="Traceback", where="in:0+5")
 
 
-def test_nothing_has_started():
+def test_new_job_has_all_maps_waiting_and_zero_progress():
     view = book().view()
     assert (view.state, view.maps.total, view.maps.waiting, view.reduces.total) == (
         "running",
@@ -42,7 +42,7 @@ def test_nothing_has_started():
     assert view.maps.progress == 0.0
 
 
-def test_progress_is_the_mean_of_tasks_and_counters_are_of_done_and_running():
+def test_progress_averages_tasks_and_counters_sum_done_and_running_ones():
     made = book()
     made.started(attempt("m", 0), 11.0)
     made.started(attempt("m", 1), 11.0)
@@ -65,7 +65,7 @@ def test_a_failed_attempt_counts_and_the_task_waits_again():
     assert made.tasks()[0].failures == 1
 
 
-def test_the_cause_is_kept_apart_from_what_was_stopped_because_of_it():
+def test_failure_report_separates_the_cause_from_attempts_killed_by_it():
     made = book()
     for number in (0, 1):
         made.started(attempt("m", number), 11.0)
@@ -82,7 +82,7 @@ def test_the_cause_is_kept_apart_from_what_was_stopped_because_of_it():
     assert lines[-1] == f"  killed as a result: {attempt('m', 1)}"
 
 
-def test_success_has_the_counters_of_the_outcome():
+def test_succeeded_job_shows_the_final_counters():
     made = book()
     made.started(attempt("r", 0), 11.0)
     made.ended(attempt("r", 0), ReduceDone(part=1, counters={"g": {"n": 1}}), 12.0)
@@ -93,7 +93,7 @@ def test_success_has_the_counters_of_the_outcome():
     assert view.failure is None
 
 
-def test_a_killed_job_has_killed_attempts():
+def test_killing_a_job_marks_its_running_attempts_as_killed():
     made = book()
     made.started(attempt("m", 0), 11.0)
     made.finished("killed", 12.0, why="by hand")
@@ -101,14 +101,14 @@ def test_a_killed_job_has_killed_attempts():
     assert made.tasks()[0].attempts[0].state == "killed"
 
 
-def test_an_attempt_that_nobody_started_is_ignored():
+def test_events_for_an_unstarted_attempt_are_ignored():
     made = book()
     made.moved(attempt("m", 0), AttemptReport(progress=1.0))
     made.ended(attempt("m", 0), FAILURE, 12.0)
     assert made.view().maps.attempts_failed == 0
 
 
-def test_a_job_without_maps_is_done_with_them():
+def test_sum_counters_adds_values_per_group_and_name():
     made = book()
     made.planned(0, 0)
     assert sum_counters({"a": {"x": 1}}, {"a": {"x": 1, "y": 2}}) == {"a": {"x": 2, "y": 2}}

@@ -1,4 +1,4 @@
-"""Hadoop Streaming's options, as people and mrjob give them."""
+"""Parsing of Hadoop Streaming options as users and mrjob pass them."""
 
 import pytest
 
@@ -15,34 +15,34 @@ def refused(*words, with_needed=True):
     return caught.value
 
 
-def test_the_least_that_is_needed():
+def test_minimal_options_default_to_one_identity_reducer():
     found = parse(NEEDED)
     assert found.inputs == ["in"]
     assert (found.output, found.mapper) == ("out", "cat")
-    # Without a reducer what maps wrote goes through as it is, sorted.
+    # Without a reducer, the map output is passed through sorted.
     assert (found.reducer, found.reduces) == ("cat", 1)
     assert found.partitioner == "hash"
 
 
-def test_options_come_in_any_order_with_one_dash_or_two():
+def test_options_are_accepted_in_any_order_with_one_dash_or_two():
     words = "-reducer wc --numReduceTasks 3 -output o -D mapreduce.job.name=n -mapper m -input i"
     found = parse(words.split())
     assert (found.reducer, found.reduces, found.mapper) == ("wc", 3, "m")
     assert found.conf["mapreduce.job.name"] == "n"
 
 
-def test_empty_parts_may_be_unwanted():
+def test_lazy_output_is_off_unless_requested():
     assert not parse(NEEDED).lazy_output
     assert parse([*NEEDED, "-lazyOutput"]).lazy_output
 
 
-def test_inputs_repeat_and_part_at_commas_but_not_in_braces():
+def test_inputs_accumulate_and_split_at_commas_outside_braces():
     found = parse([*NEEDED, "-input", "a,b{c,d}/*,", "-input", "e"])
     assert found.inputs == ["in", "a", "b{c,d}/*", "e"]
 
 
 @pytest.mark.parametrize("missing", ["-input", "-output", "-mapper"])
-def test_what_is_missing_is_named(missing):
+def test_missing_required_option_is_named(missing):
     at = NEEDED.index(missing)
     error = refused(*NEEDED[:at], *NEEDED[at + 2 :], with_needed=False)
     assert error.field == missing
@@ -57,22 +57,22 @@ def test_what_is_missing_is_named(missing):
         ["-jobconf", "mapred.reduce.tasks=0"],
     ],
 )
-def test_without_reduces_there_is_no_reducer_nor_combiner(words):
+def test_zero_reduces_disable_the_reducer_and_combiner(words):
     found = parse([*NEEDED, *words])
     assert (found.reducer, found.combiner, found.reduces) == (None, None, 0)
     assert found.conf["mapreduce.job.reduces"] == "0"
 
 
-def test_the_option_for_reduces_wins_over_the_property():
+def test_num_reduce_tasks_option_overrides_the_property():
     assert parse([*NEEDED, "-numReduceTasks", "4", "-D", "mapred.reduce.tasks=2"]).reduces == 4
 
 
-def test_of_a_property_given_twice_the_last_counts_by_either_name():
+def test_last_value_of_a_property_wins_under_its_old_or_new_name():
     found = parse([*NEEDED, "-D", "mapred.reduce.tasks=2", "-D", "mapreduce.job.reduces=5"])
     assert found.reduces == 5
 
 
-def test_properties_in_one_word_with_equals_in_values_and_of_others():
+def test_attached_custom_and_empty_properties_are_parsed():
     found = parse([*NEEDED, "-Dmy.own=a=b", "-D", "empty="])
     assert found.conf["my.own"] == "a=b"
     assert found.conf["empty"] == ""
@@ -85,11 +85,11 @@ def test_a_property_with_a_bad_value_is_refused():
 
 
 @pytest.mark.parametrize("word", ["noequals", "=value"])
-def test_properties_must_have_a_name_and_a_value(word):
+def test_property_without_a_name_or_equals_sign_is_rejected(word):
     assert refused("-D", word).field == "-D"
 
 
-def test_files_archives_and_their_names():
+def test_file_and_archive_options_are_parsed_with_their_link_names():
     found = parse(
         [
             *NEEDED,
@@ -118,16 +118,16 @@ def test_two_files_of_one_name_are_refused_naming_both():
     assert "b/m.py" in str(error)
 
 
-def test_the_same_file_twice_is_one():
+def test_same_file_given_twice_is_shipped_once():
     assert len(parse([*NEEDED, "-file", "a/m.py", "-file", "a/m.py"]).shipped) == 1
 
 
 @pytest.mark.parametrize("text", ["a#", "a#b/c", "#b"])
-def test_bad_names_after_the_mark_are_refused(text):
+def test_invalid_link_name_fragment_is_rejected(text):
     assert refused("-files", text).value == text
 
 
-def test_variables_need_a_name_and_a_value():
+def test_cmdenv_requires_a_valid_name_and_an_equals_sign():
     found = parse([*NEEDED, "-cmdenv", "A=b=c", "-cmdenv", "EMPTY="])
     assert found.env == {"A": "b=c", "EMPTY": ""}
     assert refused("-cmdenv", "1A=b").field == "-cmdenv"
@@ -143,18 +143,18 @@ def test_variables_need_a_name_and_a_value():
         ("org.apache.hadoop.mapred.lib.HashPartitioner", "hash"),
     ],
 )
-def test_partitioners_by_class_and_short_name(text, kind):
+def test_partitioner_is_accepted_by_class_or_short_name(text, kind):
     assert parse([*NEEDED, "-partitioner", text]).partitioner == kind
     assert parse([*NEEDED, "-D", f"mapred.partitioner.class={text}"]).partitioner == kind
 
 
-def test_other_partitioners_and_formats_are_refused_with_what_there_is():
+def test_unsupported_partitioner_or_format_lists_the_supported_ones():
     assert "KeyFieldBasedPartitioner" in refused("-partitioner", "a.b.TotalOrder").reason
     assert "TextInputFormat" in refused("-inputformat", "SequenceFileInputFormat").reason
     assert "TextOutputFormat" in refused("-outputformat", "NullOutputFormat").reason
 
 
-def test_formats_by_class_and_short_name():
+def test_formats_are_accepted_by_class_or_short_name():
     found = parse([*NEEDED, "-inputformat", "org.apache.hadoop.mapred.TextInputFormat"])
     assert found.input_format == "text"
     assert parse([*NEEDED, "-outputformat", "TextOutputFormat"]).output_format == "text"
@@ -168,23 +168,23 @@ def test_java_classes_as_programs_are_refused():
     assert refused("-combiner", "aggregate").field == "-combiner"
 
 
-def test_programs_with_dots_and_capitals_are_programs():
+def test_command_with_dots_and_capitals_is_not_mistaken_for_a_java_class():
     assert parse([*NEEDED, "-reducer", "./my.Reducer arg"]).reducer == "./my.Reducer arg"
 
 
 @pytest.mark.parametrize("name", sorted(streaming_options.REFUSED))
-def test_options_of_hadoop_that_we_do_not_have_say_why(name):
+def test_unsupported_hadoop_option_is_rejected_as_not_supported(name):
     error = refused(name, "value")
     assert error.field == name
     assert "not supported" in error.reason
 
 
-def test_unknown_options_name_the_nearest():
+def test_unknown_option_suggests_the_closest_match():
     assert "did you mean -mapper" in refused("-maper", "x").reason
     assert "did you mean -numReduceTasks" in refused("-numreducetasks", "1").reason
 
 
-def test_a_stray_word_is_refused():
+def test_unexpected_positional_argument_is_rejected():
     assert refused("stray").value == "stray"
 
 
@@ -192,11 +192,11 @@ def test_an_option_without_its_value_is_refused():
     assert refused("-reducer").field == "-reducer"
 
 
-def test_an_option_for_one_value_given_twice_is_refused():
+def test_single_value_option_given_twice_is_rejected():
     assert refused("-mapper", "other").field == "-mapper"
 
 
-def test_help_lists_options_and_info_properties():
+def test_help_lists_options_and_info_lists_properties():
     with pytest.raises(HelpRequested) as caught:
         parse(["-help"])
     assert "-numReduceTasks N" in str(caught.value)
@@ -206,7 +206,7 @@ def test_help_lists_options_and_info_properties():
     assert "mapreduce.job.reduces" in str(caught.value)
 
 
-def test_the_shape_of_what_mrjob_gives():
+def test_typical_mrjob_command_line_is_parsed():
     words = [
         *("-files", "hdfs:///user/u/tmp/mrjob/k/files/wc.py#wc.py"),
         *("-archives", "hdfs:///user/u/tmp/mrjob/k/files/mrjob.zip#mrjob.zip"),

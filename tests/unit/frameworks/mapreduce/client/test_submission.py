@@ -1,4 +1,4 @@
-"""A job made of options: its record, and what is shipped with it."""
+"""Building a job spec from options, and shipping its files."""
 
 import tarfile
 from pathlib import Path
@@ -34,7 +34,7 @@ def refused(*words):
     return caught.value
 
 
-def test_paths_become_urls_that_mean_the_same_everywhere(here):
+def test_input_and_output_paths_become_absolute_urls(here):
     made, _ = job("-input", "/data/*.gz,memory://bucket/x")
     assert made.inputs == (f"file://{here}/in", "file:///data/*.gz", "memory://bucket/x")
     assert made.output == f"file://{here}/out"
@@ -47,11 +47,11 @@ def test_paths_become_urls_that_mean_the_same_everywhere(here):
         (["-D", "mapred.job.name=mine"], "mine"),
     ],
 )
-def test_a_job_has_a_name(here, words, name):
+def test_job_name_defaults_to_the_mapper_unless_set_by_property(here, words, name):
     assert job(*words)[0].name == name
 
 
-def test_a_job_is_called_after_its_script_rather_than_after_python(here):
+def test_default_job_name_is_the_script_not_the_interpreter(here):
     (here / "wc.py").touch()
     options = parse(["-input", "i", "-output", "o", "-mapper", "python3 wc.py x", "-file", "wc.py"])
     programs = submission.commands(options)
@@ -61,7 +61,7 @@ def test_a_job_is_called_after_its_script_rather_than_after_python(here):
     )
 
 
-def test_ids_are_of_the_form_of_all_ids_and_differ():
+def test_new_job_ids_are_valid_and_vary():
     made = {submission.new_job_id() for _ in range(50)}
     assert len(made) > 40
     for each in made:
@@ -79,7 +79,7 @@ def test_ids_are_of_the_form_of_all_ids_and_differ():
         ["-D", "stream.reduce.input.field.separator="],
     ],
 )
-def test_what_tasks_could_not_do_is_refused_before(here, words):
+def test_property_that_tasks_cannot_honor_is_rejected_at_submission(here, words):
     assert refused(*words).field.startswith(("mapreduce.", "stream."))
 
 
@@ -88,14 +88,14 @@ def test_a_command_with_an_open_quote_is_refused(here):
 
 
 @pytest.mark.parametrize("command", ["m.py arg", "./m.py"])
-def test_a_script_of_this_directory_that_is_not_shipped_is_refused(here, command):
+def test_local_script_that_is_not_shipped_is_rejected(here, command):
     (here / "m.py").touch()
     error = refused("-reducer", command)
     assert "-file" in error.reason
     assert job("-reducer", "m.py arg", "-file", "m.py")[0].reducer.command == "m.py arg"
 
 
-def test_programs_of_the_path_and_absolute_ones_are_taken_as_they_are(here):
+def test_path_and_absolute_commands_are_accepted_unchanged(here):
     (here / "cat").touch()
     made, _ = job("-reducer", "/usr/bin/env cat", "-combiner", "cat")
     assert made.reducer.command == "/usr/bin/env cat"
@@ -114,7 +114,7 @@ def read(url):
     return Path(url.removeprefix("file://")).read_bytes()
 
 
-def test_files_are_copied_and_may_be_run(here):
+def test_shipped_file_is_copied_to_staging_and_marked_executable(here):
     (here / "m.py").write_bytes(b"code")
     (one,) = shipped("-file", "m.py")
     assert (one.name, one.archive, one.executable) == ("m.py", False, True)
@@ -123,7 +123,7 @@ def test_files_are_copied_and_may_be_run(here):
     assert one.url.startswith(f"file://{here}/stage/files/")
 
 
-def test_two_files_of_one_name_at_their_sources_stay_apart(here):
+def test_shipped_files_with_the_same_basename_do_not_collide(here):
     for number in ("1", "2"):
         (here / number).mkdir()
         (here / number / "f").write_text(number)
@@ -132,14 +132,14 @@ def test_two_files_of_one_name_at_their_sources_stay_apart(here):
     assert (read(one.url), read(other.url)) == (b"1", b"2")
 
 
-def test_an_archive_keeps_its_extension(here):
+def test_shipped_archive_keeps_its_extension(here):
     (here / "x.tar.gz").write_bytes(b"...")
     (one,) = shipped("-archives", "x.tar.gz#data")
     assert (one.name, one.archive) == ("data", True)
     assert one.url.endswith("/x.tar.gz")
 
 
-def test_a_directory_is_packed(here):
+def test_shipped_directory_is_packed_as_a_tar_archive(here):
     (here / "lib" / "sub").mkdir(parents=True)
     (here / "lib" / "sub" / "f").write_bytes(b"deep")
     (one,) = shipped("-file", "lib")
@@ -150,7 +150,7 @@ def test_a_directory_is_packed(here):
         assert member.read() == b"deep"
 
 
-def test_a_file_of_the_clusters_own_file_system_stays_where_it_is(here, monkeypatch):
+def test_file_on_the_cluster_file_system_is_not_copied(here, monkeypatch):
     monkeypatch.setenv("MESOS_PY_MAPREDUCE_FS", str(here / "dfs"))
     (here / "dfs").mkdir()
     (here / "dfs" / "m.py").write_bytes(b"code")
@@ -160,7 +160,7 @@ def test_a_file_of_the_clusters_own_file_system_stays_where_it_is(here, monkeypa
     assert not (here / "stage").exists()
 
 
-def test_a_file_that_is_not_there_is_named(here):
+def test_missing_file_to_ship_is_named_in_the_error(here):
     made, given = job("-file", "absent.py")
     with pytest.raises(NotFound) as caught:
         submission.ship(made, given)
@@ -168,7 +168,7 @@ def test_a_file_that_is_not_there_is_named(here):
     assert "absent.py" in caught.value.message
 
 
-def test_a_directory_is_no_archive(here):
+def test_directory_given_as_an_archive_is_rejected(here):
     (here / "d").mkdir()
     made, given = job("-archives", "d")
     with pytest.raises(InvalidValue) as caught:
@@ -176,7 +176,7 @@ def test_a_directory_is_no_archive(here):
     assert caught.value.field == "-archives"
 
 
-def test_a_staging_directory_that_cannot_be_written_is_named(here):
+def test_unwritable_staging_directory_gives_an_error_naming_the_file(here):
     (here / "m.py").touch()
     (here / "stage").write_text("in the way")
     made, given = job("-file", "m.py")
@@ -185,7 +185,7 @@ def test_a_staging_directory_that_cannot_be_written_is_named(here):
     assert "m.py: cannot be shipped to" in caught.value.message
 
 
-def test_what_was_shipped_can_be_removed_again(here):
+def test_remove_staging_deletes_shipped_files_and_is_idempotent(here):
     (here / "m.py").touch()
     made, given = job("-file", "m.py")
     submission.ship(made, given)
@@ -195,11 +195,11 @@ def test_what_was_shipped_can_be_removed_again(here):
 
 
 @pytest.mark.parametrize("text", ["\N{SUPERSCRIPT TWO}", "--5", "9" * 5000, "", "1.5"])
-def test_what_only_looks_like_a_whole_number_is_refused(here, text):
+def test_malformed_integer_property_is_rejected(here, text):
     assert "must be an integer" in refused("-D", f"mapreduce.job.maps={text}").message
 
 
-def test_a_comma_after_a_backslash_is_of_the_name(here):
+def test_escaped_comma_does_not_split_an_input_path(here):
     assert job("-input", r"a\,b,{c\},d}")[0].inputs[1:] == (
         rf"file://{here}/a\,b",
         rf"file://{here}/{{c\}},d}}",

@@ -1,4 +1,4 @@
-"""Staying with a job: until it ends, until it is to end, and while its tracker is away."""
+"""Watching a job until it ends, including interrupts and tracker outages."""
 
 import os
 import signal
@@ -27,7 +27,7 @@ def view(state, failed=0):
 
 
 class Job:
-    """Answers with `views`, the last one for good; an error among them is raised."""
+    """A job that returns `views` in order, repeats the last one and raises any error among them."""
 
     job_id = JOB
 
@@ -73,7 +73,7 @@ class RecordingDisplay(Display):
         return [call[1] for call in self.calls if call[0] == "note"]
 
 
-def test_it_ends_with_the_job():
+def test_watch_returns_the_final_view_when_the_job_ends():
     display = RecordingDisplay()
     found = watch(Job(view("running"), view("succeeded")), display, Interrupts())
     assert found is not None
@@ -82,7 +82,7 @@ def test_it_ends_with_the_job():
     assert display.calls[-1] == ("end", "succeeded", ("tasks",))
 
 
-def test_tasks_are_asked_for_only_when_more_attempts_have_failed():
+def test_tasks_are_fetched_only_after_new_failures_and_at_the_end():
     job = Job(view("running"), view("running", 1), view("running", 1), view("succeeded", 1))
     display = RecordingDisplay()
     watch(job, display, Interrupts())
@@ -90,7 +90,7 @@ def test_tasks_are_asked_for_only_when_more_attempts_have_failed():
     assert job.tasks_asked == 2
 
 
-def test_a_tracker_that_is_away_is_asked_until_it_answers():
+def test_unavailable_tracker_is_retried_until_it_responds():
     away = Unavailable("no answer")
     display = RecordingDisplay()
     found = watch(Job(away, away, view("succeeded")), display, Interrupts())
@@ -102,7 +102,7 @@ def test_a_tracker_that_is_away_is_asked_until_it_answers():
     ]
 
 
-def test_a_signal_kills_the_job_once_and_says_so():
+def test_first_signal_kills_the_job_once_and_prints_a_note():
     asked, display = Interrupts(), RecordingDisplay()
     asked.handle(signal.SIGINT, None)
     job = Job(view("running"), until_killed=True)
@@ -113,7 +113,7 @@ def test_a_signal_kills_the_job_once_and_says_so():
     assert f"SIGINT: killing {JOB}; repeat to exit without waiting" in display.notes()
 
 
-def test_a_second_signal_does_not_wait():
+def test_second_signal_returns_without_waiting_for_the_job():
     asked, display = Interrupts(), RecordingDisplay()
     asked.handle(signal.SIGINT, None)
     asked.handle(signal.SIGINT, None)
@@ -123,7 +123,7 @@ def test_a_second_signal_does_not_wait():
 
 
 class Closed(RecordingDisplay):
-    """A terminal that was closed."""
+    """A display on a closed terminal."""
 
     def note(self, *what):
         raise OSError(5, "Input/output error")
@@ -131,7 +131,7 @@ class Closed(RecordingDisplay):
     begin = update = end = note
 
 
-def test_a_job_is_killed_although_nobody_reads_that_it_is():
+def test_sighup_kills_the_job_even_if_the_terminal_is_closed():
     asked = Interrupts()
     asked.handle(signal.SIGHUP, None)
     job = Job(view("running"), until_killed=True)
@@ -141,7 +141,7 @@ def test_a_job_is_killed_although_nobody_reads_that_it_is():
     assert job.killed == ["interrupted by the user (SIGHUP)"]
 
 
-def test_signals_are_counted_inside_and_are_as_before_outside():
+def test_interrupts_records_signals_and_restores_the_handler():
     before = signal.getsignal(signal.SIGTERM)
     with interrupts() as asked:
         os.kill(os.getpid(), signal.SIGTERM)
@@ -150,7 +150,7 @@ def test_signals_are_counted_inside_and_are_as_before_outside():
     assert signal.getsignal(signal.SIGTERM) is before
 
 
-def test_who_ignores_a_signal_goes_on_ignoring_it():
+def test_ignored_signal_stays_ignored():
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         with interrupts():

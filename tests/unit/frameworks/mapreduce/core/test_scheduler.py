@@ -1,4 +1,4 @@
-"""The brain as its shell sees it: whole jobs, from submission to their end."""
+"""The scheduler core as its shell sees it: whole jobs, from submission to completion."""
 
 import msgspec
 import pytest
@@ -25,7 +25,7 @@ def shell_with(agents: int = 1, cpus: float = 2.1) -> Shell:
     return shell
 
 
-def test_maps_then_reduces_then_the_parts_are_committed_and_the_job_succeeds():
+def test_job_succeeds_after_maps_then_reduces_then_part_commits():
     shell = shell_with()
     job = shell.submit(spec(reduces=2), splits(3))
     assert shell.asks
@@ -33,7 +33,7 @@ def test_maps_then_reduces_then_the_parts_are_committed_and_the_job_succeeds():
     assert [name[-10:] for name in shell.launched] == ["m_000000_0", "m_000001_0"]
     shell.finish(*shell.running())
     shell.offer_all()
-    # The third map is alone: reduces start when all maps are done.
+    # The third map runs alone: reduces start when all maps are done.
     assert shell.running() == [f"attempt_{job[4:]}_m_000002_0"]
     shell.finish(*shell.running())
     shell.offer_all()
@@ -57,7 +57,7 @@ def test_maps_then_reduces_then_the_parts_are_committed_and_the_job_succeeds():
     assert not shell.asks
 
 
-def test_maps_without_reduces_are_committed():
+def test_map_only_job_commits_its_map_outputs():
     shell = shell_with()
     shell.submit(spec(reduces=0, test__ext=".gz"), splits(1))
     shell.offer()
@@ -70,7 +70,7 @@ def test_maps_without_reduces_are_committed():
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_a_job_without_input_has_empty_parts():
+def test_job_without_input_runs_only_its_reduce_and_succeeds():
     shell = shell_with()
     shell.submit(spec(reduces=1), [])
     shell.run()
@@ -78,14 +78,14 @@ def test_a_job_without_input_has_empty_parts():
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_a_job_without_anything_to_do_is_done():
+def test_job_without_tasks_succeeds():
     shell = shell_with()
     shell.submit(spec(reduces=0), [])
     shell.complete()
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_an_attempt_that_ends_twice_ended_once():
+def test_duplicate_terminal_updates_of_an_attempt_are_ignored():
     shell = shell_with()
     shell.submit(spec(reduces=0), splits(1))
     shell.offer()
@@ -97,7 +97,7 @@ def test_an_attempt_that_ends_twice_ended_once():
     assert shell.core.view(job_id()).maps.attempts_failed == 0
 
 
-def test_a_failed_task_is_tried_again_until_its_limit_and_the_first_cause_is_kept():
+def test_task_at_max_attempts_fails_the_job_and_stays_the_reported_cause():
     shell = shell_with(agents=2)
     shell.submit(spec(mapreduce__map__maxattempts="2"), splits(3))
     shell.offer()
@@ -115,7 +115,7 @@ def test_a_failed_task_is_tried_again_until_its_limit_and_the_first_cause_is_kep
     assert view.failure.message == "ValueError: line 37 again"
     assert view.failed_attempt == again
     assert sorted(shell.killed) == sorted(siblings)
-    # A sibling that fails because it is ended is no cause, and no failure.
+    # A sibling that fails while it is being killed is neither the cause nor counted as a failure.
     shell.fail(siblings[0], message="Broken pipe")
     assert not shell.finishes
     shell.end_killed()
@@ -134,7 +134,7 @@ def test_a_failed_task_is_tried_again_until_its_limit_and_the_first_cause_is_kep
     assert view.maps.attempts_failed == 2
 
 
-def test_blame_job_fails_the_job_at_once():
+def test_job_level_failure_stops_the_job_without_retry():
     shell = shell_with()
     shell.submit(spec(), splits(5))
     shell.offer()
@@ -145,7 +145,7 @@ def test_blame_job_fails_the_job_at_once():
     assert len(shell.launched) == 2
 
 
-def test_some_maps_may_fail_for_good():
+def test_job_succeeds_with_failed_maps_within_maxpercent():
     shell = shell_with()
     made = spec(mapreduce__map__failures__maxpercent="50", mapreduce__map__maxattempts="1")
     shell.submit(made, splits(2))
@@ -158,7 +158,7 @@ def test_some_maps_may_fail_for_good():
 
 
 @pytest.mark.parametrize("end", [Lost("gone"), Preempted("taken"), Killed("by hand")])
-def test_what_is_not_its_fault_does_not_count(end):
+def test_lost_preempted_or_killed_attempts_do_not_count_as_failures(end):
     shell = shell_with()
     shell.submit(spec(reduces=0, mapreduce__map__maxattempts="1"), splits(1))
     for _ in range(5):
@@ -172,7 +172,7 @@ def test_what_is_not_its_fault_does_not_count(end):
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_a_killed_job_ends_when_its_attempts_have():
+def test_killed_job_finishes_after_its_attempts_terminate():
     shell = shell_with()
     shell.submit(spec(), splits(5))
     shell.offer()
@@ -187,7 +187,7 @@ def test_a_killed_job_ends_when_its_attempts_have():
     assert shell.core.view(job_id()).why == "no longer wanted"
 
 
-def test_a_killed_job_ends_when_its_commits_have_been_answered():
+def test_killed_job_finishes_after_its_pending_commits_complete():
     shell = shell_with()
     shell.submit(spec(reduces=0), splits(2))
     shell.offer()
@@ -201,7 +201,7 @@ def test_a_killed_job_ends_when_its_commits_have_been_answered():
     assert shell.finishes
 
 
-def test_a_job_does_not_wait_for_ever_for_its_attempts_to_end():
+def test_killed_job_finishes_after_the_stop_timeout_if_attempts_hang():
     shell = shell_with()
     shell.submit(spec(), splits(1))
     shell.offer()
@@ -213,7 +213,7 @@ def test_a_job_does_not_wait_for_ever_for_its_attempts_to_end():
     assert shell.finishes
 
 
-def test_a_part_that_is_not_there_is_made_once_more():
+def test_task_is_rerun_when_its_part_is_missing_at_commit():
     shell = shell_with()
     shell.submit(spec(reduces=0), splits(1))
     shell.offer()
@@ -240,7 +240,7 @@ def without_part(shell: Shell, lazy: bool) -> JobView:
     return shell.core.view(job_id())
 
 
-def test_where_output_is_lazy_a_task_without_a_part_is_done():
+def test_task_without_a_part_succeeds_with_lazy_output():
     shell = shell_with()
     assert without_part(shell, lazy=True).maps.done == 1
     assert shell.finishes
@@ -249,12 +249,12 @@ def test_where_output_is_lazy_a_task_without_a_part_is_done():
     assert [order.outcome for order in shell.finishes] == ["succeeded"]
 
 
-def test_elsewhere_a_task_without_a_part_is_a_failure_of_the_place():
+def test_task_without_a_part_fails_without_lazy_output():
     view = without_part(shell_with(), lazy=False)
     assert (view.maps.done, view.maps.attempts_failed) == (0, 1)
 
 
-def test_results_that_contradict_the_job_are_failures_of_the_place():
+def test_wrong_partition_count_fails_the_attempt_and_blames_the_agent():
     shell = shell_with()
     shell.submit(spec(reduces=2), splits(1))
     shell.offer()
@@ -271,7 +271,7 @@ def test_results_that_contradict_the_job_are_failures_of_the_place():
     assert failure.blame == "place"
 
 
-def test_each_offer_of_an_agent_is_used_together_and_answered_once():
+def test_offers_of_one_agent_are_merged_into_a_single_launch():
     shell = shell_with()
     shell.submit(spec(reduces=0), splits(4))
     [room] = shell.rooms()
@@ -283,14 +283,14 @@ def test_each_offer_of_an_agent_is_used_together_and_answered_once():
     assert len(orders[0].starts) == 2
 
 
-def test_few_tasks_spread_over_agents():
+def test_tasks_are_spread_evenly_over_agents():
     shell = shell_with(agents=3)
     shell.submit(spec(), splits(3))
     shell.offer()
     assert sorted(shell.agent_of.values()) == ["a0", "a1", "a2"]
 
 
-def test_what_was_submitted_wrongly_is_refused_and_leaves_nothing():
+def test_invalid_submit_view_and_drop_calls_are_rejected():
     core = SchedulerCore(options())
     with pytest.raises(InvalidValue, match="maxattempts"):
         core.submit(spec(mapreduce__map__maxattempts="none"), splits(1), 0)
@@ -305,7 +305,7 @@ def test_what_was_submitted_wrongly_is_refused_and_leaves_nothing():
         core.drop(job_id())
 
 
-def test_a_dropped_job_is_forgotten():
+def test_dropped_job_is_removed_and_its_id_can_be_reused():
     shell = shell_with()
     shell.submit(spec(), [])
     shell.run()
@@ -324,7 +324,7 @@ def running_by_job(shell: Shell) -> dict[str, int]:
     return counts
 
 
-def test_jobs_share_by_weight():
+def test_jobs_share_slots_by_priority_weight():
     shell = Shell(options())
     shell.agent("a0", cpus=6.1, mem=4096)
     shell.submit(spec(1, 0), splits(10))
@@ -333,7 +333,7 @@ def test_jobs_share_by_weight():
     assert running_by_job(shell) == {"1_0001": 2, "1_0002": 4}
 
 
-def test_the_oldest_comes_first():
+def test_fifo_order_serves_the_oldest_job_first():
     shell = Shell(options(order="fifo"))
     shell.agent("a0", cpus=6.1, mem=4096)
     shell.submit(spec(1, 0), splits(4))
@@ -342,7 +342,7 @@ def test_the_oldest_comes_first():
     assert running_by_job(shell) == {"1_0001": 4, "1_0002": 2}
 
 
-def test_the_highest_comes_first():
+def test_priority_order_serves_the_highest_priority_job_first():
     shell = Shell(options(order="priority"))
     shell.agent("a0", cpus=6.1, mem=4096)
     shell.submit(spec(1, 0), splits(10))
@@ -362,14 +362,14 @@ def test_a_small_job_does_not_wait_behind_a_large_one():
 
 
 @pytest.mark.long
-def test_of_jobs_submitted_in_a_burst_none_is_left_behind():
+def test_all_jobs_submitted_in_a_burst_succeed():
     shell = shell_with(agents=4)
     for number in range(1, 301):
         shell.submit(spec(number, number % 2), splits(1, [("a1",)]))
         if number % 50 == 0:
             shell.offer()
     for _ in range(400):
-        # Offers are made only where what was declined before has run out.
+        # An agent is offered again only after its decline filter expires.
         shell.offer()
         shell.finish(*shell.running())
         shell.commit()
@@ -379,7 +379,7 @@ def test_of_jobs_submitted_in_a_burst_none_is_left_behind():
     assert not shell.asks
 
 
-def test_a_new_job_is_offered_what_was_declined_before():
+def test_new_job_is_offered_previously_declined_resources():
     shell = shell_with(cpus=2.1)
     shell.submit(spec(1, 0, mapreduce__map__memory__mb="9000"), splits(1))
     shell.offer()

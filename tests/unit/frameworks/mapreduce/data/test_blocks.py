@@ -6,5 +6,5 @@ from frameworks.mapreduce.data.blocks import count_lines
 
 
 @pytest.mark.parametrize("block", [b"", b"a", b"\n", b"a\nb\n\n", b"a" * 1000 + b"\n"])
-def test_lines_are_counted(block):
+def test_count_lines_equals_the_number_of_newlines(block):
     assert count_lines(block) == block.count(b"\n")

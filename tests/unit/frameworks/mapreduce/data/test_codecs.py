@@ -18,13 +18,13 @@ def unpacked(codec, data, chunk=1 << 16):
     return b"".join(codec.decompress(parts, "u"))
 
 
-def test_what_others_have_packed():
+def test_codecs_decompress_reference_library_output():
     assert unpacked(Gzip(), gzip.compress(b"text")) == b"text"
     assert unpacked(Bzip2(), bz2.compress(b"text")) == b"text"
     assert unpacked(Zstd(), zstandard.compress(b"text")) == b"text"
 
 
-def test_what_others_can_unpack():
+def test_reference_libraries_decompress_codec_output():
     assert gzip.decompress(Gzip().compress(b"text")) == b"text"
     assert bz2.decompress(Bzip2().compress(b"text")) == b"text"
     assert (
@@ -33,23 +33,23 @@ def test_what_others_can_unpack():
 
 
 @by_name
-def test_the_same_bytes_each_time(codec):
+def test_compression_is_deterministic(codec):
     assert codec.compress(b"text" * 1000) == codec.compress(b"text" * 1000)
 
 
 @by_name
-def test_nothing(codec):
+def test_empty_input_decompresses_to_empty_output(codec):
     assert unpacked(codec, b"") == b""
     assert unpacked(codec, codec.compress(b"")) == b""
 
 
 @by_name
-def test_zeros_at_the_end_are_padding(codec):
+def test_trailing_zeros_are_ignored_as_padding(codec):
     assert unpacked(codec, codec.compress(b"text") + b"\0" * 700, 100) == b"text"
 
 
 @by_name
-def test_what_follows_and_is_no_member(codec):
+def test_trailing_garbage_raises_unreadable_with_its_offset(codec):
     packed = codec.compress(b"text")
     with pytest.raises(
         Unreadable, match=f"input u at byte {len(packed)}: is not valid {codec.name} data"
@@ -58,7 +58,7 @@ def test_what_follows_and_is_no_member(codec):
 
 
 @by_name
-def test_damage_is_found(codec):
+def test_corrupt_data_raises_unreadable(codec):
     packed = bytearray(codec.compress(bytes(range(256)) * 100))
     packed[len(packed) // 2] ^= 0x55
     with pytest.raises(Unreadable, match=r"^input u at byte "):
@@ -67,19 +67,19 @@ def test_damage_is_found(codec):
 
 @by_name
 @pytest.mark.long
-def test_what_is_much_larger_comes_in_blocks(codec):
+def test_highly_compressed_data_is_decompressed_in_bounded_blocks(codec):
     packed = codec.compress(bytes(50_000_000))
     sizes = [len(block) for block in codec.decompress([packed], "u")]
     assert sum(sizes) == 50_000_000
     assert max(sizes) <= 4 * codecs.BLOCK
 
 
-def test_a_skippable_frame_of_zstd():
+def test_zstd_skippable_frames_are_ignored():
     skipped = (0x184D2A50).to_bytes(4, "little") + (3).to_bytes(4, "little") + b"abc"
     assert unpacked(Zstd(), skipped + Zstd().compress(b"text") + skipped) == b"text"
 
 
-def test_names():
+def test_by_name_resolves_short_and_hadoop_names_and_rejects_others():
     assert codecs.by_name("f", "gzip").extension == ".gz"
     assert codecs.by_name("f", " GZip ").name == "gzip"
     assert codecs.by_name("f", "org.apache.hadoop.io.compress.BZip2Codec").name == "bzip2"
@@ -90,7 +90,7 @@ def test_names():
         codecs.by_name("f", "org.apache.hadoop.io.compress.SnappyCodec")
 
 
-def test_extensions():
+def test_by_extension_detects_codecs_and_rejects_unsupported_ones():
     found = [codecs.by_extension(f"s3://b/x{end}") for end in (".gz", ".bz2", ".zst", ".txt", "gz")]
     assert [codec and codec.name for codec in found] == ["gzip", "bzip2", "zstd", None, None]
     with pytest.raises(
@@ -99,7 +99,7 @@ def test_extensions():
         codecs.by_extension("s3://b/x.xz")
 
 
-def test_the_error_travels():
+def test_unreadable_error_survives_pickling():
     error = Unreadable("u", "is truncated", 7)
     again = pickle.loads(pickle.dumps(error))
     assert (str(again), again.url, again.position) == (str(error), "u", 7)

@@ -50,15 +50,15 @@ ROOT = {"fs.defaultFS": "/srv/files"}
         ("hdfs:///a", {"fs.defaultFS": "s3://bucket/top/"}, "s3://bucket/top/a"),
         ("hdfs:///a", {"fs.defaultFS": "hdfs:///"}, "hdfs:///a"),
         ("hdfs:///a", {}, "hdfs:///a"),
-        # Only names of Hadoop's are mapped.
+        # Only hdfs URLs are mapped to the default file system.
         ("/a", ROOT, "file:///a"),
     ],
 )
-def test_names_that_mean_the_same_everywhere(url, conf, wanted):
+def test_absolute_normalizes_paths_and_urls(url, conf, wanted):
     assert files.absolute(url, conf) == wanted
 
 
-def test_the_environment_says_what_no_property_says(monkeypatch):
+def test_default_fs_comes_from_the_environment_unless_the_property_is_set(monkeypatch):
     monkeypatch.setenv("MESOS_PY_MAPREDUCE_FS", "/env")
     assert files.absolute("hdfs:///a", {}) == "file:///env/a"
     assert files.absolute("hdfs:///a", ROOT) == "file:///srv/files/a"
@@ -67,18 +67,18 @@ def test_the_environment_says_what_no_property_says(monkeypatch):
 @pytest.mark.parametrize(
     "path", ["hdfs:///..", "hdfs:///a/../../etc", "hdfs:/../x", "hdfs:///a/.."]
 )
-def test_no_way_out_of_the_default_file_system(path):
+def test_dot_dot_cannot_escape_the_default_file_system(path):
     with pytest.raises(InvalidValue, match=r"^output: .* must not contain \.\."):
         files.absolute(path, ROOT, "output")
 
 
-def test_relative_names(tmp_path, monkeypatch):
+def test_relative_paths_resolve_against_the_working_directory(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert files.absolute("a/./b", {}) == f"file://{tmp_path}/a/b"
     assert files.absolute(".", {}) == f"file://{tmp_path}"
 
 
-def test_what_is_not_installed_is_named():
+def test_missing_file_system_driver_error_names_the_extra_to_install():
     with pytest.raises(InvalidValue, match=r"gs: cannot be used: .*mesos-py\[gs\]"):
         files.resolve("gs://bucket/x", {})
 
@@ -92,14 +92,14 @@ def test_what_is_not_installed_is_named():
         ("memory:///a/b/", "/a/c", "memory:///a/c"),
     ],
 )
-def test_urls_of_other_paths(url, path, wanted):
+def test_url_of_builds_a_url_that_resolves_to_the_given_path(url, path, wanted):
     fs, _ = files.resolve(url, {})
     assert files.url_of(url, path, fs) == wanted
     assert files.resolve(wanted, {})[1] == path
 
 
 @pytest.mark.parametrize("root", ["file", "memory"])
-def test_what_is_there(tmp_path, memory, root):
+def test_listing_and_entry_report_type_and_size(tmp_path, memory, root):
     base = f"{tmp_path}/d" if root == "file" else "/d"
     fs, _ = files.resolve(base if root == "file" else "memory:///d", {})
     fs.makedirs(f"{base}/sub")
@@ -118,7 +118,7 @@ def test_what_is_there(tmp_path, memory, root):
 
 
 @pytest.mark.parametrize("root", ["file", "memory"])
-def test_moving(tmp_path, memory, root):
+def test_move_creates_parents_overwrites_and_is_idempotent(tmp_path, memory, root):
     base = f"{tmp_path}/d" if root == "file" else "/d"
     fs, _ = files.resolve(base if root == "file" else "memory:///d", {})
     fs.makedirs(base)
@@ -126,9 +126,9 @@ def test_moving(tmp_path, memory, root):
     files.move(fs, f"{base}/one", f"{base}/deep/er/part")
     assert fs.cat_file(f"{base}/deep/er/part") == b"one"
     assert not fs.exists(f"{base}/one")
-    # Once more, as after a crash before it was written down.
+    # Repeat the move, as after a crash before it was journaled.
     files.move(fs, f"{base}/one", f"{base}/deep/er/part")
-    # And as after one in between, where moving is copying.
+    # Repeat it as after a crash in mid-move, on a store that moves by copying.
     fs.pipe_file(f"{base}/one", b"two")
     files.move(fs, f"{base}/one", f"{base}/deep/er/part")
     assert fs.cat_file(f"{base}/deep/er/part") == b"two"
@@ -141,8 +141,11 @@ class Dies(Exception):
 
 
 class Unreliable(MemoryFileSystem):
-    """dies_in: the step of a move in which the process that makes it is killed.  silent: nothing
-    is moved, and nothing raised."""
+    """A faulty file system.
+
+    `dies_in` is the step of a move at which the process is killed; with `silent`, a move does
+    nothing and raises nothing.
+    """
 
     store: ClassVar[dict[str, Any]] = {}
     pseudo_dirs: ClassVar[list[str]] = [""]
@@ -181,8 +184,8 @@ def unreliable():
 
 @pytest.mark.parametrize("before", [None, b"old one"])
 @pytest.mark.parametrize("step", ["moving", "copying", "removing"])
-def test_whoever_dies_while_moving_loses_nothing_and_is_followed(unreliable, step, before):
-    """Between removing what was there and moving, in the middle of a copy, and after it."""
+def test_move_interrupted_by_a_crash_loses_no_data_and_can_be_retried(unreliable, step, before):
+    """Crash between removing the target and moving, during the copy, and after the copy."""
     fs = unreliable
     fs.pipe_file("/d/new", b"whole")
     if before is not None:
@@ -198,7 +201,7 @@ def test_whoever_dies_while_moving_loses_nothing_and_is_followed(unreliable, ste
     assert fs.cat_file("/d/part") == b"whole"
 
 
-def test_what_a_file_system_has_only_said_to_have_moved_is_not_taken_for_moved(unreliable):
+def test_move_raises_when_the_file_system_silently_does_nothing(unreliable):
     fs = unreliable
     fs.pipe_file("/d/new", b"whole")
     fs.pipe_file("/d/part", b"old one")
@@ -210,7 +213,7 @@ def test_what_a_file_system_has_only_said_to_have_moved_is_not_taken_for_moved(u
     assert fs.cat_file("/d/part") == b"whole"
 
 
-def test_a_directory_is_not_replaced(tmp_path, memory):
+def test_move_does_not_replace_a_directory(tmp_path, memory):
     memory.makedirs("/d/sub")
     memory.pipe_file("/d/one", b"one")
     with pytest.raises(AlreadyExists):
@@ -232,5 +235,5 @@ def test_a_directory_is_not_replaced(tmp_path, memory):
         (InvalidValue("f", 1, "is bad"), "f: 1: is bad"),
     ],
 )
-def test_errors_in_words(error, text):
+def test_describe_error_returns_a_one_line_message(error, text):
     assert files.describe_error(error) == text

@@ -41,7 +41,7 @@ def test_each_line_is_read_once_wherever_splits_and_chunks_end(tmp_path):
 
 
 @pytest.mark.parametrize(("name", "pack"), [("a.gz", gzip.compress), ("a.deflate", zlib.compress)])
-def test_compressed_input_has_the_same_lines(tmp_path, name, pack):
+def test_compressed_input_has_its_bom_stripped_and_line_ends_normalized(tmp_path, name, pack):
     (tmp_path / name).write_bytes(pack(BOM_UTF8 + b"a\r\nb\rc"))
     assert read([Piece(str(tmp_path / name), 0, -1)], chunk=1) == b"a\nb\nc\n"
 
@@ -52,7 +52,7 @@ def test_line_splits_keep_the_offsets_of_the_file(tmp_path):
     assert [read(each.pieces, name="nline") for each in splits] == [b"0\ta\n", b"6\tb\n", b"8\tc\n"]
 
 
-def test_a_delimiter_replaces_line_ends(tmp_path):
+def test_custom_record_delimiter_replaces_line_ends(tmp_path):
     (tmp_path / "in").write_bytes(b"a\r;;;b;;c")
     conf = {**LINES, "textinputformat.record.delimiter": ";;"}
     assert read([Piece(str(tmp_path / "in"), 0, -1)], conf, chunk=1) == b"a\r\n;b\nc\n"

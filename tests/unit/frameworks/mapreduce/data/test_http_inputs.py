@@ -1,4 +1,4 @@
-"""Inputs on web servers, as agents serve the files that tasks have published."""
+"""HTTP inputs, such as the published task files that agents serve."""
 
 import asyncio
 import gzip
@@ -19,7 +19,7 @@ TEXT = b"".join(b"line %d\n" % i for i in range(1000))
 
 @pytest.fixture(scope="module", autouse=True)
 def loop_of_fsspec():
-    """It has one for the process, once it is needed: no leak of a test."""
+    """Start fsspec's lazy process-wide event loop, so that it does not count as a test's leak."""
     fsspec.asyn.get_loop()
 
 
@@ -62,7 +62,7 @@ async def server(tmp_path):
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
     yield f"http://127.0.0.1:{runner.addresses[0][1]}"
-    # The connections that fsspec keeps for the process.
+    # Drop the connections that fsspec caches for the process.
     fsspec.get_filesystem_class("http").clear_instance_cache()
     await runner.cleanup()
 
@@ -74,7 +74,7 @@ def planned(*given, **conf):
     return splits.plan(spec)
 
 
-async def test_what_a_task_has_published(server):
+async def test_published_task_directory_is_split_and_read_over_http(server):
     url = f"{server}{BASE}/"
     conf = {"mapreduce.input.fileinputformat.split.maxsize": "5000"}
     made = await asyncio.to_thread(planned, url, **conf)
@@ -90,7 +90,7 @@ async def test_what_a_task_has_published(server):
         assert b"".join(found) == TEXT
 
 
-async def test_a_file_of_unknown_length(server):
+async def test_file_of_unknown_length_is_read_as_one_piece(server):
     found = await asyncio.to_thread(listing.find, [f"{server}/stream?x=[1],2"], {})
     assert found == [listing.InputFile(f"{server}/stream?x=[1],2", -1, False)]
     reader = LineReader([Piece(found[0].url, 0, -1)], {})
@@ -107,12 +107,12 @@ async def test_a_file_of_unknown_length(server):
         (BASE + "/?more=1/", InvalidValue, "has more than 3 entries"),
     ],
 )
-async def test_what_is_no_input(server, path, error, text):
+async def test_missing_or_unlistable_url_is_rejected(server, path, error, text):
     with pytest.raises(error, match=text):
         await asyncio.to_thread(listing.find, [server + path], {})
 
 
-async def test_a_server_that_has_gone():
+async def test_unreachable_server_raises_unreadable():
     with pytest.raises(Unreadable, match=r"^input http://127\.0\.0\.1:1/x: "):
         await asyncio.to_thread(
             lambda: list(LineReader([Piece("http://127.0.0.1:1/x", 0, 9)], {}).lines())

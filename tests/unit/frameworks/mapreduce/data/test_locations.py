@@ -17,14 +17,14 @@ def file(url, size=100):
     return InputFile(url, size, True)
 
 
-def test_which_locator():
+def test_locations_property_selects_the_locator():
     assert isinstance(locations.locator({}), Published)
     assert isinstance(made("auto"), Published)
     assert isinstance(made("webhdfs://nn:9870"), WebHdfs)
     assert isinstance(made("swebhdfs://me@nn:9871/"), WebHdfs)
 
 
-def test_published_files_are_at_their_agent():
+def test_published_files_are_located_on_their_agent_host():
     urls = [
         "http://node1:5051/files/F/E/latest/published/part-0",
         "http://10.0.0.2:5051/files/F/E/latest/x",
@@ -45,13 +45,13 @@ def test_published_files_are_at_their_agent():
 
 
 @pytest.mark.parametrize("text", ["webhdfs://nn", "webhdfs://:9870", "webhdfs://nn:x", "webhdfs:"])
-def test_no_address_of_a_namenode(text):
+def test_malformed_namenode_address_is_rejected(text):
     with pytest.raises(InvalidValue, match=r"^mesos\.locations: .*webhdfs://HOST:PORT"):
         made(text)
 
 
 class Everywhere(Locator):
-    """A plug-in, as another distribution may have it."""
+    """A locator plugin, as another distribution might provide."""
 
     def hosts(self, files):
         return [[Block(0, one.size, (self.text,))] for one in files]
@@ -70,14 +70,14 @@ def installed(monkeypatch, tmp_path):
     return install
 
 
-def test_a_plug_in(installed):
-    # This very module, wherever the runner has it.
+def test_locator_plugin_is_loaded_from_an_entry_point(installed):
+    # This module, under whatever name the runner imported it.
     installed(f"{__name__}:Everywhere")
     locator = made("ours://some/where")
     assert locator.hosts([file("x", 5)]) == [[Block(0, 5, ("ours://some/where",))]]
 
 
-def test_a_plug_in_that_is_none(installed):
+def test_plugin_that_is_not_a_locator_is_rejected(installed):
     installed("builtins:zip")
     with pytest.raises(InvalidValue, match="ours returned a zip, not a Locator"):
         made("ours://x")

@@ -22,7 +22,7 @@ def left(directory):
     return sorted(str(path.relative_to(directory)) for path in directory.rglob("*"))
 
 
-def test_nothing_is_there_before_commit(tmp_path):
+def test_part_appears_only_after_commit(tmp_path):
     writer = PartWriter(f"file://{tmp_path}/out/_temporary/a/part-00000", None, conf={})
     writer.write(b"one\n")
     writer.write(b"")
@@ -36,19 +36,19 @@ def test_nothing_is_there_before_commit(tmp_path):
     assert part.exists()
 
 
-def test_nothing_stays_after_abort(tmp_path):
+def test_aborted_writer_leaves_no_files(tmp_path):
     with PartWriter(f"{tmp_path}/part-00000", None, conf={}) as writer:
         writer.write(b"x" * 3_000_000)
     assert left(tmp_path) == []
     writer.abort()
 
 
-def test_the_interim_name_is_hidden(tmp_path):
+def test_temporary_file_name_is_hidden(tmp_path):
     with PartWriter(f"{tmp_path}/part-00000", None, conf={}):
         assert all(name.startswith("_") for name in left(tmp_path))
 
 
-def test_a_packed_part(tmp_path):
+def test_compressed_part_round_trips_and_reports_its_size(tmp_path):
     writer = PartWriter(f"{tmp_path}/part-00000.gz", codecs.Gzip(), conf={})
     for _ in range(1000):
         writer.write(b"some line\n")
@@ -58,12 +58,12 @@ def test_a_packed_part(tmp_path):
     assert size == len(data)
 
 
-def test_an_empty_part(tmp_path):
+def test_commit_without_writes_creates_an_empty_part(tmp_path):
     assert PartWriter(f"{tmp_path}/part-00000", None, conf={}).commit() == 0
     assert (tmp_path / "part-00000").read_bytes() == b""
 
 
-def test_one_is_ended_once(tmp_path):
+def test_second_commit_raises_internal_error(tmp_path):
     writer = PartWriter(f"{tmp_path}/part-00000", None, conf={})
     writer.commit()
     with pytest.raises(InternalError):
@@ -80,14 +80,14 @@ def test_two_writers_of_the_same_name_do_not_mix(tmp_path):
     assert left(tmp_path) == ["part"]
 
 
-def test_what_cannot_be_written_is_told(tmp_path):
+def test_unwritable_path_raises_os_error(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(OSError, match=r"File exists|Not a directory"):
         PartWriter(f"{tmp_path}/file/part", None, conf={})
 
 
-def test_a_full_disk_leaves_nothing(tmp_path):
-    # A limit on the size of files does for a disk that is full.
+def test_full_disk_fails_the_commit_and_leaves_no_files(tmp_path):
+    # A file size limit simulates a full disk.
     import resource
     import signal
 
@@ -106,7 +106,7 @@ def test_a_full_disk_leaves_nothing(tmp_path):
     assert left(tmp_path) == []
 
 
-def test_a_file_system_that_renames(memory):
+def test_part_on_a_renaming_file_system_appears_only_on_commit(memory):
     writer = PartWriter("memory:///out/_temporary/a/part-00000", None, conf={})
     writer.write(b"one\n")
     assert not memory.exists("/out/_temporary/a/part-00000")
@@ -118,7 +118,7 @@ def test_a_file_system_that_renames(memory):
 
 
 class Store(MemoryFileSystem):
-    """Has a file when its writer commits, as object stores do."""
+    """A file system where, as in object stores, a file appears when its writer commits."""
 
     protocol = "oss"
     discarded = 0
@@ -139,7 +139,7 @@ class Upload(MemoryFile):
         type(self.fs).discarded += 1
 
 
-def test_an_object_store(memory, monkeypatch):
+def test_object_store_upload_is_committed_or_discarded(memory, monkeypatch):
     fsspec.register_implementation("oss", Store, clobber=True)
     monkeypatch.setattr(Store, "discarded", 0)
     writer = PartWriter("oss://bucket/out/part-00000", None, conf={})
@@ -152,7 +152,7 @@ def test_an_object_store(memory, monkeypatch):
     assert Store.discarded == 1
 
 
-def test_names_and_codecs():
+def test_part_name_and_output_codec_follow_the_compression_properties():
     assert parts.part_name(7, None) == "part-00007"
     assert parts.part_name(123456, codecs.Zstd()) == "part-123456.zst"
     compress = {"mapreduce.output.fileoutputformat.compress": "true"}
@@ -165,7 +165,7 @@ def test_names_and_codecs():
         parts.output_codec({**compress, codec: "lzo"})
 
 
-def test_permissions_are_those_that_the_user_gives_to_files(tmp_path):
+def test_part_permissions_follow_the_umask(tmp_path):
     before = os.umask(0o027)
     try:
         PartWriter(f"{tmp_path}/part", None, conf={}).commit()

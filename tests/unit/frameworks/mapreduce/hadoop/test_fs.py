@@ -1,4 +1,4 @@
-"""`hadoop fs`: its words, output and exit codes, on a directory that stands for HDFS."""
+"""`hadoop fs`: arguments, output and exit codes, with a directory standing in for HDFS."""
 
 import bz2
 import getpass
@@ -14,7 +14,7 @@ from frameworks.mapreduce.hadoop.arguments import Streams
 
 
 class Fs:
-    """Runs commands; `root` is the default file system."""
+    """A command runner; `root` is the default file system."""
 
     def __init__(self, directory):
         self.root = directory / "root"
@@ -51,7 +51,7 @@ def fs(tmp_path):
 # ---- ls ------------------------------------------------------------------------------------
 
 
-def test_ls_of_a_directory_counts_and_shows_rows_by_name(fs):
+def test_ls_of_a_directory_prints_a_count_and_sorted_rows(fs):
     fs.file("d/b", b"12345")
     fs.file("d/a")
     (fs.root / "d/sub").mkdir()
@@ -80,7 +80,7 @@ def test_ls_of_a_file_is_one_row(fs):
     assert fs.out.rstrip().endswith("hdfs:///f")
 
 
-def test_ls_of_what_is_not_there_says_so_and_goes_on(fs):
+def test_ls_reports_a_missing_path_and_continues(fs):
     fs.file("d/f")
     assert fs("-ls", "/nope", "/d") == 1
     assert fs.err == "ls: `/nope': No such file or directory\n"
@@ -95,14 +95,14 @@ def test_ls_recursive_has_no_count_and_goes_into_directories(fs):
     assert paths == ["hdfs:///d/e", "hdfs:///d/e/f", "hdfs:///d/g"]
 
 
-def test_the_old_lsr_is_ls_recursive(fs):
+def test_deprecated_lsr_lists_recursively_with_a_warning(fs):
     fs.file("d/e/f")
     assert fs("-lsr", "/d") == 0
     assert "/d/e/f" in fs.out
     assert "DEPRECATED" in fs.err
 
 
-def test_globs_with_braces_and_names_with_spaces(fs):
+def test_ls_expands_globs_with_braces_and_spaces(fs):
     for name in ("part-0", "part-1", "other", "with space"):
         fs.file(f"d/{name}")
     assert fs("-ls", "-C", "/d/part-*") == 0
@@ -111,7 +111,7 @@ def test_globs_with_braces_and_names_with_spaces(fs):
     assert fs.out.split("\n")[:-1] == ["hdfs:///d/other", "hdfs:///d/with space"]
 
 
-def test_a_glob_that_matches_nothing_is_a_fault(fs):
+def test_glob_without_matches_exits_with_an_error(fs):
     assert fs("-ls", "/d/part-*") == 1
     assert "No such file or directory" in fs.err
 
@@ -119,20 +119,20 @@ def test_a_glob_that_matches_nothing_is_a_fault(fs):
 # ---- Bytes ---------------------------------------------------------------------------------
 
 
-def test_cat_gives_bytes_as_they_are_in_order(fs):
+def test_cat_concatenates_raw_bytes_in_order(fs):
     fs.file("a", b"\xff\x00one\r\n")
     fs.file("b", b"two")
     assert fs("-cat", "/a", "/b") == 0
     assert fs.raw == b"\xff\x00one\r\ntwo"
 
 
-def test_cat_of_a_directory_is_a_fault(fs):
+def test_cat_of_a_directory_fails(fs):
     fs.file("d/f")
     assert fs("-cat", "/d") == 1
     assert fs.err == "cat: `/d': Is a directory\n"
 
 
-def test_text_unpacks_by_how_a_file_begins(fs):
+def test_text_detects_compression_by_magic_bytes(fs):
     fs.file("a.gz", gzip.compress(b"one\n") + gzip.compress(b"two\n"))
     fs.file("b", bz2.compress(b"three\n"))
     fs.file("c", b"plain\n")
@@ -140,13 +140,13 @@ def test_text_unpacks_by_how_a_file_begins(fs):
     assert fs.raw == b"one\ntwo\nthree\nplain\n"
 
 
-def test_text_of_a_file_that_is_cut_off_is_a_fault(fs):
+def test_text_of_a_truncated_file_fails(fs):
     fs.file("a.gz", gzip.compress(b"one\n" * 1000)[:-12])
     assert fs("-text", "/a.gz") == 1
     assert "/a.gz" in fs.err
 
 
-def test_put_and_get(fs):
+def test_put_and_get_round_trip_a_file(fs):
     local = fs.here / "f"
     local.write_bytes(b"data")
     fs("-mkdir", "-p", "hdfs:///tmp/x")
@@ -166,7 +166,7 @@ def test_put_into_a_directory_keeps_the_name_and_takes_stdin(fs):
     assert (fs.root / "d/piped").read_bytes() == b"piped"
 
 
-def test_put_does_not_replace_without_force_and_leaves_nothing_half(fs):
+def test_put_overwrites_only_with_force_and_leaves_no_partial_file(fs):
     local = fs.here / "f"
     local.write_bytes(b"new")
     fs.file("f", b"old")
@@ -178,7 +178,7 @@ def test_put_does_not_replace_without_force_and_leaves_nothing_half(fs):
     assert fs.names() == ["f"]
 
 
-def test_put_into_no_directory_is_a_fault(fs):
+def test_put_fails_for_a_missing_source_or_target_directory(fs):
     local = fs.here / "f"
     local.write_bytes(b"new")
     assert fs("-put", local, "/none/f") == 1
@@ -187,7 +187,7 @@ def test_put_into_no_directory_is_a_fault(fs):
     assert fs.names() == []
 
 
-def test_directories_are_put_and_got_whole(fs):
+def test_put_and_get_copy_directories_recursively(fs):
     (fs.here / "tree/sub").mkdir(parents=True)
     (fs.here / "tree/sub/f").write_bytes(b"deep")
     assert fs("-put", fs.here / "tree", "/copy") == 0
@@ -212,7 +212,7 @@ def test_getmerge_joins_the_files_of_a_directory(fs):
     assert (fs.here / "all").read_bytes() == b"a\nb\n"
 
 
-def test_head_and_tail_are_a_kilobyte(fs):
+def test_head_and_tail_print_one_kilobyte(fs):
     fs.file("f", b"a" * 2000 + b"b" * 1000)
     fs("-head", "/f")
     assert fs.raw == b"a" * 1024
@@ -223,7 +223,7 @@ def test_head_and_tail_are_a_kilobyte(fs):
 # ---- What there is -------------------------------------------------------------------------
 
 
-def test_mkdir_needs_p_for_parents_and_for_what_is_there(fs):
+def test_mkdir_needs_p_for_missing_parents_or_an_existing_directory(fs):
     assert fs("-mkdir", "/a/b") == 1
     assert fs.err == "mkdir: `/a/b': No such file or directory\n"
     assert fs("-mkdir", "-p", "/a/b") == 0
@@ -232,13 +232,13 @@ def test_mkdir_needs_p_for_parents_and_for_what_is_there(fs):
     assert fs.err == "mkdir: `/a/b': File exists\n"
 
 
-def test_mkdir_over_a_file_is_a_fault_also_with_p(fs):
+def test_mkdir_over_a_file_fails_even_with_p(fs):
     fs.file("f")
     assert fs("-mkdir", "-p", "/f") == 1
     assert "File exists" in fs.err
 
 
-def test_rm_wants_r_for_directories(fs):
+def test_rm_requires_r_for_directories(fs):
     fs.file("d/f")
     assert fs("-rm", "/d") == 1
     assert fs.err == "rm: `/d': Is a directory\n"
@@ -247,7 +247,7 @@ def test_rm_wants_r_for_directories(fs):
     assert fs.names() == []
 
 
-def test_rm_of_nothing_is_a_fault_unless_forced(fs):
+def test_rm_of_a_missing_path_fails_unless_forced(fs):
     assert fs("-rm", "/nope") == 1
     assert fs.err == "rm: `/nope': No such file or directory\n"
     assert fs("-rm", "-f", "/nope") == 0
@@ -255,7 +255,7 @@ def test_rm_of_nothing_is_a_fault_unless_forced(fs):
 
 
 @pytest.mark.parametrize("path", ["/", "hdfs:///", "/x/..", "hdfs:////"])
-def test_the_root_is_not_removed(fs, path):
+def test_rm_refuses_to_remove_the_root(fs, path):
     fs.file("f")
     assert fs("-rm", "-r", path) == 1
     assert fs.names() == ["f"]
@@ -269,14 +269,14 @@ def test_a_path_cannot_lead_out_of_the_root(fs):
     assert fs.raw == b""
 
 
-def test_rmdir_of_a_directory_that_is_not_empty_is_a_fault(fs):
+def test_rmdir_of_a_non_empty_directory_fails_unless_ignored(fs):
     fs.file("d/f")
     assert fs("-rmdir", "/d") == 1
     assert fs("-rmdir", "--ignore-fail-on-non-empty", "/d") == 0
     assert fs.names() == ["d", "d/f"]
 
 
-def test_du_has_sizes_first(fs):
+def test_du_prints_sizes_before_paths(fs):
     fs.file("d/a", b"123")
     fs.file("d/sub/b", b"4567")
     assert fs("-du", "/d") == 0
@@ -286,7 +286,7 @@ def test_du_has_sizes_first(fs):
     assert fs.out.split() == ["7", "7", "/d"]
 
 
-def test_count_has_columns(fs):
+def test_count_prints_directory_file_and_byte_columns(fs):
     fs.file("d/a", b"123")
     fs.file("d/sub/b", b"4567")
     assert fs("-count", "/d") == 0
@@ -307,14 +307,14 @@ def test_count_has_columns(fs):
         ("-s", "/d/empty", 1),
     ],
 )
-def test_test_answers_by_its_exit_code(fs, flag, path, code):
+def test_fs_test_command_reports_its_result_by_exit_code(fs, flag, path, code):
     fs.file("d/f")
     fs.file("d/empty", b"")
     assert fs("-test", flag, path) == code
     assert fs.out == ""
 
 
-def test_touchz_makes_empty_files_and_spares_others(fs):
+def test_touchz_creates_empty_files_and_rejects_non_empty_ones(fs):
     assert fs("-touchz", "/f") == 0
     assert (fs.root / "f").read_bytes() == b""
     fs.file("g")
@@ -342,7 +342,7 @@ def test_cp_copies_trees(fs):
     assert (fs.root / "d/sub/f").read_bytes() == b"deep"
 
 
-def test_stat_fills_forms(fs):
+def test_stat_expands_format_specifiers(fs):
     fs.file("f", b"123")
     assert fs("-stat", "%n %b %F %%", "/f") == 0
     assert fs.out == "f 3 regular file %\n"
@@ -353,12 +353,12 @@ def test_stat_fills_forms(fs):
 # ---- Wrong usage ---------------------------------------------------------------------------
 
 
-def test_an_unknown_command_names_the_nearest(fs):
+def test_unknown_command_suggests_the_closest_match(fs):
     assert fs("-lss", "/") == 255
     assert fs.err == "lss: Unknown command; did you mean -ls?\n"
 
 
-def test_an_unknown_flag_and_missing_paths_are_wrong_usage(fs):
+def test_unknown_flag_or_missing_arguments_exit_with_255(fs):
     assert fs("-ls", "-Q", "/") == 255
     assert "Illegal option -Q" in fs.err
     assert fs("-cat") == 255
@@ -366,13 +366,13 @@ def test_an_unknown_flag_and_missing_paths_are_wrong_usage(fs):
     assert fs() == 255
 
 
-def test_a_scheme_that_nobody_knows_is_one_line(fs):
+def test_unknown_scheme_prints_a_one_line_error(fs):
     assert fs("-ls", "nosuch://x/y") == 1
     assert fs.err.startswith("ls: ")
     assert len(fs.err.splitlines()) == 1
 
 
-def test_names_that_are_no_utf8_pass_through(fs):
+def test_ls_prints_non_utf8_names_unchanged(fs):
     (fs.root / "d").mkdir()
     (fs.root / "d" / os.fsdecode(b"\xff")).write_bytes(b"odd")
     assert fs("-ls", "-C", "/d") == 0

@@ -1,4 +1,4 @@
-"""What `hadoop jar` says of a job is what mrjob reads from it."""
+"""Job logs of `hadoop jar`, as parsed by mrjob."""
 
 import re
 
@@ -64,7 +64,7 @@ def failed_task(details=TRACEBACK, message="python3 m.py ended with exit code 1"
 
 
 def logged(*steps, logs=None):
-    """The lines, and what mrjob makes of them."""
+    """Return the log text and mrjob's parse of it."""
     lines: list[str] = []
     log = Log(lines.append, "hdfs:///user/u/out", logs)
     for step in steps:
@@ -73,7 +73,7 @@ def logged(*steps, logs=None):
     return text, read_step(text.splitlines(keepends=True))
 
 
-def test_ids_progress_and_the_output_directory_are_found():
+def test_mrjob_parses_ids_progress_and_output_directory():
     text, found = logged(
         lambda log: log.begin(JOB),
         lambda log: log.update(view(), ()),
@@ -88,13 +88,13 @@ def test_ids_progress_and_the_output_directory_are_found():
     assert "Streaming Command Failed!" not in text
 
 
-def test_the_same_progress_is_said_once():
+def test_unchanged_progress_is_logged_once():
     text, _ = logged(*[lambda log: log.update(view(), ())] * 3)
     assert text.count("map 50%") == 1
     assert text.count("number of splits:4") == 1
 
 
-def test_counters_are_found_by_the_names_that_hadoop_shows():
+def test_mrjob_parses_counters_under_hadoop_display_names():
     counters = {
         "org.apache.hadoop.mapreduce.TaskCounter": {"MAP_INPUT_RECORDS": 12},
         "my group": {"odd=name": 3, "two\nlines": 4},
@@ -106,11 +106,11 @@ def test_counters_are_found_by_the_names_that_hadoop_shows():
     }
 
 
-def test_only_our_own_counters_are_reworded():
+def test_user_counters_keep_their_names():
     assert display_names({"words": {"MAP_INPUT_RECORDS": 1}}) == {"words": {"MAP_INPUT_RECORDS": 1}}
 
 
-def test_a_failure_is_found_with_the_traceback():
+def test_mrjob_parses_a_task_failure_with_its_traceback():
     text, found = logged(lambda log: log.end(view("failed", why="x"), [failed_task()]))
     (error,) = found["errors"]
     assert error["attempt_id"] == ATTEMPT
@@ -119,7 +119,7 @@ def test_a_failure_is_found_with_the_traceback():
     assert text.endswith("Streaming Command Failed!\n")
 
 
-def test_a_failure_is_told_once():
+def test_failed_attempt_is_logged_once():
     text, _ = logged(
         lambda log: log.update(view(), [failed_task()]),
         lambda log: log.update(view(), [failed_task()]),
@@ -132,14 +132,14 @@ def test_a_failure_is_told_once():
     "line",
     ["oops INFO a.b: c", "12 WARN x - y", "at WARN [main] x.y: z", "a ERROR x (y) - z"],
 )
-def test_a_line_of_the_users_that_looks_like_a_record_stays_in_its_own(line):
+def test_user_output_resembling_a_log_record_stays_in_the_error_message(line):
     _, found = logged(lambda log: log.end(view("failed"), [failed_task(f"{line}\nlast")]))
     (error,) = found["errors"]
     message = error["hadoop_error"]["message"].replace("\u200b", "")
     assert f"{line}\nlast" in message
 
 
-def test_a_killed_job_has_failed_for_hadoop():
+def test_killed_job_is_logged_as_failed():
     text, _ = logged(lambda log: log.end(view("killed", why="by hand"), ()))
     assert "failed with state KILLED due to: by hand" in text
     assert text.endswith("Streaming Command Failed!\n")
@@ -158,7 +158,7 @@ def test_the_log_of_a_failed_attempt_is_where_mrjob_looks_for_it(tmp_path):
     assert syslog["split"] == {"path": "file:///in/a", "start_line": 100, "num_lines": 50}
 
 
-def test_the_traceback_is_kept_from_the_commands_that_sh_prints(tmp_path):
+def test_traceback_is_separated_from_shell_trace_lines_in_stderr(tmp_path):
     details = f"{TRACEBACK}\n\n+ cd /x\n+ python3 m.py --mapper"
     logged(lambda log: log.end(view("failed"), [failed_task(details)]), logs=TaskLogs(tmp_path))
     (stderr,) = tmp_path.rglob("stderr")
@@ -166,20 +166,20 @@ def test_the_traceback_is_kept_from_the_commands_that_sh_prints(tmp_path):
     assert error["message"].rstrip() == f"+ python3 m.py --mapper\n{TRACEBACK}"
 
 
-def test_what_the_user_is_shown_at_last(tmp_path):
+def test_mrjob_picks_the_task_exception_as_the_job_error(tmp_path):
     _, found = logged(lambda log: log.end(view("failed"), [failed_task()]))
     picked = pick_error({"step": found})
     assert "ValueError: no" in picked["hadoop_error"]["message"]
 
 
-def test_logs_that_cannot_be_written_are_no_fault_of_the_job(tmp_path):
+def test_unwritable_task_log_directory_does_not_break_job_logging(tmp_path):
     blocked = tmp_path / "file"
     blocked.write_text("in the way")
     text, _ = logged(lambda log: log.end(view("failed"), [failed_task()]), logs=TaskLogs(blocked))
     assert "Status : FAILED" in text
 
 
-def test_the_form_of_a_line():
+def test_log_lines_use_the_hadoop_log4j_format():
     text, _ = logged(lambda log: log.begin(JOB))
     assert re.fullmatch(
         r"\d\d/\d\d/\d\d \d\d:\d\d:\d\d INFO mapreduce\.Job: Running job: job_\d+_0001",

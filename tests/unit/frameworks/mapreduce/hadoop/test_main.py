@@ -1,4 +1,4 @@
-"""The `hadoop` command as a whole, and the directory that it is found in."""
+"""The top-level `hadoop` command and its generated home directory."""
 
 import io
 import os
@@ -19,30 +19,30 @@ def run(*words):
     return code, out.getvalue().decode(), err.getvalue()
 
 
-def test_version_begins_with_one_that_programs_understand():
+def test_version_output_starts_with_a_hadoop_version():
     code, out, _ = run("version")
     assert code == 0
     assert out.splitlines()[0] == "Hadoop 3.3.6"
 
 
-def test_unknown_commands_name_the_nearest():
+def test_unknown_command_suggests_the_closest_match():
     code, _, err = run("verson")
     assert code == 255
     assert "did you mean version?" in err
 
 
-def test_without_a_command_it_shows_what_there_is():
+def test_no_command_exits_with_255_and_help_with_0():
     assert run()[0] == 255
     assert run("--help")[0] == 0
 
 
-def test_a_jar_that_is_not_there_is_said_in_hadoops_words():
+def test_missing_jar_prints_hadoops_error_message():
     code, _, err = run("jar", "/nope/other.jar")
     assert code == 255
     assert err == "Not a valid JAR: /nope/other.jar\n"
 
 
-def test_a_jar_that_is_not_streamings_is_refused(tmp_path):
+def test_non_streaming_jar_is_rejected(tmp_path):
     jar = tmp_path / "wordcount.jar"
     jar.touch()
     code, _, err = run("jar", str(jar))
@@ -69,7 +69,7 @@ def test_the_main_class_may_be_given_and_help_is_shown():
 
 
 def environment(script, **given):
-    """What the script exports before it starts the program."""
+    """Return the variables that the script exports before it starts the program."""
     text = script.read_text()
     head, _, _ = text.partition("exec ")
     clean = {"PATH": os.environ["PATH"], **given}
@@ -80,18 +80,18 @@ def environment(script, **given):
 
 @pytest.fixture
 def directory(tmp_path):
-    # A name that a shell would take apart.
+    # A name that needs shell quoting.
     return tmp_path / "it's a home"
 
 
-def test_it_has_what_programs_look_for(directory):
+def test_hadoop_home_contains_bin_hadoop_and_a_streaming_jar(directory):
     home.make(directory)
     assert os.access(directory / "bin" / "hadoop", os.X_OK)
     (jar,) = directory.rglob("*.jar")
     assert STREAMING_JAR.match(jar.name)
 
 
-def test_defaults_are_of_the_directory_and_the_environment_wins(directory):
+def test_environment_overrides_the_hadoop_home_defaults(directory):
     home.make(directory, local=2)
     script = directory / "bin" / "hadoop"
     found = environment(script)
@@ -103,7 +103,7 @@ def test_defaults_are_of_the_directory_and_the_environment_wins(directory):
     assert "MESOS_PY_MAPREDUCE_LOCAL" not in given
 
 
-def test_it_can_be_made_again_with_other_defaults_and_keeps_files(directory):
+def test_recreating_hadoop_home_updates_defaults_and_keeps_files(directory):
     home.make(directory, local=2)
     (directory / "fs" / "kept").write_text("x")
     home.make(directory, tracker="http://t:1")
@@ -113,7 +113,7 @@ def test_it_can_be_made_again_with_other_defaults_and_keeps_files(directory):
     assert (directory / "fs" / "kept").read_text() == "x"
 
 
-def test_the_script_is_one_that_a_shell_understands(directory):
+def test_generated_script_is_valid_shell_and_forwards_arguments(directory):
     home.make(directory, master="zk://a/b", fs="hdfs://nn:8020/")
     text = (directory / "bin" / "hadoop").read_text()
     assert shlex.split(text.splitlines()[-1])[-1] == "$@"

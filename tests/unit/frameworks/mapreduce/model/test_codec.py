@@ -1,4 +1,4 @@
-"""Records as JSON, and what is wrong with what others have sent."""
+"""JSON encoding of records, and errors for invalid input."""
 
 import pytest
 
@@ -27,12 +27,12 @@ SPEC = JobSpec(
 SPLIT = Split((Piece("file:///a", 0, -1), Piece("s3://b/c", 2**40, 5)), 7, ("h",))
 
 
-def test_what_is_written_is_read():
+def test_records_round_trip_through_json():
     for record in (SPEC, Work(attempt="a", job_url="u", split=SPLIT)):
         assert decode(type(record), encode(record), "it") == record
 
 
-def test_messages_know_what_they_are():
+def test_messages_decode_by_type_and_only_in_their_own_direction():
     progress = Progress(attempts={"a": AttemptReport(0.5, "map", "s", {"g": {"n": 1}})})
     assert from_worker(encode(progress)) == progress
     assert from_worker(encode(GetMapOutputs("a", 3))) == GetMapOutputs("a", 3)
@@ -44,7 +44,7 @@ def test_messages_know_what_they_are():
         from_worker(encode(PurgeJob("job_1_0001")))
 
 
-def test_what_is_unknown_in_a_later_record_is_passed_over():
+def test_unknown_fields_are_ignored():
     assert decode(Piece, b'{"url":"u","start":1,"length":2,"later":[]}', "it") == Piece("u", 1, 2)
 
 
@@ -59,7 +59,7 @@ def test_what_is_unknown_in_a_later_record_is_passed_over():
         (b'{"url":null,"start":1,"length":2}', "`$.url`"),
     ],
 )
-def test_what_is_wrong_is_said_with_its_place(data, where):
+def test_decode_error_names_the_problem_and_its_location(data, where):
     with pytest.raises(InvalidValue) as caught:
         decode(Piece, data, "the piece")
     assert caught.value.field == "the piece"

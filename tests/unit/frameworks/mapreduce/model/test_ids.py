@@ -10,7 +10,7 @@ from mesos_py.errors import InvalidValue
 JOB = "job_20261128141500_0001"
 
 
-def test_names_have_hadoops_form():
+def test_ids_use_the_hadoop_format():
     assert ids.job_id("20261128141500", 1) == JOB
     assert ids.task_id(JOB, "map", 7) == "task_20261128141500_0001_m_000007"
     attempt = AttemptName(JOB, "reduce", 7, 2)
@@ -19,12 +19,12 @@ def test_names_have_hadoops_form():
 
 
 @pytest.mark.parametrize("number", [1, 9999, 10_000, 123_456])
-def test_what_is_written_is_read(number):
+def test_job_and_attempt_ids_round_trip(number):
     job = ids.job_id("1", number)
     attempt = AttemptName(job, "map", number, 12)
     assert ids.checked_job_id("job", job) == job
     assert ids.parse_attempt(str(attempt)) == attempt
-    # It is the id of a task in the cluster.
+    # The attempt id is also the task id in the cluster.
     assert check_id("task_id", str(attempt)) == str(attempt)
 
 
@@ -41,12 +41,12 @@ def test_what_is_written_is_read(number):
         f"attempt_{'9' * 30}_0001_m_000007_0",
     ],
 )
-def test_what_is_no_attempt_is_none(text):
+def test_parse_attempt_returns_none_for_invalid_ids(text):
     assert ids.parse_attempt(text) is None
 
 
 @pytest.mark.parametrize("text", ["", "job_1_1", "job_1_0001/..", "../job_1_0001", "job_1_0001\n"])
-def test_what_is_no_job_is_refused_by_field(text):
+def test_invalid_job_id_is_rejected_with_the_field_name(text):
     with pytest.raises(InvalidValue) as caught:
         ids.checked_job_id("JOB", text)
     assert caught.value.field == "JOB"

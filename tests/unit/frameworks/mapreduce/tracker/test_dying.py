@@ -1,4 +1,4 @@
-"""A tracker that dies just before, or just after, anything that it writes down."""
+"""Tracker crashes just before or just after each journal write."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ NEVER = 10**6
 
 
 class Died(OSError):
-    """Its file system is gone for it: to the others that is as if it had been killed."""
+    """A permanent file system failure, which looks to others as if the tracker had been killed."""
 
 
 class Writes:
-    """Counts what is written to journals; at one of them the tracker dies."""
+    """A counter of journal writes that crashes the tracker at a chosen one."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.left = NEVER
@@ -51,7 +51,7 @@ class Writes:
 )
 @pytest.mark.long
 @pytest.mark.extended_except("1-", "4-", "7-")
-def test_the_next_one_completes_the_job(
+def test_successor_completes_the_job_after_a_crash_at_any_journal_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, after: bool
 ):
     spec = job(tmp_path, maps=2, reduces=2)

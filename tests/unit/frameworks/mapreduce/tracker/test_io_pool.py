@@ -1,4 +1,4 @@
-"""Work on file systems that is tried until it is done."""
+"""Background file system I/O with retries."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def labour(monkeypatch: pytest.MonkeyPatch) -> Iterator[IoPool]:
 
 
 class Work:
-    """Fails so often, then succeeds; notes what is told of it."""
+    """An operation that fails a given number of times, then succeeds, and records its callbacks."""
 
     def __init__(self, failures: int, error: Exception | None = None) -> None:
         self.left = failures
@@ -44,14 +44,14 @@ class Work:
         self.notified.set()
 
 
-def test_what_must_be_done_is_tried_until_it_is(labour):
+def test_mandatory_operation_is_retried_until_it_succeeds(labour):
     work = Work(5)
     labour.begin("x", work, work.notified.set)
     assert work.notified.wait(30)
     assert work.tries == 6
 
 
-def test_what_may_fail_is_tried_as_long_as_there_is_patience(labour):
+def test_operation_is_retried_within_its_timeout_and_reports_each_error(labour):
     work = Work(5)
     troubles: list[Trouble] = []
     labour.attempt("x", work, work.notified.set, work.fail, timeout_s=3600, trouble=troubles.append)
@@ -64,7 +64,7 @@ def test_what_may_fail_is_tried_as_long_as_there_is_patience(labour):
     assert last.until_s == first.since_s + 3600
 
 
-def test_what_fails_when_patience_has_ended_is_given_up(labour):
+def test_failing_operation_is_given_up_after_its_timeout(labour):
     work = Work(5)
     labour.attempt("x", work, work.notified.set, work.fail, timeout_s=0)
     assert work.notified.wait(30)
@@ -73,7 +73,7 @@ def test_what_fails_when_patience_has_ended_is_given_up(labour):
     assert (work.given_up.what, work.given_up.tries) == ("x", 1)
 
 
-def test_what_cannot_be_is_not_tried_again(labour):
+def test_permanent_error_is_not_retried(labour):
     work = Work(5, NotFound("file", "/x", "does not exist"))
     labour.attempt("x", work, work.notified.set, work.fail, timeout_s=3600)
     assert work.notified.wait(30)
@@ -81,7 +81,7 @@ def test_what_cannot_be_is_not_tried_again(labour):
     assert work.given_up is None
 
 
-def test_one_that_goes_on_failing_does_not_keep_the_end_waiting():
+def test_close_does_not_wait_for_a_failing_operation():
     labour = IoPool()
     begun = threading.Event()
 
@@ -97,8 +97,8 @@ def test_one_that_goes_on_failing_does_not_keep_the_end_waiting():
     assert late.tries == 0
 
 
-def test_what_goes_on_failing_keeps_nothing_else_waiting(labour, monkeypatch):
-    """As the outputs of jobs whose file system is away, more of them than there are threads."""
+def test_failing_operations_do_not_block_other_work(labour, monkeypatch):
+    """Simulate more job outputs on an unavailable file system than the pool has threads."""
     monkeypatch.setattr(module, "PAUSES", (3600.0,))
     for _ in range(2 * THREADS):
         labour.begin("away", Work(1))

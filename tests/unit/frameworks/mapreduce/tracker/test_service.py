@@ -1,4 +1,4 @@
-"""A tracker over HTTP: what it answers, and what it refuses."""
+"""The tracker's HTTP API: responses and validation."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.long
 
 
 class Served:
-    """blocked: attempts of reduces run until they are killed."""
+    """A tracker with an HTTP server. With `blocked`, reduce attempts run until they are killed."""
 
     def __init__(self, tmp_path: Path) -> None:
         self.blocked = False
@@ -71,7 +71,7 @@ def served(tmp_path: Path) -> Iterator[Served]:
         yield served
 
 
-def test_a_job_over_http_from_its_submission_to_its_history(served, tmp_path):
+def test_job_can_be_submitted_polled_and_listed_over_http(served, tmp_path):
     spec = encode(job(tmp_path, maps=3))
     assert served.ask("POST", "/v1/jobs", spec) == (201, {"job_id": JOB})
     assert served.ask("POST", "/v1/jobs", spec) == (201, {"job_id": JOB})
@@ -89,7 +89,7 @@ def test_a_job_over_http_from_its_submission_to_its_history(served, tmp_path):
     assert [(each["kind"], each["number"]) for each in found["tasks"]] == [("map", 1)]
     assert found["more"] is True
     assert served.ask("GET", f"/v1/jobs/{JOB}/tasks")[1]["more"] is False
-    # Nothing changes any more: the answer comes when the time is over.
+    # Nothing changes any more, so the long poll returns at its timeout.
     found = served.ask("GET", f"/v1/jobs/{JOB}")[1]
     again = served.ask("GET", f"/v1/jobs/{JOB}?wait_s=0.01&version={found['version']}")[1]
     assert again == found
@@ -104,14 +104,14 @@ def test_a_job_is_killed_over_http(served, tmp_path):
     assert served.ask("GET", f"/v1/jobs/{JOB}")[1]["view"]["why"] == "it is late"
 
 
-def test_it_says_who_it_is(served):
+def test_tracker_endpoint_reports_active_flag_and_state_url(served):
     status, info = served.ask("GET", "/v1/tracker")
     assert status == 200
     assert info["active"] is True
     assert info["state"] == f"file://{served.state}"
 
 
-def test_numbers_are_there_for_prometheus(served, tmp_path):
+def test_metrics_endpoint_serves_prometheus_metrics(served, tmp_path):
     served.ask("POST", "/v1/jobs", encode(job(tmp_path)))
     until(lambda: served.tracker.view(JOB).state == "succeeded")
     text = served.raw("GET", "/metrics")[1].decode()
@@ -145,7 +145,9 @@ def test_numbers_are_there_for_prometheus(served, tmp_path):
         ("DELETE", f"/v1/jobs/{JOB}", b"", 405, "DELETE"),
     ],
 )
-def test_what_is_wrong_is_refused_with_where_and_why(served, method, path, body, status, words):
+def test_invalid_request_gets_a_4xx_with_field_and_reason(
+    served, method, path, body, status, words
+):
     found, answer = served.ask(method, path, body)
     assert found == status
     assert words in answer["message"]
@@ -153,7 +155,7 @@ def test_what_is_wrong_is_refused_with_where_and_why(served, method, path, body,
     assert served.ask("GET", "/v1/jobs")[1] == {"jobs": []}
 
 
-def test_refusals_of_jobs_name_what_is_at_fault(served, tmp_path):
+def test_rejected_submission_names_the_bad_input_or_output(served, tmp_path):
     def refused(**changes: Any) -> tuple[int, str]:
         status, answer = served.ask("POST", "/v1/jobs", encode(job(tmp_path, **changes)))
         return status, answer["message"]
@@ -167,7 +169,7 @@ def test_refusals_of_jobs_name_what_is_at_fault(served, tmp_path):
 
 
 class Slow(Tracker):
-    """Of jobs that take as long to be taken on as the test wants."""
+    """A tracker whose `submit` blocks until the test releases it."""
 
     def __init__(self, options: TrackerOptions) -> None:
         super().__init__(options)
@@ -177,7 +179,7 @@ class Slow(Tracker):
         self.go_on.wait(30)
 
 
-def test_while_jobs_are_taken_on_others_are_answered(tmp_path):
+def test_slow_submissions_do_not_block_other_requests(tmp_path):
     state = str(tmp_path / "state")
     slow = Slow(TrackerOptions(master="127.0.0.1:1", state=state))
     server = Server(slow)
@@ -200,7 +202,7 @@ def test_while_jobs_are_taken_on_others_are_answered(tmp_path):
         server.close()
 
 
-def test_a_port_that_is_taken_is_named(served):
+def test_port_in_use_error_names_the_port(served):
     with socket.socket() as other:
         other.bind(("127.0.0.1", 0))
         port = other.getsockname()[1]

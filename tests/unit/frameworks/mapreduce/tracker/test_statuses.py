@@ -1,4 +1,4 @@
-"""How an attempt has ended, by the status of its task."""
+"""Mapping of task statuses to attempt outcomes."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def status(state: str, message: str = "", data: bytes = b"", reason: str = "") -
 
 
 @pytest.mark.parametrize("state", ["STAGING", "STARTING", "RUNNING", "KILLING"])
-def test_an_attempt_that_runs_has_no_end(state):
+def test_non_terminal_states_have_no_outcome(state):
     assert attempt_outcome(MAP, status(state)) is None
 
 
@@ -31,11 +31,11 @@ def test_an_attempt_that_runs_has_no_end(state):
     "state",
     ["LOST", "DROPPED", "GONE", "GONE_BY_OPERATOR", "UNREACHABLE", "UNKNOWN"],
 )
-def test_what_is_gone_is_lost(state):
+def test_lost_gone_and_unreachable_states_map_to_lost(state):
     assert attempt_outcome(MAP, status(state, "agent\nis gone")) == Lost("agent is gone")
 
 
-def test_results_are_those_of_its_kind():
+def test_finished_status_is_decoded_as_a_map_or_reduce_result():
     assert attempt_outcome(MAP, status("FINISHED", data=encode(MapDone(part=3)))) == Finished(
         MapDone(part=3)
     )
@@ -48,7 +48,7 @@ def test_results_are_those_of_its_kind():
     assert str(MAP) in broken.failure.message
 
 
-def test_a_failure_is_the_worker_s_own_word_or_else_the_agent_s():
+def test_failure_comes_from_worker_data_or_else_the_agent_message():
     own = Failure(blame="program", message="ValueError")
     assert attempt_outcome(MAP, status("FAILED", data=encode(own))) == Failed(own)
     found = attempt_outcome(
@@ -62,7 +62,7 @@ def test_a_failure_is_the_worker_s_own_word_or_else_the_agent_s():
     assert broken.failure.blame == "place"
 
 
-def test_what_is_nobody_s_fault_is_no_failure():
+def test_time_limit_preemption_and_kill_are_not_failures():
     late = status("FAILED", "time is over", reason="MAX_COMPLETION_TIME_REACHED")
     assert attempt_outcome(MAP, late) == Lost("time is over: max completion time reached")
     taken = status("KILLED", "taken back", reason="CONTAINER_PREEMPTED")
@@ -70,8 +70,8 @@ def test_what_is_nobody_s_fault_is_no_failure():
     assert attempt_outcome(MAP, status("KILLED")) == Killed("task killed")
 
 
-def test_a_launch_that_is_refused_is_a_failure_that_may_be_tried_again():
-    """As when the worker has just ended, and there was no room for another one."""
+def test_rejected_launch_is_a_retryable_failure():
+    """Cover a worker that has just exited when the offer has no capacity for a new one."""
     short = "resources.cpus: 1 wanted, the offers have 0.9 left"
     assert attempt_outcome(MAP, status("ERROR", short)) == Failed(
         Failure(blame="place", message=f"launch failed: {short}")
@@ -79,7 +79,7 @@ def test_a_launch_that_is_refused_is_a_failure_that_may_be_tried_again():
 
 
 @pytest.mark.parametrize("state", ["FINISHED", "FAILED"])
-def test_what_the_master_says_of_an_end_lacks_the_result(state):
+def test_reconciled_finished_or_failed_status_lacks_the_result(state):
     asked = status(state, reason="RECONCILIATION")
     assert lacks_result(asked)
     asked.uuid = b"u"
@@ -88,5 +88,5 @@ def test_what_the_master_says_of_an_end_lacks_the_result(state):
 
 
 @pytest.mark.parametrize("state", ["RUNNING", "KILLED", "LOST", "UNREACHABLE"])
-def test_other_answers_of_the_master_are_complete(state):
+def test_reconciled_running_killed_or_lost_status_needs_no_result(state):
     assert not lacks_result(status(state, reason="RECONCILIATION"))

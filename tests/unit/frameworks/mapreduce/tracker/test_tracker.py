@@ -1,4 +1,4 @@
-"""A whole tracker against a pretended cluster: jobs from their submission to their history."""
+"""A whole tracker against a fake cluster: jobs from submission to history."""
 
 from __future__ import annotations
 
@@ -64,11 +64,11 @@ def resting(tracker: Tracker) -> None:
 
 
 def states(tracker: Tracker, kind: Kind) -> list[str]:
-    """Of attempts: they run once their workers say so."""
+    """Return the attempt states; an attempt is running once its worker reports it."""
     return [one.state for task in tracker.tasks(JOB, kind) for one in task.attempts]
 
 
-def test_a_job_runs_to_its_end_and_leaves_its_output_and_its_history(cluster, tmp_path):
+def test_successful_job_leaves_its_output_and_history(cluster, tmp_path):
     spec = job(tmp_path, maps=3, reduces=2)
     with running(cluster, tmp_path) as tracker:
         tracker.submit(spec)
@@ -77,7 +77,7 @@ def test_a_job_runs_to_its_end_and_leaves_its_output_and_its_history(cluster, tm
         assert sorted(out) == ["_SUCCESS", "part-00000", "part-00001"]
         assert [task.state for task in tracker.tasks(JOB)] == ["done"] * 5
         resting(tracker)
-        # Nothing but the history is left, and it says the same.
+        # Only the history is left, and it gives the same results.
         assert not (tmp_path / "state" / "jobs" / JOB).exists()
         assert tracker.view(JOB).state == "succeeded"
         assert len(tracker.tasks(JOB)) == 5
@@ -85,7 +85,7 @@ def test_a_job_runs_to_its_end_and_leaves_its_output_and_its_history(cluster, tm
         assert {each[2] for each in cluster.forgotten} == {JOB}
 
 
-def test_a_job_without_reduces(cluster, tmp_path):
+def test_map_only_job_writes_one_part_per_map(cluster, tmp_path):
     spec = job(tmp_path, maps=3, reduces=0)
     with running(cluster, tmp_path) as tracker:
         tracker.submit(spec)
@@ -93,7 +93,7 @@ def test_a_job_without_reduces(cluster, tmp_path):
     assert sorted(written(spec)) == ["_SUCCESS", "part-00000", "part-00001", "part-00002"]
 
 
-def test_a_job_without_input_files(cluster, tmp_path):
+def test_job_without_input_files_succeeds_with_one_part(cluster, tmp_path):
     spec = job(tmp_path, maps=0, reduces=1)
     with running(cluster, tmp_path) as tracker:
         tracker.submit(spec)
@@ -101,7 +101,7 @@ def test_a_job_without_input_files(cluster, tmp_path):
     assert sorted(written(spec)) == ["_SUCCESS", "part-00000"]
 
 
-def test_a_job_that_fails_says_why_and_leaves_no_success(tmp_path):
+def test_failed_job_reports_the_cause_and_removes_its_output(tmp_path):
     with FakeWorkers(AGENTS, fail) as cluster, running(cluster, tmp_path) as tracker:
         tracker.submit(job(tmp_path))
         view = ended(tracker)
@@ -110,11 +110,11 @@ def test_a_job_that_fails_says_why_and_leaves_no_success(tmp_path):
         assert view.failure.message == "it raised ValueError"
         assert not Path(job(tmp_path).output).exists()
         resting(tracker)
-        # So it can be run again.
+        # The output is gone, so the job can be rerun.
         assert tracker.summaries()[0].view.state == "failed"
 
 
-def test_a_job_is_killed(tmp_path):
+def test_killed_job_records_the_reason_and_kill_is_idempotent(tmp_path):
     with FakeWorkers(AGENTS, lambda _: None) as cluster, running(cluster, tmp_path) as tracker:
         tracker.submit(job(tmp_path))
         until(lambda: tracker.view(JOB).maps.running == 2)
@@ -127,7 +127,7 @@ def test_a_job_is_killed(tmp_path):
             tracker.kill("job_1_0001", "unknown")
 
 
-def test_what_cannot_be_begun_is_refused_and_leaves_nothing(cluster, tmp_path):
+def test_rejected_submission_leaves_no_output_or_state(cluster, tmp_path):
     spec = job(tmp_path)
     with running(cluster, tmp_path) as tracker:
         with pytest.raises(NotFound):
@@ -146,7 +146,7 @@ def test_what_cannot_be_begun_is_refused_and_leaves_nothing(cluster, tmp_path):
         assert ended(tracker).state == "succeeded"
 
 
-def test_a_job_that_is_submitted_again_is_the_same_job(cluster, tmp_path):
+def test_resubmitting_the_same_job_is_idempotent(cluster, tmp_path):
     spec = job(tmp_path)
     with running(cluster, tmp_path) as tracker:
         refused: list[BaseException] = []
@@ -171,8 +171,8 @@ def test_a_job_that_is_submitted_again_is_the_same_job(cluster, tmp_path):
         assert len(cluster.launched) == 3
 
 
-def test_a_tracker_goes_on_where_another_has_left(tmp_path):
-    """Maps are done, the reduce runs: it is taken over, and not launched again."""
+def test_successor_adopts_running_attempts_without_relaunching(tmp_path):
+    """Take over when the maps are done and the reduce is running."""
 
     def does(work: Work) -> Result | None:
         return succeed(work) if work.split is not None else None
@@ -191,7 +191,7 @@ def test_a_tracker_goes_on_where_another_has_left(tmp_path):
             ended(second)
 
 
-def test_a_tracker_that_was_replaced_ends_and_changes_nothing(tmp_path):
+def test_superseded_tracker_exits_and_cannot_kill_jobs(tmp_path):
     with FakeWorkers(AGENTS, lambda _: None) as cluster:
         first = started(cluster, tmp_path)
         first.submit(job(tmp_path))
@@ -209,8 +209,8 @@ def test_a_tracker_that_was_replaced_ends_and_changes_nothing(tmp_path):
         first.stop(end=False)
 
 
-def test_an_end_is_gone_through_again_by_the_next_tracker(cluster, tmp_path):
-    """The first one ends while agents have not answered yet."""
+def test_successor_completes_an_interrupted_job_cleanup(cluster, tmp_path):
+    """Stop the first tracker before the agents acknowledge the purge."""
     cluster.answers_forget = False
     spec = job(tmp_path)
     with running(cluster, tmp_path, end=False) as first:
@@ -225,7 +225,7 @@ def test_an_end_is_gone_through_again_by_the_next_tracker(cluster, tmp_path):
     assert sorted(written(spec)) == ["_SUCCESS", "part-00000"]
 
 
-def test_a_lost_worker_fails_what_ran_in_it_and_its_files_are_removed_by_a_command(tmp_path):
+def test_lost_worker_fails_its_attempts_and_a_cleanup_task_is_launched(tmp_path):
     lost = threading.Event()
 
     def does(work: Work) -> Result | None:
@@ -243,14 +243,14 @@ def test_a_lost_worker_fails_what_ran_in_it_and_its_files_are_removed_by_a_comma
         assert view.reduces.attempts_failed == 1
         failure = tracker.tasks(JOB, "reduce")[0].attempts[0].failure
         assert failure is not None
-        # What the agent knew of it, not that the worker has ended.
+        # The message is the agent's reason, not just that the worker exited.
         assert failure.message.startswith("memory limit exceeded: 300 MB")
         resting(tracker)
         commands = [list(one.command.arguments) for one in cluster.commands]
         assert [sweep.command(commands[0][4], worker, JOB)] == commands
 
 
-def test_a_revocation_is_accepted_and_leaves_the_attempts_time_to_finish(tmp_path):
+def test_inverse_offer_is_accepted_without_killing_attempts(tmp_path):
     with FakeWorkers(AGENTS, lambda work: None) as cluster, running(cluster, tmp_path) as tracker:
         tracker.submit(job(tmp_path, maps=3))
         until(lambda: len(cluster.works) == 3)
@@ -261,8 +261,8 @@ def test_a_revocation_is_accepted_and_leaves_the_attempts_time_to_finish(tmp_pat
         ended(tracker)
 
 
-def test_a_part_whose_commit_was_cut_off_is_committed_by_the_next_tracker(cluster, tmp_path):
-    """The choice is written down; the first tracker ends before it has moved the part."""
+def test_successor_completes_an_interrupted_part_commit(cluster, tmp_path):
+    """Stop the first tracker after it journals the winning attempt but before it moves the part."""
     spec = job(tmp_path, maps=2, reduces=0)
     stuck = threading.Event()
 
@@ -283,9 +283,10 @@ def test_a_part_whose_commit_was_cut_off_is_committed_by_the_next_tracker(cluste
     assert len(cluster.launched) == 2
 
 
-def test_an_output_that_was_made_for_a_job_and_the_job_not_begun_is_used(cluster, tmp_path):
-    """The tracker has died between the two; then its job comes again, or another one with that
-    output."""
+def test_output_prepared_for_a_job_that_never_started_is_reused(cluster, tmp_path):
+    """Simulate a crash between preparing the output and starting the job, then submit the same job
+    or another one with that output.
+    """
     again, other = job(tmp_path), job(tmp_path, "job_20261128141500_0002")
     mine = msgspec.structs.replace(other, output=str(tmp_path / "out-2"))
     with running(cluster, tmp_path) as tracker:
@@ -303,7 +304,7 @@ def test_an_output_that_was_made_for_a_job_and_the_job_not_begun_is_used(cluster
         assert sorted(written(spec)) == ["_SUCCESS", "part-00000"]
 
 
-def test_an_output_that_a_job_of_ours_is_writing_is_refused(tmp_path):
+def test_output_in_use_by_a_running_job_is_refused(tmp_path):
     with FakeWorkers(AGENTS, lambda _: None) as cluster, running(cluster, tmp_path) as tracker:
         first = job(tmp_path)
         tracker.submit(first)
@@ -315,13 +316,13 @@ def test_an_output_that_a_job_of_ours_is_writing_is_refused(tmp_path):
 
 
 def in_the_way(work: Work) -> Result:
-    """Where the last file of the output is to be, there is a directory."""
+    """Put a directory where the output's last file, _SUCCESS, must go."""
     place = Path(work.out.removeprefix("file://")).parents[2] / "_SUCCESS"
     place.mkdir(exist_ok=True)
     return succeed(work)
 
 
-def test_an_output_that_cannot_be_completed_is_shown_until_it_can(tmp_path):
+def test_output_commit_error_is_shown_until_a_retry_succeeds(tmp_path):
     spec = job(tmp_path, maps=1, reduces=0)
     with FakeWorkers(AGENTS, in_the_way) as cluster, running(cluster, tmp_path) as tracker:
         tracker.submit(spec)
@@ -339,7 +340,7 @@ def test_an_output_that_cannot_be_completed_is_shown_until_it_can(tmp_path):
     assert sorted(written(spec)) == ["_SUCCESS", "part-00000"]
 
 
-def test_a_job_whose_output_cannot_be_completed_for_long_fails_and_says_why(tmp_path):
+def test_job_fails_with_the_cause_when_output_commit_times_out(tmp_path):
     spec = job(tmp_path, maps=1, reduces=0, conf={"mesos.output.patience": "0.05"})
     with FakeWorkers(AGENTS, in_the_way) as cluster, running(cluster, tmp_path) as tracker:
         tracker.submit(spec)
@@ -353,8 +354,8 @@ def test_a_job_whose_output_cannot_be_completed_for_long_fails_and_says_why(tmp_
     assert sorted(written(spec)) == ["part-00000"]
 
 
-def test_a_part_that_is_gone_is_made_again(tmp_path):
-    """As when somebody has cleaned up in the output directory."""
+def test_task_is_rerun_when_its_part_is_deleted_before_commit(tmp_path):
+    """Simulate an external cleanup of the output directory."""
     lost: list[str] = []
 
     def does(work: Work) -> Result:
@@ -373,7 +374,7 @@ def test_a_part_that_is_gone_is_made_again(tmp_path):
     assert sorted(written(spec)) == ["_SUCCESS", "part-00000"]
 
 
-def test_many_jobs_at_once_all_end(cluster, tmp_path):
+def test_concurrently_submitted_jobs_all_succeed(cluster, tmp_path):
     specs = [job(tmp_path, f"job_20261128141500_{number:04}", maps=1) for number in range(1, 41)]
     with running(cluster, tmp_path) as tracker:
 
@@ -394,7 +395,9 @@ def test_many_jobs_at_once_all_end(cluster, tmp_path):
 
 
 @pytest.mark.parametrize("make", [lambda place: place.mkdir(), lambda place: None])
-def test_a_state_of_before_is_used_or_made(cluster, tmp_path, make: Callable[[Path], None]):
+def test_state_directory_is_created_or_reused_and_the_epoch_increments(
+    cluster, tmp_path, make: Callable[[Path], None]
+):
     make(tmp_path / "state")
     with running(cluster, tmp_path) as tracker:
         assert tracker.info.active
@@ -403,7 +406,7 @@ def test_a_state_of_before_is_used_or_made(cluster, tmp_path, make: Callable[[Pa
         assert tracker.info.epoch == 2
 
 
-def test_one_that_could_not_begin_can_be_stopped(cluster, tmp_path):
+def test_stop_does_not_hang_after_a_failed_start(cluster, tmp_path):
     (tmp_path / "state").write_text("in the way")
     tracker = Tracker(TrackerOptions(master=cluster.address, state=str(tmp_path / "state")))
     with pytest.raises(OSError, match="state"):
@@ -414,7 +417,7 @@ def test_one_that_could_not_begin_can_be_stopped(cluster, tmp_path):
     assert not stopping.is_alive()
 
 
-def test_a_failure_of_a_place_says_what_the_agent_said(tmp_path):
+def test_job_level_failure_is_reported_without_retry(tmp_path):
     def does(work: Work) -> Result | None:
         return Failure(blame="job", message="no such program")
 
@@ -423,11 +426,11 @@ def test_a_failure_of_a_place_says_what_the_agent_said(tmp_path):
         view = ended(tracker)
         assert view.failure is not None
         assert view.failure.message == "no such program"
-        # Said at once, and not tried again.
+        # The failure is reported immediately and is not retried.
         assert len(cluster.launched) == 2
 
 
-def test_a_worker_that_nobody_counts_on_is_told_to_end(cluster, tmp_path):
+def test_unknown_worker_is_shut_down(cluster, tmp_path):
     with running(cluster, tmp_path):
         cluster.message("a1", "worker-7-1", encode(Progress(attempts={})))
         until(lambda: "worker-7-1" in shut_down(cluster))

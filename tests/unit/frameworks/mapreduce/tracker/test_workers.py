@@ -1,4 +1,4 @@
-"""How workers are started: in the same words for as long as they live."""
+"""Worker launches: the executor definition stays the same for a worker's lifetime."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def launch(workers, worker_id, offered="cpus:4;mem:1000", starts_worker=True):
     return task
 
 
-def test_a_worker_and_its_tasks_use_reservations_and_a_successor_repeats_them(workers, store):
+def test_worker_uses_reservations_and_a_successor_keeps_its_executor_info(workers, store):
     first = launch(workers, "worker-7-1", "cpus(edge):0.5;cpus:0.6;mem(edge):164")
     own = Resources.from_proto("executor", first.executor.resources)
     assert own == Resources.parse_reserved("cpus(edge):0.1;mem(edge):64")
@@ -55,7 +55,7 @@ def test_a_worker_and_its_tasks_use_reservations_and_a_successor_repeats_them(wo
     assert store.worker_resources() == {}
 
 
-def test_a_launch_becomes_a_task_for_its_worker(workers):
+def test_launch_becomes_a_task_with_the_workers_executor_info(workers):
     work, start = WORK, START
     task = launch(workers, "worker-7-1")
     assert task.task_id.value == work.attempt
@@ -69,16 +69,16 @@ def test_a_launch_becomes_a_task_for_its_worker(workers):
     assert Resources.from_proto("executor", executor.resources) == Resources.of(cpus=0.1, mem=64)
 
 
-def test_a_worker_of_a_predecessor_is_described_in_its_words(workers):
+def test_predecessors_worker_keeps_its_original_command(workers):
     executor = launch(workers, "worker-3-12").executor
     assert executor.command.value == "python2"
     assert executor.command.user == "somebody"
-    # Of this one nothing is known any more.
+    # There is no record of this tracker any more.
     assert launch(workers, "worker-2-1").executor.command.value == "python3"
     assert launch(workers, "strange").executor.command.value == "python3"
 
 
-def test_the_names_of_workers_tell_whose_they_are():
+def test_worker_id_encodes_the_tracker_epoch():
     assert epoch_of(f"{prefix(12)}-3") == 12
     assert epoch_of("worker-1") is None
 
@@ -94,12 +94,12 @@ def test_the_names_of_workers_tell_whose_they_are():
         ("worker_python", "bin/python"),
     ],
 )
-def test_options_that_cannot_be_are_named(field, value):
+def test_invalid_tracker_option_is_named_in_the_error(field, value):
     with pytest.raises(InvalidValue, match=field):
         TrackerOptions(**{"master": "m:1", "state": "/s", field: value})
 
 
-def test_workers_find_this_package_where_the_tracker_has_it():
+def test_worker_config_runs_the_worker_module_with_pythonpath_set():
     start = worker_config(TrackerOptions(master="m:1", state="/s", worker_python="python3"))
     assert start.command == ("python3", "-P", "-m", "frameworks.mapreduce.worker")
     assert "PYTHONPATH" in start.env

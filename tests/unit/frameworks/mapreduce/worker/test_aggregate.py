@@ -27,12 +27,12 @@ def reduce(key, values):
         (b"ValueHistogram", b"a,b\t2,b", b"2\t1\t3\t3\t2.0\t1.0"),
     ],
 )
-def test_functions(function, values, result):
+def test_aggregate_functions_return_hadoop_formatted_results(function, values, result):
     assert reduce(function + b":k:1", values) == b"k:1\t" + result + b"\n"
 
 
 @pytest.mark.parametrize("key", [b"k", b"Mean:k", b"LongValueSum:k", b"DoubleValueSum:k"])
-def test_an_invalid_record_names_its_key(key):
+def test_invalid_record_error_names_its_key(key):
     with pytest.raises(AttemptFailed) as caught:
         reduce(key, b"x")
     assert key.decode() in caught.value.message

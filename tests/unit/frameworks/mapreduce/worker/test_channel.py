@@ -18,7 +18,7 @@ def ends():
         yield for_worker(one), for_attempt(other)
 
 
-def test_records_come_as_they_were_sent(ends):
+def test_records_are_received_unchanged_in_both_directions(ends):
     worker, attempt = ends
     attempt.send(ProgressUpdate(AttemptReport(0.5, "map", "so", {"g": {"n": 1}})))
     attempt.send(GetMapOutputs("a", 3))
@@ -30,7 +30,7 @@ def test_records_come_as_they_were_sent(ends):
     assert attempt.receive() == [MapOutputs("a", 0, ())]
 
 
-def test_large_records_come_in_pieces(ends):
+def test_large_record_is_reassembled_from_several_reads(ends):
     worker, attempt = ends
     sent = Ended(failure=Failure(blame="program", message="m", details="é\n" * 300_000))
     sender = threading.Thread(target=attempt.send, args=(sent,))
@@ -41,7 +41,7 @@ def test_large_records_come_in_pieces(ends):
     assert got == [sent]
 
 
-def test_the_end_is_none(ends):
+def test_receive_returns_none_after_the_peer_closes(ends):
     worker, attempt = ends
     attempt.send(ProgressUpdate(AttemptReport(1.0)))
     attempt.close()
@@ -49,14 +49,14 @@ def test_the_end_is_none(ends):
     assert worker.receive() is None
 
 
-def test_nothing_there_is_no_end():
+def test_nonblocking_receive_without_data_returns_an_empty_list():
     one, other = socket.socketpair()
     with one, other:
         one.setblocking(False)
         assert for_worker(one).receive() == []
 
 
-def test_what_is_no_record_is_said():
+def test_unknown_record_type_raises_a_decode_error():
     one, other = socket.socketpair()
     with one, other:
         other.sendall(b'{"type": "Unknown"}\n')
@@ -72,9 +72,9 @@ def test_what_is_no_record_is_said():
         Ended(failure=Failure(blame="data", message="x")),
     ],
 )
-def test_an_end_has_one_outcome(one):
+def test_ended_outcome_is_its_map_reduce_or_failure_field(one):
     assert one.outcome in (one.map, one.reduce, one.failure)
 
 
-def test_an_end_without_a_word_is_a_failure():
+def test_ended_record_without_a_result_is_a_failure():
     assert isinstance(Ended().outcome, Failure)

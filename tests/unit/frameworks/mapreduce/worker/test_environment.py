@@ -33,7 +33,7 @@ def of(given=None, found=None, env=None):
     )
 
 
-def test_a_map_finds_its_split():
+def test_map_properties_describe_its_split_and_task():
     split = Split((Piece("/a", 100, 50), Piece("/b", 0, 5)), 55)
     found = properties(MAP, split=split, maps=9)
     assert found["mapreduce.map.input.file"] == "/a"
@@ -44,12 +44,12 @@ def test_a_map_finds_its_split():
     assert found["mapreduce.job.maps"] == "9"
 
 
-def test_the_length_of_a_packed_file_is_that_of_the_split():
+def test_input_length_of_a_compressed_file_is_the_split_size():
     found = properties(MAP, split=Split((Piece("/a.gz", 0, -1),), 1234))
     assert found["mapreduce.map.input.length"] == "1234"
 
 
-def test_a_reduce_has_no_input_file_and_its_output_directory():
+def test_reduce_properties_have_an_output_directory_and_no_input_file():
     found = properties(REDUCE, out="/out/_temporary/x/part-00002")
     assert "mapreduce.map.input.file" not in found
     assert found["mapreduce.task.ismap"] == "false"
@@ -57,7 +57,7 @@ def test_a_reduce_has_no_input_file_and_its_output_directory():
     assert found["mapreduce.job.reduces"] == "3"
 
 
-def test_properties_are_there_by_old_and_new_names():
+def test_properties_are_exported_under_old_and_new_names():
     env = of(found=properties(MAP, split=Split((), 0)))
     assert env["mapreduce_task_io_sort_mb"] == env["io_sort_mb"] == "5"
     assert env["mapreduce_task_attempt_id"] == env["mapred_task_id"] == MAP
@@ -66,7 +66,7 @@ def test_properties_are_there_by_old_and_new_names():
     assert env["my_own_name"] == "x"
 
 
-def test_what_the_job_sets_wins_over_properties_and_these_over_the_worker():
+def test_job_env_overrides_properties_which_override_the_worker_env():
     env = of({"A": "worker", "b_c": "worker", "D": "worker"}, {"b.c": "conf"}, {"A": "job"})
     assert (env["A"], env["b_c"], env["D"]) == ("job", "conf", "worker")
 
@@ -78,7 +78,7 @@ def test_the_directory_of_the_attempt_is_first_in_path():
     assert of()["TMPDIR"] == "/tmp/x"
 
 
-def test_what_the_kernel_does_not_take_is_left_out():
+def test_oversized_and_nul_containing_variables_are_omitted():
     env = of(found={"long": "x" * environment.MAX_VALUE, "nul": "a\0b", "ok": "1"})
     assert "long" not in env
     assert "nul" not in env

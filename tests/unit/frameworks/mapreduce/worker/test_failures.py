@@ -33,13 +33,13 @@ IMPORTED = f"""Traceback (most recent call last):
 {SYNTAX}"""
 
 
-def test_a_traceback_is_first_and_its_error_says_most():
+def test_summary_puts_the_traceback_first_and_extracts_its_error_line():
     details, last = failures.summarize_stderr(f"before\n{PLAIN}after\n")
     assert details == f"{PLAIN}\nafter\n\nbefore"
     assert last == "ValueError: invalid literal for int() with base 10: 'x'"
 
 
-def test_of_two_tracebacks_the_last_is_first():
+def test_summary_puts_the_last_of_several_tracebacks_first():
     details, last = failures.summarize_stderr(
         f"{PLAIN}and then\n{CHAINED.replace('KeyError: 1', 'E: 2')}"
     )
@@ -47,16 +47,16 @@ def test_of_two_tracebacks_the_last_is_first():
     assert details.startswith(CHAINED.replace("KeyError: 1", "E: 2").rstrip("\n"))
 
 
-def test_exceptions_that_were_chained_stay_together():
+def test_summary_keeps_chained_exceptions_together():
     assert failures.summarize_stderr(CHAINED) == (CHAINED.rstrip("\n"), "KeyError: 1")
 
 
 @pytest.mark.parametrize("tail", ["", "\n\n"])
-def test_nothing_was_said(tail):
+def test_blank_stderr_gives_an_empty_summary(tail):
     assert failures.summarize_stderr(tail) == ("", "")
 
 
-def test_a_traceback_that_was_cut_is_no_fault():
+def test_truncated_traceback_is_summarized_without_error():
     cut = "Traceback (most recent call last):\n  File"
     assert failures.summarize_stderr(cut) == (cut, "File")
 
@@ -76,11 +76,11 @@ def test_a_traceback_that_was_cut_is_no_fault():
         (2, "", "program"),
     ],
 )
-def test_who_is_to_blame_for_a_program(code, tail, blame):
+def test_only_syntax_errors_in_shipped_files_are_blamed_on_the_job(code, tail, blame):
     assert failures.program_failed("mapper: x", code, tail, {"words.py"}).blame == blame
 
 
-def test_a_message_is_one_line_and_not_too_long():
+def test_failure_message_is_one_line_and_truncated():
     failed = failures.program_failed("mapper: a\nb", 1, "x" * 10_000, set())
     assert "\n" not in failed.message
     assert len(failed.message) == failures.MAX_MESSAGE
@@ -96,17 +96,17 @@ def test_a_message_is_one_line_and_not_too_long():
         (ValueError("bad"), "data", "doing it: ValueError: bad"),
     ],
 )
-def test_errors_become_failures(error, blame, message):
+def test_classify_maps_exceptions_to_blame_and_message(error, blame, message):
     found = failures.classify(error, "data", "doing it")
     assert (found.blame, found.message) == (blame, message)
 
 
-def test_a_wrong_property_is_as_wrong_elsewhere():
+def test_invalid_property_is_blamed_on_the_job():
     error = InvalidValue("mapreduce.job.maps", "x", "must be a number")
     assert failures.classify(error, "place", "sorting").blame == "job"
 
 
-def test_what_the_place_lacks_is_seen_behind_other_errors():
+def test_wrapped_quota_error_is_blamed_on_the_agent():
     def fail():
         try:
             raise OSError(errno.EDQUOT, "quota")
@@ -119,7 +119,7 @@ def test_what_the_place_lacks_is_seen_behind_other_errors():
     assert isinstance(caught.value.__cause__, RuntimeError)
 
 
-def test_a_failure_stays_what_it_is():
+def test_existing_attempt_failure_is_reraised_unchanged():
     failed = AttemptFailed("job", "so it is")
     with pytest.raises(AttemptFailed) as caught, doing("data", "writing"):
         raise failed
@@ -134,6 +134,6 @@ def test_a_failure_stays_what_it_is():
         ((Piece("/a.gz", 0, -1), Piece("/b", 0, 5)), "/a.gz and 1 others"),
     ],
 )
-def test_a_split_in_words(pieces, words):
+def test_describe_split_names_the_file_and_byte_range(pieces, words):
     assert failures.describe_split(Split(pieces, 10)) == words
     assert failures.describe_split(None) == ""

@@ -1,4 +1,4 @@
-"""What runs in the process of a function, without the process."""
+"""The code of a function's subprocess, run in-process."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def spec(mapper, reducer, combiner=None, reduces=1):
         (spec(FUNCTION, None, reduces=0), False),
     ],
 )
-def test_records_are_coded_where_only_functions_see_them(job, coded):
+def test_records_are_encoded_only_when_all_stages_are_functions(job, coded):
     assert RecordFormat.of(job).coded == coded
 
 
@@ -52,26 +52,26 @@ def lines(*pairs):
     )
 
 
-def test_values_of_a_key_come_together():
+def test_reducer_receives_values_grouped_by_key():
     records = Records(lines(("a", 1), ("a", 2), (3, "x")), True)
     made = list(records.reduced(lambda key, values: [(key, list(values))]))
     assert made == [("a", [1, 2]), (3, ["x"])]
 
 
-def test_a_key_that_begins_like_another_is_another():
+def test_key_that_is_a_prefix_of_another_is_grouped_separately():
     data = io.BytesIO(b"a\t1\na\nab\t2\nab\nb\n")
     made = list(Records(data, False).reduced(lambda key, values: [(key, list(values))]))
     assert made == [("a", ["1", ""]), ("ab", ["2", ""]), ("b", [""])]
 
 
-def test_values_that_nobody_takes_are_passed_over():
+def test_unconsumed_values_are_skipped():
     records = Records(lines(("a", 1), ("a", 2), ("b", 3)), True)
     assert list(records.reduced(lambda key, values: [(key, next(values))])) == [("a", 1), ("b", 3)]
     records = Records(lines(("a", 1), ("a", 2), ("b", 3)), True)
     assert list(records.reduced(lambda key, values: None)) == []
 
 
-def test_old_values_do_not_become_those_of_the_next_key():
+def test_stale_values_iterator_does_not_yield_the_next_keys_values():
     kept = []
 
     def reducer(key, values):
@@ -82,7 +82,7 @@ def test_old_values_do_not_become_those_of_the_next_key():
     assert [list(values) for values in kept] == [[], []]
 
 
-def test_the_last_record_is_known():
+def test_where_reports_the_last_input_line_read():
     records = Records(io.BytesIO(b"x\ny\n"), False)
     assert records.where == ""
     made = records.mapped(lambda line: [(line, 1)])
@@ -91,12 +91,12 @@ def test_the_last_record_is_known():
 
 
 @pytest.mark.parametrize("made", ["ab", ("a",), 3, None])
-def test_only_pairs_are_records(made):
+def test_write_all_rejects_records_that_are_not_pairs(made):
     with pytest.raises(InvalidValue, match="pair"):
         write_all(iter([("a", 1), made]), io.BytesIO(), text_line)
 
 
-def test_records_are_written_one_a_line():
+def test_records_are_written_one_per_line():
     out = io.BytesIO()
     write_all(iter([("a", 1), ["b", "x"]]), out, text_line)
     assert out.getvalue() == b"a\t1\nb\tx\n"
@@ -106,7 +106,7 @@ KEYS = ["a", "a\tb", "\\", "", "\udcff", b"a", 1, 1.0, True, None, ("a", 1), "x"
 VALUES = ["a", b"a", 1, True, 1.0, 0, False, -7, 10**100, None, [1], {"a": (1,)}]
 
 
-def test_what_is_kept_is_written_as_if_it_were_not(monkeypatch):
+def test_caching_encoder_matches_the_uncached_encoding(monkeypatch):
     monkeypatch.setattr(functions, "_CACHE_ENTRIES", 2)
     line = functions.caching_encoder()
     for _ in range(2):
@@ -114,7 +114,7 @@ def test_what_is_kept_is_written_as_if_it_were_not(monkeypatch):
             assert line(key, value) == encoded_key(key) + b"\t" + encoded_value(value) + b"\n"
 
 
-def test_what_is_kept_is_read_as_if_it_were_not(monkeypatch):
+def test_cached_decoding_preserves_values_and_types(monkeypatch):
     monkeypatch.setattr(functions, "_CACHE_ENTRIES", 2)
     coded = [(value, b"a\t" + encoded_value(value) + b"\n") for value in VALUES * 2]
     stdin = io.BytesIO(b"".join(line for _, line in coded))

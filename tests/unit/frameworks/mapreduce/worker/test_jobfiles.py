@@ -10,7 +10,7 @@ from frameworks.mapreduce.worker.jobfiles import unpack
 from frameworks.runtime.tar import tarfile
 
 
-def test_zips_keep_what_may_be_run(tmp_path):
+def test_zip_extraction_preserves_the_executable_bit(tmp_path):
     packed = tmp_path / "a.zip"
     with zipfile.ZipFile(packed, "w") as archive:
         run = zipfile.ZipInfo("bin/run")
@@ -23,7 +23,7 @@ def test_zips_keep_what_may_be_run(tmp_path):
 
 
 @pytest.mark.parametrize("mode", ["w", "w:gz", "w:bz2", "w:xz"])
-def test_tars_of_all_kinds(tmp_path, mode):
+def test_plain_and_compressed_tars_are_unpacked(tmp_path, mode):
     packed = tmp_path / "a.tar"
     with tarfile.open(packed, mode) as archive:
         info = tarfile.TarInfo("deep/file")
@@ -33,7 +33,7 @@ def test_tars_of_all_kinds(tmp_path, mode):
     assert (tmp_path / "to/deep/file").read_text() == "x"
 
 
-def test_a_tar_with_a_zip_in_it_is_a_tar(tmp_path):
+def test_tar_ending_with_a_zip_member_is_unpacked_as_a_tar(tmp_path):
     with zipfile.ZipFile(tmp_path / "last.whl", "w") as archive:
         archive.writestr("of-the-zip.txt", "")
     (tmp_path / "first.txt").write_text("")
@@ -45,7 +45,7 @@ def test_a_tar_with_a_zip_in_it_is_a_tar(tmp_path):
     assert sorted(path.name for path in (tmp_path / "to").iterdir()) == ["first.txt", "last.whl"]
 
 
-def test_nothing_is_written_outside(tmp_path):
+def test_archive_members_cannot_escape_the_target_directory(tmp_path):
     zipped = tmp_path / "a.zip"
     with zipfile.ZipFile(zipped, "w") as archive:
         archive.writestr("../outside", "x")
@@ -59,7 +59,7 @@ def test_nothing_is_written_outside(tmp_path):
     assert not (tmp_path / "outside").exists()
 
 
-def test_what_is_no_archive_is_the_job_s_fault(tmp_path):
+def test_non_archive_file_is_blamed_on_the_job(tmp_path):
     packed = tmp_path / "a"
     packed.write_text("no archive")
     with pytest.raises(AttemptFailed, match="is not a zip or tar") as caught:

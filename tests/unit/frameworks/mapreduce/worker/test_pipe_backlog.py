@@ -1,4 +1,4 @@
-"""What is still in a pipe that is the stdin of a program.  The test reads in its place."""
+"""Unread bytes in a program's stdin pipe. The test reads in place of the program."""
 
 import os
 import subprocess
@@ -25,7 +25,7 @@ def program(ends) -> Iterator[subprocess.Popen[bytes]]:
         process.kill()
 
 
-def test_what_was_written_and_not_read_yet_is_counted_and_reading_is_told(ends, program):
+def test_backlog_counts_unread_bytes_and_calls_back_on_reads(ends, program):
     reported: list[int] = []
     unread = PipeBacklog(ends[1], lambda: reported.append(1))
     assert unread.bytes_at(program.pid) == 0
@@ -39,7 +39,7 @@ def test_what_was_written_and_not_read_yet_is_counted_and_reading_is_told(ends, 
     assert len(reported) == 1
 
 
-def test_of_another_pipe_or_a_process_that_has_ended_nothing_is_said(ends, program):
+def test_backlog_is_zero_for_another_pipe_or_an_exited_process(ends, program):
     os.write(ends[1], b"x" * 250)
     other, write = pipe()
     try:
@@ -54,7 +54,7 @@ def test_of_another_pipe_or_a_process_that_has_ended_nothing_is_said(ends, progr
     assert unread.bytes_at(program.pid) == 0
 
 
-def test_no_end_is_kept_who_writes_learns_that_nobody_reads():
+def test_backlog_probe_does_not_keep_the_read_end_open():
     read, write = pipe()
     with subprocess.Popen(["sleep", "600"], stdin=read) as reader:
         os.close(read)

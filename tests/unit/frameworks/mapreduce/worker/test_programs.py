@@ -1,4 +1,4 @@
-"""Programs that cannot be started, and what is said of them."""
+"""Error reports for programs that cannot be started."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ def failure(cwd: Path, command: str) -> AttemptFailed:
 
 
 @pytest.mark.parametrize("command", ["./nothere", "bin/nothere"])
-def test_what_is_missing_has_the_same_name_for_all_attempts(tmp_path, command):
+def test_missing_program_is_reported_without_the_attempt_directory(tmp_path, command):
     failed = failure(tmp_path, command)
     assert failed.missing == command.removeprefix("./")
     assert str(tmp_path) not in failed.message
 
 
-def test_so_has_a_missing_interpreter(tmp_path):
+def test_missing_interpreter_is_reported_by_script_name(tmp_path):
     script = tmp_path / "script"
     script.write_text("#!/no/such/interpreter\n")
     failed = failure(tmp_path, "./script")

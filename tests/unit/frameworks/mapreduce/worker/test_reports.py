@@ -37,7 +37,7 @@ def test_a_counter_s_name_may_have_commas_and_spaces(taken, tally):
     assert tally.all() == {"my group": {"words, of é": 7}}
 
 
-def test_lines_may_come_in_any_pieces(taken, tally, log, received):
+def test_stderr_lines_split_across_reads_are_reassembled(taken, tally, log, received):
     text = b"one\nreporter:counter:g,n,2\ntwo\nreporter:status:so far\nthree"
     for byte in text:
         taken.feed(bytes([byte]))
@@ -58,18 +58,18 @@ def test_lines_may_come_in_any_pieces(taken, tally, log, received):
         b"\xff\xfe\n",
     ],
 )
-def test_what_is_no_report_is_for_the_log(taken, tally, log, line):
+def test_malformed_reporter_lines_go_to_the_log(taken, tally, log, line):
     taken.feed(line)
     assert b"".join(log) == line
     assert tally.all() == {}
 
 
-def test_a_long_status_is_cut(taken, received):
+def test_long_status_is_truncated(taken, received):
     taken.feed(b"reporter:status:" + b"x" * 10_000 + b"\n")
     assert received.status == "x" * reports.MAX_STATUS
 
 
-def test_the_tail_is_whole_lines_of_the_end(taken, received):
+def test_tail_holds_the_last_complete_lines(taken, received):
     for number in range(10_000):
         taken.feed(b"line %d\n" % number)
     assert received.tail.startswith("line ")
@@ -77,14 +77,14 @@ def test_the_tail_is_whole_lines_of_the_end(taken, received):
     assert reports.TAIL - 20 < len(received.tail) <= reports.TAIL
 
 
-def test_the_tail_of_one_endless_line_is_its_end(taken, received):
+def test_tail_of_a_very_long_line_keeps_its_last_bytes(taken, received):
     for _ in range(100):
         taken.feed(b"y" * 10_000)
     taken.end()
     assert received.tail == "y" * (reports.TAIL - 1) + "\n"
 
 
-def test_a_log_has_a_limit_which_is_said_once_and_the_tail_goes_on(
+def test_log_is_truncated_with_one_notice_while_the_tail_keeps_updating(
     taken, log, monkeypatch, received
 ):
     monkeypatch.setattr(reports, "MAX_LOG", 25)
@@ -94,7 +94,7 @@ def test_a_log_has_a_limit_which_is_said_once_and_the_tail_goes_on(
     assert received.tail.endswith("line 9\n")
 
 
-def test_there_is_no_end_of_counters_for_a_program_that_makes_up_names(taken, tally, log):
+def test_number_of_counters_is_capped(taken, tally, log):
     for number in range(reports.MAX_COUNTERS + 10):
         taken.feed(b"reporter:counter:g,n%d,1\n" % number)
     assert len(tally.all()["g"]) == reports.MAX_COUNTERS
@@ -103,18 +103,18 @@ def test_there_is_no_end_of_counters_for_a_program_that_makes_up_names(taken, ta
     assert tally.all()["g"]["n0"] == 2
 
 
-def test_long_names_are_cut(tally):
+def test_long_counter_and_group_names_are_truncated(tally):
     tally.add("g" * 1000, "n" * 1000)
     assert tally.all() == {"g" * reports.MAX_NAME: {"n" * reports.MAX_NAME: 1}}
 
 
-def test_a_counter_can_be_put(tally):
+def test_put_task_overwrites_the_counter_value(tally):
     tally.put_task("MAP_INPUT_RECORDS", 5)
     tally.put_task("MAP_INPUT_RECORDS", 3)
     assert tally.all() == {reports.TASKS: {"MAP_INPUT_RECORDS": 3}}
 
 
-def test_programs_may_be_heard_in_turn_in_the_middle_of_lines(received, tally, log):
+def test_interleaved_partial_lines_of_two_programs_are_not_mixed(received, tally, log):
     mapper, combiner = received.program(), received.program()
     mapper.feed(b"reporter:counter:g,")
     combiner.feed(b"said\nreporter:counter:g,m,1")

@@ -4,14 +4,14 @@ from frameworks.mapreduce.data.sort.keys import Keys
 from frameworks.mapreduce.worker.streaming import counted, rejoined
 
 
-def test_blocks_go_through_as_they_are_counted():
+def test_counted_passes_blocks_through_and_reports_lines_and_bytes():
     seen = []
     blocks = [b"a\nb\n", b"c\n"]
     assert list(counted(iter(blocks), lambda *counts: seen.append(counts))) == blocks
     assert seen == [(2, 4), (1, 2)]
 
 
-def test_key_and_value_are_parted_as_the_reducer_reads_them():
+def test_rejoined_puts_the_reducer_separator_between_key_and_value():
     keys = Keys.of(
         {"stream.map.output.field.separator": "::", "stream.num.map.output.key.fields": "2"}
     )
@@ -22,6 +22,6 @@ def test_key_and_value_are_parted_as_the_reducer_reads_them():
     ]
 
 
-def test_with_the_same_separator_nothing_is_touched():
+def test_rejoined_leaves_blocks_unchanged_with_the_same_separator():
     blocks = [b"a\t1\n", b"b\n"]
     assert list(rejoined(iter(blocks), Keys.of({}), b"\t")) == blocks

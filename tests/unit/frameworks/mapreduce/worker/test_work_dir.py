@@ -19,7 +19,7 @@ def published(attempt):
     attempt.out.write_bytes(b"x")
 
 
-def test_all_of_an_attempt_is_below_the_place(place):
+def test_clear_removes_attempt_files_and_optionally_keeps_the_output(place):
     attempt = place.attempt(ATTEMPT)
     attempt.make(b"{}")
     assert attempt.work.read_bytes() == b"{}"
@@ -38,7 +38,7 @@ def test_all_of_an_attempt_is_below_the_place(place):
     attempt.clear(keep_output=False)
 
 
-def test_making_it_again_begins_with_nothing(place):
+def test_recreating_an_attempt_directory_empties_it(place):
     attempt = place.attempt(ATTEMPT)
     attempt.make(b"1")
     (attempt.cwd / "left").write_text("x")
@@ -46,21 +46,21 @@ def test_making_it_again_begins_with_nothing(place):
     assert list(attempt.cwd.iterdir()) == []
 
 
-def test_the_url_is_where_the_agent_serves_it_or_the_path(place, tmp_path):
+def test_output_url_uses_the_agent_file_server_or_the_local_path(place, tmp_path):
     out = place.attempt(ATTEMPT).out
     assert place.url(out) == f"http://agent:5051/files/f/e/r/published/{JOB}/{ATTEMPT}.out"
     assert WorkDir(tmp_path).url(out) == str(out)
 
 
 @pytest.mark.parametrize("name", ["../../etc", "attempt_1_0001_m_000000", "", "a/b"])
-def test_only_names_of_attempts_and_jobs_become_paths(place, name):
+def test_invalid_attempt_and_job_ids_are_rejected_as_paths(place, name):
     with pytest.raises(InvalidValue):
         place.attempt(name)
     with pytest.raises(InvalidValue):
         place.forget(name)
 
 
-def test_a_job_is_forgotten_but_for_its_logs(place, tmp_path):
+def test_forget_removes_a_jobs_files_except_its_logs(place, tmp_path):
     attempt = place.attempt(ATTEMPT)
     attempt.make(b"")
     published(attempt)
@@ -79,7 +79,7 @@ def test_a_job_is_forgotten_but_for_its_logs(place, tmp_path):
         assert other.out.exists()
 
 
-def test_links_are_removed_not_followed(place, tmp_path):
+def test_clear_removes_symlinks_without_following_them(place, tmp_path):
     precious = tmp_path / "precious"
     precious.mkdir()
     (precious / "file").write_text("x")

@@ -1,4 +1,4 @@
-"""When a job competes, and when it leaves the field to others."""
+"""When a job competes for offers and when it backs off."""
 
 import pytest
 
@@ -16,13 +16,13 @@ ENOUGH = Resources.of(cpus=4)
 HALF = Resources.of(cpus=2)
 
 
-def test_with_a_share_that_suffices_it_competes_on():
+def test_job_with_a_sufficient_share_keeps_contending():
     contest = ContentionBackoff(ASK, beyond_guarantee=False)
     assert [contest.poll(ENOUGH, float(now_s), 0.5) for now_s in range(100)] == [None] * 100
     assert (contest.contending, contest.shortfall(ENOUGH)) == (True, "")
 
 
-def test_with_half_of_it_it_withdraws_for_a_while_again_and_again():
+def test_job_with_half_the_needed_share_alternates_withdrawing_and_contending():
     contest = ContentionBackoff(ASK, beyond_guarantee=False)
     assert "needs 4 cpus in all" in contest.shortfall(HALF)
     assert "guaranteed nothing" in contest.shortfall(Resources())
@@ -37,13 +37,13 @@ def test_with_half_of_it_it_withdraws_for_a_while_again_and_again():
     assert {turn for _, turn in turns[1::2]} == {Transition.CONTEND}
 
 
-def test_beyond_the_guarantee_no_share_is_too_small():
+def test_beyond_guarantee_option_ignores_the_share():
     contest = ContentionBackoff(ASK, beyond_guarantee=True)
     assert contest.poll(Resources(), 1000.0, 0.5) is None
     assert contest.shortfall(Resources()) == ""
 
 
-def test_what_was_not_enough_keeps_it_away_for_twice_as_long_each_time():
+def test_backoff_doubles_up_to_a_limit():
     contest = ContentionBackoff(ASK, beyond_guarantee=True)
     pauses, now_s = [], 0.0
     for _ in range(MAX_DOUBLINGS + 2):

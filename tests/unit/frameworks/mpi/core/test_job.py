@@ -1,4 +1,4 @@
-"""When a job has ended, and how."""
+"""Determination of a job's exit code and root cause."""
 
 import pytest
 
@@ -30,7 +30,7 @@ def verdict_at(made: Job, now_s: float) -> tuple[int, str] | None:
     return None if made.result is None else (made.result.code, made.result.why)
 
 
-def test_all_ranks_ended_well_and_the_launcher_too():
+def test_job_succeeds_when_all_ranks_and_the_launcher_exit_zero():
     made = job()
     for rank in (0, 1):
         made.on_report(Report(rank, 0), 2.0)
@@ -38,14 +38,14 @@ def test_all_ranks_ended_well_and_the_launcher_too():
     assert verdict_at(made, 3.0) == (0, "")
 
 
-def test_the_first_rank_that_fails_counts():
+def test_first_failed_rank_determines_the_job_result():
     made = job()
     made.on_report(Report(1, 137), 2.0)
     made.on_report(Report(0, 15), 2.1)
     assert verdict_at(made, 3.0) == (137, "rank 1 on b was terminated by SIGKILL")
 
 
-def test_a_rank_that_left_before_mpi_init_ends_the_job_after_the_start_timeout():
+def test_rank_exiting_before_mpi_init_fails_the_job_after_the_start_timeout():
     made = job()
     made.on_report(Report(1, 0), 2.0)
     made.on_report(Report(1, finished=False), 3.0)
@@ -55,21 +55,21 @@ def test_a_rank_that_left_before_mpi_init_ends_the_job_after_the_start_timeout()
     assert (code, "rank 1 on b exited with code 0 without MPI_Finalize" in why) == (1, True)
 
 
-def test_a_rank_that_has_finalized_may_end_long_before_the_others():
+def test_finalized_rank_may_exit_long_before_the_others():
     made = job()
     made.on_report(Report(1, 0), 2.0)
     made.on_report(Report(1, finished=True), 2.1)
     assert verdict_at(made, 9999.0) is None
 
 
-def test_where_the_launcher_tells_who_has_entered_that_is_what_counts():
+def test_clean_rank_exit_is_accepted_when_the_launcher_reported_its_init():
     made = job(reports_init=True)
     made.entered(1)
     made.on_report(Report(1, 0), 2.0)
     assert verdict_at(made, 9999.0) is None
 
 
-def test_the_end_of_an_agent_explains_that_of_the_launcher():
+def test_agent_loss_is_reported_as_the_cause_of_the_launcher_exit():
     made = job()
     made.on_launcher_exit(255, 2.0)
     assert made.unexplained
@@ -101,12 +101,12 @@ def status(task: str, state: TaskState.ValueType, code: int | None = None, **mor
             status("t1", TASK_FAILED, 1, reason=TaskStatus.REASON_CONTAINER_LIMITATION_MEMORY),
             (4, "the proxy on b: FAILED"),
         ),
-        # What a proxy does that has lost its rank.
+        # The exit code of a proxy that has lost its rank.
         (status("t1", TASK_FAILED, 213), (143, "rank 0 on a was terminated by SIGTERM")),
     ],
 )
 @pytest.mark.parametrize("rank_first", [True, False])
-def test_a_killed_proxy_explains_the_ranks_elsewhere_that_miss_it(proxy, named, rank_first):
+def test_killed_proxy_is_reported_as_the_cause_of_rank_failures_elsewhere(proxy, named, rank_first):
     made = job()
     if rank_first:
         made.on_report(Report(0, 143), 2.0)
@@ -121,7 +121,7 @@ def test_a_killed_proxy_explains_the_ranks_elsewhere_that_miss_it(proxy, named, 
     assert verdict_at(made, 2.6) == named
 
 
-def test_who_has_failed_is_known_at_once_when_all_tasks_have_ended():
+def test_failure_is_decided_as_soon_as_all_tasks_are_terminal():
     made = job()
     made.on_report(Report(0, 3), 2.0)
     made.on_launcher_exit(3, 2.1)
@@ -131,14 +131,14 @@ def test_who_has_failed_is_known_at_once_when_all_tasks_have_ended():
     assert verdict_at(made, 2.3) == (3, "rank 0 on a exited with code 3")
 
 
-def test_a_task_that_is_not_heard_of_is_not_waited_for_long():
+def test_wait_for_a_missing_final_task_update_is_bounded():
     made = job()
     made.on_report(Report(0, 3), 2.0)
     made.on_launcher_exit(3, 2.1)
     assert verdict_at(made, 2.1 + FINAL_UPDATES_S) == (3, "rank 0 on a exited with code 3")
 
 
-def test_what_the_launcher_tells_counts_where_a_keeper_did_not_come_to_word():
+def test_launcher_rank_failure_is_used_when_the_wrapper_did_not_report():
     made = job(reports_init=True)
     made.status(status("t0", TASK_FAILED, 213), 2.0)
     made.on_rank_failure(1, 2.1)
@@ -147,14 +147,14 @@ def test_what_the_launcher_tells_counts_where_a_keeper_did_not_come_to_word():
     assert verdict_at(made, 2.3) == (137, "rank 1 on b was terminated by SIGKILL")
 
 
-def test_a_keepers_word_is_better_than_the_launchers():
+def test_wrapper_report_takes_precedence_over_the_launcher_report():
     made = job(reports_init=True)
     made.on_rank_failure(1, 2.0)
     made.on_report(Report(1, 9), 2.1)
     assert verdict_at(made, 3.1) == (9, "rank 1 on b exited with code 9")
 
 
-def test_an_agent_that_has_gone_explains_ranks_that_failed_meanwhile():
+def test_agent_loss_is_reported_as_the_cause_of_concurrent_rank_failures():
     made = job()
     made.on_report(Report(0, 15), 2.0)
     made.agent_lost("B", "stopped responding", 2.9)
@@ -174,7 +174,7 @@ def stumbling() -> Job:
 
 
 @pytest.mark.parametrize("early", [True, False])
-def test_a_proxy_that_stumbles_after_its_ranks_does_no_harm(early):
+def test_proxy_crash_after_its_ranks_succeed_does_not_fail_the_job(early):
     made = stumbling()
     assert not early or verdict_at(made, 3.0) is None
     made.on_report(Report(0, 0), 3.1)
@@ -183,7 +183,7 @@ def test_a_proxy_that_stumbles_after_its_ranks_does_no_harm(early):
 
 
 @pytest.mark.parametrize("early", [True, False])
-def test_it_is_named_where_the_launcher_fails_for_it(early):
+def test_proxy_crash_is_reported_when_it_makes_the_launcher_fail(early):
     made = stumbling()
     assert not early or verdict_at(made, 3.0) is None
     made.on_launcher_exit(255, 3.2)
@@ -197,7 +197,7 @@ def test_it_is_named_where_the_launcher_fails_for_it(early):
         status("t1", TASK_LOST, reason=TaskStatus.REASON_AGENT_REMOVED, message="4 pings"),
     ],
 )
-def test_an_agent_that_the_master_gives_up_is_named(lost):
+def test_unreachable_or_removed_agent_is_named_in_the_result(lost):
     made = job()
     made.status(lost, 2.0)
     code, why = verdict_at(made, 3.0) or (0, "")
@@ -208,7 +208,7 @@ def test_an_agent_that_the_master_gives_up_is_named(lost):
 @pytest.mark.parametrize(
     ("code", "started", "again"), [(213, 0, True), (213, 1, False), (9, 0, False)]
 )
-def test_a_proxy_that_could_not_begin_is_tried_again_if_nothing_runs(code, started, again):
+def test_proxy_start_failure_is_retryable_only_if_no_rank_started(code, started, again):
     hosts = [Host("A", "a", "t0", 1), Host("B", "b", "t1", 1)]
     made = Job(hosts, start_timeout_s=30.0, now_s=0.0, start_failure_codes=(213,))
     for rank in range(started):

@@ -6,7 +6,7 @@ from mesos_py import CommitResult, Rejection, Resources, command_task
 from tests.kit.sdk.cell import agent, view
 
 
-def test_refused_job_moves_ranks_to_other_agents():
+def test_rejected_transaction_moves_ranks_to_other_agents():
     cell, shared = (
         view(agent("a"), agent("b", "cpus:2")),
         SharedGang(GangRequest(3, Resources.of(cpus=1))),

@@ -1,4 +1,4 @@
-"""Whose bytes are whose, and what keepers report, however the stream is cut."""
+"""Demultiplexing of rank output and wrapper reports, at any chunk boundary."""
 
 import pytest
 
@@ -8,7 +8,7 @@ STREAM = b"own\n\x01K:0\x02hello\n\x01K:1\x02par\x01K:0\x02x\n\x01K:1\x02tial\no
 
 
 @pytest.mark.parametrize("size", [1, 2, 3, 7, len(STREAM)])
-def test_pieces_are_told_apart_however_they_are_cut(size):
+def test_output_is_demultiplexed_by_rank_at_any_chunk_size(size):
     marks = Marks(b"\x01K:", b"\x02")
     found: dict[int | None, bytes] = {}
     cuts = [STREAM[at : at + size] for at in range(0, len(STREAM), size)]
@@ -18,12 +18,12 @@ def test_pieces_are_told_apart_however_they_are_cut(size):
     assert found == {None: b"own\nown2\n", 0: b"hello\nx\n", 1: b"partial\n"}
 
 
-def test_reports_are_taken_out_of_what_the_rank_says():
+def test_wrapper_reports_are_stripped_from_rank_output():
     reports = ReportParser(b"W")
     assert reports.feed(Chunk(1, b"abcW1 end 3\nxyzW1 le")) == (b"abcxyz", [Report(1, 3)])
     assert reports.feed(Chunk(1, b"ft no\n")) == (b"", [Report(1, finished=False)])
 
 
 @pytest.mark.parametrize("line", [b"", b"1", b"x start", b"1 end x", b"1 left maybe", b"1 end"])
-def test_what_is_no_report_is_none(line):
+def test_parse_report_returns_none_for_malformed_lines(line):
     assert parse_report(line) is None

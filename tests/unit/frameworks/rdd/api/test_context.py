@@ -1,4 +1,4 @@
-"""The context's life, its settings, and the names of masters."""
+"""Context lifecycle, settings and master URLs."""
 
 import os
 import subprocess
@@ -27,18 +27,18 @@ from tests.kit.rdd.plain import PlainRunner
         ("zk://h:1/x", None),
     ],
 )
-def test_names_of_masters(name, means):
+def test_parse_local_parses_local_master_urls_and_ignores_others(name, means):
     assert master_url.parse_local(name) == means
 
 
 @pytest.mark.parametrize("name", ["local[]", "local[0]", "local[1,0]", "local[-1]", "locally"])
-def test_bad_names_of_masters(name):
+def test_invalid_local_master_url_is_rejected(name):
     with pytest.raises(InvalidValue, match="master"):
         SparkContext(name)
     assert SparkContext.active() is None
 
 
-def test_a_context_ends_and_another_may_begin():
+def test_only_one_context_is_active_and_another_can_start_after_stop():
     runner = PlainRunner()
     with SparkContext("local", "first", runner=runner) as first:
         assert SparkContext.getOrCreate() is first
@@ -54,7 +54,7 @@ def test_a_context_ends_and_another_may_begin():
 
 
 class SlowRunner(PlainRunner):
-    """Ends when it may."""
+    """A runner whose `stop` blocks until the test releases it."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -72,8 +72,8 @@ class PlainContext(SparkContext):
         super().__init__("local", conf=conf, runner=PlainRunner())
 
 
-def test_who_wants_a_context_while_one_stops_gets_another():
-    """It got that one, which is of no use."""
+def test_get_or_create_during_stop_waits_and_returns_a_new_context():
+    """Guard against returning the stopping context, which is unusable."""
     runner = SlowRunner()
     first = SparkContext("local", "first", runner=runner)
     found: list[tuple[SparkContext, bool]] = []
@@ -105,8 +105,8 @@ def test_who_wants_a_context_while_one_stops_gets_another():
         assert second.parallelize([1]).count() == 1
 
 
-def test_a_context_that_is_stopped_within_its_stop_does_not_wait_for_itself():
-    """By a handler of signals, which runs anywhere in the main thread."""
+def test_reentrant_stop_does_not_deadlock():
+    """Simulate a signal handler, which can run at any point in the main thread."""
 
     class Interrupted(PlainRunner):
         def stop(self) -> None:
@@ -121,7 +121,7 @@ def test_a_context_that_is_stopped_within_its_stop_does_not_wait_for_itself():
     assert runner.stopped
 
 
-def test_settings_of_a_context(monkeypatch):
+def test_context_merges_arguments_into_a_copy_of_the_conf(monkeypatch):
     conf = SparkConf(False).setMaster("local[7]").setAppName("given")
     with SparkContext(appName="named", environment={"A": 1}, conf=conf, runner=PlainRunner()) as sc:
         assert (sc.master, sc.appName, sc.sparkHome) == ("local[7]", "named", None)
@@ -136,7 +136,7 @@ def test_settings_of_a_context(monkeypatch):
             sc.setSystemProperty("a", "b")
 
 
-def test_what_a_context_is_to_add_and_cannot_leaves_no_context(tmp_path):
+def test_missing_py_file_fails_startup_and_leaves_no_active_context(tmp_path):
     runner = PlainRunner()
     with pytest.raises(InvalidValue, match="no such file"):
         SparkContext("local", pyFiles=[str(tmp_path / "no.py")], runner=runner)
@@ -144,7 +144,7 @@ def test_what_a_context_is_to_add_and_cannot_leaves_no_context(tmp_path):
     assert SparkContext.active() is None
 
 
-def test_conf():
+def test_spark_conf_stores_values_as_strings_and_validates_arguments():
     conf = SparkConf(loadDefaults=False)
     assert conf.set("a", 1).setIfMissing("a", 2).setIfMissing("b", True) is conf
     assert conf.setAll([("c", "x")]).setSparkHome("/path").contains("c")
@@ -167,7 +167,7 @@ def test_conf():
         conf.number("a", 1, 2)
 
 
-def test_a_conf_starts_with_what_the_program_was_submitted_with(monkeypatch):
+def test_spark_conf_loads_defaults_from_the_submit_environment(monkeypatch):
     monkeypatch.setenv("MESOS_PY_RDD_CONF", '{"spark.master": "local[9]"}')
     assert SparkConf().get("spark.master") == "local[9]"
     assert SparkConf(False).get("spark.master") is None
@@ -190,7 +190,7 @@ print(sc._files)
 
 
 @pytest.mark.long
-def test_a_program_that_ends_without_stop_leaves_no_files(tmp_path):
+def test_program_exiting_without_stop_leaves_no_files(tmp_path):
     (tmp_path / "x").touch()
     ran = subprocess.run(
         [sys.executable, "-c", PROGRAM, tmp_path / "x"],
@@ -202,8 +202,8 @@ def test_a_program_that_ends_without_stop_leaves_no_files(tmp_path):
     assert not Path(ran.stdout.strip()).exists()
 
 
-def test_a_file_that_takes_anothers_name_does_not_change_that_one(tmp_path):
-    """Which may be on its way to executors."""
+def test_add_file_with_the_same_name_does_not_overwrite_the_old_file_in_place(tmp_path):
+    """Protect the old file, which may still be in transfer to executors."""
     for name in ("one", "two"):
         (tmp_path / name).mkdir()
         (tmp_path / name / "file").write_text(name)

@@ -1,4 +1,4 @@
-"""Statistics, chance and approximate answers."""
+"""Statistics, random sampling and approximate results."""
 
 import math
 import pickle
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.long
 
 
 class Late(PlainRunner):
-    """Does not know a job yet when it is cancelled for the first time."""
+    """A runner that has not yet registered a job when it is first cancelled."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -39,7 +39,9 @@ class Late(PlainRunner):
 
 
 class Slow(PlainRunner):
-    """Gives the results of `done` partitions; the rest comes when the job is cancelled."""
+    """A runner that yields the results of `done` partitions, then blocks until the job is
+    cancelled.
+    """
 
     def __init__(self, done: int) -> None:
         super().__init__()
@@ -64,12 +66,12 @@ def slow():
         yield sc
 
 
-def test_what_is_known_in_time_is_scaled(slow):
+def test_count_approx_extrapolates_from_finished_partitions(slow):
     numbers = slow.parallelize(range(1, 101), 10)
     assert numbers.countApprox(200) == 100
 
 
-def test_sums_and_means_of_a_part_have_bounds(slow):
+def test_sum_approx_of_partial_results_has_confidence_bounds(slow):
     # Two partitions of ten: 1 to 20, of 1 to 100.
     total = slow.parallelize(range(1, 101), 10).sumApprox(200, 0.9)
     assert float(total) == 100 * 10.5
@@ -77,31 +79,31 @@ def test_sums_and_means_of_a_part_have_bounds(slow):
     assert total.confidence == 0.9
 
 
-def test_means_of_a_part_have_bounds(slow):
+def test_mean_approx_of_partial_results_has_confidence_bounds(slow):
     mean = slow.parallelize(range(1, 101), 10).meanApprox(200)
     assert float(mean) == 10.5
     assert 0 < mean.low < 10.5 < mean.high < 21
 
 
-def test_a_job_that_has_not_begun_when_its_time_is_over_is_cancelled_too():
+def test_approximate_job_not_started_by_its_timeout_is_still_cancelled():
     with SparkContext("local", runner=Late()) as sc:
         assert sc.parallelize([1]).countApprox(0) == 0
 
 
-def test_nothing_known_says_so():
+def test_sum_approx_without_results_has_infinite_bounds():
     with SparkContext("local", runner=Slow(0)) as sc:
         total = sc.parallelize(range(10), 2).sumApprox(1)
         assert (total.low, total.high, total.confidence) == (-math.inf, math.inf, 0.0)
 
 
-def test_bounded_floats():
+def test_bounded_float_prints_as_a_float_and_pickles_with_its_bounds():
     bounded = BoundedFloat(100.0, 0.95, 95.0, 105.0)
     assert repr(bounded) == "100.0"
     again = pickle.loads(pickle.dumps(bounded))
     assert (again, again.low, again.high, again.confidence) == (100.0, 95.0, 105.0, 0.95)
 
 
-def test_stat_counters():
+def test_merged_stat_counters_match_the_statistics_module():
     numbers = [random.Random(1).gauss(1e9, 1) for _ in range(1000)]
     whole = StatCounter(numbers)
     parts = (
@@ -120,7 +122,7 @@ def test_stat_counters():
         whole.mergeStats(3)  # type: ignore[arg-type]
 
 
-def test_stat_counters_of_arrays():
+def test_stat_counter_works_elementwise_on_arrays():
     found = StatCounter([np.array([1.0, 5.0]), np.array([3.0, 1.0])])
     assert found.mean().tolist() == [2.0, 3.0]
     assert found.min().tolist() == [1.0, 1.0]
@@ -130,7 +132,7 @@ def test_stat_counters_of_arrays():
 
 
 @pytest.mark.parametrize("mean", [0.0, 0.3, 4.0, 250.0])
-def test_poisson(mean):
+def test_poisson_samples_have_the_requested_mean_and_variance(mean):
     rng = random.Random(3)
     drawn = [poisson(rng, mean) for _ in range(2000)]
     tolerance = 5 * math.sqrt(mean / 2000) + 1e-9
@@ -140,7 +142,7 @@ def test_poisson(mean):
 
 @pytest.mark.parametrize("count", [1, 10, 1000, 60_000])
 @pytest.mark.parametrize("error", [0.02, 0.1])
-def test_distinct_elements_are_within_three_standard_errors(count, error):
+def test_hyperloglog_estimate_is_within_three_standard_errors(count, error):
     bits = hyperloglog.precision(error)
     halves = [
         hyperloglog.registers(bits, range(0, count * 7, 14)),

@@ -1,4 +1,4 @@
-"""Of several attempts at a partition one counts; on file systems of any kind."""
+"""Output commit: exactly one attempt per partition wins, on any kind of file system."""
 
 import uuid
 
@@ -12,7 +12,7 @@ from tests.kit.rdd.plain import PlainRunner
 
 
 class Twins(PlainRunner):
-    """Runs each task twice; the first attempt's result counts, or the second's."""
+    """A runner that runs each task twice and uses the first or the second attempt's result."""
 
     def __init__(self, counts: int) -> None:
         super().__init__()
@@ -23,7 +23,7 @@ class Twins(PlainRunner):
 
 
 @pytest.mark.parametrize("counts", [0, 1])
-def test_of_twins_one_is_put_in_place(tmp_path, counts):
+def test_only_one_of_two_attempts_is_committed(tmp_path, counts):
     out = tmp_path / "out"
     with SparkContext("local", runner=Twins(counts)) as sc:
         sc.parallelize(range(4), 2).saveAsTextFile(str(out))
@@ -31,7 +31,7 @@ def test_of_twins_one_is_put_in_place(tmp_path, counts):
     assert [(out / f"part-0000{i}").read_text() for i in range(2)] == ["0\n1\n", "2\n3\n"]
 
 
-def test_an_attempt_that_is_late_finds_no_place(tmp_path):
+def test_attempt_after_job_commit_fails_and_leaves_no_files(tmp_path):
     class Late(PlainRunner):
         blobs: list = []  # noqa: RUF012
 
@@ -48,7 +48,7 @@ def test_an_attempt_that_is_late_finds_no_place(tmp_path):
     assert sorted(each.name for each in out.iterdir()) == ["_SUCCESS", "part-00000"]
 
 
-def test_a_file_system_without_directories():
+def test_save_and_checkpoint_work_on_a_file_system_without_directories():
     out = f"memory://{uuid.uuid4().hex}/out"
     fs = fsspec.filesystem("memory")
     with SparkContext("local", runner=PlainRunner()) as sc:

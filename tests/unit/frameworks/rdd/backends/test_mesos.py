@@ -13,8 +13,8 @@ from frameworks.rdd.protocol.messages import Hello
 from mesos_py import AgentID, Offer, PortInUse, Resources
 
 
-def test_who_joins_and_is_not_wanted_is_not_waited_for_at_the_end():
-    """`stop` waited ten seconds for it."""
+def test_stop_does_not_wait_for_an_unwanted_executor_that_joined():
+    """Guard against `stop` waiting ten seconds for that executor."""
     backend = MesosBackend("127.0.0.1:1", {"spark.mesos.role": "*"})
     hello = Hello("gone-1", "h", 1, "h:1", (3, 11, 0))
     assert backend.joined(hello) == ""
@@ -24,8 +24,8 @@ def test_who_joins_and_is_not_wanted_is_not_waited_for_at_the_end():
 
 
 @pytest.mark.parametrize("image", ["", "registry/rdd:1"])
-def test_the_python_that_runs_executors(image):
-    """An image that starts something by itself was given Python as an argument of that."""
+def test_executor_command_uses_the_configured_python_with_or_without_an_image(image):
+    """Guard against passing Python as an argument to the image's own entrypoint."""
     conf = {
         "spark.mesos.executor.docker.image": image,
         "spark.pyspark.python": "/opt/python",
@@ -36,7 +36,7 @@ def test_the_python_that_runs_executors(image):
         LaunchExecutor("rdd-1", offer, Resources.of(cpus=1))
     )
     command, docker = task.command, task.container.docker
-    # As agents put them together; without a container the value is the program, too.
+    # Build argv as agents do; without a container, the value is also the program.
     words = [command.value, *list(command.arguments)[0 if image else 1 :]]
     assert not command.shell
     assert docker.image == image
@@ -56,7 +56,7 @@ def test_the_python_that_runs_executors(image):
         ({"spark.cores.max": "2"}, (2, 2)),
     ],
 )
-def test_executor_instances(more, bounds):
+def test_executor_instances_sets_the_pool_size_bounds(more, bounds):
     rules = pool_options({"spark.executor.instances": "3", **more})
     assert (rules.min_size, rules.max_size) == bounds
 

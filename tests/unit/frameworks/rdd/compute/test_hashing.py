@@ -1,5 +1,6 @@
-"""Hashes of keys: equal for equal keys, of numbers what they always were, refused where none
-would last."""
+"""Key hashes: equal for equal keys, unchanged for numbers, and rejected where they would be
+unstable.
+"""
 
 import datetime
 import decimal
@@ -105,23 +106,23 @@ def test_equal_keys_have_equal_hashes(equal):
     assert len({portable_hash(each) for each in equal}) == 1
 
 
-def test_different_keys_mostly_differ():
+def test_distinct_keys_have_distinct_hashes():
     keys: list[Any] = [None, "", b"", (), 1, "1", b"1", (1,), (1, 1), ("1",), Plain.A, Other.A]
     keys += [int, str]
     keys += [uuid.UUID(int=1), datetime.date(2024, 1, 1), frozenset({1}), Frozen(7), "2024-01-02"]
     assert len({portable_hash(key) for key in keys}) == len(keys)
 
 
-def test_documented_values():
+def test_portable_hash_matches_documented_values():
     assert portable_hash(None) == 0
     assert portable_hash((None, 1)) & 0xFFFFFFFF == 219750521
-    # By Python, and by numpy, each process has its own.
+    # Python's and numpy's own hashes of these differ between processes.
     assert portable_hash(np.datetime64("NaT")) == portable_hash(np.timedelta64("NaT")) == 0x7FF8
     assert portable_hash(Named(float("nan"), "b")) == 3417183607654068400
     assert [portable_hash(number) for number in (0, 1, -5, 2.0, 2**31)] == [0, 1, -5, 2, 2**31]
 
 
-def test_texts_are_spread_evenly():
+def test_string_hashes_are_spread_evenly():
     places = [0] * 7
     for i in range(7000):
         places[portable_hash(f"user-{i}") % 7] += 1
@@ -147,7 +148,7 @@ def test_texts_are_spread_evenly():
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_keys_without_a_hash_that_lasts(key, name, why):
+def test_keys_without_a_stable_hash_are_rejected(key, name, why):
     with pytest.raises(Unstable, match=why) as refused:
         portable_hash(key)
     assert name in str(refused.value.fields["kind"])
@@ -157,8 +158,8 @@ def test_keys_without_a_hash_that_lasts(key, name, why):
 @pytest.mark.parametrize(
     "nan", [np.float32("nan"), np.float16("nan"), decimal.Decimal("nan"), complex("nan")]
 )
-def test_numbers_of_other_types_that_are_none_are_the_same_key(nan):
-    """Each stayed a key of its own in the dict that was to bring them together."""
+def test_nans_of_all_numeric_types_are_the_same_key(nan):
+    """Guard against each NaN staying a separate key in the grouping dict."""
     assert canonical_key(nan) is NAN
     assert canonical_key((1, nan))[1] is NAN
 
@@ -177,7 +178,7 @@ def test_numbers_of_other_types_that_are_none_are_the_same_key(nan):
 @pytest.mark.parametrize(
     "nan", [lambda: float("nan"), lambda: np.datetime64("NaT"), lambda: np.timedelta64("NaT", "s")]
 )
-def test_what_differs_only_by_being_no_number_or_no_time_is_one_key(made, nan):
+def test_keys_differing_only_in_nan_or_nat_identity_are_one_key(made, nan):
     one, other = made(nan()), made(nan())
     assert one != other
     found = canonical_key(one)
@@ -187,12 +188,12 @@ def test_what_differs_only_by_being_no_number_or_no_time_is_one_key(made, nan):
     assert isinstance(one, frozenset) or str(found) == str(one)
 
 
-def test_no_time_is_not_no_number():
+def test_nat_and_nan_are_distinct_keys():
     keys = [canonical_key(each("NaT", "s")) for each in (np.datetime64, np.timedelta64)]
     assert len({*keys, NAN}) == 3
 
 
-def test_one_nan():
+def test_canonical_key_unifies_nan_and_leaves_other_keys_unchanged():
     assert canonical_key(float("nan")) is NAN
     assert canonical_key((1, (float("nan"), "a")))[1][0] is NAN
     keys: list[Any] = [1.5, "a", None, (1, 2), frozenset(), Named(1, "a"), Frozen(1), NOON]

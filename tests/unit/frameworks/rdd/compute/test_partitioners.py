@@ -14,12 +14,12 @@ from frameworks.rdd.compute.partitioners import Partitioner
         [],
     ],
 )
-def test_keys_are_placed_together_as_each_by_itself(keys):
+def test_batch_partitioning_matches_per_key_partitioning(keys):
     for partitions in (1, 2, 3, 7, 64):
         place = Partitioner(partitions)
         assert place.places(keys) == [place(key) for key in keys]
 
 
-def test_a_function_of_the_user_places_many_as_one():
+def test_batch_partitioning_applies_a_custom_partition_function():
     place = Partitioner(3, len)
     assert place.places(["", "a", "abcd"]) == [0, 1, 1]

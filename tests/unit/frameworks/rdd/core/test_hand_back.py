@@ -1,4 +1,4 @@
-"""Release of executors that the master asks back."""
+"""Release of executors that the master reclaims."""
 
 from tests.kit.rdd.world import World
 
@@ -26,7 +26,7 @@ def test_a_leaving_executor_is_dropped_when_its_task_ends():
     world.check(job)
 
 
-def test_the_first_idle_executor_on_the_agent_leaves_instead():
+def test_first_idle_executor_on_the_same_agent_is_released_instead():
     world, job = busy_world({"a": "h1", "b": "h1"})
     world.core.executor_leaving("a")
     finish_on(world, "b")
@@ -36,7 +36,7 @@ def test_the_first_idle_executor_on_the_agent_leaves_instead():
     assert world.drops == ["b"]
 
 
-def test_an_executor_with_cached_data_does_not_leave_for_another():
+def test_executor_with_cached_data_is_not_released_in_place_of_another():
     world = World(elastic=True)
     world.join("b")
     cached = world.source(1)

@@ -1,4 +1,4 @@
-"""Where tasks run, and which first; twins of slow ones."""
+"""Task placement, scheduling order and speculative attempts."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def sent(world: World, kind: type) -> list:
 # ---- Placement -----------------------------------------------------------------------------
 
 
-def test_a_task_waits_for_its_data_but_not_for_ever():
+def test_task_waits_for_its_cached_data_only_until_the_locality_timeout():
     world = World(SchedulerOptions(wait_executor_s=3.0, wait_host_s=3.0))
     world.join("a", "h1", 1)
     kept = world.source(1)
@@ -48,7 +48,7 @@ def test_a_task_waits_for_its_data_but_not_for_ever():
     world.check(blocker)
 
 
-def test_nobody_waits_for_an_executor_that_is_gone():
+def test_task_does_not_wait_for_locality_on_a_lost_executor():
     world = World()
     world.join("a", "h1", 1)
     kept = world.source(1)
@@ -61,7 +61,7 @@ def test_nobody_waits_for_an_executor_that_is_gone():
     assert [name for name, _ in world.running()] == ["b"]
 
 
-def test_older_jobs_have_precedence_and_fair_ones_share():
+def test_fifo_favors_the_older_job_and_fair_mode_splits_slots():
     def begun(fair: bool) -> list[int]:
         world = World(SchedulerOptions(fair=fair))
         first, second = world.source(8), world.source(8)
@@ -75,7 +75,7 @@ def test_older_jobs_have_precedence_and_fair_ones_share():
     assert begun(fair=True) == [1, 1, 2, 2]
 
 
-def test_the_turn_of_a_stage_is_that_of_the_oldest_job_which_needs_it():
+def test_stage_priority_follows_the_oldest_job_that_still_needs_it():
     world = World()
     world.join("a", "h1", 1)
     made = world.shuffled(world.source(4), 1)
@@ -84,14 +84,14 @@ def test_the_turn_of_a_stage_is_that_of_the_oldest_job_which_needs_it():
     last = world.submit(made)
     world.cancel(first)
     world.finish(*world.running()[0])
-    # The second job's, as nobody older needs the maps any more.
+    # The second job runs, because no older job needs the maps any more.
     assert world.running()
     assert not world.maps()
     world.finish_all()
     world.check(last)
 
 
-def test_pools_share_and_within_one_the_older_goes_first():
+def test_pools_share_slots_and_are_fifo_internally():
     world = World(SchedulerOptions(fair=True))
     pool = {"spark.scheduler.pool": "p"}
     world.submit(world.source(8), properties=pool)
@@ -103,7 +103,7 @@ def test_pools_share_and_within_one_the_older_goes_first():
     world.check_nothing_left()
 
 
-def test_each_job_in_the_default_pool_has_a_share_whatever_other_pools_are_called():
+def test_each_job_in_the_default_pool_gets_its_own_share():
     world = World(SchedulerOptions(fair=True))
     for pool in ({}, {"spark.scheduler.pool": "default"}, {"spark.scheduler.pool": "job 1"}):
         world.submit(world.source(8), properties=pool)
@@ -121,7 +121,7 @@ def test_each_job_in_the_default_pool_has_a_share_whatever_other_pools_are_calle
         ({"p": Pool(weight=3, fair=True)}, [1, 1, 2, 3]),
     ],
 )
-def test_pools_have_weights_least_shares_and_an_order_of_their_own(pools, begun):
+def test_pool_weight_min_share_and_mode_determine_the_slot_split(pools, begun):
     world = World(SchedulerOptions(fair=True, pools=pools))
     for name in "ppq":
         world.submit(world.source(8), properties={"spark.scheduler.pool": name})
@@ -131,7 +131,7 @@ def test_pools_have_weights_least_shares_and_an_order_of_their_own(pools, begun)
     world.check_nothing_left()
 
 
-def test_a_default_pool_that_is_declared_is_one_pool():
+def test_declared_default_pool_gets_a_single_share():
     world = World(SchedulerOptions(fair=True, pools={"default": Pool()}))
     for pool in ({}, {"spark.scheduler.pool": "default"}, {"spark.scheduler.pool": "q"}):
         world.submit(world.source(8), properties=pool)
@@ -148,20 +148,20 @@ def ab() -> World:
 
 
 def end_one(world: World, name: str, outcome: Raised | None = None) -> int:
-    """A task of that executor; its partition."""
+    """Finish the executor's running task and return its partition."""
     (task,) = world.locations[name].running.values()
     world.finish(name, task.task_id, outcome)
     return task.split
 
 
-def test_an_executor_where_fails_what_others_can_gets_nothing_for_a_while():
+def test_executor_failing_tasks_that_succeed_elsewhere_is_temporarily_excluded():
     world = ab()
     for _ in range(3):
         split = end_one(world, "a", raised())
         while end_one(world, "b") != split:
             pass
         world.pass_time(2.0)
-    # What it had begun is no matter.
+    # The task that it had already started is unaffected.
     end_one(world, "a")
     assert not world.locations["a"].running
     assert world.core.view(world.now_s).executors[0].excluded
@@ -169,7 +169,7 @@ def test_an_executor_where_fails_what_others_can_gets_nothing_for_a_while():
     assert world.locations["a"].running
 
 
-def test_an_exclusion_that_would_leave_nobody_is_none():
+def test_exclusion_is_ignored_when_no_other_executor_is_left():
     world = ab()
     world.core.state.blame._until_s["a"] = 60.0
     end_one(world, "a")
@@ -178,7 +178,7 @@ def test_an_exclusion_that_would_leave_nobody_is_none():
     assert world.locations["a"].running
 
 
-def test_what_fails_everywhere_is_no_executors_fault():
+def test_tasks_failing_everywhere_exclude_no_executor():
     world = ab()
     for _ in range(12):
         end_one(world, "a", raised())
@@ -187,7 +187,7 @@ def test_what_fails_everywhere_is_no_executors_fault():
     assert not world.core.state.blame
 
 
-def test_one_that_leaves_gets_no_new_task(world):
+def test_leaving_executor_gets_no_new_tasks(world):
     world.core.executor_leaving("a")
     world.submit(world.source(4))
     assert {name for name, _ in world.running()} == {"b"}
@@ -196,7 +196,7 @@ def test_one_that_leaves_gets_no_new_task(world):
 # ---- Twins ---------------------------------------------------------------------------------
 
 
-def test_a_slow_task_gets_a_twin_elsewhere_and_the_first_result_counts():
+def test_slow_task_is_speculated_elsewhere_and_the_first_result_wins():
     world = World(
         SchedulerOptions(speculation=True, speculation_quantile=0.5, speculation_after_s=1.0)
     )

@@ -1,4 +1,4 @@
-"""What is kept where, what maps have left, who waits for what, who has which blocks."""
+"""Registries of cached partitions, map outputs, pending tasks and block locations."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from frameworks.rdd.protocol.messages import MapOutput
 # ---- Kept ----------------------------------------------------------------------------------
 
 
-def test_kept_knows_who_has_what_until_they_lose_it():
+def test_cache_locations_track_partitions_until_evicted_or_lost():
     kept = CacheLocations()
     kept.persist([7])
     kept.update("a", {("rdd", 7, 0): (10, True), ("rdd", 7, 1): (5, False)})
@@ -30,7 +30,7 @@ def test_kept_knows_who_has_what_until_they_lose_it():
     assert not kept.any_on("b")
 
 
-def test_what_is_not_to_be_kept_is_told():
+def test_unpersist_returns_holders_and_late_cache_reports_are_flagged():
     kept = CacheLocations()
     kept.persist([7])
     kept.update("a", {("rdd", 7, 0): (1, True)})
@@ -59,7 +59,7 @@ def made(*outputs: MapOutput) -> MapOutputTracker:
     return registry
 
 
-def test_outputs_are_complete_when_all_are_there():
+def test_shuffle_is_complete_once_all_map_outputs_are_registered():
     outputs = made(output(0), output(2))
     assert outputs.missing(1) == [1]
     assert not outputs.complete(1)
@@ -72,7 +72,7 @@ def test_outputs_are_complete_when_all_are_there():
     assert empty.complete(1)
 
 
-def test_a_complaint_about_what_was_replaced_is_no_news():
+def test_stale_or_mismatched_loss_report_is_ignored():
     outputs = made(output(0), output(1))
     seen = outputs.epoch
     assert outputs.lost(1, 0, "a", seen)
@@ -85,7 +85,7 @@ def test_a_complaint_about_what_was_replaced_is_no_news():
     assert outputs.lost(1, 0, "a", outputs.epoch)
 
 
-def test_outputs_go_with_executor_host_or_agent():
+def test_map_outputs_are_removed_by_executor_host_or_agent():
     outputs = made(output(0, "a", "h1"), output(1, "b", "h1"), output(2, "c", "h2"))
     assert outputs.host("a") == "h1"
     assert outputs.remove_executor_outputs("a") == {1}
@@ -98,7 +98,7 @@ def test_outputs_go_with_executor_host_or_agent():
     assert outputs.losses == 3
 
 
-def test_only_what_was_there_is_lost():
+def test_removal_spares_outputs_registered_after_the_given_epoch():
     outputs = made(output(0))
     seen = outputs.epoch
     outputs.put(output(1), "x")
@@ -106,7 +106,7 @@ def test_only_what_was_there_is_lost():
     assert outputs.missing(1) == [0, 2]
 
 
-def test_hosts_with_a_good_part_of_what_is_read():
+def test_preferred_hosts_hold_a_large_share_of_the_reduce_input():
     outputs = made(
         output(0, "a", "h1", (90, 0)), output(1, "b", "h2", (10, 5)), output(2, "c", "h3", (0, 5))
     )
@@ -114,7 +114,7 @@ def test_hosts_with_a_good_part_of_what_is_read():
     assert outputs.hosts(1, 1, 0.2) == ["h2", "h3"]
 
 
-def test_a_forgotten_shuffle_leaves_nothing():
+def test_forgotten_shuffle_leaves_no_map_outputs():
     outputs = made(output(0), output(1))
     assert outputs.forget(1)
     assert not outputs.forget(1)
@@ -130,7 +130,7 @@ def never(_: int) -> bool:
     return False
 
 
-def test_a_task_is_taken_once_and_the_nearest_first():
+def test_pending_tasks_are_taken_once_in_locality_order():
     pending = PendingTasks()
     pending.add(1)
     pending.add(2, ["e2"], ["h2"])
@@ -145,7 +145,7 @@ def test_a_task_is_taken_once_and_the_nearest_first():
     assert pending.take("e2", "h2", "any", never) is None
 
 
-def test_who_avoids_a_place_waits_and_keeps_its_turn():
+def test_task_skipped_on_an_executor_keeps_its_queue_position():
     pending = PendingTasks()
     for index in range(3):
         pending.add(index)
@@ -158,7 +158,7 @@ def test_who_avoids_a_place_waits_and_keeps_its_turn():
     assert len(pending) == 0
 
 
-def test_wishes_are_of_those_that_wait():
+def test_has_preferences_reflects_only_pending_tasks():
     pending = PendingTasks()
     pending.add(1, ["e1"], ["h1"])
     assert pending.has_preferences({"e1"}, {"h2"}) == (True, False)
@@ -170,7 +170,7 @@ def test_wishes_are_of_those_that_wait():
 # ---- Where ---------------------------------------------------------------------------------
 
 
-def test_chunks_are_named_by_turns_and_forgotten():
+def test_block_lookup_lists_other_holders_until_lost_or_removed():
     kept = CacheLocations()
     executors = {
         name: Executor(name, "h", "", f"{name}:1", 1, 0.0) for name in ("a", "b", "c", "d", "e")

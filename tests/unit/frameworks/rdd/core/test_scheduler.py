@@ -43,7 +43,7 @@ def text(world: World, job: int) -> str:
 # ---- Stages --------------------------------------------------------------------------------
 
 
-def test_stages_run_one_after_the_other_and_a_second_job_skips_what_is_made(world):
+def test_stages_run_in_order_and_a_second_job_reuses_the_shuffle(world):
     shuffled = world.shuffled(world.source(3), 2)
     job = world.submit(shuffled)
     world.finish_all()
@@ -56,7 +56,7 @@ def test_stages_run_one_after_the_other_and_a_second_job_skips_what_is_made(worl
     world.check_nothing_left()
 
 
-def test_two_jobs_share_a_shuffle_and_one_can_go(world):
+def test_cancelling_one_job_keeps_a_shared_shuffle_running(world):
     shuffled = world.shuffled(world.source(4), 2)
     first = world.submit(world.mapped(shuffled))
     second = world.submit(world.mapped(shuffled))
@@ -69,7 +69,7 @@ def test_two_jobs_share_a_shuffle_and_one_can_go(world):
     world.check_nothing_left()
 
 
-def test_jobs_of_nothing_end_at_once(world):
+def test_job_without_partitions_finishes_immediately(world):
     empty = world.source(0)
     assert world.ended[world.submit(empty)] is None
     job = world.submit(world.shuffled(empty, 2))
@@ -78,7 +78,7 @@ def test_jobs_of_nothing_end_at_once(world):
     assert world.ended[world.submit(world.source(3), [])] is None
 
 
-def test_what_is_kept_is_not_computed_again_and_draws_tasks(world):
+def test_cached_partitions_are_reused_and_tasks_run_where_they_are_cached(world):
     kept = world.mapped(world.shuffled(world.source(2), 4))
     world.persist(kept)
     world.submit(kept)
@@ -94,7 +94,7 @@ def test_what_is_kept_is_not_computed_again_and_draws_tasks(world):
     assert [stage.reads for stage in world.core.state.ended_stages][-1] == (1,)
 
 
-def test_unpersisted_data_are_dropped_even_if_they_come_late(world):
+def test_partitions_cached_after_unpersist_are_dropped(world):
     kept = world.source(2)
     world.persist(kept)
     job = world.submit(kept)
@@ -109,7 +109,7 @@ def test_unpersisted_data_are_dropped_even_if_they_come_late(world):
 # ---- Failures ------------------------------------------------------------------------------
 
 
-def test_a_task_is_tried_four_times_elsewhere_first_and_the_first_cause_is_told(world):
+def test_task_is_retried_elsewhere_and_fails_after_four_tries_with_the_first_cause(world):
     job = world.submit(world.source(1))
     where = []
     for number in range(4):
@@ -135,7 +135,7 @@ def test_a_fatal_failure_ends_the_job_and_cancels_the_rest(world):
     world.check_nothing_left()
 
 
-def test_a_lost_executor_costs_its_tasks_nothing_unless_they_may_be_to_blame():
+def test_executor_loss_counts_as_a_task_failure_only_when_blamed():
     world = World(SchedulerOptions(max_failures=2))
     job = world.submit(world.source(1))
     for number in range(6):
@@ -148,14 +148,14 @@ def test_a_lost_executor_costs_its_tasks_nothing_unless_they_may_be_to_blame():
     assert "ExecutorLost: executor e6 on h1 was lost: went away" in text(world, job)
 
 
-def test_a_worker_that_dies_counts(world):
+def test_worker_death_counts_as_a_task_failure(world):
     job = world.submit(world.source(1))
     for _ in range(4):
         world.finish(*world.running()[0], Died("killed by signal 9"))
     assert text(world, job).startswith("WorkerDied: killed by signal 9")
 
 
-def test_results_beyond_the_limit_end_the_job():
+def test_results_exceeding_max_result_size_fail_the_job():
     world = World(SchedulerOptions(max_result_bytes=5))
     world.join("a", slots=2)
     job = world.submit(world.source(9))
@@ -165,8 +165,8 @@ def test_results_beyond_the_limit_end_the_job():
     assert "spark.driver.maxResultSize (5 bytes)" in text(world, job)
 
 
-def test_results_that_have_no_room_are_not_fetched():
-    """Of one digit each: what is being fetched counts, and what could not be had does not."""
+def test_results_that_would_exceed_max_result_size_are_not_fetched():
+    """Use one-byte results: fetches in flight count towards the limit, failed ones do not."""
     world = World(SchedulerOptions(max_result_bytes=2))
     world.join("a", slots=3)
     world.big_results = True
@@ -188,7 +188,7 @@ def test_results_that_have_no_room_are_not_fetched():
     world.check_nothing_left()
 
 
-def test_few_results_are_fetched_at_once_and_none_of_those_who_are_gone():
+def test_result_fetches_are_capped_and_skip_lost_executors():
     world = World()
     world.join("a", slots=MAX_FETCHES + 1)
     world.join("b", "h2", slots=2)
@@ -199,7 +199,7 @@ def test_few_results_are_fetched_at_once_and_none_of_those_who_are_gone():
     assert len(world.fetches) == MAX_FETCHES
     assert not world.running()
     world.lose("b")
-    # Without having tried to fetch what it had.
+    # Its tasks are rerun without an attempt to fetch their results.
     assert len(world.running()) == 2
     world.fetched(next(iter(world.fetches)))
     assert len(world.fetches) == MAX_FETCHES
@@ -208,7 +208,7 @@ def test_few_results_are_fetched_at_once_and_none_of_those_who_are_gone():
     world.check_nothing_left()
 
 
-def test_a_result_that_is_being_fetched_is_not_fetched_from_its_twin():
+def test_result_being_fetched_is_not_also_fetched_from_a_speculative_attempt():
     world = World(
         SchedulerOptions(
             speculation=True,
@@ -233,7 +233,7 @@ def test_a_result_that_is_being_fetched_is_not_fetched_from_its_twin():
     world.check_nothing_left()
 
 
-def test_refused_fails_all_jobs_later_ones_too(world):
+def test_refuse_fails_current_and_later_jobs(world):
     first = world.submit(world.source(1))
     world.core.refuse(Failure("no executors: why"), world.now_s)
     second = world.submit(world.source(1))
@@ -241,7 +241,7 @@ def test_refused_fails_all_jobs_later_ones_too(world):
     assert text(world, first) == text(world, second) == "no executors: why"
 
 
-def test_a_node_that_fails_in_the_driver_fails_its_job_only(world):
+def test_driver_side_node_error_fails_only_its_own_job(world):
     source = world.source(1)
     source.slices = ()
     bad = world.submit(source)
@@ -254,7 +254,7 @@ def test_a_node_that_fails_in_the_driver_fails_its_job_only(world):
 # ---- Lost outputs --------------------------------------------------------------------------
 
 
-def test_only_lost_outputs_are_made_again(world):
+def test_only_lost_map_outputs_are_recomputed(world):
     shuffled = world.shuffled(world.source(4), 3)
     world.submit(shuffled)
     world.finish_all()
@@ -268,7 +268,7 @@ def test_only_lost_outputs_are_made_again(world):
     assert not any(node == 0 and split != 2 for node, split in world.ran)
 
 
-def test_a_lost_agent_loses_what_was_left_by_executors_long_gone(world):
+def test_agent_loss_recomputes_map_outputs_of_its_former_executors(world):
     shuffled = world.shuffled(world.source(4), 2)
     job = world.submit(world.mapped(shuffled))
     for pair in world.maps():
@@ -281,7 +281,7 @@ def test_a_lost_agent_loses_what_was_left_by_executors_long_gone(world):
     assert len(world.ran) > 4 + 2
 
 
-def test_after_four_times_a_stage_that_finds_nothing_gives_up(world):
+def test_stage_fails_after_four_fetch_failures(world):
     job = world.submit(world.shuffled(world.source(2), 1))
     for _ in range(200):
         if not world.running():
@@ -293,8 +293,8 @@ def test_after_four_times_a_stage_that_finds_nothing_gives_up(world):
     world.check_nothing_left()
 
 
-def test_when_an_executor_is_at_fault_again_all_its_outputs_are_made_again(world):
-    """Its file server answers nothing, though nobody says that it is lost."""
+def test_second_fetch_failure_recomputes_all_outputs_of_that_executor(world):
+    """Simulate an executor whose file server is unresponsive but that is not reported lost."""
     world.join("c", "h3", 4)
     shuffled = world.shuffled(world.source(8), 1)
     world.submit(shuffled)
@@ -313,7 +313,7 @@ def test_when_an_executor_is_at_fault_again_all_its_outputs_are_made_again(world
     world.check(job)
 
 
-def test_kept_data_that_are_gone_when_needed_have_their_shuffle_made_again(world):
+def test_shuffle_is_recomputed_when_cached_data_turns_out_to_be_gone(world):
     kept = world.mapped(world.shuffled(world.source(2), 2))
     world.persist(kept)
     world.submit(kept)
@@ -322,13 +322,13 @@ def test_kept_data_that_are_gone_when_needed_have_their_shuffle_made_again(world
     world.files.clear()
     job = world.submit(kept)
     for place in world.locations.values():
-        # Nobody has been told yet.
+        # The driver has not been notified yet.
         place.cache.clear()
     world.finish_all()
     world.check(job)
 
 
-def test_what_is_kept_where_a_task_runs_needs_no_payload_unless_it_is_gone(world):
+def test_payload_is_omitted_for_cached_partitions_and_resent_after_eviction(world):
     kept = world.mapped(world.source(2))
     world.persist(kept)
     world.submit(kept)
@@ -337,7 +337,7 @@ def test_what_is_kept_where_a_task_runs_needs_no_payload_unless_it_is_gone(world
     tasks = [each for each in sent(world, RunTask) if each.stage_id == 2]
     assert [len(each.payloads) > LARGE for each in tasks] == [False, False]
     for place in world.locations.values():
-        # Nobody has been told yet.
+        # The driver has not been notified yet.
         place.cache.clear()
     world.finish_all()
     world.check(job)
@@ -348,7 +348,7 @@ def test_what_is_kept_where_a_task_runs_needs_no_payload_unless_it_is_gone(world
 # ---- Results, sums, blocks -----------------------------------------------------------------
 
 
-def test_a_big_result_is_fetched_and_made_again_if_it_is_gone(world):
+def test_large_result_is_recomputed_if_its_fetch_fails(world):
     world.big_results = True
     job = world.submit(world.source(1))
     world.finish(*world.running()[0])
@@ -362,8 +362,8 @@ def test_a_big_result_is_fetched_and_made_again_if_it_is_gone(world):
     world.check_nothing_left()
 
 
-def test_a_job_ends_if_the_driver_cannot_fetch_what_executors_have(world):
-    """Behind a firewall, say: it would be computed again and again."""
+def test_job_fails_after_four_failed_result_fetches(world):
+    """Guard against endless recomputation, for example behind a firewall."""
     world.big_results = True
     job = world.submit(world.source(1))
     for _ in range(4):
@@ -379,7 +379,7 @@ def test_a_job_ends_if_the_driver_cannot_fetch_what_executors_have(world):
     world.check_nothing_left()
 
 
-def test_sums_count_once_for_each_partition(world):
+def test_accumulator_updates_count_once_per_partition(world):
     world.big_results = False
     job = world.submit(world.source(3))
     world.finish_all()
@@ -391,7 +391,7 @@ def test_sums_count_once_for_each_partition(world):
     assert sorted(world.added) == [b"1/0", b"1/1", b"1/2"]
 
 
-def test_files_reach_executors_that_come_later(world):
+def test_added_files_are_sent_to_executors_that_join_later(world):
     files = AddFiles({"x.py": (("file", 0, 0),)}, ())
     world.core.add_files(files)
     world.settle()
@@ -399,7 +399,7 @@ def test_files_reach_executors_that_come_later(world):
     assert [each.executor_id for each in world.sent if each.message == files] == ["a", "b", "c"]
 
 
-def test_broadcasts_are_asked_for_and_destroyed(world):
+def test_broadcast_chunks_are_located_and_destroyed_once(world):
     world.core.add_broadcast(1)
     chunk = ("broadcast", 1, 1)
     world.core.on_message("a", LocateBlocks(1, (), (chunk,)), world.now_s)
@@ -414,7 +414,7 @@ def test_broadcasts_are_asked_for_and_destroyed(world):
     ]
 
 
-def test_a_shuffle_is_forgotten_once_nobody_makes_it(world):
+def test_shuffle_is_forgotten_only_after_its_stage_finishes(world):
     world.submit(world.shuffled(world.source(2), 1))
     world.core.forget_shuffle(1)
     assert world.core.state.outputs.known(1)
@@ -428,7 +428,7 @@ def test_a_shuffle_is_forgotten_once_nobody_makes_it(world):
 # ---- How many executors --------------------------------------------------------------------
 
 
-def test_slots_are_wanted_for_what_could_run_and_idle_executors_go():
+def test_slot_demand_follows_runnable_tasks_and_idle_executors_are_released():
     world = World(SchedulerOptions(idle_s=10.0, cached_idle_s=100.0), elastic=True)
     kept = world.source(2)
     world.persist(kept)
@@ -445,18 +445,18 @@ def test_slots_are_wanted_for_what_could_run_and_idle_executors_go():
     assert world.drops == bare
     world.pass_time(1.0)
     assert len(world.drops) == 2
-    # None of them is given anything, though it is still there.
+    # Dropped executors get no tasks, although they are still connected.
     world.submit(world.source(1))
     assert not world.running()
 
 
-def test_beats_show_what_executors_hold(world):
+def test_heartbeat_updates_executor_memory_and_disk_usage(world):
     world.core.on_message("a", Heartbeat(10, 20, {}), 0.0)
     view = world.core.view(0.0)
     assert (view.executors[0].memory_bytes, view.executors[0].disk_bytes) == (10, 20)
 
 
-def test_views_tell_how_jobs_and_stages_stand(world):
+def test_view_reports_job_and_stage_status(world):
     job = world.submit(world.shuffled(world.source(3), 2))
     world.finish(*world.running()[0])
     view = world.core.view(world.now_s)
@@ -482,6 +482,6 @@ def test_views_tell_how_jobs_and_stages_stand(world):
         ("max_result_bytes", -1),
     ],
 )
-def test_rules_that_make_no_sense_are_refused(name, value):
+def test_invalid_scheduler_option_is_rejected(name, value):
     with pytest.raises(InvalidValue, match=name):
         SchedulerOptions(**{name: value})

@@ -22,7 +22,7 @@ def shuffles(plan: Plan, kept: CacheLocations | None = None) -> list[int]:
     return [each.shuffle_id for each in plan.needed(kept)]
 
 
-def test_a_stage_has_the_nodes_up_to_the_last_shuffles_parents_first():
+def test_stage_lists_nodes_back_to_the_last_shuffle_parents_first():
     world = World()
     behind = world.shuffled(world.mapped(world.source(2)), 3)
     last = world.mapped(world.union(behind, behind))
@@ -46,7 +46,7 @@ def test_a_lineage_of_ten_thousand_is_walked_without_recursion():
     assert list(plan.inputs(1).payloads) == [20_001 - 10_000]
 
 
-def test_shuffles_that_are_made_or_hidden_are_not_made_again():
+def test_completed_shuffles_and_their_ancestors_are_not_recomputed():
     world = World()
     first = world.shuffled(world.source(2), 2)
     second = world.shuffled(first, 2)
@@ -59,7 +59,7 @@ def test_shuffles_that_are_made_or_hidden_are_not_made_again():
     assert not list(missing_shuffles(Plan(second), CacheLocations(), {2}.__contains__))
 
 
-def test_what_is_kept_whole_hides_what_it_is_made_of():
+def test_fully_cached_rdd_does_not_need_its_parent_shuffle():
     world = World()
     kept_node = world.mapped(world.shuffled(world.source(2), 2))
     world.persist(kept_node)
@@ -73,7 +73,7 @@ def test_what_is_kept_whole_hides_what_it_is_made_of():
     assert shuffles(plan, None) == [1]
 
 
-def test_a_checkpoint_is_a_source():
+def test_checkpoint_truncates_the_stage_lineage():
     world = World()
     saved = world.shuffled(world.source(2), 2)
     saved.checkpoint = "dir"
@@ -83,7 +83,7 @@ def test_a_checkpoint_is_a_source():
     assert plan.inputs(0).reads == []
 
 
-def test_inputs_follow_the_partitions_that_a_task_computes():
+def test_task_inputs_contain_only_the_partitions_it_computes():
     world = World()
     one, two = world.source(2), world.source(3)
     plan = Plan(world.mapped(world.union(one, two)))
@@ -95,7 +95,7 @@ def test_inputs_follow_the_partitions_that_a_task_computes():
     assert Plan(world.shuffled(one, 2)).inputs(0).packed() == NO_PAYLOADS
 
 
-def test_a_large_payload_is_hidden_by_what_is_kept_of_it_unless_needed_otherwise():
+def test_large_payload_is_omitted_when_only_needed_through_a_cached_rdd():
     world = World()
     source = world.source(1)
     large = pickle.dumps([bytes(5000)])
@@ -123,7 +123,7 @@ def test_a_source_that_is_used_twice_is_one_input():
     assert sorted(plan.inputs(0).payloads[source.id]) == [0, 1]
 
 
-def test_hosts_behind_something_kept_do_not_count():
+def test_input_hosts_behind_a_cached_rdd_are_not_preferred():
     world = World()
     files = world._node(Files(len(world.nodes), 2))
     plain = Plan(world.mapped(files))

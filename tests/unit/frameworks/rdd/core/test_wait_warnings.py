@@ -1,4 +1,4 @@
-"""When people are told that jobs wait."""
+"""Timing of the warnings about waiting jobs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def patience() -> WaitWarnings:
     return WaitWarnings()
 
 
-def test_short_waits_are_not_worth_a_word(patience):
+def test_short_waits_produce_no_warning(patience):
     assert (patience.due(0), patience.wake_s) == ("", None)
     patience.set_wait_reason("executors start", 100)
     assert patience.wake_s == 100 + INITIAL_DELAY_S
@@ -23,7 +23,7 @@ def test_short_waits_are_not_worth_a_word(patience):
     assert (patience.due(1000), patience.wake_s) == ("", None)
 
 
-def test_long_ones_are_told_with_what_is_waited_for_then_and_ever_more_rarely(patience):
+def test_long_wait_warns_with_the_current_reason_at_growing_intervals(patience):
     patience.set_wait_reason("executors start", 0)
     patience.set_wait_reason("no offer", 3)
     now_s, told_s = INITIAL_DELAY_S, []
@@ -37,14 +37,14 @@ def test_long_ones_are_told_with_what_is_waited_for_then_and_ever_more_rarely(pa
     assert pauses_s[-1] == pauses_s[-2] == MAX_REPEAT_S
 
 
-def test_waits_that_come_and_go_are_one(patience):
+def test_intermittent_waits_share_one_warning_schedule(patience):
     patience.set_wait_reason("x", 0)
     assert patience.due(INITIAL_DELAY_S) == "x"
     patience.set_wait_reason("", 10)
     patience.set_wait_reason("y", 11)
     assert patience.wake_s == INITIAL_DELAY_S + REPEAT_S
     assert patience.due(INITIAL_DELAY_S + REPEAT_S) == "y"
-    # And one long after is another.
+    # A much later wait starts a new schedule.
     patience.set_wait_reason("", 100)
     patience.set_wait_reason("z", 10_000)
     assert patience.due(10_000 + INITIAL_DELAY_S) == "z"

@@ -1,4 +1,4 @@
-"""Stages as bytes, and what is said when something cannot be sent."""
+"""Stage serialization and its error messages."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def refused(function: Any) -> NotPicklable:
     return caught.value
 
 
-def test_a_stage_comes_out_as_it_went_in():
+def test_serialized_stage_round_trips_without_source_payloads():
     world = World()
     source = world.source(2)
     both = world.union(world.mapped(source), world.mapped(source))
@@ -63,9 +63,9 @@ def test_a_stage_comes_out_as_it_went_in():
     assert source.payload(1)
 
 
-def test_a_chain_of_thousands_can_be_sent_and_computed(monkeypatch):
+def test_lineage_of_thousands_of_nodes_can_be_serialized(monkeypatch):
     limits: list[int] = []
-    # pytest does not bear another one meanwhile.
+    # pytest cannot cope with a changed recursion limit.
     monkeypatch.setattr(sys, "setrecursionlimit", limits.append)
     world = World()
     node = world.source(1)
@@ -81,7 +81,7 @@ def test_a_chain_of_thousands_can_be_sent_and_computed(monkeypatch):
     assert count == 3000
 
 
-def test_parents_behind_a_shuffle_or_a_checkpoint_do_not_go_along():
+def test_parents_behind_a_shuffle_or_checkpoint_are_not_serialized():
     world = World()
     shuffled = world.shuffled(world.source(2), 2)
     work = pickle.loads(closures.serialize_stage(Plan(shuffled), function=list))
@@ -97,7 +97,7 @@ def test_parents_behind_a_shuffle_or_a_checkpoint_do_not_go_along():
     assert pickle.loads(before).shuffle.partitioner == dependency.partitioner
 
 
-def test_the_object_is_named_with_the_way_that_leads_to_it():
+def test_pickling_error_names_the_object_and_its_path():
     held = Holder({"key": [1, LOCK]})
     error = refused(lambda _, elements: (held, elements))
     assert "an object of type _thread.lock" in str(error)
@@ -106,7 +106,7 @@ def test_the_object_is_named_with_the_way_that_leads_to_it():
         "map (RDD 1)",
         "attribute 'function' of a Mapped",
         "variable 'held' captured by function "
-        "'test_the_object_is_named_with_the_way_that_leads_to_it.<locals>.<lambda>'",
+        "'test_pickling_error_names_the_object_and_its_path.<locals>.<lambda>'",
         "attribute 'held' of a Holder",
         "item 'key'",
         "item 1",
@@ -124,13 +124,13 @@ def test_the_object_is_named_with_the_way_that_leads_to_it():
     ],
     ids=["partial", "method", "default", "global"],
 )
-def test_ways_that_lead_there(function, step):
+def test_pickling_error_path_covers_partials_methods_defaults_and_globals(function, step):
     path = refused(function).fields["path"]
     assert isinstance(path, tuple)
     assert any(each.startswith(step) for each in path)
 
 
-def test_what_only_the_driver_has_is_explained(monkeypatch):
+def test_capturing_an_rdd_or_context_gives_a_driver_only_error(monkeypatch):
     from frameworks.rdd import SparkContext
 
     runner: Runner = PlainRunner()
@@ -144,7 +144,7 @@ def test_what_only_the_driver_has_is_explained(monkeypatch):
             closures.serialize_broadcast([rdd])
 
 
-def test_a_repr_that_fails_does_not_hide_the_fault():
+def test_failing_repr_does_not_mask_the_pickling_error():
     class Bad:
         def __repr__(self) -> str:
             raise RuntimeError
@@ -156,7 +156,7 @@ def test_a_repr_that_fails_does_not_hide_the_fault():
     assert "whose repr fails" in str(refused(lambda _, it: bad))
 
 
-def test_a_large_closure_is_told(caplog):
+def test_large_closure_logs_a_warning_suggesting_a_broadcast(caplog):
     large = bytes(2 << 20)
     with caplog.at_level(logging.WARNING):
         closures.serialize_stage(
@@ -165,11 +165,11 @@ def test_a_large_closure_is_told(caplog):
     assert "use a broadcast" in caplog.text
 
 
-def test_a_broadcast_is_a_file_to_be_mapped():
+def test_serialized_broadcast_is_readable_from_a_memory_buffer():
     assert frames.read_value(memoryview(closures.serialize_broadcast({"a": 1}))) == {"a": 1}
 
 
-def test_pythons_of_another_minor_version_do_not_fit():
+def test_python_minor_version_mismatch_is_reported():
     ours = sys.version_info
     assert closures.python_mismatch((ours[0], ours[1], 99)) == ""
     message = closures.python_mismatch((3, 1, 0))
@@ -177,7 +177,7 @@ def test_pythons_of_another_minor_version_do_not_fit():
     assert f"Python {ours[0]}.{ours[1]}" in message
 
 
-def test_an_exception_that_cannot_be_brought_here_is_none():
+def test_load_exception_returns_none_for_invalid_data():
     assert closures.load_exception(b"") is None
     assert closures.load_exception(b"broken") is None
     assert closures.load_exception(pickle.dumps(7)) is None

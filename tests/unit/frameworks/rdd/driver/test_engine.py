@@ -1,4 +1,4 @@
-"""The engine with executors that are threads of the test."""
+"""The engine, with executors running as threads of the test."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ def two(backend: ThreadBackend) -> None:
 
 
 class Program:
-    """What a context does: numbers, and nodes from Python's own functions."""
+    """A minimal stand-in for a context: it assigns ids and builds nodes from plain Python
+    functions.
+    """
 
     def __init__(self, on_start: Callable[[ThreadBackend], None] = two, **rules: object) -> None:
         self.backend = ThreadBackend()
@@ -87,19 +89,19 @@ def until(condition: Callable[[], bool]) -> None:
         threading.Event().wait(0.005)
 
 
-def test_results_of_all_partitions_come(program):
+def test_job_returns_the_results_of_all_partitions(program):
     source = program.source([1, 2], [], [3])
     assert program.collect(program.map(source, lambda each: each * 2)) == [2, 4, 6]
     pairs = program.map(source, lambda each: (each, each))
     assert program.collect(program.shuffle(pairs, 2)) == [(2, 2), (1, 1), (3, 3)]
 
 
-def test_big_results_are_fetched_and_let_go(program):
+def test_large_results_are_fetched_and_then_released(program):
     assert program.collect(program.source(["x" * 50_000], ["y"])) == ["x" * 50_000, "y"]
     until(lambda: not program.backend.blocks.content)
 
 
-def test_the_users_own_exception_is_the_cause(program):
+def test_job_failure_chains_the_users_exception_as_its_cause(program):
     broken = program.map(program.source([1], [0]), lambda each: 1 / each)
     with pytest.raises(JobFailed, match=r"^Traceback: ZeroDivisionError") as caught:
         program.collect(broken)
@@ -107,7 +109,7 @@ def test_the_users_own_exception_is_the_cause(program):
     assert "(collect at x.py:1)" in str(caught.value)
 
 
-def test_what_cannot_be_sent_is_told_before_anything_runs(program):
+def test_unpicklable_closure_raises_before_the_job_starts(program):
     lock = threading.Lock()
     source = program.map(program.source([1]), lambda each: (each, lock))
     with pytest.raises(NotPicklable, match=r"_thread\.lock"):
@@ -115,7 +117,7 @@ def test_what_cannot_be_sent_is_told_before_anything_runs(program):
     assert not program.engine.view().jobs
 
 
-def test_a_result_that_only_the_driver_cannot_read_fails_where_it_is_read(program):
+def test_result_that_the_driver_cannot_unpickle_fails_the_job(program):
     class Picky:
         def __reduce__(self) -> tuple:
             return int, ("no number",)
@@ -125,12 +127,12 @@ def test_a_result_that_only_the_driver_cannot_read_fails_where_it_is_read(progra
         program.collect(made)
 
 
-def test_partitions_that_are_not_there_are_refused(program):
+def test_out_of_range_partitions_are_rejected(program):
     with pytest.raises(InvalidValue, match="splits"):
         program.engine.run(Job(program.source([1]), whole, [1]))
 
 
-def test_a_lost_executor_is_made_up_for(program):
+def test_partitions_of_a_lost_executor_are_recomputed(program):
     pairs = program.shuffle(program.map(program.source(*[[each] for each in range(6)]), pair), 2)
     kept = program.map(pairs, lambda each: each)
     kept.storage = StorageLevel.MEMORY_ONLY
@@ -143,7 +145,7 @@ def pair(each: int) -> tuple[int, int]:
     return each, each
 
 
-def test_jobs_of_several_threads_run_beside_each_other(program):
+def test_jobs_from_several_threads_all_return_their_results(program):
     results: dict[int, list] = {}
 
     def run(number: int) -> None:
@@ -162,7 +164,7 @@ def test_jobs_of_several_threads_run_beside_each_other(program):
 
 @pytest.fixture
 def waiting() -> Iterator[Program]:
-    """A program without executors: its jobs wait."""
+    """Yield a program without executors, so that its jobs wait."""
     program = Program(lambda _: None)
     program.engine.start()
     yield program
@@ -173,7 +175,7 @@ def running_jobs(program: Program) -> list[int]:
     return [each.number for each in program.engine.view().jobs if each.status == "RUNNING"]
 
 
-def test_a_group_is_cancelled(waiting):
+def test_cancel_by_group_cancels_only_that_groups_jobs(waiting):
     errors: list[BaseException] = []
 
     def run(group: str) -> None:
@@ -196,7 +198,7 @@ def test_a_group_is_cancelled(waiting):
     assert len(errors) == 2
 
 
-def test_who_stops_listening_cancels(waiting):
+def test_closing_or_dropping_the_result_iterator_cancels_the_job(waiting):
     job = Job(waiting.source([1]), whole, [0])
     results = waiting.engine.run(job)
     results.close()
@@ -223,9 +225,12 @@ def first_only(split: int, elements: Iterator) -> list:
     return list(elements)
 
 
-def test_a_cancelled_job_is_not_taken_for_one_that_is_done(program):
-    """By tag, while its thread is busy with a result: a collect would return some elements, and
-    a directory that lacks files get its _SUCCESS."""
+def test_cancelled_job_raises_instead_of_returning_partial_results(program):
+    """Cancel by tag while the job's thread handles a result.
+
+    Otherwise collect would return only some elements, and an incomplete directory would get its
+    _SUCCESS.
+    """
     with SparkContext("local", runner=program.engine) as sc:
         HELD.clear()
         sc.addJobTag("late")
@@ -237,8 +242,8 @@ def test_a_cancelled_job_is_not_taken_for_one_that_is_done(program):
             list(results)
 
 
-def test_an_iterator_that_is_left_early_cancels_what_was_fetched_ahead(program):
-    """Instead of waiting for it."""
+def test_closing_a_local_iterator_cancels_its_prefetch_job(program):
+    """Guard against waiting for the prefetched partition."""
     HELD.clear()
     with SparkContext("local", runner=program.engine) as sc:
         numbers = (
@@ -252,7 +257,7 @@ def test_an_iterator_that_is_left_early_cancels_what_was_fetched_ahead(program):
         assert "the remaining results are not needed" in jobs[1].error
 
 
-def test_an_interrupt_of_who_waits_cancels(waiting):
+def test_keyboard_interrupt_while_waiting_cancels_the_job(waiting):
     results = waiting.engine.run(Job(waiting.source([1]), whole, [0]))
 
     class Interrupted:
@@ -266,7 +271,7 @@ def test_an_interrupt_of_who_waits_cancels(waiting):
     assert "interrupted" in waiting.engine.view().jobs[0].error
 
 
-def test_stop_ends_who_waits_and_may_be_called_by_two(waiting):
+def test_concurrent_stop_calls_cancel_waiting_jobs(waiting):
     errors: list[BaseException] = []
 
     def run() -> None:
@@ -290,7 +295,7 @@ def test_stop_ends_who_waits_and_may_be_called_by_two(waiting):
     waiting.engine.destroy(1)
 
 
-def test_a_backend_that_cannot_go_on_ends_jobs(waiting):
+def test_fatal_backend_error_fails_waiting_jobs(waiting):
     results = waiting.engine.run(Job(waiting.source([1]), whole, [0]))
     assert waiting.backend.listener is not None
     waiting.backend.listener.refused("the framework was removed")
@@ -298,8 +303,8 @@ def test_a_backend_that_cannot_go_on_ends_jobs(waiting):
         next(results)
 
 
-def test_a_long_wait_for_executors_is_told(caplog):
-    """At once it was told of each program that started."""
+def test_wait_for_executors_is_logged_only_after_a_delay(caplog):
+    """Guard against an immediate warning at every program start."""
     now_s = [100.0]
     backend = ThreadBackend()
     engine = Engine(backend, SchedulerOptions(), clock=lambda: now_s[0])
@@ -320,7 +325,7 @@ def test_a_long_wait_for_executors_is_told(caplog):
         engine.stop()
 
 
-def test_executors_of_another_python_are_of_no_use():
+def test_executor_with_another_python_version_is_dropped_and_fails_the_job():
     program = Program(lambda backend: backend.join("a", 1, "h1", (3, 1, 0)))
     program.engine.start()
     try:
@@ -331,7 +336,7 @@ def test_executors_of_another_python_are_of_no_use():
         program.engine.stop()
 
 
-def test_a_backend_that_does_not_start_leaves_nothing():
+def test_failed_backend_start_stops_the_backend_and_rejects_jobs():
     def fail(_: ThreadBackend) -> None:
         raise InvalidValue("master", "x", "is no master")
 
@@ -343,7 +348,7 @@ def test_a_backend_that_does_not_start_leaves_nothing():
         program.collect(program.source([1]))
 
 
-def test_a_bug_in_the_engine_leaves_nobody_waiting(waiting):
+def test_engine_crash_fails_waiting_jobs(waiting):
     results = waiting.engine.run(Job(waiting.source([1]), whole, [0]))
     assert waiting.backend.listener is not None
     waiting.backend.listener.executor_joined(None)
@@ -353,21 +358,21 @@ def test_a_bug_in_the_engine_leaves_nobody_waiting(waiting):
         waiting.engine.view()
 
 
-def test_what_the_program_lets_go_of_is_forgotten(program):
+def test_garbage_collected_rdd_has_its_shuffle_and_cache_removed(program):
     node = program.shuffle(program.map(program.source([1], [2]), pair), 2)
     node.storage = StorageLevel.MEMORY_ONLY
     assert len(program.collect(node)) == 2
     number = node.id
     del node
     gc.collect()
-    # Something has to happen for it to be noticed.
+    # The engine notices only at its next event.
     program.collect(program.source([1]))
     forgotten = [each for _, each in program.backend.sent if isinstance(each, Forget)]
     assert {number} <= {shuffle for each in forgotten for shuffle in each.shuffles}
     assert {number} <= {rdd for each in forgotten for rdd in each.rdds}
 
 
-def test_broadcasts_and_files_are_blocks_of_the_driver(program, tmp_path):
+def test_broadcasts_and_files_are_stored_as_driver_blocks(program, tmp_path):
     blocks = program.backend.blocks.content
     number = program.engine.broadcast([1, 2])
     assert {block for _, block in blocks} == {("broadcast", number, chunk) for chunk in (0, 1)}

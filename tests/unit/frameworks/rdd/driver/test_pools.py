@@ -18,7 +18,7 @@ FILE = """<?xml version="1.0"?>
 """
 
 
-def test_pools_are_read(tmp_path):
+def test_pools_are_read_from_the_allocation_file(tmp_path):
     path = tmp_path / "pools.xml"
     path.write_text(FILE)
     made = {"production": Pool(weight=2, min_share=3, fair=True), "test": Pool()}
@@ -28,7 +28,7 @@ def test_pools_are_read(tmp_path):
     assert read_pools("") == {}
 
 
-def test_jobs_one_after_the_other_have_no_pools():
+def test_fifo_mode_ignores_the_allocation_file():
     assert scheduler_options({"spark.scheduler.allocation.file": "/no/such/file"}).pools == {}
 
 
@@ -47,13 +47,13 @@ def test_jobs_one_after_the_other_have_no_pools():
         (" " * (1 << 20) + "<a/>", "exceeds"),
     ],
 )
-def test_a_file_that_is_wrong_says_where(text, words, tmp_path):
+def test_invalid_allocation_file_error_describes_the_problem(text, words, tmp_path):
     path = tmp_path / "pools.xml"
     path.write_text(text)
     with pytest.raises(InvalidValue, match=words):
         read_pools(str(path))
 
 
-def test_a_file_that_is_not_there_names_the_property():
+def test_missing_allocation_file_error_names_the_property():
     with pytest.raises(InvalidValue, match=r"spark\.scheduler\.allocation\.file.*/no/such"):
         read_pools("/no/such")

@@ -1,4 +1,4 @@
-"""What maps write and what is read of it, in one process."""
+"""Shuffle writes and reads, in one process."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ def parts():
 @pytest.mark.parametrize("limit", ["512m", "4k", "1b"])
 @pytest.mark.parametrize("map_side", [True, False, None])
 @pytest.mark.parametrize("ordering", [None, Ordering(), Ordering(ascending=False)])
-def test_every_pair_arrives_once_whatever_the_limit(place, parts, limit, map_side, ordering):
+def test_every_pair_is_shuffled_exactly_once_at_any_memory_limit(
+    place, parts, limit, map_side, ordering
+):
     how = {"ordering": ordering}
     if map_side is not None:
         how |= {"aggregator": GROUPS, "map_side": map_side}
@@ -55,12 +57,12 @@ def test_every_pair_arrives_once_whatever_the_limit(place, parts, limit, map_sid
             grouped[key] += value if map_side is not None else [value]
             if map_side is not None:
                 assert grouped[key] == value
-        # In the order of the maps, and of each map's own elements.
+        # Values are ordered by map, and within a map by input order.
         assert all(values == expected.pop(key) for key, values in grouped.items())
     assert not expected
 
 
-def test_maps_without_elements_leave_nothing_to_read(place):
+def test_empty_map_writes_zero_length_partitions(place):
     needs = dependency(slices([[], [("a", 1)]]))
     outputs = place.write(needs, [[], [("a", 1)]])
     assert struct.unpack("<4Q", outputs[0].offsets) == (0, 0, 0, 0)
@@ -69,7 +71,7 @@ def test_maps_without_elements_leave_nothing_to_read(place):
 
 @pytest.mark.parametrize("how", [{}, {"aggregator": GROUPS}])
 @pytest.mark.parametrize("key", [[1], {}])
-def test_keys_that_cannot_be_placed(place, how, key):
+def test_unhashable_keys_fail_the_map_and_leave_no_files(place, how, key):
     with pytest.raises((TypeError, Unstable), match="hash"):
         place.write(dependency(slices([[]]), **how), [[(key, 1)]])
     assert place.files() == set()
@@ -101,7 +103,7 @@ def written(place, parts):
     return needs, place.write(needs, parts)
 
 
-def test_a_file_that_is_gone_is_lost(place, written):
+def test_missing_map_output_raises_fetch_failed(place, written):
     needs, outputs = written
     Path(outputs[1].path).unlink()
     fields = lost(place, needs, outputs).fields
@@ -109,13 +111,13 @@ def test_a_file_that_is_gone_is_lost(place, written):
     assert fields["executor_id"] == "executor-1"
 
 
-def test_a_file_that_was_cut_off_is_lost(place, written):
+def test_truncated_map_output_raises_fetch_failed(place, written):
     needs, outputs = written
     os.truncate(outputs[2].path, 100)
     assert "truncated" in lost(place, needs, outputs).message
 
 
-def test_a_file_with_other_bytes_is_lost(place, written):
+def test_map_output_with_a_bad_checksum_raises_fetch_failed(place, written):
     needs, outputs = written
     data = bytearray(Path(outputs[0].path).read_bytes())
     data[200] ^= 1
@@ -123,12 +125,12 @@ def test_a_file_with_other_bytes_is_lost(place, written):
     assert "checksum" in lost(place, needs, outputs).message
 
 
-def test_a_map_of_which_nothing_is_known_is_lost(place, written):
+def test_map_without_a_known_location_raises_fetch_failed(place, written):
     needs, outputs = written
     assert lost(place, needs, outputs[1:]).fields["map_index"] == 0
 
 
-def test_a_partition_that_is_not_read_may_be_damaged(place, written):
+def test_damage_in_another_partition_does_not_affect_the_read(place, written):
     needs, outputs = written
     end = struct.unpack_from("<Q", outputs[0].offsets, 8)[0]
     os.truncate(outputs[0].path, end)
@@ -136,7 +138,7 @@ def test_a_partition_that_is_not_read_may_be_damaged(place, written):
     assert list(env.read_shuffle(needs, 0))
 
 
-def test_an_output_of_another_attempt_is_another_file(place, parts):
+def test_each_map_attempt_writes_its_own_interchangeable_file(place, parts):
     needs = dependency(slices(parts))
     first, second = place.write(needs, parts), place.write(needs, parts)
     assert not {each.path for each in first} & {each.path for each in second}

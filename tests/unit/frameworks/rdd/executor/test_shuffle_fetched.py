@@ -1,4 +1,4 @@
-"""Outputs of maps on other hosts: from the file servers of their agents."""
+"""Remote map outputs, fetched from the agents' file servers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Remote:
         self.place = place
         self.server = server
         self.needs = dependency(slices(PARTS))
-        # In three chunks each, so that there is something to go on from.
+        # Three chunks each, so that a fetch has a point to resume from.
         self.outputs = []
         for output in place.write(self.needs, PARTS, "40k"):
             name = f"/{output.map_index}"
@@ -47,14 +47,14 @@ def remote(tmp_path, monkeypatch):
 EXPECTED = [pair for part in PARTS for pair in part if pair[0] % 3 == 0]
 
 
-def test_it_is_fetched_by_ranges(remote):
+def test_remote_outputs_are_fetched_by_range_over_one_connection(remote):
     assert remote.read() == EXPECTED
     assert remote.server.connections == 1
     assert len(remote.server.ranges) == 2
 
 
 @pytest.mark.parametrize("faults", [["half", "drop"], ["half", "half"], [503], ["whole"]])
-def test_what_breaks_off_goes_on_where_it_was(remote, faults):
+def test_transient_fetch_faults_are_retried_without_losing_or_repeating_data(remote, faults):
     remote.server.faults["/1"] = faults
     assert remote.read() == EXPECTED
 
@@ -62,15 +62,15 @@ def test_what_breaks_off_goes_on_where_it_was(remote, faults):
 @pytest.mark.parametrize(
     ("fault", "map_index"), [(404, 1), ("corrupt", 1), ("other", 1), ("drop", -1), (500, -1)]
 )
-def test_what_cannot_be_had_is_lost(remote, fault, map_index):
-    # One that was closed after the last answer is tried at once on another connection.
+def test_persistent_fault_raises_fetch_failed_for_the_map_or_its_host(remote, fault, map_index):
+    # A connection closed after the previous response is retried at once on a new one.
     remote.server.faults["/1"] = [fault] * 6
     with pytest.raises(FetchFailed) as caught:
         remote.read()
     assert caught.value.fields["map_index"] == map_index
 
 
-def test_a_server_that_is_gone_loses_all_of_its_host(remote):
+def test_unreachable_server_marks_all_outputs_of_its_host_lost(remote):
     remote.outputs = [replace(each, url="http://127.0.0.1:1/0") for each in remote.outputs]
     with pytest.raises(FetchFailed) as caught:
         remote.read()

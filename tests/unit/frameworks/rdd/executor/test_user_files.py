@@ -1,4 +1,4 @@
-"""Files that were added, as an executor gets them."""
+"""Download of added files by an executor."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MORE = ("file", 0, 1)
 
 
 class Driver(BlockClient):
-    """Gives the blocks that it has.  then: called at each."""
+    """A fake driver that serves its blocks and calls `then` on each request."""
 
     def __init__(self) -> None:
         super().__init__("secret")
@@ -48,7 +48,7 @@ def added(driver, tmp_path) -> UserFiles:
     return UserFiles(tmp_path / "files", "driver:1", driver)
 
 
-def test_files_come_whole_and_then_their_paths_are_told(driver, added, tmp_path):
+def test_python_paths_are_exposed_only_after_files_are_fully_fetched(driver, added, tmp_path):
     files = tmp_path / "files"
     assert added.complete
     added.add(AddFiles({"x.py": (ONE, MORE)}, ("x.py",)))
@@ -64,7 +64,7 @@ def test_files_come_whole_and_then_their_paths_are_told(driver, added, tmp_path)
     }  # fmt: skip
 
 
-def test_one_that_cannot_be_had_is_named_keeps_none_back_and_is_tried_again(driver, added):
+def test_failed_file_is_reported_and_retried_without_blocking_others(driver, added):
     added.add(AddFiles({"bad": (ONE,), "good": (TWO,)}))
     driver.content = {TWO: b"2"}
     with pytest.raises(Unavailable, match=r"addFile: bad: the driver is busy$"):
@@ -76,7 +76,7 @@ def test_one_that_cannot_be_had_is_named_keeps_none_back_and_is_tried_again(driv
     assert driver.asked == [ONE, TWO, ONE]
 
 
-def test_what_is_added_meanwhile_comes_too_also_under_a_name_that_is_there(driver, added, tmp_path):
+def test_files_added_or_replaced_during_a_fetch_are_also_fetched(driver, added, tmp_path):
     def again() -> None:
         driver.then = lambda: None
         added.add(AddFiles({"x": (NEW,), "y": (TWO,)}))

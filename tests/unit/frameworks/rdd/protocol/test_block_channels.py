@@ -1,4 +1,4 @@
-"""Connections that are kept, and when they go."""
+"""Caching and closing of block transfer channels."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ async def use(channels: Channels, *addresses: str) -> None:
             pass
 
 
-async def test_who_was_used_longest_ago_goes_when_there_are_many(network):
+async def test_least_recently_used_channel_is_closed_at_the_limit(network):
     channels = Channels(network.open, 2)
     await use(channels, "a", "b", "a", "c")
     assert network.open_ones() == ["a", "c"]
@@ -54,7 +54,7 @@ async def test_who_was_used_longest_ago_goes_when_there_are_many(network):
     assert network.open_ones() == []
 
 
-async def test_those_in_use_stay(network):
+async def test_borrowed_and_pinned_channels_stay_open(network):
     channels = Channels(network.open, 0)
     channels.pin("driver")
     async with channels.borrow("a") as first, channels.borrow("a") as again:
@@ -66,7 +66,7 @@ async def test_those_in_use_stay(network):
     assert network.open_ones() == []
 
 
-async def test_who_is_gone_is_forgotten_when_its_last_user_is(network):
+async def test_forgotten_channel_closes_when_its_last_borrower_returns_it(network):
     channels = Channels(network.open)
     async with channels.borrow("a"):
         await channels.forget("a")
@@ -78,7 +78,7 @@ async def test_who_is_gone_is_forgotten_when_its_last_user_is(network):
     assert network.open_ones() == []
 
 
-async def test_who_cannot_be_reached_is_forgotten_and_who_lacks_a_block_is_not(network):
+async def test_channel_is_dropped_on_unavailable_but_not_on_not_found(network):
     channels = Channels(network.open)
     held = channels.pin("driver")
     for error in (NotFound("block", "x"), Unavailable("is gone")):

@@ -15,8 +15,8 @@ def file_of(data: bytes) -> int:
     return fd
 
 
-def test_a_block_that_goes_before_its_first_piece_was_asked_for_is_given_all_the_same():
-    """Its number may be another block's by then, and that one be given for it."""
+def test_file_range_stays_readable_after_the_original_fd_is_reused():
+    """Guard against serving another block that has reused the descriptor number."""
     fd = file_of(b"..right..")
     content = FileRange(fd, 5, 2)
     os.close(fd)
@@ -28,7 +28,7 @@ def test_a_block_that_goes_before_its_first_piece_was_asked_for_is_given_all_the
 
 
 @pytest.mark.parametrize("close", [FileRange.close, FileRange.__del__])
-def test_nothing_stays_open_of_what_nobody_has_read(close):
+def test_unread_file_range_leaks_no_descriptor(close):
     fd = file_of(b"x")
     before = len(list(Path("/proc/self/fd").iterdir()))
     content = FileRange(fd, 1)

@@ -67,7 +67,7 @@ def read(request, tmp_path):
 
 
 @pytest.mark.parametrize("header", [b"", pickle.dumps(1)], ids=["implicit", "explicit"])
-def test_format_1_is_read(read, header):
+def test_format_1_is_readable_with_or_without_a_header(read, header):
     assert read(header + pickle.dumps([2]) + pickle.dumps([3, 4])) == [2, 3, 4]
 
 

@@ -1,4 +1,4 @@
-"""Orders and their order: in, looked at, open; held, idle, ended; and deployments."""
+"""The order of farm commands (add, check, open; drain, idle, kill), and deployments."""
 
 import pytest
 
@@ -13,7 +13,7 @@ def words(orders):
     return [each.kind for each in orders]
 
 
-def test_an_instance_gets_sessions_once_the_balancer_finds_it_well():
+def test_instance_gets_traffic_once_the_balancer_finds_it_healthy():
     world = World()
     assert words(world.step()) == ["put"]
     assert world.ids() == set()
@@ -32,7 +32,7 @@ def test_needs_list_the_instances_and_then_one_more_on_an_unused_agent():
     assert found == [(1, set()), (1, {instance.agent_id})]
 
 
-def test_one_that_the_balancer_does_not_find_well_gets_none():
+def test_unhealthy_new_instance_gets_no_traffic():
     world = World()
     world.ill = {1}
     world.steps(20)
@@ -40,7 +40,7 @@ def test_one_that_the_balancer_does_not_find_well_gets_none():
     assert world.ids(Phase.STARTING) == {"t1"}
 
 
-def test_drained_then_idle_then_ended():
+def test_scale_down_drains_an_instance_and_kills_it_once_idle():
     world = World(wanted=2).steps(3)
     for task_id in ("t1", "t2"):
         world.set(world.slot_of(task_id).name, sessions=3)
@@ -54,7 +54,7 @@ def test_drained_then_idle_then_ended():
     assert leaving not in world.farm
 
 
-def test_the_idle_one_goes_before_the_busy_one():
+def test_scale_down_drains_an_idle_instance_before_a_busy_one():
     world = World(wanted=2).steps(3)
     world.set(world.slot_of("t2").name, sessions=1)
     world.farm.wanted = 1
@@ -62,7 +62,7 @@ def test_the_idle_one_goes_before_the_busy_one():
     assert world.ids(Phase.DRAINING) == {"t1"}
 
 
-def test_who_does_not_get_idle_has_its_time():
+def test_busy_draining_instance_is_killed_at_the_drain_timeout():
     world = World(wanted=2, drain_s=30).steps(3)
     for task_id in ("t1", "t2"):
         world.set(world.slot_of(task_id).name, sessions=1)
@@ -72,14 +72,14 @@ def test_who_does_not_get_idle_has_its_time():
     assert words(world.step(1)) == ["free", "kill"]
 
 
-def test_orders_that_nobody_carried_out_are_given_again():
+def test_unapplied_balancer_commands_are_reissued():
     world = World()
     world.deaf = True
     assert words(world.step()) == words(world.step()) == ["put"]
     world.deaf = False
     world.steps(2)
     assert world.ids() == {"t1"}
-    # The balancer began anew, without its servers.
+    # The balancer restarted and lost its servers.
     name = world.slot_of("t1").name
     world.set(name, mode=Mode.FREE)
     assert words(world.step()) == ["put"]
@@ -87,24 +87,24 @@ def test_orders_that_nobody_carried_out_are_given_again():
     assert world.ids() == {"t1"}
 
 
-def test_a_kill_is_said_again_only_after_a_while():
+def test_kill_is_repeated_only_after_a_delay():
     world = World(wanted=2).steps(3)
     world.farm.wanted = 1
     world.deaf = True
     assert words(world.step()) == ["hold"]
-    world.carry_out(world.step())  # held at last
+    world.carry_out(world.step())  # now applied
     assert words(world.step()) == ["free", "kill"]
     assert [words(world.step(3)) for _ in range(4)] == [["free"]] * 3 + [["free", "kill"]]
 
 
-def test_at_most_one_on_an_agent():
+def test_at_most_one_instance_runs_per_agent():
     world = World(agents=2, wanted=3, most=3).steps(5)
     assert len(world.farm.instances) == 2
     assert world.farm.to_start(world.now_s) == 1
     assert world.farm.refusal_s("agent-0", world.now_s) == float("inf")
 
 
-def test_an_agent_on_which_one_failed_is_left_alone_for_a_moment():
+def test_agent_is_avoided_briefly_after_an_instance_fails_on_it():
     world = World(agents=1, backoff_first_s=5)
     world.step()
     world.end("t1")
@@ -116,7 +116,7 @@ def test_an_agent_on_which_one_failed_is_left_alone_for_a_moment():
     assert len(world.farm.instances) == 1
 
 
-def test_the_next_try_has_another_port():
+def test_relaunched_instance_gets_a_different_port():
     world = World(agents=1)
     world.step()
     first = world.farm.instances[0].port
@@ -125,7 +125,7 @@ def test_the_next_try_has_another_port():
     assert world.farm.instances[0].port != first
 
 
-def test_a_port_that_a_slot_still_points_to_is_nobody_s():
+def test_port_is_not_reused_while_a_slot_still_points_to_it():
     world = World(agents=1).steps(3)
     at = world.farm.instances[0]
     world.end("t1", fault=False)
@@ -136,7 +136,7 @@ def test_a_port_that_a_slot_still_points_to_is_nobody_s():
     assert world.farm.pick_port(at.address, [31009]) == 31009
 
 
-def test_an_instance_that_died_leaves_its_slot_at_once():
+def test_dead_instances_slot_is_freed_immediately():
     world = World(wanted=2).steps(3)
     world.end("t1", fault=False)
     assert "free" in words(world.step())
@@ -144,17 +144,17 @@ def test_an_instance_that_died_leaves_its_slot_at_once():
     assert len(world.ids()) == 2
 
 
-def test_slots_of_servers_that_nobody_knows_are_freed():
+def test_slots_of_unknown_or_duplicate_servers_are_freed():
     world = World().steps(3)
     world.set("s7", mode=Mode.OPEN, address="10.9.9.9", port=80)
-    # And a second one of a server.
+    # Also a duplicate slot for a known server.
     at = world.farm.instances[0]
     world.set("s8", mode=Mode.OPEN, address=at.address, port=at.port)
     freed = [order.slot for order in world.step() if order.kind == "free"]
     assert freed == ["s7", "s8"]
 
 
-def test_one_that_never_serves_is_given_up():
+def test_instance_that_never_becomes_healthy_is_killed_at_the_start_timeout():
     world = World(start_s=60)
     world.ill = {1}
     world.steps(3)
@@ -162,13 +162,13 @@ def test_one_that_never_serves_is_given_up():
     assert "kill" in words(orders)
 
 
-def test_room_that_is_wanted_back_is_drained_and_replaced():
+def test_evicted_instance_serves_until_its_replacement_does():
     world = World(wanted=2).steps(3)
     assert world.farm.evict(["t1", "unknown"], world.now_s, 60)
     assert not world.farm.evict(["t1", "unknown"], world.now_s, 60)
     while "t1" in world.farm:
         world.step()
-        # It serves on until another one does.
+        # The instance keeps serving until its replacement does.
         assert len(world.open_and_well()) >= 2
     world.steps(3)
     assert len(world.ids()) == 2
@@ -181,7 +181,7 @@ def test_room_that_is_wanted_back_is_drained_and_replaced():
     assert [order.instance.task_id for order in world.step() if order.kind == "kill"] == [starting]
 
 
-def test_one_that_has_to_go_does_in_time_though_nobody_can_take_its_place():
+def test_evicted_instance_leaves_by_its_deadline_unless_it_is_the_last():
     world = World(agents=2, wanted=2).steps(3)
     world.farm.evict(["t1"], world.now_s, 10)
     assert world.farm.to_start(world.now_s) == 1
@@ -190,7 +190,7 @@ def test_one_that_has_to_go_does_in_time_though_nobody_can_take_its_place():
     world.agents.remove(world.running["t1"].instance.agent_id)
     world.step(10)
     assert world.ids() == {"t2"}
-    # The last one stays.
+    # The last instance stays.
     world.farm.evict(["t2"], world.now_s, 10)
     world.step(60)
     assert world.ids() == {"t2"}
@@ -199,19 +199,19 @@ def test_one_that_has_to_go_does_in_time_though_nobody_can_take_its_place():
     assert "t2" not in world.farm
 
 
-def test_the_last_one_stays_also_while_the_balancer_takes_it_for_ill():
+def test_last_instance_survives_eviction_even_while_unhealthy():
     world = World(agents=1).steps(3)
     world.farm.evict(["t1"], world.now_s, 10)
     world.running["t1"].well = False
     world.steps(60)
     assert world.ids() == {"t1"}
-    # Another one serves: one that is ill is of no use to anybody.
+    # Once another instance serves, the unhealthy one is of no use.
     world.agents.append("agent-9")
     world.steps(6)
     assert world.ids() == {"t2"}
 
 
-def test_fewer_are_wanted_while_one_has_to_go():
+def test_scale_down_removes_the_evicted_instance_first():
     world = World(wanted=3).steps(3)
     world.farm.evict(["t2"], world.now_s, 60)
     world.farm.wanted = 2
@@ -219,7 +219,7 @@ def test_fewer_are_wanted_while_one_has_to_go():
     assert world.ids() == {"t1", "t3"}
 
 
-def test_a_deployment_replaces_those_that_have_to_go_first():
+def test_deployment_replaces_evicted_instances_first():
     world = World(agents=6, wanted=3).steps(3)
     world.farm.evict(["t3"], world.now_s, 600)
     world.agents.remove(world.running["t3"].instance.agent_id)
@@ -232,7 +232,7 @@ def test_a_deployment_replaces_those_that_have_to_go_first():
     assert len(world.ids()) == 3
 
 
-def test_one_with_nothing_open_ends_at_once_and_one_that_is_cut_has_its_grace():
+def test_kill_marks_only_instances_without_sessions_as_idle():
     world = World(wanted=2, drain_s=5).steps(3)
     kills = []
     for task_id, sessions in (("t1", 0), ("t2", 3)):
@@ -243,14 +243,14 @@ def test_one_with_nothing_open_ends_at_once_and_one_that_is_cut_has_its_grace():
     assert {each.instance.task_id: each.idle for each in kills} == {"t1": True, "t2": False}
 
 
-def test_a_successor_takes_over_what_is_there():
+def test_successor_adopts_running_instances_without_disturbing_them():
     old = World(wanted=3).steps(3)
     new = World(wanted=3)
     new.slots, new.running, new._count = old.slots, old.running, 10
     new.farm = Farm(new.rules, Rollout.first("one"), 3)
     for instance in old.farm.instances:
         new.farm.adopt(instance, new.now_s)
-    # What is well serves on, whatever the cluster says later.
+    # Healthy instances keep serving, whatever the cluster reports later.
     assert new.step(200) == []
     assert new.ids() == {"t1", "t2", "t3"}
     new.farm.running("t1")
@@ -266,7 +266,7 @@ def test_a_successor_takes_over_what_is_there():
 
 @pytest.mark.parametrize("agents", [3, 4, 8])
 @pytest.mark.parametrize("batch", [1, 2])
-def test_a_deployment_replaces_all_and_never_has_too_few(agents, batch):
+def test_deployment_replaces_all_instances_without_dropping_capacity(agents, batch):
     world = World(agents=agents, wanted=3, most=4, batch=batch).steps(4)
     assert world.ids() == {"t1", "t2", "t3"}
     world.farm.rollout.begin("two")
@@ -281,7 +281,7 @@ def test_a_deployment_replaces_all_and_never_has_too_few(agents, batch):
     assert len(holds) == 3
 
 
-def test_a_new_one_that_does_not_serve_stops_the_deployment():
+def test_new_instance_that_never_serves_fails_and_rolls_back_the_deployment():
     world = World(wanted=3, start_s=60).steps(4)
     world.ill = {2}
     world.farm.rollout.begin("two")
@@ -295,7 +295,7 @@ def test_a_new_one_that_does_not_serve_stops_the_deployment():
     assert (rollout.site, rollout.version) == ("one", 1)
     world.steps(10)
     assert world.ids() == {"t1", "t2", "t3"} == {each.task_id for each in world.farm.instances}
-    # What is launched from now on has the old site again, and the next deployment another number.
+    # Later launches use the old site again, and the next deployment gets a new version number.
     world.end("t1", fault=False)
     world.steps(5)
     assert {each.version for each in world.farm.instances} == {1}
@@ -303,7 +303,7 @@ def test_a_new_one_that_does_not_serve_stops_the_deployment():
     assert rollout.version == 3
 
 
-def test_a_new_one_that_is_lost_with_its_agent_stops_nothing():
+def test_deployment_survives_losing_a_new_instance_with_its_agent():
     world = World(wanted=2).steps(4)
     world.farm.rollout.begin("two")
     world.step()
@@ -313,7 +313,7 @@ def test_a_new_one_that_is_lost_with_its_agent_stops_nothing():
     assert world.farm.rollout.outcome == "done"
 
 
-def test_one_deployment_is_overtaken_by_another():
+def test_newer_deployment_supersedes_one_in_progress():
     world = World(wanted=2).steps(4)
     world.farm.rollout.begin("two")
     world.steps(3)
@@ -324,7 +324,7 @@ def test_one_deployment_is_overtaken_by_another():
     assert {each.version for each in world.farm.instances} == {3}
 
 
-def test_more_are_wanted_while_a_deployment_goes_on():
+def test_scaling_up_during_a_deployment_completes_both():
     world = World(agents=8, wanted=2, most=6).steps(4)
     world.farm.rollout.begin("two")
     world.steps(3)
@@ -334,7 +334,7 @@ def test_more_are_wanted_while_a_deployment_goes_on():
     assert world.farm.rollout.outcome == "done"
 
 
-def test_a_port_that_somebody_has_is_no_fault_of_a_site_that_is_deployed():
+def test_port_conflict_does_not_fail_the_deployment():
     world = World(agents=2, backoff_first_s=1).steps(3)
     world.farm.rollout.begin("two")
     world.step()
@@ -348,7 +348,7 @@ def test_a_port_that_somebody_has_is_no_fault_of_a_site_that_is_deployed():
     assert world.farm.instances[0].at != gone.at
 
 
-def test_fewer_are_wanted_while_a_deployment_goes_on():
+def test_scaling_down_during_a_deployment_completes_both():
     world = World(wanted=4).steps(4)
     world.farm.rollout.begin("two")
     world.steps(3)
@@ -362,7 +362,7 @@ def settled(world: World) -> bool:
     return world.farm.is_settled
 
 
-def test_it_is_settled_when_nobody_comes_or_goes():
+def test_farm_is_settled_only_when_nothing_starts_drains_or_deploys():
     world = World(wanted=2)
     assert settled(world)
     world.offer_all()
@@ -391,7 +391,7 @@ def check_health(world, well, steps):
 @pytest.mark.parametrize("restart", [False, True])
 @pytest.mark.long
 @pytest.mark.extended_except("True")
-def test_an_outside_failure_costs_one_instance_however_long_it_lasts(restart):
+def test_prolonged_failure_of_all_health_checks_kills_only_one_instance(restart):
     world = World(wanted=3).steps(3)
     world.ill = {1}
     if restart:

@@ -1,4 +1,4 @@
-"""What haproxy 2.6 says, as it was seen, and what is not that."""
+"""Parsing of observed HAProxy 2.6 output, and of malformed output."""
 
 import pytest
 
@@ -15,7 +15,7 @@ from frameworks.webfarm.core.haproxy import (
 )
 from mesos_py.errors import InternalError
 
-# Shortened: columns in their order, of which there are more.
+# Shortened: the columns are in their real order, but some are left out.
 STAT = """\
 # pxname,svname,qcur,qmax,scur,smax,slim,stot,bin,bout,wretr,wredis,status,hrsp_5xx,
 web,FRONTEND,,,3,3,9983,70,0,0,,,OPEN,4,
@@ -41,10 +41,10 @@ INFO = (
 )
 
 
-def test_a_reading_is_made_of_three_answers():
+def test_parse_reading_combines_stat_state_and_info_responses():
     found = parse_reading(STAT, STATE, INFO)
     assert found.epoch == "26633@1795888828"
-    # All that came, also what no server could take.
+    # All sessions, including those that no server could take.
     assert found.sessions == 75
     assert found.errors == 4
     assert found.retries == 5
@@ -60,20 +60,20 @@ def test_a_reading_is_made_of_three_answers():
     [
         (0x00, Mode.OPEN),
         (0x01, Mode.FREE),  # by us
-        (0x04, Mode.OPEN),  # only was disabled in the configuration
+        (0x04, Mode.OPEN),  # only disabled in the configuration
         (0x05, Mode.FREE),
         (0x08, Mode.HELD),
         (0x09, Mode.FREE),
-        (0x20, Mode.FREE),  # its name means nothing
+        (0x20, Mode.FREE),  # unresolvable name
     ],
 )
-def test_the_mode_is_in_the_bits_of_the_administrative_state(admin, mode):
+def test_slot_mode_is_decoded_from_the_admin_state_bits(admin, mode):
     text = STATE.replace("127.0.0.2 2 4 ", f"127.0.0.2 2 {admin} ")
     assert parse_slots(text)[0].mode is mode
 
 
 @pytest.mark.parametrize("text", ["", "Unknown command.\n", "<html>", "pxname,svname\n"])
-def test_statistics_that_are_none_are_refused(text):
+def test_malformed_statistics_are_rejected(text):
     with pytest.raises(InternalError):
         parse_statistics(text)
 
@@ -89,7 +89,7 @@ def test_statistics_that_are_none_are_refused(text):
         STATE.replace(" 127.0.0.2 2 4 1 1 1 15 3 2 6 0 0 0 slot.invalid 19001 - 0 0 - - 0", ""),
     ],
 )
-def test_a_state_of_servers_that_is_none_is_refused(text):
+def test_malformed_server_state_is_rejected(text):
     with pytest.raises(InternalError):
         parse_slots(text)
 
@@ -104,12 +104,12 @@ def test_a_state_of_servers_that_is_none_is_refused(text):
         (STAT, ""),
     ],
 )
-def test_a_reading_that_lacks_something_is_refused(stat, info):
+def test_incomplete_or_inconsistent_reading_is_rejected(stat, info):
     with pytest.raises(InternalError, match="cannot parse haproxy response"):
         parse_reading(stat, STATE, info)
 
 
-def test_a_server_is_put_in_held_and_not_well_before_a_look_at_it():
+def test_assigned_server_starts_drained_and_marked_down():
     assert assign_commands("s2", "10.0.0.7", 31000) == [
         "set server farm/s2 addr 10.0.0.7 port 31000",
         "set server farm/s2 state drain",
@@ -118,7 +118,7 @@ def test_a_server_is_put_in_held_and_not_well_before_a_look_at_it():
     assert state_commands("s2", "ready") == ["set server farm/s2 state ready"]
 
 
-def test_what_haproxy_has_against_a_command():
+def test_parse_error_separates_errors_from_success_messages():
     done = "IP changed from '127.0.0.1' to '10.0.0.7', port changed from '1' to '2' by 'stats'\n"
     assert parse_error(done) == ""
     assert parse_error("no need to change the addr, port changed from '1' to '19001'\n\n") == ""
@@ -126,7 +126,7 @@ def test_what_haproxy_has_against_a_command():
     assert parse_error("\nNo such server.\n\n") == "No such server."
 
 
-def test_the_configuration_has_slots_that_nobody_is_in():
+def test_configuration_has_disabled_slots_and_health_checks():
     text = configuration(Front(port=8081, slots=12, check_path="/ok", check_s=0.5))
     assert "    bind :8081\n" in text
     assert "    server-template s 1-12 slot.invalid:1 disabled\n" in text
@@ -139,11 +139,11 @@ def test_the_configuration_has_slots_that_nobody_is_in():
     ("bind", "line"),
     [("127.0.0.1", "127.0.0.1:80"), ("::1", "[::1]:80"), ("*", ":80"), ("", ":80")],
 )
-def test_the_address_that_users_come_to(bind, line):
+def test_bind_line_formats_ipv4_ipv6_and_wildcard_addresses(bind, line):
     assert f"    bind {line}\n" in configuration(Front(bind=bind, port=80))
 
 
-def test_requests_are_logged_when_that_is_asked_for():
+def test_requests_are_logged_only_when_enabled():
     assert "log" not in configuration(Front())
     text = configuration(Front(log_requests=True))
     assert "    log stdout format raw daemon\n" in text.partition("defaults\n")[0]

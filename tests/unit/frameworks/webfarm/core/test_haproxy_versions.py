@@ -12,7 +12,7 @@ FIXTURES = Path(__file__).parents[4] / "fixtures/haproxy"
 
 
 @pytest.mark.parametrize("version", ["2.6", "3.0"])
-def test_recorded_replies(version):
+def test_recorded_replies_parse_on_each_version(version):
     replies = {path.stem: path.read_text() for path in (FIXTURES / version).iterdir()}
     check_version(replies["version"])
     assert parse_error(replies["assign"]) == parse_error(replies["assign-again"]) == ""

@@ -1,4 +1,4 @@
-"""The policy on a simulated clock: spikes, swings, gaps, and what is not a load."""
+"""The scaling policy on a simulated clock: spikes, oscillation, gaps and invalid samples."""
 
 import math
 import random
@@ -17,7 +17,7 @@ LIMITS = Limits(minimum=1, maximum=20, target=100.0)
 
 
 class Simulated:
-    """A policy, a clock, and what was decided."""
+    """A policy with a simulated clock and a record of its decisions."""
 
     def __init__(self, limits=LIMITS, servers=1):
         self.policy = Policy(limits, servers)
@@ -38,7 +38,7 @@ class Simulated:
         return sum(a != b for a, b in pairwise(self.decided))
 
 
-def test_there_are_as_many_as_the_target_asks_for():
+def test_server_count_is_load_divided_by_target_rounded_up():
     farm = Simulated()
     assert farm.steady(100, 10) == 1
     assert farm.steady(101, 10) == 2
@@ -48,7 +48,7 @@ def test_there_are_as_many_as_the_target_asks_for():
 @pytest.mark.parametrize("servers", [1, 3, 10])
 @pytest.mark.parametrize("wave", ["alternating", "slow", "sawtooth", "random"])
 @pytest.mark.parametrize("threshold", ["up", "down"])
-def test_a_load_that_swings_by_a_tenth_for_an_hour_changes_little(servers, wave, threshold):
+def test_ten_percent_load_oscillation_causes_at_most_two_changes_an_hour(servers, wave, threshold):
     farm = Simulated(servers=servers)
     at = servers * 100.0 * (1 if threshold == "up" else LIMITS.margin)
     rng = random.Random(7)
@@ -60,31 +60,34 @@ def test_a_load_that_swings_by_a_tenth_for_an_hour_changes_little(servers, wave,
     }[wave]
     farm.feed(*[at * (1 + 0.1 * swing(i)) for i in range(int(3600 / SAMPLE_S))])
     assert farm.changes <= 4
-    assert farm.changes <= 2  # what it is: up once, or down once more
+    assert farm.changes <= 2  # in fact one up, or one more down
 
 
-def test_ten_times_the_load_is_followed_with_its_second_sample():
+def test_tenfold_load_scales_up_on_the_second_sample():
     farm = Simulated()
     farm.steady(90, 120)
     assert farm.feed(900) == 1
     assert farm.feed(900) == 9
-    # The most that one step adds; the next sample brings the rest.
+    # One step adds only up to a limit; the next sample adds the rest.
     other = Simulated()
     other.steady(100, 120)
     assert [other.feed(2000) for _ in range(4)] == [1, 9, 18, 20]
 
 
 @given(load=st.floats(1, 2000), before=st.floats(0, 2000), at=st.floats(0.001, 1))
-def test_the_target_is_held_one_period_after_the_load_has_changed(load, before, at):
-    """at: the part of a sample that was over when it changed.  Nobody waits for a whole sample
-    of the new load: the three of one period are it."""
+def test_target_is_met_one_period_after_a_load_change(load, before, at):
+    """Change the load after the fraction `at` of a sample has passed.
+
+    The three samples of one period suffice; the policy does not wait for a further whole sample of
+    the new load.
+    """
     farm = Simulated(Limits(minimum=1, maximum=40, target=100.0, step_up=40))
     farm.steady(before, 10 * PERIOD_S)
     farm.feed(before * at + load * (1 - at), *[load] * (SAMPLES - 1))
     assert load / farm.policy.servers <= 100 * (1 + 1e-9)
 
 
-def test_a_single_odd_sample_changes_nothing():
+def test_single_outlier_sample_does_not_change_the_server_count():
     farm = Simulated()
     farm.steady(90, 120)
     for odd in (900, 0, 1e12):
@@ -92,7 +95,7 @@ def test_a_single_odd_sample_changes_nothing():
     assert farm.changes == 0
 
 
-def test_one_fewer_at_a_time_each_after_the_cool_down():
+def test_scale_down_removes_one_server_per_cool_down():
     farm = Simulated()
     farm.steady(1000, 60)
     begun = farm.now_s
@@ -102,18 +105,18 @@ def test_one_fewer_at_a_time_each_after_the_cool_down():
         if farm.feed(10) != before:
             falls.append((farm.now_s - begun, farm.policy.servers))
     assert [servers for _, servers in falls] == list(range(9, 0, -1))
-    # The peak leaves the window of calm first.
+    # The peak must first leave the calm window.
     assert falls[0][0] >= LIMITS.calm_s
     gaps = [b[0] - a[0] for a, b in pairwise(falls)]
     assert set(gaps) == {LIMITS.cool_down_s}
 
 
-def test_what_was_not_measured_is_no_small_load():
+def test_missing_samples_do_not_cause_a_scale_down():
     farm = Simulated()
     farm.steady(1000, 60)
     farm.feed(*[None] * 1000)
     assert farm.policy.servers == 10
-    # A gap in each while: never calm for long enough.
+    # With a gap in every window, the load is never calm for long enough.
     for _ in range(50):
         farm.steady(10, LIMITS.calm_s - SAMPLE_S)
         farm.feed(None)
@@ -122,22 +125,22 @@ def test_what_was_not_measured_is_no_small_load():
 
 
 @pytest.mark.parametrize("nonsense", [math.nan, math.inf, -1.0])
-def test_nonsense_counts_as_not_measured(nonsense):
+def test_nan_infinite_and_negative_samples_count_as_missing(nonsense):
     farm = Simulated(servers=5)
     assert farm.feed(*[nonsense] * 100) == 5
 
 
-def test_a_load_that_no_number_of_servers_could_take_is_served_by_all():
+def test_extreme_load_scales_to_the_maximum():
     assert Simulated().feed(1e308, 1e308, 1e308) == 20
 
 
-def test_it_begins_with_those_there_are_between_the_limits():
+def test_initial_server_count_is_clamped_to_the_limits():
     assert Policy(LIMITS, 0).servers == 1
     assert Policy(LIMITS, 7).servers == 7
     assert Policy(LIMITS, 21).servers == 20
 
 
-def test_a_decision_says_why():
+def test_decision_includes_its_reason():
     policy = Policy(LIMITS, 1)
     policy.decide(0, 50)
     policy.decide(5, 250)
@@ -160,7 +163,7 @@ def test_a_decision_says_why():
         ("step_down", {"step_down": 0}),
     ],
 )
-def test_limits_that_cannot_be_are_refused_by_name(field, limits):
+def test_invalid_limit_is_rejected_with_its_field_name(field, limits):
     with pytest.raises(InvalidValue) as caught:
         Limits(**limits)
     assert caught.value.field == field
@@ -169,20 +172,20 @@ def test_limits_that_cannot_be_are_refused_by_name(field, limits):
 # --- the meter ----------------------------------------------------------------
 
 
-def test_a_rate_is_of_the_time_between_two_readings():
+def test_meter_computes_the_rate_between_two_readings():
     meter = Meter()
     assert meter.read(0, "a", 100) is None
     assert meter.read(5, "a", 600) == 100
-    # Readings that failed in between are just not there.
+    # Failed readings in between are simply absent.
     assert meter.read(25, "a", 2600) == 100
     assert meter.read(30, "a", 2600) == 0
 
 
-def test_a_counter_that_began_anew_is_no_rate():
+def test_meter_returns_no_rate_after_a_counter_reset():
     meter = Meter()
     meter.read(0, "a", 1000)
-    assert meter.read(5, "a", 10) is None  # smaller than it was
+    assert meter.read(5, "a", 10) is None  # counter decreased
     assert meter.read(10, "a", 60) == 10
-    assert meter.read(15, "b", 100) is None  # another process, though it is larger
+    assert meter.read(15, "b", 100) is None  # larger, but from another process
     assert meter.read(20, "b", 150) == 10
     assert meter.read(20, "b", 150) is None  # no time has passed

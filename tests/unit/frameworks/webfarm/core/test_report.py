@@ -1,4 +1,4 @@
-"""What is shown of a farm, and in which words."""
+"""The status report of a farm and its wording."""
 
 import time
 
@@ -13,7 +13,7 @@ def shown(world, report, **more):
     return {**status, "running": True, "at_s": time.time(), **more}
 
 
-def test_rows_say_what_each_server_does():
+def test_rows_show_each_servers_state_sessions_and_rate():
     world = World(wanted=2).steps(3)
     report = Report(target=40.0)
     report.record_sample(60.0, Decision(2, "60.0 sessions/s need 2"))
@@ -36,7 +36,7 @@ def test_rows_say_what_each_server_does():
     assert rows["t2"]["rate"] == 0.0
 
 
-def test_the_headline_says_how_it_is_and_what_is_waited_for():
+def test_headline_summarizes_load_deployment_waits_and_errors():
     world = World(wanted=2).steps(3)
     report = Report(target=40.0)
     report.record_sample(60.0, Decision(2, ""))
@@ -58,7 +58,7 @@ def test_the_headline_says_how_it_is_and_what_is_waited_for():
     assert lines[5].startswith("unmanaged: last updated 0 s ago")
 
 
-def test_a_balancer_that_does_not_answer_is_no_reading():
+def test_unresponsive_balancer_gives_no_balancer_or_slot_data():
     world = World().steps(3)
     status = Report(1.0).of(world.farm, None, world.now_s)
     assert status["balancer"] is None

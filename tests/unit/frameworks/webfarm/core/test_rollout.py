@@ -1,9 +1,9 @@
-"""A deployment ends well or goes back to the last site that was good."""
+"""Deployment state: success, or rollback to the last good site."""
 
 from frameworks.webfarm.core.rollout import Rollout
 
 
-def test_a_site_is_good_once_it_is_everywhere():
+def test_completed_deployment_makes_its_site_the_good_one():
     rollout = Rollout.first("one")
     states = [rollout.active]
     rollout.begin("two")
@@ -14,13 +14,13 @@ def test_a_site_is_good_once_it_is_everywhere():
     assert (rollout.site, rollout.good_site, rollout.outcome) == ("two", "two", "done")
 
 
-def test_one_that_failed_goes_back_to_the_last_good_one():
+def test_failed_deployment_rolls_back_to_the_last_good_site():
     rollout = Rollout.first("one")
     rollout.begin("two")
     rollout.begin("three")
     rollout.failed("it did not start")
     assert (rollout.site, rollout.version) == ("one", 1)
     assert (rollout.outcome, rollout.why) == ("failed", "it did not start")
-    # The number of a failed one is never given again: instances may still have it.
+    # The version number of a failed deployment is never reused: instances may still have it.
     rollout.begin("four")
     assert (rollout.version, rollout.why) == (4, "")

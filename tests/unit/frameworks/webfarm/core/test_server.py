@@ -1,4 +1,4 @@
-"""Apache's command: what agents fetch, and a shell that is no surprise to a shell."""
+"""The Apache launch command: URIs to fetch, and a valid, safely quoted shell script."""
 
 import signal
 import subprocess
@@ -28,7 +28,7 @@ from tests.kit.waiting import until
         ("https://host/site.tar.xz#sha256=" + "0" * 64, ".served.tar.xz"),
     ],
 )
-def test_an_archive_is_fetched_and_out_of_the_way(site, name):
+def test_site_archive_is_fetched_under_a_hidden_name(site, name):
     (fetched,) = site_uris(site)
     assert fetched.value == site
     assert fetched.output_file == name
@@ -37,35 +37,35 @@ def test_an_archive_is_fetched_and_out_of_the_way(site, name):
 
 
 @pytest.mark.parametrize("site", ["", "/srv/site/", "file:///srv/site/"])
-def test_a_directory_is_used_where_it_is(site):
+def test_directory_site_is_not_fetched(site):
     assert site_uris(site) == []
 
 
 @pytest.mark.parametrize("site", ["https://host/page.html", "/srv/site", "https://host/.tar.gz/x"])
-def test_what_is_neither_is_refused_by_its_text(site):
+def test_site_that_is_neither_archive_nor_directory_is_rejected(site):
     with pytest.raises(InvalidValue) as caught:
         Apache().command("127.0.0.1", 80, site)
     assert caught.value.value == site
 
 
-def test_it_listens_where_the_agent_and_the_balancer_ask():
+def test_server_listens_on_all_interfaces_unless_the_agent_is_loopback():
     assert listen_at("127.0.0.1", 8000) == "127.0.0.1:8000"
     assert listen_at("10.0.0.7", 8000) == "8000"
     assert listen_at("fe80::1", 8000) == "8000"
 
 
 @pytest.mark.parametrize("site", ["", "/srv/it's here/", "https://host/site.tar.gz"])
-def test_the_command_is_one_that_a_shell_reads(site):
+def test_command_is_valid_shell_and_sets_the_apache_options(site):
     command, _ = Apache(finish_s=7).command("10.0.0.7", 31000, site)
     subprocess.run(["sh", "-n"], input=command, text=True, check=True)
     assert "Listen 31000\n" in command
     assert "GracefulShutdownTimeout 7\n" in command
-    # One request for each connection, as the balancer wants it.
+    # One request per connection, as the balancer expects.
     assert "KeepAlive Off\n" in command
 
 
 def unpacked(tmp_path, command):
-    """Run what prepares the site; where it then is."""
+    """Run the site preparation step and return the site's directory."""
     prepared = command.partition("types=$PWD")[2].partition("}\n")[2].partition("cat >")[0]
     script = f'{prepared}\nprintf %s "$site"'
     ended = subprocess.run(["sh", "-ec", script], cwd=tmp_path, text=True, capture_output=True)
@@ -73,7 +73,7 @@ def unpacked(tmp_path, command):
     return ended.stdout
 
 
-def test_what_an_archive_held_is_served_and_the_task_s_own_files_are_not(tmp_path):
+def test_archive_contents_are_served_without_the_tasks_own_files(tmp_path):
     for name in ("stdout", "stderr", "index.html", ".served.tar.gz"):
         (tmp_path / name).touch()
     (tmp_path / "images").mkdir()
@@ -82,7 +82,7 @@ def test_what_an_archive_held_is_served_and_the_task_s_own_files_are_not(tmp_pat
     assert {each.name for each in (tmp_path / ".served").iterdir()} == {"index.html", "images"}
 
 
-def test_an_archive_of_one_directory_is_that_directory(tmp_path):
+def test_single_top_level_directory_of_an_archive_becomes_the_site_root(tmp_path):
     (tmp_path / "stderr").touch()
     (tmp_path / "site-2").mkdir()
     (tmp_path / "site-2/index.html").touch()
@@ -90,7 +90,7 @@ def test_an_archive_of_one_directory_is_that_directory(tmp_path):
     assert unpacked(tmp_path, command) == f"{tmp_path}/.served/site-2"
 
 
-def test_without_a_site_it_brings_a_page(tmp_path):
+def test_placeholder_page_is_served_without_a_site(tmp_path):
     command, uris = Apache().command("10.0.0.7", 80, "")
     assert uris == []
     site = unpacked(tmp_path, command)
@@ -98,13 +98,13 @@ def test_without_a_site_it_brings_a_page(tmp_path):
     assert site == f"{tmp_path}/.served"
 
 
-def test_a_directory_is_named_as_it_is(tmp_path):
+def test_directory_site_path_with_quotes_is_preserved(tmp_path):
     for site in ("/srv/it's here/", "file:///srv/it's here/"):
         command, _ = Apache().command("10.0.0.7", 80, site)
         assert unpacked(tmp_path, command) == "/srv/it's here"
 
 
-def test_the_agent_asks_often_and_is_patient_at_the_start():
+def test_health_check_has_the_configured_path_and_interval_and_a_grace_period():
     check = Apache(check_path="/ok", check_s=2).health(31000)
     assert check.http.port == 31000
     assert check.http.path == "/ok"
@@ -113,13 +113,13 @@ def test_the_agent_asks_often_and_is_patient_at_the_start():
 
 
 def run(tmp_path, start):
-    """As an agent does: what it says goes into a file of its directory."""
+    """Run the script as an agent does, with stderr going to a file in its directory."""
     with (tmp_path / "stderr").open("w") as errors:
         script = ["sh", "-c", run_until_told(start)]
         return subprocess.run(script, cwd=tmp_path, stderr=errors, check=False).returncode
 
 
-def test_a_port_that_is_in_use_has_a_code_of_its_own(tmp_path):
+def test_port_in_use_gets_a_distinct_exit_code(tmp_path):
     script = "sh -c 'echo bind: Address already in use >&2; exit {}'"
     assert run(tmp_path, script.format(1)) == PORT_IN_USE
     assert run(tmp_path, script.format(0)) == 0
@@ -131,11 +131,11 @@ def catches_sigterm(pid):
     return int(mask, 16) >> (signal.SIGTERM - 1) & 1
 
 
-def test_it_serves_on_for_a_while_when_it_is_told_to_end(tmp_path):
+def test_server_lingers_after_sigterm_before_stopping(tmp_path):
     script = run_until_told(
         "sh -c 'trap \"exit 5\" USR1; touch up; while :; do sleep 0.01; done'", "USR1"
     )
-    # As if the while were over at once; what was slept is written down.
+    # A fake `sleep` returns immediately and records the requested duration.
     (tmp_path / "sleep").write_text('#!/bin/sh\n[ "$1" = 0.01 ] || echo "$1" >> slept\n')
     (tmp_path / "sleep").chmod(0o755)
     path = f"{tmp_path}:/usr/bin:/bin"
@@ -149,7 +149,7 @@ def test_it_serves_on_for_a_while_when_it_is_told_to_end(tmp_path):
 
 
 @pytest.mark.parametrize("site", ["site/", "https://host/site/"])
-def test_a_directory_must_be_an_absolute_path(site):
+def test_directory_site_must_be_an_absolute_path(site):
     with pytest.raises(InvalidValue, match="absolute path"):
         Apache().command("127.0.0.1", 80, site)
 

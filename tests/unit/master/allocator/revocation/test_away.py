@@ -1,11 +1,11 @@
-"""What is kept on agents that are away."""
+"""Resources held for a framework on inactive agents."""
 
 from mesos_py.policy import RolePolicy
 from mesos_py.testing.allocator_harness import only_hosts
 from tests.kit.master.revocable import RevocableHarness, need
 
 
-def test_what_is_kept_on_an_agent_that_is_away_takes_nothing_from_others_elsewhere():
+def test_hold_on_an_inactive_agent_does_not_reduce_offers_elsewhere():
     h = RevocableHarness(policies={"p": RolePolicy(guarantee={"cpus": 1000})})
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.framework("guaranteed", "p", suppressed=frozenset({"p"}))

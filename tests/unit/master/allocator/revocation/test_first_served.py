@@ -1,4 +1,4 @@
-"""Who lacks what he needs, and is guaranteed it, comes before anybody else."""
+"""Offer priority for frameworks whose unmet needs are within their guarantee."""
 
 from master.allocator.drf import DrfAllocator
 from mesos_py.resources import Resources
@@ -9,7 +9,9 @@ SLOT = "cpus:1;mem:64"
 
 
 def beside_a_greedy_one(count, disk=0, **options):
-    """`f` runs `count` tasks, as many as it needs, and `greedy` all others."""
+    """Return a harness in which `f` runs the `count` tasks that it needs and `greedy` runs all
+    others.
+    """
     h = RevocableHarness(**options)
     h.framework("greedy", "g")
     h.agent("a", f"cpus:8;mem:512;disk:{disk}" if disk else "cpus:8;mem:512")
@@ -25,31 +27,31 @@ def got(grants, framework_id):
     return sum(one.resources.scalar("cpus") for one in grants if one.framework_id == framework_id)
 
 
-def test_an_offer_of_all_the_disk_puts_nobody_behind_for_the_slots_that_he_needs():
+def test_holding_all_disk_does_not_cost_priority_for_needed_slots():
     h, (one, two) = beside_a_greedy_one(2, disk=1000)
     h.end(one)
     h.change_framework("greedy", suppressed=frozenset({"g"}))
     (grant,) = h.cycle()
-    # It keeps that offer, and its share of the disk is 1 now.
+    # `f` keeps that offer, so its share of the disk is now 1.
     assert grant.resources.scalar("disk") == 1000
     h.change_framework("greedy", suppressed=frozenset())
     h.end(two)
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_beyond_what_it_needs_or_is_guaranteed_it_comes_when_it_is_its_turn():
+def test_needy_framework_is_served_first_only_up_to_its_guarantee():
     h = RevocableHarness()
     h.framework("poor", "p")
     h.agent("a", "cpus:8;mem:512")
     h.fill("f", "a", SLOT, 2)
-    # Its guarantee is 4, which leaves it 2 of the 3 that it lacks.
+    # Its guarantee of 4 covers only 2 of the 3 slots that it still needs.
     h.framework("f", needs=(need(SLOT, 5),))
     grants = h.cycle()
     assert got(grants, "f") == 2
     assert got(grants, "poor") == 4
 
 
-def test_what_is_too_little_for_anything_that_it_needs_goes_to_whoever_is_next():
+def test_remainder_too_small_for_a_need_goes_to_the_next_framework():
     h = RevocableHarness()
     h.framework("poor", "p")
     h.agent("a", "cpus:8;mem:512")
@@ -60,7 +62,7 @@ def test_what_is_too_little_for_anything_that_it_needs_goes_to_whoever_is_next()
     assert winners(h.cycle()) == [("poor", "a")]
 
 
-def test_what_it_refused_when_it_had_enough_it_is_offered_when_a_task_of_its_ends():
+def test_declined_resources_are_reoffered_once_a_need_becomes_unmet():
     h, (one, _) = beside_a_greedy_one(2)
     h.end("t1")
     (grant,) = [each for each in h.cycle() if each.framework_id == "f"]
@@ -70,12 +72,12 @@ def test_what_it_refused_when_it_had_enough_it_is_offered_when_a_task_of_its_end
     h.launch(grant, SLOT)
     h.cycle()
     h.end(one)
-    # What `f` refused is as large.
+    # The offer that `f` declined was just as large.
     assert h.hindrance("f", "*", "a", Resources.parse(SLOT)) == "refused by the framework"
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_whoever_refuses_what_he_lacks_is_not_asked_again_and_does_not_starve_others():
+def test_framework_declining_needed_resources_does_not_starve_others():
     h, (one, _) = beside_a_greedy_one(2)
     h.revive("greedy")
     h.end(one)
@@ -85,7 +87,7 @@ def test_whoever_refuses_what_he_lacks_is_not_asked_again_and_does_not_starve_ot
     assert winners(h.cycles()) == [("greedy", "a")]
 
 
-def test_of_a_large_agent_it_gets_all_parts_that_it_lacks_before_others_get_one():
+def test_unmet_need_is_served_in_full_before_others_despite_max_offer():
     h, (one, two, three) = beside_a_greedy_one(3, max_offer=Resources.parse(SLOT))
     h.revive("greedy")
     for name in (one, two, three):
@@ -95,7 +97,7 @@ def test_of_a_large_agent_it_gets_all_parts_that_it_lacks_before_others_get_one(
     assert got(grants, "f") == 3
 
 
-def test_what_is_free_where_something_is_taken_back_is_kept_with_it():
+def test_free_resources_on_the_victims_agent_are_held_with_the_revoked_ones():
     h = RevocableHarness()
     h.agent("a", "cpus:7;mem:448")
     h.fill("greedy", "a", "cpus:2;mem:128", 3, role="g")
@@ -103,15 +105,15 @@ def test_what_is_free_where_something_is_taken_back_is_kept_with_it():
     h.framework("f", needs=(need(SLOT, 2),))
     (grant,) = h.cycle()
     h.decline(grant, 3600.0)
-    # One slot is free, though `f` did not want it alone, and one task has to go.
+    # One slot is free, although `f` declined it on its own, so one task must be revoked.
     (found,) = h.round()
     assert len(found.task_ids) == 1
     assert isinstance(h.allocator, DrfAllocator)
     assert h.allocator.revoker.progress.holds.total_held("a")["cpus"] == 2000
 
 
-def test_what_it_is_granted_of_what_is_reserved_for_it_is_not_lacking_on_the_next_agent():
-    # With this seed the cycle begins with the reserved one.
+def test_granted_reservations_reduce_the_unmet_need_on_the_next_agent():
+    # With this seed, the cycle starts with the reserved agent.
     h = RevocableHarness(max_offer=Resources.parse(SLOT), seed=1)
     h.agent("reserved", "cpus(r):4;mem(r):256")
     h.agent("plain", "cpus:8;mem:512")
@@ -123,7 +125,7 @@ def test_what_it_is_granted_of_what_is_reserved_for_it_is_not_lacking_on_the_nex
     ]
 
 
-def test_whose_lack_is_made_good_by_what_is_reserved_for_it_comes_before_nobody():
+def test_need_met_from_reservations_gives_no_priority_elsewhere():
     h = RevocableHarness(seed=1)
     h.agent("reserved", "cpus(r):4;mem(r):256")
     h.agent("plain", "cpus:8;mem:512")

@@ -15,7 +15,7 @@ def cpus(h):
     return {one: m["cpus"] / 1000 for one, m in h.allocator.guarantees(h.cluster).items()}
 
 
-def test_a_fair_share_of_every_resource_by_the_weight_of_the_role():
+def test_fair_guarantee_divides_each_resource_by_role_weight():
     h = cluster({"b": RolePolicy(weight=3.0)})
     h.framework("f", "a")
     h.framework("g", "b")
@@ -25,7 +25,7 @@ def test_a_fair_share_of_every_resource_by_the_weight_of_the_role():
     }
 
 
-def test_frameworks_of_a_role_are_equal():
+def test_frameworks_in_a_role_get_equal_guarantees():
     h = cluster()
     h.framework("f", "a")
     h.framework("g", "a")
@@ -40,7 +40,7 @@ def test_a_framework_in_two_roles_has_both_guarantees():
     assert cpus(h) == {"f": 6, "g": 2}
 
 
-def test_who_neither_competes_nor_holds_nor_needs_anything_is_not_counted():
+def test_suppressed_framework_without_tasks_or_needs_gets_no_guarantee():
     h = cluster()
     h.framework("f", "a")
     for name, role in (("idle", "b"), ("holder", "c"), ("needy", "d")):
@@ -52,23 +52,23 @@ def test_who_neither_competes_nor_holds_nor_needs_anything_is_not_counted():
     assert set(cpus(h)) == {"f", "holder", "needy"}
 
 
-def test_an_operators_guarantee_comes_first_and_the_rest_is_shared():
+def test_operator_guarantee_is_deducted_first_and_the_rest_is_shared():
     h = cluster({"q": RolePolicy(guarantee={"cpus": 2000})})
     h.framework("f", "q")
     h.framework("g", "a")
     h.framework("h", "b")
     assert cpus(h) == {"f": 2, "g": 3, "h": 3}
-    # Of what the guarantee says nothing of it has a fair share.
+    # It gets a fair share of the resources that the guarantee does not mention.
     assert h.guaranteed("f", "mem") == pytest.approx(8192 / 3, abs=0.001)
 
 
-def test_a_guarantee_that_nobody_uses_is_nobody_elses():
+def test_unused_operator_guarantee_is_not_redistributed():
     h = cluster({"q": RolePolicy(guarantee={"cpus": 6000})})
     h.framework("g", "a")
     assert cpus(h) == {"g": 2}
 
 
-def test_more_guaranteed_than_there_is_leaves_nothing():
+def test_guarantee_above_cluster_capacity_leaves_nothing_for_others():
     h = cluster({"q": RolePolicy(guarantee={"cpus": 100_000})})
     h.framework("f", "q")
     h.framework("g", "a")
@@ -76,14 +76,14 @@ def test_more_guaranteed_than_there_is_leaves_nothing():
     assert h.guaranteed("g") == 0
 
 
-def test_without_fair_guarantees_only_operators_guarantee_anything():
+def test_only_operator_guarantees_apply_when_fair_guarantees_are_off():
     h = cluster({"q": RolePolicy(guarantee={"cpus": 2000})}, fair_guarantee=False)
     h.framework("f", "q")
     h.framework("g", "a")
     assert h.allocator.guarantees(h.cluster) == {"f": {"cpus": 2000}}
 
 
-def test_nobody_has_a_fair_share_of_what_is_scarce():
+def test_scarce_resources_such_as_gpus_get_no_fair_guarantee():
     policies = {"q": RolePolicy(guarantee={"gpus": 1000})}
     h = cluster(policies, resources="cpus:4;mem:4096;gpus:2")
     h.framework("f", "q", gpu_capable=True)
@@ -92,7 +92,7 @@ def test_nobody_has_a_fair_share_of_what_is_scarce():
     assert "gpus" not in h.allocator.guarantees(h.cluster)["g"]
 
 
-def test_a_guarantee_is_divided_down_the_tree():
+def test_guarantee_is_divided_down_the_role_tree():
     h = cluster(
         {
             "org": RolePolicy(guarantee={"cpus": 6000}),
@@ -104,14 +104,14 @@ def test_a_guarantee_is_divided_down_the_tree():
     h.framework("g", "org/web")
     h.framework("h", "org")
     h.framework("other", "else")
-    # 6 less 2 of its own, by 3 to the role's own frameworks' 1.
+    # 6 less the 2 guaranteed to org/ads, split 3:1 between org/web and org's own frameworks.
     assert cpus(h) == {"f": 2, "g": 3, "h": 1, "other": 2}
     roles = h.allocator.guaranteed(h.cluster)
     assert roles.of_role("org")["cpus"] == 6000
     assert roles.of_role("org/web")["cpus"] == 3000
 
 
-def test_a_deep_role_belongs_to_the_share_of_the_role_at_the_top():
+def test_nested_roles_share_the_guarantee_of_their_top_level_role():
     h = cluster()
     h.framework("f", "a/b/c")
     h.framework("g", "a/d")
@@ -119,14 +119,14 @@ def test_a_deep_role_belongs_to_the_share_of_the_role_at_the_top():
     assert cpus(h) == {"f": 2, "g": 2, "h": 4}
 
 
-def test_a_guarantee_far_below_does_not_count_as_a_share_above():
+def test_nested_role_guarantee_gives_its_ancestors_no_extra_fair_share():
     h = cluster({"a/b/c": RolePolicy(guarantee={"cpus": 2000})})
     h.framework("f", "a/b/c")
     h.framework("g", "z")
     assert cpus(h) == {"f": 2, "g": 6}
 
 
-def test_a_framework_whose_holdings_cannot_be_told_spoils_nothing():
+def test_error_reading_one_frameworks_holdings_does_not_affect_others():
     h = cluster()
     h.framework("f", "a")
     h.framework("bad", "b", suppressed=frozenset({"b"}))
@@ -143,14 +143,14 @@ def test_a_framework_whose_holdings_cannot_be_told_spoils_nothing():
 
 
 @pytest.mark.parametrize("weight", [1e308, 5e-324])
-def test_weights_of_any_size_divide_what_there_is(weight):
+def test_equal_extreme_weights_divide_the_cluster_evenly(weight):
     h = cluster({"a": RolePolicy(weight=weight), "b": RolePolicy(weight=weight)})
     h.framework("f", "a")
     h.framework("g", "b")
     assert cpus(h) == {"f": 4, "g": 4}
 
 
-def test_beside_a_weight_without_measure_the_others_are_guaranteed_nothing():
+def test_huge_weight_leaves_other_roles_no_guarantee():
     h = cluster({"a": RolePolicy(weight=1e308)})
     h.framework("f", "a")
     h.framework("g", "b")

@@ -1,4 +1,4 @@
-"""What is lacking of what is needed."""
+"""Computation of unmet needs."""
 
 from master.allocator.revocation.needs import Bundle, demands
 from mesos_py.allocation import FrameworkRow
@@ -10,7 +10,7 @@ def demand(*needs):
     return demands(FrameworkRow("f", "F", ("*",), needs=needs))["*"]
 
 
-def test_what_is_lacking_is_reckoned_anew_only_when_something_else_is_held():
+def test_unmet_need_is_cached_until_the_held_resources_change():
     asked = demand(need("cpus:1", 2), need("cpus:2"))
     held = {"cpus": 1000}
     lacking = asked.lacking(held)
@@ -20,7 +20,7 @@ def test_what_is_lacking_is_reckoned_anew_only_when_something_else_is_held():
     assert lacking == {Bundle(Resources.parse("cpus:1")): 1, Bundle(Resources.parse("cpus:2")): 1}
 
 
-def test_what_is_held_makes_no_difference_between_needs():
+def test_cached_unmet_need_does_not_affect_demand_equality():
     one, other = demand(need("cpus:1")), demand(need("cpus:1"))
     one.lacking({})
     assert one == other

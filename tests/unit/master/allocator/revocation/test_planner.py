@@ -1,4 +1,4 @@
-"""Who has to go, for whom, and when nothing helps."""
+"""Victim selection: which tasks are revoked, for which framework, and when none are."""
 
 import math
 
@@ -13,7 +13,7 @@ from tests.kit.master.revocable import RevocableHarness, need, victims
 
 
 def full(agents=1, tasks=8, size="cpus:1;mem:64", total="cpus:8;mem:512", **options):
-    """Agents that the framework `greedy` has filled; `f` has nothing."""
+    """Return a harness whose agents the framework `greedy` has filled; `f` holds nothing."""
     h = RevocableHarness(**options)
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(agents):
@@ -23,7 +23,7 @@ def full(agents=1, tasks=8, size="cpus:1;mem:64", total="cpus:8;mem:512", **opti
     return h
 
 
-def test_as_much_is_taken_back_as_is_needed_and_no_more():
+def test_only_as_many_tasks_as_needed_are_revoked():
     h = full()
     h.change_framework("f", needs=(need("cpus:1", 3),))
     (revocation,) = h.round()
@@ -34,33 +34,33 @@ def test_as_much_is_taken_back_as_is_needed_and_no_more():
     assert "'F' (f)" in revocation.reason
 
 
-def test_nothing_is_taken_back_without_needs():
+def test_nothing_is_revoked_without_needs():
     h = full()
     assert h.round() == []
     assert h.allocator.next_wake_s() is None
 
 
-def test_never_below_the_guarantee():
+def test_victim_is_never_reduced_below_its_guarantee():
     h = full()
     h.change_framework("f", needs=(need("cpus:1", 8),))
     assert len(victims(h.round())) == 4
     assert h.guaranteed("greedy") == 4
 
 
-def test_what_is_free_is_counted_first():
+def test_free_resources_are_counted_before_tasks_are_revoked():
     h = full(tasks=6)
     h.change_framework("f", needs=(need("cpus:1", 3),))
     assert len(victims(h.revocations())) == 1
 
 
-def test_what_it_holds_counts_towards_its_need():
+def test_running_tasks_count_towards_a_frameworks_need():
     h = full(tasks=6)
     h.task("f", "a0", "cpus:2")
     h.change_framework("f", needs=(need("cpus:1", 2),))
     assert h.round() == []
 
 
-def test_an_offer_that_it_has_counts_towards_its_need():
+def test_outstanding_offer_counts_towards_a_frameworks_need():
     h = full(tasks=6)
     h.change_framework("f", needs=(need("cpus:1", 2),))
     h.cycle()
@@ -68,8 +68,8 @@ def test_an_offer_that_it_has_counts_towards_its_need():
     assert h.revocations() == []
 
 
-def test_the_room_is_made_on_one_agent():
-    # Two agents full of ten small tasks each; 60 % of one agent is asked for.
+def test_victims_for_one_large_task_are_all_on_one_agent():
+    # Two agents are full with ten small tasks each; the need is 60 % of one agent.
     h = full(agents=2, tasks=10, size="cpus:1", total="cpus:10")
     h.change_framework("f", needs=(need("cpus:6"),))
     found = h.round()
@@ -83,7 +83,7 @@ def test_a_request_larger_than_any_agent_kills_nothing():
     assert h.round() == []
 
 
-def test_whole_cores_are_found_where_they_can_be_made_whole():
+def test_agent_with_fewer_larger_victims_is_chosen_for_a_multi_core_need():
     h = full(agents=2, tasks=0)
     h.fill("greedy", "a0", "cpus:0.5", 16, role="g")
     h.fill("greedy", "a1", "cpus:2", 4, role="g")
@@ -93,7 +93,7 @@ def test_whole_cores_are_found_where_they_can_be_made_whole():
     assert revocation.resources.scalar("cpus") == 4
 
 
-def test_room_of_the_wrong_kind_is_not_made():
+def test_nothing_is_revoked_if_the_agent_lacks_a_needed_resource_type():
     h = full()
     h.change_framework("f", needs=(need("cpus:1;disk:1"),))
     assert h.round() == []
@@ -108,13 +108,13 @@ def test_room_of_the_wrong_kind_is_not_made():
     ],
     ids=["constraint", "suppressed", "away"],
 )
-def test_nothing_is_taken_back_for_one_who_cannot_be_offered_it(fields):
+def test_nothing_is_revoked_for_a_framework_that_cannot_be_offered_the_agent(fields):
     h = full()
     h.change_framework("f", needs=(need("cpus:1"),), **fields)
     assert h.round() == []
 
 
-def test_agents_with_gpus_are_left_alone_for_one_who_cannot_use_them():
+def test_gpu_agent_is_not_revoked_for_a_framework_without_gpu_capability():
     h = full(agents=0)
     h.agent("gpu", "cpus:8;gpus:1")
     h.fill("greedy", "gpu", "cpus:1", 8, role="g")
@@ -124,20 +124,20 @@ def test_agents_with_gpus_are_left_alone_for_one_who_cannot_use_them():
     assert len(victims(h.round())) == 1
 
 
-def test_an_agent_that_is_not_active_is_left_alone():
+def test_tasks_on_an_inactive_agent_are_not_revoked():
     h = full(agents=2)
     h.change_agent("a0", active=False)
     h.change_framework("f", needs=(need("cpus:1"),))
     assert [one.agent_id for one in h.round()] == ["a1"]
 
 
-def test_a_need_for_one_agent_is_made_there():
+def test_need_pinned_to_an_agent_revokes_only_there():
     h = full(agents=3)
     h.change_framework("f", needs=(need("cpus:2", agent="a2"),))
     assert {one.agent_id for one in h.round()} == {"a2"}
 
 
-def test_nothing_is_taken_where_it_refused_as_much_as_would_be_free():
+def test_nothing_is_revoked_where_the_claimant_declined_as_much():
     h = full(agents=1, tasks=0)
     h.change_framework("f", needs=(need("cpus:1"),))
     (grant,) = h.cycle()
@@ -146,7 +146,7 @@ def test_nothing_is_taken_where_it_refused_as_much_as_would_be_free():
     assert h.round() == []
 
 
-def test_stating_needs_ends_its_refusals():
+def test_declaring_needs_clears_earlier_decline_filters():
     h = full(agents=1, tasks=0)
     (grant,) = h.cycle()
     h.decline(grant, seconds=1000)
@@ -155,7 +155,7 @@ def test_stating_needs_ends_its_refusals():
     assert len(victims(h.round())) == 1
 
 
-def test_the_youngest_go_first():
+def test_youngest_tasks_are_revoked_first():
     h = full(tasks=0)
     ages = [50.0, 10.0, 70.0, 30.0, 60.0, 20.0, 80.0, 40.0]
     names = {age: h.task("greedy", "a0", "cpus:1;mem:64", age, "g") for age in ages}
@@ -163,7 +163,7 @@ def test_the_youngest_go_first():
     assert set(victims(h.round())) == {names[10.0], names[20.0]}
 
 
-def test_the_agent_where_the_least_is_lost_is_chosen():
+def test_agent_with_the_least_lost_work_is_chosen():
     h = full(agents=2, tasks=0, total="cpus:8")
     for agent_id, ran_s in (("a0", 50.0), ("a1", 40.0)):
         for _ in range(8):
@@ -172,7 +172,7 @@ def test_the_agent_where_the_least_is_lost_is_chosen():
     assert {one.agent_id for one in h.round()} == {"a1"}
 
 
-def test_one_large_task_goes_rather_than_six_small_ones_that_ran_as_long():
+def test_one_large_task_is_revoked_rather_than_six_small_ones_of_similar_age():
     h = full(tasks=0, total="cpus:16")
     large = h.task("greedy", "a0", "cpus:6", 30.0, "g")
     for _ in range(10):
@@ -181,7 +181,7 @@ def test_one_large_task_goes_rather_than_six_small_ones_that_ran_as_long():
     assert victims(h.round()) == [large]
 
 
-def test_no_victim_is_left_that_a_larger_one_has_made_needless():
+def test_victim_made_redundant_by_a_larger_one_is_spared():
     h = full(tasks=0, total="cpus:9")
     h.task("greedy", "a0", "cpus:1", 1.0, "g")
     large = h.task("greedy", "a0", "cpus:4", 50.0, "g")
@@ -190,7 +190,7 @@ def test_no_victim_is_left_that_a_larger_one_has_made_needless():
     assert victims(h.round()) == [large]
 
 
-def test_the_most_oversubscribed_is_taken_from_one_task_at_a_time():
+def test_most_over_policy_revokes_from_those_furthest_above_their_guarantee():
     h = RevocableHarness(victims="most-over")
     h.agent("a", "cpus:12")
     for name, tasks in (("x", 6), ("y", 4), ("z", 2)):
@@ -198,17 +198,18 @@ def test_the_most_oversubscribed_is_taken_from_one_task_at_a_time():
         h.fill(name, "a", "cpus:1", tasks, role=name)
     h.framework("f", "f", needs=(need("cpus:1", 3, "f"),))
     taken = {one.framework_id: len(one.task_ids) for one in h.round()}
-    # Of guarantees of 3 each, x is 3 above and y 1: from 6 and 4 to 4 and 3... or 3 and 4.
+    # With guarantees of 3 each, x is 3 above and y is 1 above: they go from 6 and 4 to 4 and 3, or
+    # to 3 and 4.
     assert sum(taken.values()) == 3
     assert taken["x"] >= 2
     assert "z" not in taken
 
 
-def test_the_cost_that_a_framework_states_decides():
+def test_cost_policy_revokes_the_tasks_with_the_lowest_cost():
     h = full(tasks=0, victims="cost")
     for cost in (5.0, 3.0, 9.0, 1.0):
         h.task("greedy", "a0", "cpus:1", 1.0, "g", cost)
-    # Nothing said: the seconds that it has run.
+    # Without a declared cost, the cost is the run time in seconds.
     old, young = (h.task("greedy", "a0", "cpus:1", ran_s, "g") for ran_s in (100.0, 2.0))
     h.task("greedy", "a0", "cpus:2", 1000.0, "g")
     h.change_framework("f", needs=(need("cpus:1", 2),))
@@ -218,13 +219,13 @@ def test_the_cost_that_a_framework_states_decides():
     assert len(found) == 2
 
 
-def test_a_policy_of_somebody_else_decides():
+def test_custom_victim_policy_selects_the_victim():
     h = full(victims="mine", victim_policy=lambda victim: -int(victim.tenant.task_id[1:]) + 100)
     h.change_framework("f", needs=(need("cpus:1"),))
     assert victims(h.round()) == ["t8"]
 
 
-def test_a_policy_that_raises_spares_the_task_and_is_told():
+def test_victim_policy_exception_spares_the_task_and_is_recorded():
     def policy(victim):
         if victim.tenant.task_id != "t5":
             raise RuntimeError("it burst")
@@ -236,22 +237,22 @@ def test_a_policy_that_raises_spares_the_task_and_is_told():
     assert "it burst" in h.allocator.failures()["greedy"].reason
 
 
-def test_a_policy_that_is_not_known_is_refused():
+def test_unknown_victim_policy_is_rejected():
     with pytest.raises(InvalidValue, match="youngest"):
         RevocableHarness(victims="oldest")
 
 
-def test_nothing_is_ever_taken_back_when_it_is_switched_off():
+def test_nothing_is_revoked_when_revocation_is_off():
     h = full(victims="off")
     h.change_framework("f", needs=(need("cpus:1"),))
     assert h.round() == []
     assert h.allocator.next_wake_s() is None
 
 
-def test_beyond_its_guarantee_only_what_others_hold_above_their_needs_is_taken():
+def test_claim_above_the_guarantee_does_not_revoke_tasks_that_others_need():
     h = full()
     h.change_framework("greedy", needs=(need("cpus:1", 6, "g"),))
-    # Guaranteed are 4: these may be taken from what greedy needs, the others not.
+    # The 4 guaranteed CPUs may come from what `greedy` needs; the rest may not.
     h.change_framework("f", needs=(need("cpus:1", 6),))
     h.carry_out(h.round())
     assert (h.held_by("greedy"), h.held_by("f")) == (4, 0)
@@ -260,49 +261,49 @@ def test_beyond_its_guarantee_only_what_others_hold_above_their_needs_is_taken()
     assert h.round() == []
 
 
-def test_what_nobody_needs_is_taken_beyond_the_guarantee_too():
+def test_unneeded_tasks_are_revoked_even_beyond_the_claimants_guarantee():
     h = full(policies={"g": RolePolicy(guarantee={"cpus": 1000})})
     h.change_framework("greedy", needs=(need("cpus:1", 3, "g"),))
     h.framework("h", "h")
-    # Fair is (8 - 1) / 2; a need of 5 is above it, and greedy keeps the 3 it needs.
+    # The fair share is (8 - 1) / 2. Taking 5 exceeds it, and `greedy` keeps the 3 that it needs.
     h.change_framework("f", needs=(need("cpus:1", 8),))
     assert len(victims(h.round())) == 5
 
 
-def test_a_bundle_that_is_guaranteed_is_taken_though_the_holder_needs_it():
+def test_need_within_the_guarantee_revokes_tasks_that_the_holder_needs():
     h = full()
     h.change_framework("greedy", needs=(need("cpus:1", 8, "g"),))
     h.change_framework("f", needs=(need("cpus:4"),))
     assert len(victims(h.round())) == 4
 
 
-def test_one_bundle_that_is_more_than_the_guarantee_is_not_taken_from_what_is_needed():
+def test_single_need_above_the_guarantee_does_not_revoke_needed_tasks():
     h = full()
     h.change_framework("greedy", needs=(need("cpus:1", 8, "g"),))
     h.change_framework("f", needs=(need("cpus:5"),))
     assert h.round() == []
 
 
-def test_a_resource_that_is_not_short_protects_nobody():
-    # Greedy has all cpus and hardly any memory: it is below its share of that.
+def test_low_share_of_a_plentiful_resource_does_not_protect_a_victim():
+    # `greedy` has all CPUs and hardly any memory, so it is below its memory share.
     h = full(size="cpus:1;mem:1", total="cpus:8;mem:8192")
     h.change_framework("f", needs=(need("cpus:1;mem:100", 2),))
     assert len(victims(h.round())) == 2
 
 
-def test_a_guarantee_of_a_short_resource_protects():
+def test_guarantee_of_a_contended_resource_limits_revocation():
     h = full(tasks=0, total="cpus:8;mem:512")
     h.fill("greedy", "a0", "cpus:1;mem:64", 4, role="g")
     h.framework("other", "o", suppressed=frozenset({"o"}))
     h.fill("other", "a0", "cpus:0.1;mem:64", 4, role="o")
-    # Memory is short: a third of it is 170, and each of both has 256.
+    # Memory is contended: a third of it is 170, and both holders have 256.
     h.change_framework("f", needs=(need("mem:128", 2),))
     found = h.revocations()
     assert sum(one.resources.scalar("mem") for one in found) == 128
     assert {len(one.task_ids) for one in found} == {1}
 
 
-def test_several_who_lack_are_served_in_the_order_of_shares():
+def test_several_claimants_get_distinct_victims_in_one_round():
     h = full(agents=1)
     h.framework("second", "s")
     h.change_framework("second", needs=(need("cpus:1", 2, "s"),))
@@ -312,7 +313,7 @@ def test_several_who_lack_are_served_in_the_order_of_shares():
     assert len(set(victims(found))) == 4
 
 
-def test_the_cap_limits_a_round_to_a_part_of_the_cluster():
+def test_revocation_cap_limits_each_round_to_a_fraction_of_the_cluster():
     h = full(revocation_cap=0.25)
     h.change_framework("f", needs=(need("cpus:1", 4),))
     assert len(victims(h.round())) == 2
@@ -322,13 +323,13 @@ def test_the_cap_limits_a_round_to_a_part_of_the_cluster():
     assert h.round() == []
 
 
-def test_one_bundle_is_taken_however_small_the_cap():
+def test_one_whole_need_is_revoked_for_even_under_a_tiny_cap():
     h = full(revocation_cap=0.01)
     h.change_framework("f", needs=(need("cpus:4"),))
     assert len(victims(h.round())) == 4
 
 
-def test_what_is_in_progress_is_not_taken_twice():
+def test_revocations_in_progress_are_not_planned_twice():
     h = full()
     h.change_framework("f", needs=(need("cpus:1", 2),))
     assert len(victims(h.round())) == 2
@@ -356,7 +357,7 @@ def test_offers_are_rescinded_before_tasks_are_killed():
     assert [(one.framework_id, one.resources.scalar("cpus")) for one in h.cycle()] == [("f", 3)]
 
 
-def test_a_young_offer_is_waited_for():
+def test_recent_offer_is_rescinded_only_after_a_grace_period():
     h = full(tasks=6, revocation_patience_s=1.0)
     made_s = h.now_s + 0.9
     h.since = lambda grant: made_s
@@ -372,7 +373,7 @@ def test_a_young_offer_is_waited_for():
     assert revocation.task_ids == ()
 
 
-def test_a_task_from_before_this_master_led_goes_last():
+def test_task_started_before_this_leader_term_is_revoked_last():
     h = full(tasks=0)
     for _ in range(7):
         h.task("greedy", "a0", "cpus:1", math.inf, "g")
@@ -381,7 +382,7 @@ def test_a_task_from_before_this_master_led_goes_last():
     assert victims(h.round()) == [known]
 
 
-def test_ports_that_others_have_are_freed_for_one_who_needs_them():
+def test_task_holding_a_needed_port_is_revoked():
     h = full(tasks=0, total="cpus:8;ports:[31000-31009]")
     h.fill("greedy", "a0", "cpus:1", 4, role="g")
     web = h.task("greedy", "a0", "cpus:2;ports:[31003-31004]", 500.0, "g")
@@ -389,7 +390,7 @@ def test_ports_that_others_have_are_freed_for_one_who_needs_them():
     assert victims(h.revocations()) == [web]
 
 
-def test_tasks_under_a_role_that_their_framework_has_left_can_be_taken_back():
+def test_tasks_in_a_role_their_framework_has_left_are_revocable():
     h = full()
     h.change_framework("greedy", roles=("elsewhere",), suppressed=frozenset())
     h.suppress("greedy")
@@ -397,7 +398,7 @@ def test_tasks_under_a_role_that_their_framework_has_left_can_be_taken_back():
     assert len(victims(h.round())) == 1
 
 
-def test_a_ledger_that_cannot_tell_of_one_agent_spoils_only_that_one():
+def test_ledger_error_on_one_agent_does_not_affect_other_agents():
     h = full(agents=2)
     original = h.cluster.tenants
 
@@ -412,7 +413,7 @@ def test_a_ledger_that_cannot_tell_of_one_agent_spoils_only_that_one():
     assert "it burst" in h.allocator.failures()["a0"].reason
 
 
-def test_one_whose_record_raises_does_not_stop_the_others():
+def test_ledger_error_for_one_framework_does_not_block_other_claimants():
     h = full()
     h.framework("bad", "b", needs=(need("cpus:1", role="b"),))
     original = h.cluster.held
@@ -428,16 +429,16 @@ def test_one_whose_record_raises_does_not_stop_the_others():
     assert h.allocator.failures()["bad"].count >= 1
 
 
-def test_needs_beyond_all_measure_are_no_matter():
+def test_huge_need_count_revokes_only_up_to_the_guarantee():
     h = full()
     h.change_framework("f", needs=(need("cpus:1", 2**31), need("cpus:0.001", 2**31, role="x")))
     assert len(victims(h.round())) == 4
 
 
-def test_the_first_lines_are_covered_by_what_it_holds_and_mandatory_ones_before():
+def test_held_resources_cover_mandatory_needs_first():
     h = full(tasks=4)
     h.fill("f", "a0", "cpus:1", 4)
-    # The 4 it holds cover the mandatory line: lacking are 2 of one cpu.
+    # The 4 CPUs that it holds cover the mandatory need; 2 tasks of one CPU are unmet.
     h.change_framework("f", needs=(need("cpus:1", 2), need("cpus:4", mandatory=True)))
     assert h.round() == []
     h.end("t5")
@@ -473,7 +474,7 @@ def test_rounds_rotate_through_a_large_cluster_until_they_find_a_victim():
 
 
 @pytest.mark.long
-def test_many_who_lack_something_are_served_in_turns():
+def test_many_claimants_are_all_served_over_successive_rounds():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(60):
@@ -490,7 +491,7 @@ def test_many_who_lack_something_are_served_in_turns():
     assert len(served) == 30
 
 
-def test_who_needs_very_many_is_given_some_in_each_round():
+def test_very_large_need_is_met_in_batches_over_several_rounds():
     h = full(agents=500, tasks=1, total="cpus:1;mem:64")
     h.change_framework("f", needs=(need("cpus:1;mem:64", 250),))
     taken = []

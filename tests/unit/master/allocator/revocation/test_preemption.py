@@ -1,4 +1,4 @@
-"""Higher priorities take what they need from lower ones, down to their guarantees."""
+"""Priority preemption: higher priorities revoke from lower ones, down to their guarantees."""
 
 from master.allocator.drf import DrfAllocator
 from master.allocator.priority import PriorityAllocator
@@ -7,7 +7,7 @@ from tests.kit.master.revocable import RevocableHarness, need, victims
 
 
 def full(make=PriorityAllocator, preempt=True, priority=5, **options):
-    """`low` has filled an agent and needs all of it; it is guaranteed half."""
+    """Return a harness where `low` fills and needs a whole agent and is guaranteed half of it."""
     policies = {"high": RolePolicy(priority=priority)}
     h = RevocableHarness(make, policies=policies, preempt=preempt, **options)
     h.framework("low", "low", suppressed=frozenset({"low"}), needs=(need("cpus:1", 8, "low"),))
@@ -21,22 +21,22 @@ def wants(h, count, text="cpus:1"):
     h.change_framework("high", needs=(need(text, count, "high"),))
 
 
-def test_beyond_its_guarantee_a_higher_priority_takes_what_a_lower_one_needs():
+def test_higher_priority_preempts_needed_tasks_beyond_its_own_guarantee():
     h = full()
     h.framework("idle", "idle")
-    # Three share: 2.667 each are guaranteed.
+    # Three frameworks share the agent, so each is guaranteed 2.667 CPUs.
     wants(h, 5)
     assert len(victims(h.round())) == 5
 
 
-def test_without_preemption_it_takes_what_it_is_guaranteed():
+def test_without_preemption_a_high_priority_gets_only_its_guarantee():
     h = full(preempt=False)
     h.framework("idle", "idle")
     wants(h, 5)
     assert len(victims(h.round())) == 2
 
 
-def test_never_below_the_guarantee_of_a_lower_one():
+def test_preemption_never_takes_a_lower_priority_below_its_guarantee():
     h = full()
     wants(h, 8)
     assert len(victims(h.round())) == 4
@@ -50,7 +50,7 @@ def test_an_equal_priority_is_not_preempted():
     assert len(victims(h.round())) == 2
 
 
-def test_fair_shares_know_no_priorities():
+def test_drf_allocator_ignores_priorities_when_revoking():
     h = full(make=DrfAllocator)
     h.framework("idle", "idle")
     wants(h, 5)
@@ -66,8 +66,8 @@ def test_frameworks_of_one_role_preempt_by_their_own_priority():
     assert len(victims(h.round())) == 8
 
 
-def test_a_large_request_of_a_higher_priority_finds_room_on_one_agent():
-    # Two agents full of ten small tasks of a low priority; 60 % of one is asked for.
+def test_large_high_priority_need_preempts_tasks_on_a_single_agent():
+    # Two agents are full with ten small low-priority tasks each; the need is 60 % of one.
     h = RevocableHarness(PriorityAllocator, preempt=True)
     h.framework("low", suppressed=frozenset({"*"}))
     for agent_id in ("a", "b"):
@@ -79,7 +79,7 @@ def test_a_large_request_of_a_higher_priority_finds_room_on_one_agent():
     assert len({one.agent_id for one in found}) == 1
 
 
-def test_the_lower_one_does_not_take_it_back():
+def test_preempted_framework_does_not_revoke_the_resources_back():
     h = full()
     wants(h, 4)
     h.carry_out(h.round())

@@ -1,4 +1,4 @@
-"""What was freed for somebody, until it is taken or kept no more."""
+"""Holds on freed resources, until the claimant uses them or the hold ends."""
 
 from master.allocator.engine import MAX_AGENTS
 from mesos_py.testing.allocator_harness import winners
@@ -6,7 +6,7 @@ from tests.kit.master.revocable import RevocableHarness, need, victims
 
 
 def taken_back(**options):
-    """`greedy` has filled an agent, and `f` runs on a cpu that was taken back for it."""
+    """Return a harness in which `greedy` filled an agent and `f` runs on a CPU revoked for it."""
     h = RevocableHarness(**options)
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:8;mem:512")
@@ -18,7 +18,7 @@ def taken_back(**options):
     return h, h.launch(grant, "cpus:1;mem:64")[0]
 
 
-def test_who_took_what_was_freed_may_refuse_another_offer_there_later():
+def test_later_decline_after_using_freed_resources_does_not_block_revocation():
     h, mine = taken_back(revocation_hold_s=30.0)
     h.advance(3600.0)
     h.end(mine)
@@ -29,7 +29,7 @@ def test_who_took_what_was_freed_may_refuse_another_offer_there_later():
     assert len(victims(h.round())) == 1
 
 
-def test_an_old_refusal_lets_go_of_nothing_that_is_being_freed():
+def test_declining_an_older_offer_does_not_cancel_a_new_revocation():
     h, mine = taken_back(revocation_hold_s=30.0)
     h.advance(3600.0)
     h.end(mine)
@@ -42,7 +42,7 @@ def test_an_old_refusal_lets_go_of_nothing_that_is_being_freed():
     assert h.stopped == []
 
 
-def test_what_was_freed_does_not_wait_for_what_is_being_freed_for_others():
+def test_freed_resources_are_offered_without_waiting_for_other_revocations():
     h = RevocableHarness(revocation_hold_s=30.0)
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:8;mem:512")
@@ -53,7 +53,7 @@ def test_what_was_freed_does_not_wait_for_what_is_being_freed_for_others():
     h.framework("e", needs=(need("cpus:2;mem:128"),))
     second = h.round()
     assert len(victims(first)) == len(victims(second)) == 2
-    # Whoever asks for the second ones lets the tasks end in their own time.
+    # The victims of the second revocation take their time to exit.
     h.carry_out(first)
     assert winners(h.cycle()) == [("f", "a")]
     assert h.held_by("f") == 2
@@ -61,7 +61,7 @@ def test_what_was_freed_does_not_wait_for_what_is_being_freed_for_others():
     assert winners(h.cycle()) == [("e", "a")]
 
 
-def test_nobody_takes_a_part_of_what_one_before_it_waits_for():
+def test_later_claimant_cannot_take_resources_held_for_an_earlier_one():
     h = RevocableHarness(revocation_hold_s=30.0)
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:8;mem:512")
@@ -80,7 +80,7 @@ def test_nobody_takes_a_part_of_what_one_before_it_waits_for():
     assert (h.held_by("f"), h.held_by("e")) == (3, 1)
 
 
-def test_nobody_has_to_go_for_what_is_free_and_was_refused_far_off_in_a_large_cluster():
+def test_nothing_is_revoked_when_a_declined_agent_in_a_large_cluster_is_free():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(600):
@@ -91,7 +91,7 @@ def test_nobody_has_to_go_for_what_is_free_and_was_refused_far_off_in_a_large_cl
     (grant,) = [grant for _ in range(600 // MAX_AGENTS + 1) for grant in h.cycle()]
     h.decline(grant, 600.0)
     assert victims(h.round()) == []
-    # It is asked anew there, and for the second one somebody goes.
+    # The free agent is offered again, and one task is revoked for the second slot.
     h.change_framework("f", needs=(need("cpus:1;mem:64", 2),))
     assert len(h.cycle()) == 1
     assert len(victims(h.revocations())) == 1

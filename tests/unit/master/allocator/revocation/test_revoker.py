@@ -1,4 +1,4 @@
-"""From one round to the next: patience, holds, what is called off, what comes too late."""
+"""The revoker across rounds: grace periods, holds, cancellations and late responses."""
 
 import pytest
 
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.long
 
 
 def full(tasks=8, **options):
-    """An agent that `greedy` has filled; `f` wants something and has nothing."""
+    """Return a harness with an agent that `greedy` fills; `f` wants offers and holds nothing."""
     h = RevocableHarness(**options)
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:8;mem:512")
@@ -28,7 +28,7 @@ def wants(h, count, text="cpus:1;mem:64"):
 # ---- When -------------------------------------------------------------------------
 
 
-def test_a_lack_is_acted_on_when_it_has_lasted_and_the_wake_up_is_announced():
+def test_revocation_waits_for_the_grace_period_and_schedules_a_wake_up():
     h = full(revocation_patience_s=2.0)
     wants(h, 1)
     assert h.round() == []
@@ -39,7 +39,7 @@ def test_a_lack_is_acted_on_when_it_has_lasted_and_the_wake_up_is_announced():
     assert len(victims(h.round())) == 1
 
 
-def test_a_lack_that_ends_in_time_kills_nobody_and_the_next_one_waits_as_long():
+def test_need_met_within_the_grace_period_kills_nothing_and_resets_the_timer():
     h = full(revocation_patience_s=2.0)
     wants(h, 1)
     h.round()
@@ -58,7 +58,7 @@ def test_a_lack_that_ends_in_time_kills_nobody_and_the_next_one_waits_as_long():
     assert len(victims(h.round())) == 1
 
 
-def test_rounds_are_an_interval_apart():
+def test_revocation_rounds_are_spaced_by_the_interval():
     h = full(revocation_interval_s=5.0)
     wants(h, 1)
     assert len(victims(h.round())) == 1
@@ -70,7 +70,7 @@ def test_rounds_are_an_interval_apart():
     assert len(victims(h.round())) == 1
 
 
-def test_what_cannot_be_helped_is_tried_less_and_less_often():
+def test_unsatisfiable_need_is_retried_with_exponential_backoff():
     h = full(revocation_interval_s=1.0)
     wants(h, 1, "cpus:100")
     wakes = []
@@ -82,7 +82,7 @@ def test_what_cannot_be_helped_is_tried_less_and_less_often():
     assert wakes == [1, 2, 4, 8, 8, 8]
 
 
-def test_needs_that_change_are_tried_at_once():
+def test_changed_needs_skip_the_retry_backoff():
     h = full(revocation_interval_s=1.0)
     wants(h, 1, "cpus:100")
     for _ in range(6):
@@ -98,12 +98,12 @@ def test_needs_that_change_are_tried_at_once():
 
 
 def kept(h, name="other", role="o"):
-    """A framework that has less than `f` and would come before it."""
+    """Add a framework that holds less than `f` and would be offered resources before it."""
     h.framework(name, role)
     return h
 
 
-def test_what_was_freed_goes_to_whom_it_was_freed_for():
+def test_freed_resources_go_to_the_claimant():
     h = full()
     wants(h, 2)
     revocations = h.round()
@@ -115,7 +115,7 @@ def test_what_was_freed_goes_to_whom_it_was_freed_for():
     assert h.held_by("f") == 2
 
 
-def test_it_is_kept_though_others_come_first():
+def test_freed_resources_go_to_the_claimant_even_if_others_rank_higher():
     h = full(tasks=6)
     h.fill("f", "a", "cpus:1;mem:64", 2)
     kept(h)
@@ -124,18 +124,18 @@ def test_it_is_kept_though_others_come_first():
     found = h.round()
     assert len(victims(found)) == 1
     h.carry_out(found)
-    # `other` has nothing, and so the lower share.
+    # `other` holds nothing and therefore has the lower share.
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_what_becomes_free_meanwhile_is_kept_as_well():
+def test_partially_freed_resources_are_held_until_the_need_fits():
     h = full()
     wants(h, 1, "cpus:4;mem:256")
     found = h.round()
     kept(h)
     one, two, three, four = victims(found)
     h.end(one)
-    # Not half of it to the one who needs all of it either.
+    # The claimant needs all of it, so it is not offered a part either.
     assert h.cycle() == []
     for name in (two, three, four):
         h.end(name)
@@ -143,7 +143,7 @@ def test_what_becomes_free_meanwhile_is_kept_as_well():
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_what_is_more_than_was_needed_is_for_everybody():
+def test_freed_surplus_beyond_the_need_is_offered_to_others():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:9;mem:900")
@@ -161,11 +161,11 @@ def test_what_is_more_than_was_needed_is_for_everybody():
     assert second.resources.scalar("cpus") == 2
 
 
-def test_a_hold_ends_after_its_time_and_others_are_woken_for_it():
+def test_expired_hold_wakes_the_allocator_and_is_offered_to_others():
     h = full(revocation_hold_s=30.0)
     wants(h, 2)
     found = h.round()
-    # It is away at the wrong moment; its needs are not withdrawn.
+    # The claimant cannot take the offer at this moment, but keeps its needs.
     kept(h)
     h.change_framework("f", min_free={"*": [need("cpus:5").resources]})
     h.carry_out(found)
@@ -181,7 +181,7 @@ def test_a_hold_ends_after_its_time_and_others_are_woken_for_it():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_a_hold_ends_when_what_was_freed_is_declined_and_nothing_is_killed_again_soon():
+def test_declining_freed_resources_ends_the_hold_and_pauses_revocation():
     h = full(revocation_hold_s=30.0, revocation_interval_s=1.0)
     wants(h, 2)
     h.carry_out(h.round())
@@ -198,7 +198,7 @@ def test_a_hold_ends_when_what_was_freed_is_declined_and_nothing_is_killed_again
     assert h.revocations() != []
 
 
-def test_a_hold_ends_when_its_framework_needs_it_no_more():
+def test_hold_ends_when_the_claimant_withdraws_its_need():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -209,7 +209,7 @@ def test_a_hold_ends_when_its_framework_needs_it_no_more():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_a_hold_ends_when_its_framework_leaves():
+def test_hold_ends_when_the_claimant_is_removed():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -219,7 +219,7 @@ def test_a_hold_ends_when_its_framework_leaves():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_a_framework_that_is_away_keeps_its_hold_for_a_moment_only():
+def test_inactive_claimant_keeps_its_hold_only_briefly():
     h = full(revocation_patience_s=1.0)
     wants(h, 2)
     h.round()
@@ -232,7 +232,7 @@ def test_a_framework_that_is_away_keeps_its_hold_for_a_moment_only():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_others_are_told_for_whom_it_is_kept():
+def test_explain_names_the_framework_that_resources_are_held_for():
     h = full()
     wants(h, 2)
     h.carry_out(h.round())
@@ -243,7 +243,7 @@ def test_others_are_told_for_whom_it_is_kept():
     assert h.allocator.explain("f", h.cluster, h.now_s) == []
 
 
-def test_the_one_it_is_kept_for_is_told_that_it_is_not_complete():
+def test_explain_shows_the_claimant_its_own_incomplete_hold():
     h = full(tasks=7)
     kept(h, "f2", "f2")
     h.suppress("f2")
@@ -257,7 +257,7 @@ def test_the_one_it_is_kept_for_is_told_that_it_is_not_complete():
 # ---- Called off --------------------------------------------------------------------
 
 
-def test_needs_that_shrink_call_off_what_is_in_progress():
+def test_withdrawn_need_cancels_the_revocation_once():
     h = full()
     wants(h, 2)
     (revocation,) = h.round()
@@ -268,7 +268,7 @@ def test_needs_that_shrink_call_off_what_is_in_progress():
     assert h.stopped == [revocation], "told twice"
 
 
-def test_a_framework_that_leaves_calls_off_what_is_in_progress_for_it():
+def test_removing_the_claimant_cancels_its_revocations():
     h = full()
     wants(h, 2)
     (revocation,) = h.round()
@@ -277,7 +277,7 @@ def test_a_framework_that_leaves_calls_off_what_is_in_progress_for_it():
     assert h.stopped == [revocation]
 
 
-def test_room_found_elsewhere_calls_off_when_it_lasts():
+def test_revocation_is_cancelled_once_the_claimant_launches_elsewhere():
     h = full(revocation_patience_s=1.0)
     wants(h, 1)
     h.round()
@@ -286,7 +286,7 @@ def test_room_found_elsewhere_calls_off_when_it_lasts():
     h.agent("b", "cpus:1;mem:64")
     (grant,) = h.cycle()
     h.revocations()
-    # It is on offer: it may not be taken.
+    # It is only an offer so far, which the framework may not accept.
     assert h.stopped == []
     h.launch(grant, "cpus:1;mem:64")
     h.cycle()
@@ -295,7 +295,7 @@ def test_room_found_elsewhere_calls_off_when_it_lasts():
     assert h.stopped == [revocation]
 
 
-def test_only_what_is_needless_is_called_off():
+def test_reduced_need_cancels_only_the_unneeded_revocation():
     h = RevocableHarness()
     for name in ("x", "y"):
         h.framework(name, name, suppressed=frozenset({name}))
@@ -314,7 +314,7 @@ def test_only_what_is_needless_is_called_off():
         assert h.stopped == []
 
 
-def test_what_is_called_off_too_late_is_free_for_everybody():
+def test_resources_freed_after_cancellation_are_offered_to_others():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -330,7 +330,7 @@ def test_what_is_called_off_too_late_is_free_for_everybody():
 # ---- Late, twice, never ---------------------------------------------------------------
 
 
-def test_a_victim_that_ended_by_itself_is_no_fault():
+def test_victim_exiting_on_its_own_still_frees_resources_for_the_claimant():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -340,7 +340,7 @@ def test_a_victim_that_ended_by_itself_is_no_fault():
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_an_answer_that_comes_twice_or_for_nothing_is_harmless():
+def test_duplicate_revocation_ended_events_are_harmless():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -350,7 +350,7 @@ def test_an_answer_that_comes_twice_or_for_nothing_is_harmless():
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_an_agent_that_is_lost_takes_its_revocations_along():
+def test_agent_removal_drops_its_revocations():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -361,7 +361,7 @@ def test_an_agent_that_is_lost_takes_its_revocations_along():
     assert winners(h.round() or h.held) == [("f", "a")]
 
 
-def test_a_revocation_that_the_master_gives_up_is_planned_again():
+def test_revocation_abandoned_by_the_master_is_planned_again():
     h = full()
     wants(h, 2)
     (first,) = h.round()
@@ -371,7 +371,7 @@ def test_a_revocation_that_the_master_gives_up_is_planned_again():
     assert len(second.task_ids) == 2
 
 
-def test_one_that_is_never_answered_is_forgotten_in_the_end():
+def test_unanswered_revocation_is_replanned_after_ten_minutes():
     h = full()
     wants(h, 2)
     h.round()
@@ -381,7 +381,7 @@ def test_one_that_is_never_answered_is_forgotten_in_the_end():
     assert len(victims(h.round())) == 2
 
 
-def test_a_framework_that_is_removed_twice_is_harmless():
+def test_removing_a_framework_twice_is_harmless():
     h = full()
     wants(h, 2)
     h.round()
@@ -393,7 +393,7 @@ def test_a_framework_that_is_removed_twice_is_harmless():
 # ---- No thrashing -----------------------------------------------------------------------
 
 
-def test_two_who_want_everything_even_out_and_then_leave_each_other_alone():
+def test_two_greedy_frameworks_even_out_without_thrashing():
     h = RevocableHarness(revocation_interval_s=1.0)
     h.agent("a", "cpus:8;mem:512")
     h.agent("b", "cpus:8;mem:512")
@@ -412,13 +412,13 @@ def test_two_who_want_everything_even_out_and_then_leave_each_other_alone():
     assert (h.held_by("x"), h.held_by("y")) == (8, 8)
 
 
-def test_who_lost_something_takes_it_back_only_from_above_what_the_other_needs():
+def test_recent_victim_does_not_revoke_back_tasks_that_others_need():
     h = full()
     wants(h, 4)
     h.carry_out(h.round())
     for grant in h.cycle():
         h.launch(grant, "cpus:1;mem:64", 4)
-    # A third one comes: now everybody is guaranteed less, and f is above that.
+    # A third framework joins: every guarantee shrinks, and `f` is above its own.
     h.framework("third", "t", needs=(need("cpus:1;mem:64", 1, "t"),))
     h.carry_out(h.round())
     h.change_framework("greedy", suppressed=frozenset(), needs=(need("cpus:1", 8, "g"),))
@@ -428,7 +428,7 @@ def test_who_lost_something_takes_it_back_only_from_above_what_the_other_needs()
         h.advance(1.0)
 
 
-def test_what_was_freed_of_the_room_for_tasks_of_any_length_is_granted_for_such():
+def test_freed_long_task_capacity_is_offered_without_a_time_limit():
     h = RevocableHarness(short_share=0.5, policies={"b": RolePolicy(weight=4.0)})
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.agent("a", "cpus:8;mem:800")
@@ -447,13 +447,13 @@ def test_what_was_freed_of_the_room_for_tasks_of_any_length_is_granted_for_such(
 # ---- What happened long ago ------------------------------------------------------------
 
 
-def test_who_once_lost_something_takes_back_its_guarantee_later_from_what_is_needed():
+def test_former_victim_can_later_reclaim_its_guarantee_from_needed_tasks():
     h = full(revocation_hold_s=30.0)
     wants(h, 4)
     h.carry_out(h.round())
     (grant,) = h.cycle()
     h.launch(grant, "cpus:1;mem:64", 4)
-    # `greedy` leaves the rest, too, and `f` states that it needs it all.
+    # `greedy` releases the rest too, and `f` declares a need for all of it.
     for name in [one for one, task in h.tasks.items() if task.framework_id == "greedy"]:
         h.end(name)
     wants(h, 8)
@@ -465,13 +465,13 @@ def test_who_once_lost_something_takes_back_its_guarantee_later_from_what_is_nee
     assert len(victims(h.round())) == 4
 
 
-def test_a_claim_that_takes_up_whole_rounds_in_vain_does_not_keep_others_from_theirs():
+def test_futile_claim_that_fills_whole_rounds_does_not_starve_others():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(500):
         h.agent(f"a{number}", "cpus:4;mem:256")
         h.fill("greedy", f"a{number}", "cpus:2;mem:128", 2, role="g")
-    # Both hold nothing; the first by name wants more at a time than any agent has.
+    # Both hold nothing; the first by name has a minimum offer larger than any agent.
     h.framework("first", "a")
     ask = need("cpus:1;mem:64", role="a")
     h.change_framework("first", needs=(ask,), min_free={"a": [Resources.parse("cpus:5")]})
@@ -483,7 +483,7 @@ def test_a_claim_that_takes_up_whole_rounds_in_vain_does_not_keep_others_from_th
     assert beneficiaries == {"second"}
 
 
-def test_needs_of_a_thousand_kinds_are_no_longer_round_for_those_behind_them():
+def test_thousand_distinct_needs_delay_other_claimants_by_only_one_round():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(100):
@@ -496,5 +496,5 @@ def test_needs_of_a_thousand_kinds_are_no_longer_round_for_those_behind_them():
     for _ in range(2):
         found.append({one.beneficiary for one in h.round()})
         h.advance(1.0)
-    # The first round is over before all that was stated has been looked at.
+    # The first round ends before all declared needs have been examined.
     assert found == [set(), {"second"}]

@@ -24,7 +24,7 @@ def on_hosts(h, *agent_ids):
     return Where(frozenset(h.agents[each].host.hostname for each in agent_ids))
 
 
-def test_agents_that_nobody_can_use_do_not_count_towards_shares():
+def test_agents_that_no_framework_can_use_do_not_count_towards_shares():
     h = cluster("cpus:4", "cpus:12;gpus:2")
     hog(h, "a0", "cpus:1", 4)
     h.framework("f", needs=(need("cpus:1", 4),))
@@ -51,7 +51,7 @@ def test_a_need_for_an_unknown_host_has_no_share_and_kills_nothing():
     assert h.guaranteed("hog") == 4
 
 
-def test_gpus_are_shared_among_those_that_need_them_in_whole_units():
+def test_gpus_are_shared_in_whole_units_among_frameworks_that_need_them():
     h = cluster("cpus:64;gpus:3")
     hog(h, "a0", "cpus:1;gpus:1", 3, gpu_capable=True)
     h.framework("cpu-only", gpu_capable=True, needs=(need("cpus:1"),))
@@ -61,7 +61,7 @@ def test_gpus_are_shared_among_those_that_need_them_in_whole_units():
     assert (h.guaranteed("f", "gpus"), h.guaranteed("cpu-only", "gpus")) == (1, 0)
 
 
-def test_many_small_runs_together_get_their_roles_share():
+def test_many_small_frameworks_together_get_their_roles_share():
     h = cluster("cpus:8")
     hog(h, "a0", "cpus:1", 8)
     for number in range(10):
@@ -70,7 +70,7 @@ def test_many_small_runs_together_get_their_roles_share():
     assert len(victims(h.round())) == 4
 
 
-def test_a_task_larger_than_the_excess_is_revoked_after_its_minimum_run():
+def test_task_larger_than_the_excess_is_revoked_after_its_minimum_run_time():
     h = cluster("cpus:4")
     h.framework("big", "big", needs=(need("cpus:4", 1, "big"),))
     task = h.task("big", "a0", "cpus:4", 5.0, role="big")
@@ -82,7 +82,7 @@ def test_a_task_larger_than_the_excess_is_revoked_after_its_minimum_run():
 
 
 @pytest.mark.parametrize(("count", "killed"), [(4, 4), (5, 0)])
-def test_a_gang_is_revoked_for_completely_or_not_at_all(count, killed):
+def test_revocation_for_a_gang_is_all_or_nothing(count, killed):
     h = cluster("cpus:4", "cpus:4")
     hog(h, "a0", "cpus:1", 4)
     hog(h, "a1", "cpus:1", 4)
@@ -91,7 +91,7 @@ def test_a_gang_is_revoked_for_completely_or_not_at_all(count, killed):
     assert len(victims(h.round())) == killed
 
 
-def test_a_gang_is_spread_by_per_agent_and_offered_only_when_complete():
+def test_gang_respects_its_per_agent_limit_and_is_offered_only_when_complete():
     h = cluster("cpus:4", "cpus:4")
     hog(h, "a0", "cpus:1", 4)
     hog(h, "a1", "cpus:1", 4)

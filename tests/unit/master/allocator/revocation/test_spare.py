@@ -1,10 +1,10 @@
-"""What is free stays free for whom it was left."""
+"""Free resources held for the claimant together with the revoked ones."""
 
 from master.allocator.drf import DrfAllocator
 from tests.kit.master.revocable import RevocableHarness, need
 
 
-def test_one_victim_makes_room_for_both_bundles_of_an_entitled_need():
+def test_one_victim_frees_enough_for_both_tasks_of_a_guaranteed_need():
     h = RevocableHarness()
     h.agent("a", "cpus:4;mem:300")
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
@@ -13,7 +13,7 @@ def test_one_victim_makes_room_for_both_bundles_of_an_entitled_need():
     h.task("low", "a", "cpus:0.4;mem:100", 100.0, role="l")
     h.task("low", "a", "cpus:0.1;mem:100", 100.0, role="l")
     h.framework("f", needs=(need("cpus:0.5;mem:50", 2),))
-    # `low` holds too much mem, and falls below its 1.33 cpus, while 1.5 are free.
+    # `low` holds too much memory. It falls below its 1.33 CPUs, while 1.5 are free.
     (found,) = h.round()
     assert found.framework_id == "low"
     assert isinstance(h.allocator, DrfAllocator)

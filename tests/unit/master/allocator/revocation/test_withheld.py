@@ -49,7 +49,7 @@ def test_an_idle_guarantee_set_on_a_busy_cluster_costs_no_extra_tasks(agents, ta
     assert settle(h) == (sum(tasks) - 2, 2, 2)
 
 
-def test_idle_room_for_short_tasks_does_not_stop_revocation():
+def test_idle_short_task_capacity_does_not_prevent_revocation():
     # x keeps its guarantee, half of the agent.
     assert settle(cluster([8], [6], short_share=0.25)) == (4, 2, 2)
 
@@ -69,7 +69,7 @@ def test_roles_even_out_under_a_shared_limit_and_spare_other_roles():
     assert settle(h) == (2, 2, 2)
 
 
-def test_a_smaller_need_does_not_call_off_a_revocation_that_is_still_required():
+def test_reduced_need_does_not_cancel_a_revocation_that_is_still_required():
     h = cluster([8], [4], revocation_cap=1.0)
     h.rule("prod", guarantee={"cpus": 4000})
     assert len(victims(h.round())) == 2

@@ -1,4 +1,6 @@
-"""Who asks at once shares an answer that is made after that, and never one made before."""
+"""Request coalescing: concurrent callers share a response that is computed after they asked, never
+before.
+"""
 
 import asyncio
 
@@ -8,7 +10,7 @@ from master.api.http.coalescing import Coalescer
 
 
 class Work:
-    """Answers with how often it has begun, when it is let."""
+    """A computation that returns its start count once the test releases it."""
 
     def __init__(self):
         self.begun = self.at_once = self.most_at_once = 0
@@ -25,14 +27,14 @@ class Work:
 
 
 async def asked(batches, key, make):
-    """One who asks, and has got as far as possible."""
+    """Start a request and let it run as far as it can."""
     task = asyncio.create_task(batches.get(key, make))
     for _ in range(3):
         await asyncio.sleep(0)
     return task
 
 
-async def test_who_comes_when_it_has_begun_gets_the_next_with_all_others():
+async def test_requests_arriving_during_a_computation_share_the_next_one():
     batches, work = Coalescer(), Work()
     first = await asked(batches, "state", work.make)
     others = [await asked(batches, "state", work.make) for _ in range(10)]
@@ -45,7 +47,7 @@ async def test_who_comes_when_it_has_begun_gets_the_next_with_all_others():
     assert work.most_at_once == 1
 
 
-async def test_who_goes_takes_nothing_from_the_others():
+async def test_cancelled_waiter_does_not_affect_other_waiters():
     batches, work = Coalescer(), Work()
     first = await asked(batches, "state", work.make)
     second = await asked(batches, "state", work.make)
@@ -56,7 +58,7 @@ async def test_who_goes_takes_nothing_from_the_others():
     assert await third == b"2"
 
 
-async def test_what_fails_fails_for_those_who_waited_for_it_only():
+async def test_failed_computation_fails_only_its_own_waiters():
     batches, work = Coalescer(), Work()
 
     async def fail():

@@ -1,4 +1,4 @@
-"""What clients of Mesos find in events beside what the core says."""
+"""Compatibility fields that are added to the core's events for Mesos clients."""
 
 from master.api.http.compat_fields import supports_refinement, with_compat_fields
 from mesos_py.v1 import scheduler_pb2 as sched
@@ -28,7 +28,7 @@ def dress(
     )
 
 
-def test_an_offer_says_where_the_agents_http_is() -> None:
+def test_offer_includes_the_agents_http_url() -> None:
     event = offers()
     converted = dress(event)
     assert converted is not None
@@ -37,30 +37,30 @@ def test_an_offer_says_where_the_agents_http_is() -> None:
         address=pb.Address(hostname="h", ip="10.0.0.1", port=5051),
         path="/slave(1)",
     )
-    # The event of the core is not changed: others may be told of it as well.
+    # The core's event is not modified: it may also be sent to others.
     assert event == offers()
 
 
-def test_of_an_agent_without_http_it_says_nothing() -> None:
+def test_offer_has_no_url_for_an_agent_without_http() -> None:
     for agent in (None, pb.AgentInfo(hostname="h")):
         converted = dress(offers(), agent)
         assert converted is not None
         assert not converted.offers.offers[0].HasField("url")
 
 
-def test_resources_that_are_not_reserved_have_the_role_star() -> None:
+def test_unreserved_resources_get_the_role_star() -> None:
     converted = dress(offers())
     assert converted is not None
     assert [r.role for r in converted.offers.offers[0].resources] == ["*", ""]
 
 
-def test_for_who_knows_refined_reservations_they_have_none() -> None:
+def test_role_field_is_omitted_with_reservation_refinement() -> None:
     converted = dress(offers(), refined_resources=True)
     assert converted is not None
     assert not any(r.HasField("role") for r in converted.offers.offers[0].resources)
 
 
-def test_who_knows_refined_reservations() -> None:
+def test_refinement_support_follows_the_framework_capability() -> None:
     assert not supports_refinement(pb.FrameworkInfo())
     capability = Capability(type=Capability.RESERVATION_REFINEMENT)
     assert supports_refinement(pb.FrameworkInfo(capabilities=[capability]))
@@ -77,18 +77,18 @@ def inverse(*, leaves: bool) -> sched.Event:
     return event
 
 
-def test_a_request_to_leave_an_agent_is_told_to_all() -> None:
+def test_maintenance_inverse_offer_is_sent_without_extensions() -> None:
     converted = dress(inverse(leaves=True))
     assert converted is not None
     (offer,) = converted.inverse_offers.inverse_offers
     assert (offer.url.address.port, offer.resources[0].role) == (5051, "*")
 
 
-def test_a_revocation_is_told_to_those_who_know_of_it() -> None:
+def test_revocation_inverse_offer_is_sent_only_with_extensions() -> None:
     assert dress(inverse(leaves=False)) is None
     assert dress(inverse(leaves=False), extensions=True) is not None
 
 
-def test_all_else_is_as_it_is() -> None:
+def test_other_events_pass_through_unchanged() -> None:
     event = sched.Event(type=sched.Event.RESCIND)
     assert dress(event) is event

@@ -1,4 +1,4 @@
-"""SUBSCRIBE of the operator API, as it is on the wire."""
+"""The wire format of the operator API's SUBSCRIBE call."""
 
 import asyncio
 import json
@@ -23,7 +23,7 @@ async def master():
 
 
 class Watcher:
-    """One who has subscribed."""
+    """A subscribed client."""
 
     def __init__(self, client):
         self.client = client
@@ -35,7 +35,7 @@ class Watcher:
         return self.head
 
     async def record(self):
-        """The next record, which is one chunk."""
+        """Return the next record, which is exactly one chunk."""
         chunk = await self.client.chunk()
         [record] = recordio.Reader().feed(chunk)
         return record
@@ -44,7 +44,7 @@ class Watcher:
         return json.loads(await self.record())
 
 
-async def test_the_state_comes_first_and_then_what_happens(master):
+async def test_subscriber_gets_a_state_snapshot_and_then_events(master):
     master.world.agent("host1")
     async with connected(master.server.port) as client:
         watcher = Watcher(client)
@@ -65,14 +65,14 @@ async def test_the_state_comes_first_and_then_what_happens(master):
         framework.start("t1")
         task = await watcher.event()
         assert (task["type"], task["task_added"]["task"]["name"]) == ("TASK_ADDED", "t1")
-        # Who leads no more ends the stream.
+        # A master that loses leadership ends the stream.
         master.operator.end()
         assert await client.chunk() == b""
     assert master.world.cluster.observer is None
 
 
-def test_an_event_says_all_moments_of_a_framework_and_nothing_that_it_has():
-    """As Mesos: lists are the other way round."""
+def test_framework_event_has_all_timestamps_and_no_offers_or_resources():
+    """Match Mesos, whose list responses do the opposite."""
     event = op.Event(type=op.Event.FRAMEWORK_UPDATED)
     reported = event.framework_updated.framework
     reported.registered_time.nanoseconds = 5
@@ -86,7 +86,7 @@ def test_an_event_says_all_moments_of_a_framework_and_nothing_that_it_has():
     assert {field.name for field, _ in reported.ListFields()} == moments
 
 
-async def test_the_same_in_protobuf(master):
+async def test_event_stream_is_available_in_protobuf(master):
     async with connected(master.server.port) as client:
         watcher = Watcher(client)
         call = op.Call(type=op.Call.SUBSCRIBE).SerializeToString()
@@ -101,7 +101,7 @@ async def test_the_same_in_protobuf(master):
         assert added.agent_added.agent.agent_info.hostname == "host1"
 
 
-async def test_the_core_tells_nothing_any_more_when_the_last_one_has_gone(master):
+async def test_observer_is_detached_when_the_last_subscriber_disconnects(master):
     async with connected(master.server.port) as client:
         watcher = Watcher(client)
         await watcher.subscribe()
@@ -109,7 +109,7 @@ async def test_the_core_tells_nothing_any_more_when_the_last_one_has_gone(master
         assert len(master.operator.events) == 1
     async with asyncio.timeout(TIMEOUT_S):
         while len(master.operator.events):
-            # Each request gives the server a chance to see who has gone.
+            # Each request gives the server a chance to notice the disconnect.
             await master.call("GET_HEALTH")
     assert master.world.cluster.observer is None
 
@@ -118,7 +118,7 @@ async def test_the_core_tells_nothing_any_more_when_the_last_one_has_gone(master
     ("headers", "status"),
     [({**JSON, "Accept": "text/html"}, 406), ({"Content-Type": "application/recordio"}, 415)],
 )
-async def test_refusals(master, headers, status):
+async def test_subscribe_with_unsupported_media_types_gets_406_or_415(master, headers, status):
     head, _ = await master.ask("/api/v1", SUBSCRIBE, headers)
     assert head.status == status
     assert not len(master.operator.events)

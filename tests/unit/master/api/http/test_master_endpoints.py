@@ -1,4 +1,6 @@
-"""Whatever is asked of whichever endpoint of a master: a status, a reason, nothing half done."""
+"""Fuzzing of every master endpoint: each request gets a status and a reason, and none is half
+applied.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +25,9 @@ from tests.kit.master.http_app import HttpMaster, http_master
 
 Call = op.Call
 ROUNDS = 1
-# Is asked for in tests/integration/http/test_fuzz.py, where there are streams.
+# Covered in tests/integration/http/test_fuzz.py, which has streams.
 SCHEDULER = "/api/v1/scheduler"
-# What only is read.
+# Read-only endpoints.
 PAGES = (
     *("/flags", "/frameworks", "/health", "/maintenance/status", "/metrics", "/metrics/snapshot"),
     *("/roles", "/slaves", "/state", "/state-summary", "/system/stats.json", "/tasks", "/version"),
@@ -62,7 +64,7 @@ QUOTA = from_object(
     {"role": "web", "guarantees": {"cpus": {"value": 1}}, "limits": {"cpus": {"value": 2}}},
 )
 ASKED_QUOTA = from_object(qt.QuotaRequest, {"role": "web", "guarantee": [CPU]})
-# What does not change what there is, and says all that a refused request could have changed.
+# Read-only calls that show everything a rejected request could have changed.
 SHOWN = (
     *(Call.GET_STATE, Call.GET_ROLES, Call.GET_WEIGHTS, Call.GET_QUOTA, Call.GET_OPERATIONS),
     *(Call.GET_MAINTENANCE_SCHEDULE, Call.GET_MAINTENANCE_STATUS, Call.GET_AGENTS),
@@ -76,16 +78,16 @@ async def master() -> AsyncIterator[HttpMaster]:
         made.world.agent("other", "cpus:4;cpus(web):2;mem:4096;disk(web):100")
         framework = made.world.framework("f")
         framework.launch(framework.offers()[0], made.world.task("t1"))
-        # Where /redirect leads.
+        # The target of /redirect.
         made.leading.detected = MasterAddress("10.0.0.2", 5060)
         made.leading.detected.http = Address("head", 5050)
         yield made
-        # The level of logging is the whole process's.
+        # The logging level is process-wide.
         await made.ask("/logging/toggle?level=0&duration=1secs")
 
 
 def valid(ids: list[str]) -> list[op.Call]:
-    """A call of each type, with what it has a member for."""
+    """Return a call of each type, with its known fields filled in."""
     framework_id, agent_id = pb.FrameworkID(value=ids[0]), pb.AgentID(value=ids[1])
     calls = [Call(type=number) for number in Call.Type.values() if number != Call.SUBSCRIBE]
     for call in calls:
@@ -113,7 +115,7 @@ def valid(ids: list[str]) -> list[op.Call]:
 
 
 def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
-    """For each path of a master what comes near to what it takes."""
+    """Return a generator of nearly valid requests for each master path."""
     cluster = master.world.cluster
     ids = [*cluster.frameworks, *cluster.agents]
     fuzz, calls = Fuzz(rng, [*ids, "web", "t1", "host"]), valid(ids)
@@ -164,7 +166,7 @@ def endpoints(master: HttpMaster, rng: random.Random) -> dict[str, Endpoint]:
 
 
 async def standing(master: HttpMaster) -> list[bytes]:
-    """All that a request may not have changed that was refused."""
+    """Return all state that a rejected request must leave unchanged."""
     answers = [await master.operator.answer(Call(type=kind)) for kind in SHOWN]
     return [answer.SerializeToString(deterministic=True) for answer in answers]
 
@@ -172,7 +174,9 @@ async def standing(master: HttpMaster) -> list[bytes]:
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
 @pytest.mark.extended_except("1")
-async def test_requests_of_every_kind(master: HttpMaster, seed: int) -> None:
+async def test_fuzzed_requests_cause_no_crash_and_rejected_ones_change_no_state(
+    master: HttpMaster, seed: int
+) -> None:
     rng = random.Random(seed)
     known = endpoints(master, rng)
     assert sorted([*known, SCHEDULER]) == master.routes.paths()

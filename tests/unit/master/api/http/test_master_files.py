@@ -1,4 +1,4 @@
-"""/files and the calls of files: a master has its own log, if that is a file, and nothing else."""
+"""/files and the file calls: a master serves only its own log, and only if that is a file."""
 
 import base64
 import contextlib
@@ -25,7 +25,7 @@ def log(tmp_path):
     return tmp_path / "master.log"
 
 
-async def test_its_log_is_found_by_the_path_that_clients_know(master, log):
+async def test_master_log_is_served_at_the_mesos_log_path(master, log):
     assert await master.page("/files/debug") == {OWN_LOG: str(log)}
     assert await master.page(f"/files/browse?path={OWN_LOG}") == []
     read = f"/files/read?path={OWN_LOG}"
@@ -36,7 +36,7 @@ async def test_its_log_is_found_by_the_path_that_clients_know(master, log):
     assert len((await master.page(f"{read}&offset=0"))["data"]) == MAX_READ_BYTES
 
 
-async def test_its_log_is_read_by_calls(master):
+async def test_master_log_is_readable_through_read_file_and_list_files(master):
     found = (200, {"type": "READ_FILE", "read_file": {"size": 3, "data": _coded("p\n")}})
     assert await master.call("READ_FILE", read_file={"path": OWN_LOG, "offset": 1}) == found
     cut = {"path": OWN_LOG, "offset": 0, "length": 2}
@@ -44,7 +44,7 @@ async def test_its_log_is_read_by_calls(master):
     assert (await master.call("LIST_FILES", list_files={"path": OWN_LOG}))[0] == 200
 
 
-async def test_its_log_is_downloaded(master):
+async def test_master_log_download_supports_ranges(master):
     path = f"/files/download?path={OWN_LOG}"
     head, body = await master.ask(path)
     assert (head.status, body) == (200, b"up\n")
@@ -70,17 +70,17 @@ async def test_its_log_is_downloaded(master):
         ("debug.json", 404),
     ],
 )
-async def test_what_else_is_asked_for(master, query, status):
+async def test_invalid_file_queries_get_400_and_other_paths_404(master, query, status):
     head, answer = await master.ask(f"/files/{query}")
     assert head.status == status, answer
 
 
-async def test_a_master_that_does_not_lead_has_files_too(master):
+async def test_non_leading_master_also_serves_its_files(master):
     master.elsewhere()
     assert await master.page(f"/files/browse?path={OWN_LOG}") == []
 
 
-async def test_a_log_that_is_no_file_is_not_found():
+async def test_log_that_is_a_pipe_is_not_served():
     with contextlib.ExitStack() as stack:
         reading, writing = os.pipe()
         stack.callback(os.close, reading)

@@ -1,4 +1,4 @@
-"""The numbers of the HTTP server."""
+"""Metrics of the HTTP server."""
 
 from master.api.http.metrics import http_families
 from mesos_py.http.server import HttpServer, Routes
@@ -7,7 +7,7 @@ from tests.kit.http.raw_http import connected
 PREFIX = "mesos_py_master_http_"
 
 
-async def test_answers_by_status_and_what_is_open() -> None:
+async def test_metrics_count_responses_by_status_and_open_connections() -> None:
     server = HttpServer(Routes())
     await server.start("127.0.0.1", 0)
     async with connected(server.port) as client:

@@ -1,4 +1,4 @@
-"""POST /api/v1: which status for what, and that answers are as Mesos gives them."""
+"""POST /api/v1: status codes, and responses in the form that Mesos uses."""
 
 import asyncio
 import contextlib
@@ -63,7 +63,9 @@ async def master():
         ({"Content-Type": PROTOBUF}, b"\xff", 400),
     ],
 )
-async def test_status_of_requests(master, headers, body, status):
+async def test_valid_and_malformed_requests_get_the_expected_http_status(
+    master, headers, body, status
+):
     for path in ("/api/v1", "/master/api/v1", "/api/v1/"):
         head, answer = await master.ask(path, body, headers)
         assert head.status == status, answer
@@ -73,12 +75,12 @@ async def test_status_of_requests(master, headers, body, status):
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
-async def test_other_methods_are_refused_at_once(master, method):
+async def test_non_post_methods_get_405(master, method):
     head, _ = await master.ask("/api/v1", method=method)
     assert (head.status, head.headers["allow"]) == (405, "POST")
 
 
-async def test_protobuf_comes_back_as_asked(master):
+async def test_response_is_protobuf_when_accept_allows_only_protobuf(master):
     call = op.Call(type=op.Call.GET_VERSION).SerializeToString()
     for accept in (PROTOBUF, f"text/html, {PROTOBUF}"):
         headers = {"Content-Type": PROTOBUF, "Accept": accept}
@@ -87,14 +89,14 @@ async def test_protobuf_comes_back_as_asked(master):
         found = op.Response.FromString(body)
         assert found.type == op.Response.GET_VERSION
         assert found.get_version.version_info.version == MESOS_VERSION
-    # Both allowed: JSON wins.
+    # JSON wins when both are acceptable.
     headers["Accept"] = f"{PROTOBUF}, application/json"
     head, body = await master.ask("/api/v1", call, headers)
     assert head.headers["content-type"] == "application/json"
     assert json.loads(body)["type"] == "GET_VERSION"
 
 
-async def test_who_does_not_lead_sends_everybody_on(master):
+async def test_non_leader_redirects_to_the_leader_or_returns_503(master):
     master.leading.operator = None
     head, body = await master.ask("/api/v1", GET_HEALTH, JSON)
     assert (head.status, b"No leader elected" in body) == (503, True)
@@ -109,7 +111,7 @@ async def test_who_does_not_lead_sends_everybody_on(master):
 # ---- Answers -----------------------------------------------------------------------------
 
 
-async def test_every_call_without_arguments_is_answered_under_its_name(master):
+async def test_every_get_call_returns_a_response_of_its_own_type(master):
     kinds = [name for name, _ in op.Call.Type.items() if name.startswith("GET_")]
     assert len(kinds) > 15
     for kind in kinds:
@@ -122,7 +124,7 @@ async def test_every_call_without_arguments_is_answered_under_its_name(master):
         assert extra == (set() if kind == "GET_WEIGHTS" else {kind.lower()})
 
 
-async def test_state_in_both_forms_is_the_same(master):
+async def test_get_state_has_the_mesos_form_in_json_and_protobuf(master):
     world = master.world
     world.agent("host1", "cpus:4;mem:4096;ports:[31000-31009]")
     framework = world.framework("it")
@@ -133,19 +135,19 @@ async def test_state_in_both_forms_is_the_same(master):
     [task] = found["get_tasks"]["tasks"]
     assert (task["task_id"], task["state"]) == ({"value": "t1"}, "TASK_STAGING")
     [agent] = found["get_agents"]["agents"]
-    # What is ours only is not shown to clients of Mesos; of ports it knows that of HTTP.
+    # mesos-py's own fields are hidden from Mesos clients, which see only the HTTP port.
     assert "state" not in agent
     port = agent["agent_info"]["port"]
     assert agent["pid"] == f"slave(1)@127.0.0.1:{port}"
     assert (agent["active"], agent["deactivated"]) == (True, False)
-    # The form of resources that says "unreserved" by the role, and the role of a task's.
+    # Resources use the format with role "*" for unreserved; a task's also have an allocation role.
     assert {each["role"] for each in agent["total_resources"]} == {"*"}
     assert {each["allocation_info"]["role"] for each in task["resources"]} == {"*"}
     [shown] = found["get_frameworks"]["frameworks"]
     assert shown["reregistered_time"] == shown["registered_time"]
     assert ("unregistered_time" in shown, shown["offer_constraints"]) == (False, {})
     assert {each["allocation_info"]["role"] for each in shown["allocated_resources"]} == {"*"}
-    # Lists are there also when they are empty.
+    # Lists are present even when they are empty.
     assert found["get_tasks"]["completed_tasks"] == found["get_executors"]["executors"] == []
     assert found["get_agents"]["recovered_agents"] == []
     call = op.Call(type=op.Call.GET_STATE).SerializeToString()
@@ -156,7 +158,7 @@ async def test_state_in_both_forms_is_the_same(master):
     assert packed.get_agents.agents[0].agent_info.hostname == "host1"
 
 
-async def test_many_who_ask_for_the_same_are_answered_alike_and_afresh(master):
+async def test_concurrent_identical_calls_get_one_response_that_is_not_cached(master):
     body = b'{"type":"GET_AGENTS"}'
     async with contextlib.AsyncExitStack() as stack:
         clients = [
@@ -174,7 +176,7 @@ async def test_many_who_ask_for_the_same_are_answered_alike_and_afresh(master):
     assert (status, "nobody" in answer) == (404, True)
 
 
-async def test_only_registered_agents_are_agents(master):
+async def test_get_agents_omits_unreachable_and_gone_agents(master):
     world = master.world
     kept, lost, gone = (world.agent(f"host{n}") for n in range(3))
     lost.disconnect()
@@ -188,7 +190,7 @@ async def test_only_registered_agents_are_agents(master):
     assert agent["agent_info"]["id"] == {"value": kept.id}
 
 
-async def test_agents_that_are_to_come_back_have_a_list_of_their_own(master):
+async def test_agents_expected_to_reregister_are_listed_as_recovered(master):
     agents = op.Response.GetAgents()
     for name, state in (("a", "connected"), ("b", "expected"), ("c", "gone"), ("d", "expected")):
         agents.agents.add(agent_info=pb.AgentInfo(hostname=name), state=state)
@@ -198,13 +200,13 @@ async def test_agents_that_are_to_come_back_have_a_list_of_their_own(master):
     assert [each.hostname for each in response.get_agents.recovered_agents] == ["b", "d"]
 
 
-async def test_metrics_have_the_names_of_mesos(master):
+async def test_get_metrics_uses_mesos_metric_names(master):
     _, answer = await master.call("GET_METRICS", get_metrics={"timeout": {"nanoseconds": 1}})
     names = {each["name"]: each["value"] for each in answer["get_metrics"]["metrics"]}
     assert names["master/elected"] == 1.0
 
 
-async def test_our_own_calls_are_answered_with_what_is_ours(master):
+async def test_explain_extension_call_returns_its_frameworks(master):
     master.world.framework("it")
     status, answer = await master.call("EXPLAIN")
     assert (status, answer["explain"]["frameworks"][0]["name"]) == (200, "it")
@@ -235,13 +237,13 @@ async def test_our_own_calls_are_answered_with_what_is_ours(master):
         ("UPDATE_QUOTA", {}, 200),
     ],
 )
-async def test_status_of_changes(master, kind, members, status):
+async def test_mutating_calls_get_the_expected_http_status(master, kind, members, status):
     given, answer = await master.call(kind, **{kind.lower(): members})
     assert given == status, answer
     assert bool(answer) == (status != 200)
 
 
-async def test_an_agent_is_taken_out_of_service_and_back(master):
+async def test_agent_can_be_deactivated_and_reactivated(master):
     agent = master.world.agent("host1")
     named = {"agent_id": {"value": agent.id}}
     assert (await master.call("DEACTIVATE_AGENT", deactivate_agent=named)) == (200, "")
@@ -253,7 +255,7 @@ async def test_an_agent_is_taken_out_of_service_and_back(master):
     await master.call("DEACTIVATE_AGENT", deactivate_agent=named)
     agent.disconnect()
     master.world.advance(master.world.cluster.options.agent_timeout_s + 1)
-    # Mesos: an agent that is not registered cannot be reactivated now.
+    # As in Mesos, an agent cannot be reactivated while it is not registered.
     assert (await master.call("REACTIVATE_AGENT", reactivate_agent=named))[0] == 409
 
 
@@ -269,7 +271,7 @@ def quota(role="eng", guarantee=None, limit=None, force=False):
     return {"update_quota": {"force": force, "quota_configs": [config]}}
 
 
-async def test_quota_is_set_shown_and_taken_away(master):
+async def test_quota_can_be_set_read_and_removed(master):
     master.world.agent(resources="cpus:4;mem:4096")
     assert (await master.call("UPDATE_QUOTA", **quota(guarantee=1, limit=2)))[0] == 200
     _, answer = await master.call("GET_QUOTA")
@@ -295,7 +297,7 @@ async def test_quota_is_set_shown_and_taken_away(master):
         quota(role="*", limit=0.5),
     ],
 )
-async def test_quota_that_cannot_be_is_a_bad_request(master, asked):
+async def test_invalid_or_unsatisfiable_quota_is_a_bad_request(master, asked):
     master.world.agent(resources="cpus:4;mem:4096")
     master.world.framework().start("t1")
     status, answer = await master.call("UPDATE_QUOTA", **asked)
@@ -304,14 +306,14 @@ async def test_quota_that_cannot_be_is_a_bad_request(master, asked):
     assert not master.world.cluster.policies
 
 
-async def test_what_can_be_forced_is(master):
+async def test_force_accepts_quota_above_capacity_or_below_usage(master):
     master.world.agent(resources="cpus:4;mem:4096")
     master.world.framework().start("t1")
     for asked in (quota(guarantee=100, force=True), quota(role="*", limit=0.5, force=True)):
         assert (await master.call("UPDATE_QUOTA", **asked))[0] == 200
 
 
-async def test_quota_in_the_older_form_of_the_calls(master):
+async def test_legacy_set_quota_and_remove_quota_calls_update_the_policy(master):
     master.world.agent(resources="cpus:4;mem:4096")
     cpus = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}
     asked = {"quota_request": {"role": "eng", "guarantee": [cpus]}}
@@ -335,7 +337,7 @@ async def test_offers_do_not_count_against_a_new_limit(master):
 # ---- The log -----------------------------------------------------------------------------
 
 
-async def test_the_log_is_loud_for_as_long_as_it_was_asked_for(master):
+async def test_set_logging_level_raises_verbosity_temporarily(master):
     logger = logging.getLogger(logs.ROOT)
     before = logger.level
     logger.setLevel(logging.WARNING)
@@ -346,7 +348,7 @@ async def test_the_log_is_loud_for_as_long_as_it_was_asked_for(master):
         assert logs.level() == "debug"
         _, answer = await master.call("GET_LOGGING_LEVEL")
         assert answer["get_logging_level"] == {"level": 2}
-        # Said again, it is still what the flags said that comes back.
+        # After a repeated call, the level from the flags is still the one that is restored.
         await master.call("SET_LOGGING_LEVEL", set_logging_level={"level": 1, "duration": hour})
         asked = {"level": 0, "duration": {"nanoseconds": 0}}
         assert (await master.call("SET_LOGGING_LEVEL", set_logging_level=asked))[0] == 200
@@ -358,7 +360,7 @@ async def test_the_log_is_loud_for_as_long_as_it_was_asked_for(master):
         logger.setLevel(before)
 
 
-async def test_reservations_come_and_go_and_their_agent_is_told(master):
+async def test_reserve_calls_update_reservations_and_notify_the_agent(master):
     agent = master.world.agent(resources="cpus:4;mem:4096")
     info = {"type": "DYNAMIC", "role": "ads", "principal": "olga"}
     cpus = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 3}, "reservations": [info]}
@@ -382,7 +384,7 @@ async def test_reservations_come_and_go_and_their_agent_is_told(master):
     assert (await master.call("RESERVE_RESOURCES", reserve_resources=asked))[0] == 400
 
 
-async def test_an_operation_says_whose_role_had_what_it_is_about_and_how_it_went(master):
+async def test_get_operations_shows_the_allocation_role_and_latest_status(master):
     master.world.agent(resources="cpus:4;mem:4096")
     framework = master.world.framework(role="ads", principal="olga")
     framework.accept(framework.offers(), [reserve(amount(by("ads", "olga"), cpus=1), "op")])
@@ -394,7 +396,7 @@ async def test_an_operation_says_whose_role_had_what_it_is_about_and_how_it_went
     assert "statuses" not in listed
 
 
-async def test_operations_on_volumes_say_whose_role_had_them_as_well(master):
+async def test_get_operations_shows_the_allocation_role_of_volume_operations(master):
     master.world.agent(resources="cpus:4;mem:4096;disk(ads):100")
     framework = master.world.framework(role="ads")
     stack = (Reservation("ads"),)
@@ -417,7 +419,7 @@ async def test_operations_on_volumes_say_whose_role_had_them_as_well(master):
     assert [each["allocation_info"] for each in named] == [{"role": "ads"}] * 5
 
 
-async def test_volumes_come_change_and_go_and_their_agent_is_told(master):
+async def test_volumes_can_be_created_resized_and_destroyed(master):
     agent = master.world.agent(resources="cpus:4;mem:4096;disk(ads):100")
     who = {"agent_id": {"value": agent.id}}
     info = {"type": "STATIC", "role": "ads"}

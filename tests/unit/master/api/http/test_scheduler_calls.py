@@ -1,4 +1,4 @@
-"""What a scheduler's call must have, each in both forms."""
+"""Required fields of scheduler calls, in both encodings."""
 
 from typing import Any
 
@@ -84,29 +84,31 @@ def check(**call: Any) -> None:
         ),
     ],
 )
-def test_what_is_missing_or_wrong_is_named(field: str, call: dict[str, Any]) -> None:
+def test_missing_or_invalid_call_field_is_named_in_the_error(
+    field: str, call: dict[str, Any]
+) -> None:
     with pytest.raises(InvalidValue) as caught:
         check(**call)
     assert caught.value.field == field
 
 
-def test_a_number_that_is_no_call_of_ours_is_as_none() -> None:
+def test_unrecognized_call_type_number_is_rejected() -> None:
     with pytest.raises(InvalidValue, match=r"^type: 99: "):
         check_call(sched.Call.FromString(b"\x10\x63"))
 
 
-def test_unknown_said_outright_is_not_implemented() -> None:
+def test_explicit_unknown_call_type_gets_501() -> None:
     with pytest.raises(HttpRefusal) as caught:
         check(type="UNKNOWN", framework_id=F)
     assert caught.value.status == 501
 
 
 @pytest.mark.parametrize("kind", ["REVIVE", "SUPPRESS", "TEARDOWN"])
-def test_some_calls_need_nothing_more(kind: str) -> None:
+def test_revive_suppress_and_teardown_need_only_a_framework_id(kind: str) -> None:
     check(type=kind, framework_id=F)
 
 
-def test_ids_that_agree_or_are_both_absent() -> None:
+def test_framework_ids_that_match_or_are_both_absent_are_accepted() -> None:
     check(type="SUBSCRIBE", subscribe={"framework_info": INFO})
     check(type="SUBSCRIBE", framework_id=F, subscribe={"framework_info": {**INFO, "id": F}})
     check(

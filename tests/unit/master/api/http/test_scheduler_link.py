@@ -1,4 +1,4 @@
-"""What a stream over HTTP has in its queue."""
+"""The outgoing queue of an HTTP scheduler stream."""
 
 import json
 from typing import Any
@@ -26,7 +26,7 @@ def link(
 
 
 def records(of: SchedulerLink) -> list[Any]:
-    # One record in each entry, so that each can be a chunk.
+    # Each entry holds one record, so that it can be sent as one chunk.
     found = [record for entry in of.queue.take() for record in Reader().feed(entry)]
     return [json.loads(record) for record in found]
 
@@ -35,7 +35,7 @@ def error() -> Event:
     return Event(type=Event.ERROR, error=Event.Error(message="no"))
 
 
-def test_each_event_is_a_record() -> None:
+def test_each_event_is_queued_as_one_recordio_record() -> None:
     to = link()
     to.put(Event(type=Event.HEARTBEAT))
     to.put(error())
@@ -43,21 +43,21 @@ def test_each_event_is_a_record() -> None:
 
 
 @pytest.mark.parametrize("kind", [Event.REFUSED, Event.STANDBY, Event.NEEDS, Event.GUARANTEE])
-def test_events_of_our_own_are_for_those_who_know_them(kind: Event.Type.ValueType) -> None:
+def test_extension_events_are_sent_only_with_extensions_enabled(kind: Event.Type.ValueType) -> None:
     for extensions in (False, True):
         to = link(extensions=extensions)
         to.put(Event(type=kind))
         assert len(to.queue) == extensions
 
 
-def test_a_heartbeat_follows_each_event_that_is_none() -> None:
+def test_heartbeat_after_event_option_follows_each_non_heartbeat_event() -> None:
     to = link(echoed=True)
     to.put(error())
     to.put(Event(type=Event.HEARTBEAT))
     assert [record["type"] for record in records(to)] == ["ERROR", "HEARTBEAT", "HEARTBEAT"]
 
 
-def test_nothing_is_sent_of_inverse_offers_that_are_for_others() -> None:
+def test_revocation_inverse_offers_are_dropped_without_extensions() -> None:
     to = link()
     event = Event(type=Event.INVERSE_OFFERS)
     event.inverse_offers.inverse_offers.add().revocation.reason = "r"
@@ -65,7 +65,7 @@ def test_nothing_is_sent_of_inverse_offers_that_are_for_others() -> None:
     assert len(to.queue) == 0
 
 
-def test_in_protobuf_what_is_zero_is_there_if_it_is_required() -> None:
+def test_protobuf_encoding_includes_required_fields_that_are_zero() -> None:
     to = link(Media.PROTOBUF)
     event = Event(type=Event.UPDATE)
     event.update.status.state = pb.TASK_STARTING
@@ -74,7 +74,7 @@ def test_in_protobuf_what_is_zero_is_there_if_it_is_required() -> None:
     assert entry.endswith(b"\x10\x00")
 
 
-async def test_it_is_a_link_of_the_core_like_any_other() -> None:
+async def test_http_link_is_registered_receives_events_and_is_forgotten() -> None:
     links = Links(10, 1000)
     form = EventFormat(
         Media.JSON, extensions=False, refined_resources=False, heartbeat_after_event=False

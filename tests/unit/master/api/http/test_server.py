@@ -1,4 +1,4 @@
-"""Who leads, and what a master that does not says to clients of HTTP."""
+"""Leader redirects and the other HTTP responses of a non-leading master."""
 
 from __future__ import annotations
 
@@ -42,9 +42,7 @@ async def front(leader: Address | None, guard: Guard | None = None) -> AsyncIter
 
 @pytest.mark.parametrize("method", ["POST", "GET"])
 @pytest.mark.parametrize("path", [PATH, f"/master{PATH}", f"{PATH}?x=%20y", f"{PATH}/z"])
-async def test_a_client_is_sent_on_to_who_leads_before_anything_else(
-    method: str, path: str
-) -> None:
+async def test_non_leader_redirects_before_validating_the_request(method: str, path: str) -> None:
     async with front(other()) as client:
         head, body = await client.ask(method, path, body=b"rubbish")
     assert (head.status, body) == (307, b"")
@@ -56,11 +54,11 @@ async def test_a_client_is_sent_on_to_who_leads_before_anything_else(
     [
         (None, b"No leader elected\n"),
         (OWN, b"this master is not ready to lead yet\n"),
-        # By a master of which only its own peers know where it is.
+        # A leader whose HTTP address is unknown.
         (Address("10.0.0.2", 5060), b"this master is not ready to lead yet\n"),
     ],
 )
-async def test_when_nobody_leads(leader: Address | None, says: bytes) -> None:
+async def test_requests_get_503_without_a_ready_leader(leader: Address | None, says: bytes) -> None:
     async with front(leader) as client:
         assert (await client.ask("POST", PATH, body=b""))[0].status == 503
         head, body = await client.ask("GET", PATH)
@@ -68,19 +66,19 @@ async def test_when_nobody_leads(leader: Address | None, says: bytes) -> None:
 
 
 @pytest.mark.parametrize("path", ["/redirect", "/master/redirect"])
-async def test_redirect_leads_to_the_leader_itself(path: str) -> None:
+async def test_redirect_endpoint_points_to_the_leaders_root(path: str) -> None:
     async with front(other()) as client:
         head, body = await client.ask("GET", path)
     assert (head.status, head.headers["location"], body) == (307, "//two:5050", b"")
 
 
-async def test_redirect_without_a_leader_and_with_more_behind_it() -> None:
+async def test_redirect_endpoint_gets_503_without_a_leader_and_404_with_a_subpath() -> None:
     async with front(None) as client:
         assert (await client.ask("GET", "/redirect"))[0].status == 503
         assert (await client.ask("GET", "/redirect/x"))[0].status == 404
 
 
-async def test_health_and_version_are_its_own() -> None:
+async def test_non_leader_serves_health_and_version_itself() -> None:
     async with front(other()) as client:
         head, body = await client.ask("GET", "/health")
         assert (head.status, body) == (200, b"")
@@ -92,12 +90,12 @@ async def test_health_and_version_are_its_own() -> None:
     assert {"build_date", "build_time", "build_user"} <= set(reported)
 
 
-async def test_authentication_comes_first_of_all() -> None:
+async def test_authentication_is_checked_before_the_leader_redirect() -> None:
     credentials = '{"credentials": [{"principal": "p", "secret": "s"}]}'
     guard = Guard(None, {Realm.HTTP_FRAMEWORKS}, credentials, "mesos-master")
     async with front(other(), guard) as client:
         head, _ = await client.ask("POST", PATH, body=b"")
         assert head.status == 401
         assert head.headers["www-authenticate"] == 'Basic realm="mesos-master-scheduler"'
-        # What is open to all stays so.
+        # Public endpoints stay public.
         assert (await client.ask("GET", "/health"))[0].status == 200

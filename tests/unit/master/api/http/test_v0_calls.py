@@ -1,4 +1,4 @@
-"""/weights, /quota, /teardown, /maintenance and /machine: as tools for Mesos use them."""
+"""/weights, /quota, /teardown, /maintenance and /machine, as Mesos tools use them."""
 
 import json
 import re
@@ -22,14 +22,14 @@ async def master():
 
 
 async def say(master, path, content, method="POST"):
-    """The status of sending JSON, or text as it is."""
+    """Send JSON, or a string as it is, and return the status."""
     body = content.encode() if isinstance(content, str) else json.dumps(content).encode()
     head, answer = await master.ask(path, body, method=method)
     assert bool(answer) == (head.status != 200)
     return head.status
 
 
-async def test_weights_are_put_and_got(master):
+async def test_weights_round_trip_through_put_and_get(master):
     assert await master.page("/weights") == []
     assert await say(master, "/weights", [{"role": "eng", "weight": 2.5}], "PUT") == 200
     assert await master.page("/weights") == [{"role": "eng", "weight": 2.5}]
@@ -41,11 +41,11 @@ async def test_weights_are_put_and_got(master):
 @pytest.mark.parametrize(
     "given", ["", "x", "{}", '[{"role":"a","weight":-1}]', '[{"role":"a"}]', "[1]"]
 )
-async def test_weights_that_are_none_are_bad_requests(master, given):
+async def test_invalid_weights_are_a_bad_request(master, given):
     assert await say(master, "/weights", given, "PUT") == 400
 
 
-async def test_quota_in_its_older_form(master):
+async def test_legacy_quota_endpoint_sets_lists_and_deletes_quota(master):
     master.world.agent(resources="cpus:4;mem:4096")
     cpus = {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}
     asked = {"role": "eng", "guarantee": [cpus]}
@@ -73,11 +73,11 @@ async def test_quota_in_its_older_form(master):
         {"role": "a/b", "guarantee": [{"name": "cpus", "type": "SCALAR", "scalar": {"value": 1}}]},
     ],
 )
-async def test_quota_that_is_none_is_a_bad_request(master, given):
+async def test_invalid_quota_is_a_bad_request(master, given):
     assert await say(master, "/quota", given) == 400
 
 
-async def test_a_framework_is_torn_down_by_a_form(master):
+async def test_teardown_form_removes_the_framework(master):
     framework = master.world.framework("it")
     assert await say(master, "/teardown", "x=y") == 400
     assert await say(master, "/teardown", "frameworkId=nobody") == 400
@@ -86,7 +86,7 @@ async def test_a_framework_is_torn_down_by_a_form(master):
     assert not master.world.cluster.frameworks
 
 
-async def test_machines_go_down_and_up(master):
+async def test_scheduled_machines_can_be_taken_down_and_brought_up(master):
     master.world.agent("host1")
     assert await say(master, "/machine/down", MACHINES) == 400
     assert await say(master, "/maintenance/schedule", {"windows": [WINDOW]}) == 200
@@ -108,12 +108,12 @@ def mine(cpus, **fields):
 
 
 async def change(master, path, **form):
-    """The status of a form, and the text that comes with it."""
+    """Post a form and return the response's status and text."""
     head, answer = await master.ask(path, urllib.parse.urlencode(form).encode(), method="POST")
     return head.status, answer.decode()
 
 
-async def test_reservations_come_and_go_by_forms(master):
+async def test_reserve_and_unreserve_forms_update_reservations(master):
     agent = master.world.agent(resources="cpus:4;mem:4096")
     form = {"slaveId": agent.id, "resources": json.dumps([mine(3)])}
     assert await change(master, "/reserve", **form) == (202, "")
@@ -141,7 +141,7 @@ async def test_reservations_come_and_go_by_forms(master):
         ({"slaveId": "nobody", "resources": json.dumps([mine(1)])}, "agent 'nobody'"),
     ],
 )
-async def test_a_form_that_says_something_else_is_a_bad_request(master, path, form, why):
+async def test_invalid_reservation_form_is_a_bad_request(master, path, form, why):
     agent = master.world.agent(resources="cpus:4;mem:4096")
     fields = {name: value.replace("{agent}", agent.id) for name, value in form.items()}
     status, answer = await change(master, path, **fields)
@@ -155,7 +155,7 @@ def a_volume(mb=10, volume_id="v1", **fields):
     return {**disk, "disk": {"persistence": {"id": volume_id}, "volume": where}, **fields}
 
 
-async def test_volumes_come_and_go_by_forms(master):
+async def test_volume_forms_create_and_destroy_volumes(master):
     agent = master.world.agent(resources="cpus:4;mem:4096;disk:100")
     disk = {"slaveId": agent.id, "resources": json.dumps([mine(30, name="disk")])}
     assert await change(master, "/reserve", **disk) == (202, "")
@@ -186,7 +186,7 @@ async def test_volumes_come_and_go_by_forms(master):
         ({"slaveId": "nobody", "volumes": json.dumps([a_volume()])}, "agent 'nobody'"),
     ],
 )
-async def test_a_form_without_volumes_is_a_bad_request(master, path, form, why):
+async def test_invalid_volume_form_is_a_bad_request(master, path, form, why):
     agent = master.world.agent(resources="cpus:4;mem:4096;disk:100")
     fields = {name: value.replace("{agent}", agent.id) for name, value in form.items()}
     status, answer = await change(master, path, **fields)
@@ -205,12 +205,12 @@ async def test_a_form_without_volumes_is_a_bad_request(master, path, form, why):
         ("GET", "/machine/down", "POST"),
     ],
 )
-async def test_other_methods_are_refused(master, method, path, allowed):
+async def test_unsupported_methods_get_405_with_an_allow_header(master, method, path, allowed):
     head, _ = await master.ask(path, method=method)
     assert (head.status, head.headers["allow"]) == (405, allowed)
 
 
-async def test_who_does_not_lead_sends_everybody_on(master):
+async def test_non_leader_redirects_to_the_leader(master):
     master.leading.operator = None
     master.elsewhere()
     for path in ("/weights", "/quota", "/teardown", "/maintenance/status", "/machine/up"):

@@ -1,4 +1,4 @@
-"""The older endpoints: what may be asked, what is not sent twice, and who answers."""
+"""The v0 endpoints: query parameters, conditional requests and leader redirects."""
 
 import gzip
 import json
@@ -19,7 +19,7 @@ async def master():
         yield made
 
 
-async def test_each_has_its_members_by_all_its_names(master):
+async def test_each_endpoint_returns_its_fields_under_all_path_aliases(master):
     world = master.world
     world.agent("host1", "cpus:4;mem:4096;ports:[31000-31009]", rack="r1")
     framework = world.framework("it")
@@ -48,7 +48,7 @@ async def test_each_has_its_members_by_all_its_names(master):
     assert (task["id"], task["executor_id"]) == ("t1", "")
 
 
-async def test_any_method_will_do_as_in_mesos(master):
+async def test_state_endpoint_accepts_any_method_as_in_mesos(master):
     for method in ("POST", "OPTIONS"):
         head, body = await master.ask("/state", method=method)
         assert head.status == 200
@@ -62,7 +62,7 @@ async def task_ids(master, query):
     return [task["id"] for task in (await master.page(f"/tasks?{query}"))["tasks"]]
 
 
-async def test_tasks_are_paged_and_what_is_no_number_counts_as_absent(master):
+async def test_tasks_are_paged_and_invalid_limit_or_offset_is_ignored(master):
     world = master.world
     agent = world.agent(resources="cpus:4;mem:4096")
     framework = world.framework()
@@ -84,7 +84,7 @@ async def test_tasks_are_paged_and_what_is_no_number_counts_as_absent(master):
     assert await task_ids(master, "framework_id=nobody") == []
 
 
-async def test_one_agent_or_framework_is_found_by_its_id(master):
+async def test_slaves_and_frameworks_can_be_filtered_by_id(master):
     world = master.world
     agents = [world.agent() for _ in range(2)]
     frameworks = [world.framework(name) for name in ("a", "b")]
@@ -95,7 +95,7 @@ async def test_one_agent_or_framework_is_found_by_its_id(master):
     assert [each["name"] for each in found["frameworks"]] == ["a"]
 
 
-async def test_a_callback_is_handed_the_page(master):
+async def test_jsonp_parameter_wraps_the_response_in_a_callback(master):
     head, body = await master.ask("/flags?jsonp=a.b_$1[0]")
     assert (head.status, head.headers["content-type"]) == (200, "text/javascript")
     assert body == b'a.b_$1[0]({"flags":{"port":"5050"}})'
@@ -104,7 +104,7 @@ async def test_a_callback_is_handed_the_page(master):
 
 
 @pytest.mark.parametrize("name", ["a%3Cscript%3E", "alert(1)//", "x" * 300, "a%20b", "%C3%A9"])
-async def test_what_is_no_callback_is_not_sent_back_as_a_script(master, name):
+async def test_invalid_jsonp_callback_is_rejected_as_plain_text(master, name):
     head, _ = await master.ask(f"/state?jsonp={name}")
     assert (head.status, head.headers["content-type"][:10]) == (400, "text/plain")
 
@@ -112,18 +112,18 @@ async def test_what_is_no_callback_is_not_sent_back_as_a_script(master, name):
 @pytest.mark.parametrize(
     ("given", "status"), [("5secs", 200), ("0.5mins", 200), ("abc", 400), ("", 400), ("5", 400)]
 )
-async def test_the_timeout_of_metrics_must_be_one(master, given, status):
+async def test_metrics_timeout_must_be_a_valid_duration(master, given, status):
     head, _ = await master.ask(f"/metrics/snapshot?timeout={given}")
     assert head.status == status
 
 
-async def test_the_machine_has_numbers_of_its_own(master):
+async def test_system_stats_report_cpus_load_and_memory(master):
     found = await master.page("/system/stats.json")
     assert found["cpus_total"] >= 1.0
     assert set(found) >= {"avg_load_1min", "mem_total_bytes", "mem_free_bytes"}
 
 
-async def test_prometheus_has_our_own_numbers(master):
+async def test_metrics_endpoint_serves_prometheus_text(master):
     head, body = await master.ask("/metrics")
     assert (head.status, body) == (200, b"metrics 1\n")
     assert head.headers["content-type"].startswith("text/plain; version=")
@@ -132,7 +132,7 @@ async def test_prometheus_has_our_own_numbers(master):
 # ---- What is not sent twice --------------------------------------------------------------
 
 
-async def test_a_page_that_the_client_has_is_not_sent(master):
+async def test_matching_etag_gets_304(master):
     head, body = await master.ask("/flags")
     etag = head.headers["etag"]
     for given in (etag, f"W/{etag}", f'"x", {etag}', "*"):
@@ -142,7 +142,7 @@ async def test_a_page_that_the_client_has_is_not_sent(master):
     assert (head.status, again) == (200, body)
 
 
-async def test_pages_are_packed_for_who_takes_that(master):
+async def test_large_responses_are_gzipped_when_accepted(master):
     for number in range(5):
         master.world.agent(f"host{number}")
     plain_head, plain = await master.ask("/slaves")
@@ -156,7 +156,7 @@ async def test_pages_are_packed_for_who_takes_that(master):
     headers["If-None-Match"] = head.headers["etag"]
     again = await master.head("/slaves", headers)
     assert (again.status, again.headers["etag"]) == (304, headers["If-None-Match"])
-    # What is small is sent as it is.
+    # Small responses are not compressed.
     head, _ = await master.ask("/flags", headers={"Accept-Encoding": "gzip"})
     assert "content-encoding" not in head.headers
 
@@ -164,7 +164,7 @@ async def test_pages_are_packed_for_who_takes_that(master):
 # ---- Who answers -------------------------------------------------------------------------
 
 
-async def test_who_does_not_lead_answers_for_itself_only(master):
+async def test_non_leader_redirects_cluster_endpoints_and_serves_local_ones(master):
     master.leading.operator = None
     for name in LED:
         head, _ = await master.ask(f"/{name}")
@@ -179,7 +179,7 @@ async def test_who_does_not_lead_answers_for_itself_only(master):
     assert numbers["master/elected"] == 0.0
 
 
-async def test_a_new_leadership_has_pages_of_its_own(master):
+async def test_cached_pages_are_not_shared_across_leader_terms(master):
     master.world.agent("host1")
     first = await master.page("/slaves")
     assert len(first["slaves"]) == 1
@@ -191,7 +191,7 @@ async def test_a_new_leadership_has_pages_of_its_own(master):
         assert len((await master.page("/slaves"))["slaves"]) == 1
 
 
-async def test_paths_that_are_not_there(master):
+async def test_unknown_paths_get_404_with_a_message(master):
     for path in ("/state.json", "/master/state.json", "/slave(1)/state", "/metrics/x", "/nothing"):
         head, body = await master.ask(path)
         assert (head.status, bool(body)) == (404, True)

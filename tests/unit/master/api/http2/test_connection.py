@@ -1,4 +1,4 @@
-"""The lean front's HTTP/2, byte by byte."""
+"""The built-in HTTP/2 server's connection, at the byte level."""
 
 import asyncio
 import gzip
@@ -36,7 +36,7 @@ async def peer():
     return found
 
 
-async def test_frames_may_be_cut_anywhere():
+async def test_frames_split_at_any_byte_are_reassembled():
     peer = Peer()
     payload = beginning() + headers(1) + data(1, message(b"one") + message(b"")[:3])
     payload += data(1, message(b"")[3:] + message(b"three"), frames.END_STREAM)
@@ -47,7 +47,7 @@ async def test_frames_may_be_cut_anywhere():
     assert peer.receivers[1].callbacks == ["half closed"]
 
 
-async def test_padding_priorities_and_continuations_are_understood(peer):
+async def test_padding_priority_and_continuation_frames_are_parsed(peer):
     block = request_headers("host:1", METHOD)
     first = bytes([2]) + bytes(5) + block[:4] + bytes(2)
     flags = frames.PADDED | frames.PRIORITIZED
@@ -57,7 +57,7 @@ async def test_padding_priorities_and_continuations_are_understood(peer):
     assert peer.receivers[1].messages == [b"x"]
 
 
-async def test_an_answer_begins_with_headers_and_ends_with_a_status(peer):
+async def test_response_starts_with_headers_and_ends_with_a_status_trailer(peer):
     stream = peer.open().stream
     stream.send(b"answer")
     stream.finish(frames.trailer(5, "not 100 %"))
@@ -67,12 +67,12 @@ async def test_an_answer_begins_with_headers_and_ends_with_a_status(peer):
     assert last[:3] == (frames.HEADERS, frames.END_HEADERS | frames.END_STREAM, 1)
     assert b"grpc-status\x015" in last[3]
     assert b"not 100 %25" in last[3]
-    # The peer has not ended its side: it need not say more.
+    # The peer has not closed its side, so it is told to stop sending.
     assert stop == (frames.RST_STREAM, 0, 1, bytes(4))
     assert not peer.connection.streams
 
 
-async def test_nothing_is_sent_beyond_the_windows(peer):
+async def test_sending_respects_the_stream_and_connection_windows(peer):
     stream = peer.open().stream
     body = bytes(100_000)
     stream.send(body)
@@ -82,7 +82,7 @@ async def test_nothing_is_sent_beyond_the_windows(peer):
     assert max(len(f[3]) for f in sent) <= frames.FRAME_BYTES
     assert not stream.ready
     peer.send_bytes(frame(frames.WINDOW_UPDATE, 0, 1, struct.pack(">I", 1_000_000)))
-    assert peer.take_frames() == []  # the connection's is still closed
+    assert peer.take_frames() == []  # the connection window is closed
     peer.send_bytes(frame(frames.WINDOW_UPDATE, 0, 0, struct.pack(">I", 1_000_000)))
     rest = peer.take_frames()
     whole = b"".join(f[3] for f in [*sent, *rest] if f[0] == frames.DATA)
@@ -90,7 +90,7 @@ async def test_nothing_is_sent_beyond_the_windows(peer):
     assert [f[0] for f in rest[-2:]] == [frames.HEADERS, frames.RST_STREAM]
 
 
-async def test_who_waits_for_a_window_is_told(peer):
+async def test_blocked_stream_is_notified_when_it_becomes_writable(peer):
     receiver = peer.open()
     peer.send_bytes(
         frame(frames.SETTINGS, 0, 0, struct.pack(">HI", frames.INITIAL_WINDOW, 0)),
@@ -106,7 +106,7 @@ async def test_who_waits_for_a_window_is_told(peer):
     assert receiver.callbacks == ["writable", "writable"]
 
 
-async def test_the_peer_may_send_as_much_again_as_was_taken(peer):
+async def test_stream_window_is_replenished_only_when_messages_are_consumed(peer):
     receiver = peer.open()
     receiver.takes = False
     size = STREAM_WINDOW // 2
@@ -120,7 +120,7 @@ async def test_the_peer_may_send_as_much_again_as_was_taken(peer):
     assert int.from_bytes(window[3], "big") >= size
 
 
-async def test_the_connections_window_is_opened_for_what_was_read(peer):
+async def test_connection_window_is_replenished_for_data_read(peer):
     receiver = peer.open()
     part = data(1, message(bytes(16_000)))
     count = CONNECTION_WINDOW // 2 // 16_005 + 1
@@ -131,7 +131,7 @@ async def test_the_connections_window_is_opened_for_what_was_read(peer):
     assert len(opened) == 1
 
 
-async def test_a_message_larger_than_the_window_comes_whole(peer):
+async def test_message_larger_than_the_window_is_received_whole(peer):
     receiver = peer.open()
     whole = message(bytes(3 * STREAM_WINDOW))
     sent = 0
@@ -147,8 +147,8 @@ async def test_a_message_larger_than_the_window_comes_whole(peer):
     assert receiver.messages == [whole[5:]]
 
 
-async def test_a_message_in_many_frames_opens_the_window_no_more_than_it_has_taken(peer):
-    """Or the window would grow with each, beyond all bounds in the end."""
+async def test_window_updates_never_exceed_the_bytes_received(peer):
+    """Guard against the window growing without bound with each multi-frame message."""
     receiver = peer.open()
     whole = message(bytes(STREAM_WINDOW)) + message(b"small")
     sent, opened = 0, 0
@@ -167,7 +167,7 @@ async def test_a_message_in_many_frames_opens_the_window_no_more_than_it_has_tak
     assert sent - opened < STREAM_WINDOW // 2
 
 
-async def test_messages_that_are_not_taken_yet_hold_the_peer_back_whatever_their_size(peer):
+async def test_unconsumed_large_messages_apply_backpressure(peer):
     receiver = peer.open()
     receiver.takes = False
     whole, sent, allowed = message(bytes(2 * STREAM_WINDOW)) * 3, 0, STREAM_WINDOW
@@ -184,11 +184,11 @@ async def test_messages_that_are_not_taken_yet_hold_the_peer_back_whatever_their
         for kind, _, number, payload in peer.take_frames():
             if kind == frames.WINDOW_UPDATE and number == 1:
                 allowed += int.from_bytes(payload, "big")
-        # No more than one beyond those that were taken is ever asked for in full.
+        # At most one message beyond the consumed ones is ever let in completely.
         assert len(receiver.messages) <= taken + 1
 
 
-async def test_what_comes_while_the_end_waits_for_the_window_is_dropped(peer):
+async def test_data_arriving_on_a_failed_stream_is_dropped_while_trailers_wait(peer):
     receiver = peer.open()
     receiver.stream.send(bytes(100_000))
     peer.send_bytes(data(1, struct.pack(">BI", 0, rpc.MAX_MESSAGE_BYTES + 1)))
@@ -201,7 +201,7 @@ async def test_what_comes_while_the_end_waits_for_the_window_is_dropped(peer):
     assert receiver.messages == []
 
 
-async def test_who_asks_on_and_reads_no_answer_is_cut_off(peer, monkeypatch):
+async def test_client_that_pings_without_reading_is_disconnected(peer, monkeypatch):
     monkeypatch.setattr("master.api.http2.limits.MAX_UNREAD", 10)
     ping = frame(frames.PING, 0, 0, bytes(8))
     peer.send_bytes(ping * 20)
@@ -217,7 +217,7 @@ async def test_who_asks_on_and_reads_no_answer_is_cut_off(peer, monkeypatch):
     assert peer.transport.closed
 
 
-async def test_who_opens_a_stream_after_our_farewell_may_ask_another(peer):
+async def test_stream_opened_after_goaway_is_refused(peer):
     first = peer.open(1)
     peer.connection.go_away()
     peer.send_bytes(headers(3), data(1, message(b"x")))
@@ -235,7 +235,7 @@ async def test_who_opens_a_stream_after_our_farewell_may_ask_another(peer):
     ],
     ids=["compressed without an encoding", "too large"],
 )
-async def test_a_message_that_is_not_taken_ends_its_call(peer, payload, code):
+async def test_oversized_or_wrongly_compressed_message_fails_its_call(peer, payload, code):
     receiver = peer.open()
     peer.send_bytes(data(1, payload))
     assert receiver.callbacks == ["gone"]
@@ -312,7 +312,7 @@ async def test_window_credit_counts_compressed_bytes(peer, held):
     assert granted + receiver.stream._credit == sent
 
 
-async def test_decompressed_data_that_is_held_back_is_bounded(peer, monkeypatch):
+async def test_unconsumed_decompressed_data_is_bounded(peer, monkeypatch):
     monkeypatch.setattr(rpc, "MAX_MESSAGE_BYTES", 1000)
     receiver = open_compressed(peer, "gzip")
     receiver.takes = False
@@ -334,7 +334,7 @@ async def test_a_smaller_header_table_is_acknowledged_in_the_next_block_only(pee
     assert blocks == [update + frames.RESPONSE_HEADERS, frames.RESPONSE_HEADERS]
 
 
-async def test_a_reset_ends_one_stream_and_no_other(peer):
+async def test_rst_stream_closes_only_that_stream(peer):
     first, second = peer.open(1), peer.open(3)
     peer.send_bytes(frame(frames.RST_STREAM, 0, 1, bytes(4)), data(1, message(b"late")))
     peer.send_bytes(data(3, message(b"x")))
@@ -344,14 +344,14 @@ async def test_a_reset_ends_one_stream_and_no_other(peer):
     assert peer.take_frames() == []
 
 
-async def test_all_streams_are_told_of_the_connections_end(peer):
+async def test_connection_loss_notifies_all_streams(peer):
     receivers = [peer.open(1), peer.open(3)]
     peer.connection.connection_lost(None)
     assert [r.callbacks for r in receivers] == [["gone"], ["gone"]]
     assert peer.lost_connections == [peer.connection]
 
 
-async def test_pings_and_settings_are_answered(peer):
+async def test_pings_and_settings_are_acknowledged(peer):
     peer.send_bytes(frame(frames.PING, 0, 0, b"12345678"), frame(frames.SETTINGS, 0, 0, b""))
     assert peer.take_frames() == [
         (frames.PING, frames.ACK, 0, b"12345678"),
@@ -477,7 +477,7 @@ BROKEN = {
 
 
 @pytest.mark.parametrize("name", list(BROKEN))
-async def test_what_is_no_http2_ends_the_connection_and_nothing_else(name):
+async def test_protocol_violation_closes_the_connection_with_goaway(name):
     data, code = BROKEN[name]
     peer = Peer()
     peer.send_bytes((beginning() if code is not None else b"") + data)
@@ -487,7 +487,7 @@ async def test_what_is_no_http2_ends_the_connection_and_nothing_else(name):
     assert peer.transport.closed
 
 
-async def test_what_is_too_much_for_one_round_waits_unread(monkeypatch):
+async def test_input_beyond_the_time_budget_is_deferred_and_pauses_reading(monkeypatch):
     loop, now = asyncio.get_running_loop(), [100.0]
     monkeypatch.setattr(loop, "time", lambda: now[0])
     peer = Peer(budget_s=0.02)

@@ -1,4 +1,4 @@
-"""Who has something to write does so at the end of the round."""
+"""Batched flushing of streams and connections at the end of each round."""
 
 import asyncio
 
@@ -8,7 +8,7 @@ from master.api.http2.flusher import Flusher
 
 
 class Part:
-    """A stream or a connection; `bad`: what goes wrong with it."""
+    """A fake stream or connection; `bad` lists the operations that raise."""
 
     def __init__(self, *bad):
         self.bad = bad
@@ -30,7 +30,7 @@ class Part:
 
 @pytest.mark.parametrize("bad", [["flush"], ["flush", "end"]])
 @pytest.mark.parametrize("kind", ["add", "add_connection"])
-async def test_one_that_fails_is_ended_and_the_others_are_written_to_now_and_later(kind, bad):
+async def test_failing_flush_aborts_only_that_stream_or_connection(kind, bad):
     flusher = Flusher()
     failing, good = Part(*bad), Part()
     getattr(flusher, kind)(failing)

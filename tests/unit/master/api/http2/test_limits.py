@@ -70,7 +70,7 @@ CONTROL = {
 @pytest.mark.parametrize("name", CONTROL)
 async def test_control_frames_are_limited_to_a_burst_and_a_rate(peer, name):
     peer.send_bytes(headers(1), headers(3), reset(3))
-    # The first SETTINGS and the reset have used two.
+    # The first SETTINGS frame and the reset have used two tokens.
     peer.send_bytes(CONTROL[name] * (BURST + 2 * limits.CONTROL_PER_MESSAGE - 2))
     for _ in range(3):
         peer.now_s += 1
@@ -159,7 +159,7 @@ async def test_a_large_message_may_be_read_in_small_steps_but_not_bytewise(peer,
     assert complaint(peer) == reason
 
 
-async def test_frames_that_affect_many_streams_cost_more(peer):
+async def test_frames_that_affect_many_streams_use_more_of_the_rate_limit(peer):
     peer.send_bytes(*(headers(next(peer.numbers)) for _ in range(1000)))
     peer.connection.control_budget.tokens = 110
     peer.send_bytes(*(setting(frames.INITIAL_WINDOW, n) for n in range(10)))
@@ -168,7 +168,7 @@ async def test_frames_that_affect_many_streams_cost_more(peer):
     assert complaint(peer) == "too many control frames"
 
 
-async def test_large_header_blocks_that_open_no_stream_cost_more(peer):
+async def test_large_header_blocks_that_open_no_stream_use_more_of_the_rate_limit(peer):
     peer.send_bytes(
         headers(1), reset(1), headers(1, block=frames.header(b"a", bytes(16 * 2 * BURST)))
     )

@@ -1,4 +1,4 @@
-"""The lean front with gRPC's own clients."""
+"""The built-in HTTP/2 server, with grpcio clients."""
 
 import asyncio
 import contextlib
@@ -52,8 +52,9 @@ async def master():
 
 
 class Client:
-    """The channel of a test.  pytest keeps a fixture's value until after the look for
-    leaks, and with a channel all that gRPC has open."""
+    """A test's channel. pytest keeps a fixture's value until after the leak check, and a channel
+    keeps all of gRPC's descriptors open.
+    """
 
     def __init__(self, port):
         self.channel = rpc.open_channel(f"127.0.0.1:{port}")
@@ -102,7 +103,7 @@ async def register(channel, **more):
     return call
 
 
-async def test_streams_and_plain_calls_share_a_connection(client):
+async def test_streaming_and_unary_calls_share_a_connection(client):
     agent = await register(client.channel)
     framework = scheduler_pb2_grpc.SchedulerServiceStub(client.channel).Subscribe()
     await framework.write(subscription())
@@ -118,7 +119,7 @@ async def test_streams_and_plain_calls_share_a_connection(client):
     framework.cancel()
 
 
-async def test_a_message_of_megabytes_passes_both_ways(client):
+async def test_large_message_is_relayed_from_scheduler_to_agent(client):
     agent = await register(client.channel)
     framework = scheduler_pb2_grpc.SchedulerServiceStub(client.channel).Subscribe()
     await framework.write(subscription())
@@ -166,7 +167,7 @@ async def test_batched_events_keep_their_order_under_flow_control(client, monkey
     framework.cancel()
 
 
-async def test_an_error_is_the_one_that_was_raised(client):
+async def test_service_error_reaches_the_client_with_its_type_and_message(client):
     stub = operator_pb2_grpc.OperatorServiceStub(client.channel)
     weights = op.Call.UpdateWeights(weight_infos=[pb.WeightInfo(role="ä b%", weight=1.0)])
     call = op.Call(type=op.Call.UPDATE_WEIGHTS, update_weights=weights)
@@ -177,14 +178,14 @@ async def test_an_error_is_the_one_that_was_raised(client):
     assert "ä b%" in str(error)
 
 
-async def test_a_method_that_is_not_there_is_said_to_be_missing(client):
+async def test_unknown_method_returns_unimplemented(client):
     call = client.channel.unary_unary("/mesos_py.v1.operator.OperatorService/Nothing")
     with pytest.raises(grpc.aio.AioRpcError) as caught:
         await call(b"")
     assert caught.value.code() is grpc.StatusCode.UNIMPLEMENTED
 
 
-async def test_a_stream_that_the_peer_ends_is_told_to_the_core(master, client):
+async def test_half_closed_agent_stream_disconnects_the_agent(master, client):
     agent = await register(client.channel)
     await agent.done_writing()
     assert await agent.read() is grpc.aio.EOF
@@ -193,7 +194,7 @@ async def test_a_stream_that_the_peer_ends_is_told_to_the_core(master, client):
     assert not known.connected
 
 
-async def test_what_is_no_message_ends_its_stream_only(client):
+async def test_unparsable_message_ends_only_its_own_stream(client):
     other = await register(client.channel)
     call = client.channel.stream_stream("/mesos_py.v1.agent.AgentService/Connect")()
     await call.write(b"\xff\xff")
@@ -204,7 +205,7 @@ async def test_what_is_no_message_ends_its_stream_only(client):
     other.cancel()
 
 
-async def test_a_peer_that_reads_too_slowly_is_cut_off(master, client):
+async def test_peer_that_reads_too_slowly_is_disconnected(master, client):
     agent = await register(client.channel)
     cluster = master._leadership.shell.core.cluster
     (known,) = cluster.agents.values()
@@ -219,7 +220,7 @@ async def test_a_peer_that_reads_too_slowly_is_cut_off(master, client):
     assert not known.connected
 
 
-async def test_who_comes_to_one_that_does_not_lead_is_sent_on(master, client):
+async def test_non_leader_redirects_streams_to_the_leader(master, client):
     leading = master._leader_state
     leading.end()
     leading.detected = parse_address("10.0.0.7:5050", "leader")
@@ -232,7 +233,7 @@ async def test_who_comes_to_one_that_does_not_lead_is_sent_on(master, client):
     assert error.leader == "10.0.0.7:5050"
 
 
-async def test_who_comes_a_little_too_early_is_waited_for(master, client):
+async def test_stream_opened_just_before_the_term_starts_is_held_and_then_served(master, client):
     leading = master._leader_state
     streams, operator = leading.streams, leading.operator
     leading.end()
@@ -246,7 +247,7 @@ async def test_who_comes_a_little_too_early_is_waited_for(master, client):
     call.cancel()
 
 
-async def test_while_it_is_not_certain_nothing_is_taken_and_nothing_lost(master, client):
+async def test_calls_are_held_while_the_lease_is_suspended_and_handled_on_resume(master, client):
     certainty = master._leadership.shell.lease
     certainty.suspend()
     call = agent_pb2_grpc.AgentServiceStub(client.channel).Connect()
@@ -260,9 +261,7 @@ async def test_while_it_is_not_certain_nothing_is_taken_and_nothing_lost(master,
     call.cancel()
 
 
-async def test_last_words_count_although_the_peer_has_ended_its_side_in_a_time_of_doubt(
-    master, client
-):
+async def test_final_call_on_a_half_closed_stream_is_handled_when_the_lease_resumes(master, client):
     call = scheduler_pb2_grpc.SchedulerServiceStub(client.channel).Subscribe()
     await call.write(subscription(failover_timeout=1000.0))
     first = await call.read()
@@ -282,7 +281,7 @@ async def test_last_words_count_although_the_peer_has_ended_its_side_in_a_time_o
     assert not shell.core.cluster.frameworks
 
 
-async def test_who_has_said_all_before_it_is_known_who_leads_is_heard_as_well(master, client):
+async def test_calls_on_a_stream_half_closed_before_the_term_are_still_handled(master, client):
     leading = master._leader_state
     streams, operator = leading.streams, leading.operator
     leading.end()
@@ -298,7 +297,7 @@ async def test_who_has_said_all_before_it_is_known_who_leads_is_heard_as_well(ma
     assert not known.connected
 
 
-async def test_at_the_end_peers_are_told_why(master, client):
+async def test_stopping_master_ends_streams_with_unavailable_and_a_reason(master, client):
     agent = await register(client.channel)
     await master.stop()
     with pytest.raises(grpc.aio.AioRpcError, match="the master is stopping") as caught:
@@ -306,7 +305,7 @@ async def test_at_the_end_peers_are_told_why(master, client):
     assert caught.value.code() is grpc.StatusCode.UNAVAILABLE
 
 
-async def test_a_port_that_is_taken_is_named(master):
+async def test_port_in_use_error_names_the_port(master):
     other = MasterDaemon(MasterFlags(front="lean", port=master.port, http_port=0))
     with pytest.raises(PortInUse, match=str(master.port)):
         await other.start()
@@ -361,7 +360,7 @@ async def raw_call(port, path, body=b"", **metadata):
         await writer.wait_closed()
 
 
-async def test_a_message_that_arrives_with_its_headers_before_the_term_is_kept(master):
+async def test_message_sent_with_its_headers_before_the_leader_term_is_kept(master):
     leading = master._leader_state
     streams, operator = leading.streams, leading.operator
     leading.end()

@@ -1,4 +1,4 @@
-"""The TLS layer of the built-in HTTP/2 server, driven by a client in memory."""
+"""The TLS layer of the built-in HTTP/2 server, driven by an in-memory client."""
 
 import asyncio
 import random
@@ -144,7 +144,7 @@ async def test_a_client_without_a_required_certificate_is_rejected(directory):
     assert (session.transport, session.received, session.wire.closed) == (None, b"", True)
 
 
-async def test_a_silent_client_is_disconnected(directory, monkeypatch):
+async def test_client_that_never_starts_the_handshake_is_disconnected(directory, monkeypatch):
     monkeypatch.setattr(tls, "HANDSHAKE_TIMEOUT_S", 0)
     session = Session(directory)
     async with asyncio.timeout(LIMIT_S):

@@ -40,14 +40,14 @@ def logins(guard):
     return Logins(guard)
 
 
-def test_the_example_of_rfc_2195():
+def test_cram_md5_accepts_the_rfc_2195_example():
     login = Authenticator(keys={"tim": "tanstaaftanstaaf"}).cram_md5(
         b"<1896.697170952@postoffice.reston.mci.net>", b"tim b913a602c7eda7a495b4e6e7334d3890"
     )
     assert login[:2] == ("tim", "cram-md5")
 
 
-def test_a_login_is_for_one_scheduler_at_one_address_and_expires(logins):
+def test_login_is_bound_to_one_scheduler_and_address_and_expires(logins):
     logins.verify(CLIENT, answer(logins), 0)
     assert logins.caller(SCHEDULER, TIMEOUT_S - 1).principal == "ann lee"
     for other, now_s in [(CLIENT, 0), (peer("scheduler", "10.0.0.3"), 0), (SCHEDULER, TIMEOUT_S)]:
@@ -56,7 +56,7 @@ def test_a_login_is_for_one_scheduler_at_one_address_and_expires(logins):
 
 
 @pytest.mark.parametrize(("name", "secret"), [("ann lee", "wrong"), ("nobody", ""), ("", "")])
-def test_wrong_credentials(logins, guard, name, secret):
+def test_wrong_credentials_are_rejected_and_counted(logins, guard, name, secret):
     with pytest.raises(Unauthenticated, match="invalid credentials"):
         logins.verify(CLIENT, answer(logins, name=name, secret=secret), 0)
     assert guard.failed_logins == 1
@@ -74,7 +74,7 @@ def test_a_challenge_allows_one_response_from_one_address(logins):
         logins.verify(CLIENT, response, 0)
 
 
-def test_steps_out_of_order(logins):
+def test_out_of_order_authentication_steps_are_rejected(logins):
     with pytest.raises(InvalidValue, match="no authentication in progress"):
         logins.challenge(CLIENT, "CRAM-MD5", 0)
     logins.begin(CLIENT, SCHEDULER.pid, 0)
@@ -84,7 +84,7 @@ def test_steps_out_of_order(logins):
         logins.verify(CLIENT, b"ann lee " + hmac.new(b"s3cret", b"", "md5").hexdigest().encode(), 0)
 
 
-def test_failures_block_an_address_for_a_while(logins):
+def test_repeated_login_failures_block_an_address_temporarily(logins):
     early = peer("authenticatee(2)")
     prepared = answer(logins, early)
     for _ in range(MAX_FAILURES):
@@ -107,7 +107,7 @@ def test_the_oldest_exchange_is_dropped_at_the_limit(logins, monkeypatch):
 
 
 @pytest.mark.parametrize("realm", Realm)
-def test_either_framework_flag_requires_a_login(realm):
+def test_either_framework_authentication_flag_requires_a_login(realm):
     required = Logins(Guard(None, [realm], SECRETS)).required
     assert required == (realm in (Realm.FRAMEWORKS, Realm.HTTP_FRAMEWORKS))
 
@@ -122,11 +122,11 @@ def test_credentials_are_ignored_unless_required():
     ("networks", "expected"),
     [((), "10.9.9.9"), (["10.1.0.0/16"], "10.9.9.9"), (["10.1.0.0/16", "10.0.0.2"], "10.0.0.2")],
 )
-def test_callback_address(networks, expected):
+def test_callback_uses_the_source_ip_unless_the_claimed_one_is_allowed(networks, expected):
     assert callback_address(CLIENT.pid, "10.9.9.9", parse_networks(networks)) == (expected, 4000)
 
 
 @pytest.mark.parametrize("text", ["host", "10.0.0.1/8", "::1"])
-def test_invalid_networks(text):
+def test_invalid_callback_networks_are_rejected(text):
     with pytest.raises(InvalidValue, match=f"--v0-callback-networks: '{text}'"):
         parse_networks([text])

@@ -34,7 +34,7 @@ def translate(event: Event):
     return EventTranslator(MASTER, lambda _: None, False, "f").translate(event)
 
 
-async def test_recorded_calls():
+async def test_recorded_driver_calls_are_translated_to_v1_calls():
     parsed = [translation.parse_call(body) for body in await recorded(CALL)]
     calls = {sched.Call.Type.Name(call.type): call for call, _ in parsed}
     assert " ".join(calls) == (
@@ -50,14 +50,14 @@ async def test_recorded_calls():
     assert calls["UPDATE_FRAMEWORK"].update_framework.suppressed_roles == ["b"]
 
 
-async def test_recorded_executor_message():
+async def test_recorded_executor_message_is_translated_to_a_message_call():
     (body,) = await recorded(INTERNAL + "FrameworkToExecutorMessage")
     call = translation.parse_executor_message(body)
     assert (call.framework_id.value, call.message.executor_id.value) == ("f", "echo")
     assert call.message.data == b"via pid"
 
 
-def test_subscribe_fields_are_renumbered():
+def test_v0_subscribe_fields_are_mapped_to_their_v1_numbers():
     given = v0.Call(type="SUBSCRIBE")
     given.subscribe.framework_info.name = "n"
     given.subscribe.suppressed_roles.append("web")
@@ -76,7 +76,7 @@ def test_subscribe_fields_are_renumbered():
         (sched.Call(type="WATCH_CELL").SerializeToString(), "type: 1000: is not a v0 call"),
     ],
 )
-def test_invalid_calls(body, error):
+def test_invalid_v0_calls_are_rejected(body, error):
     with pytest.raises(InvalidValue, match=error):
         translation.parse_call(body)
 
@@ -129,6 +129,6 @@ def test_required_fields_are_sent_even_if_zero(kind, seed):
     assert missing_fields(name, body) == []
 
 
-def test_the_check_finds_an_omitted_required_field():
+def test_missing_fields_helper_detects_an_omitted_required_field():
     event = Event(update={"status": {"task_id": {"value": "t"}, "state": "TASK_STARTING"}})
     assert missing_fields(EVENT, event.SerializeToString()) == ["mesos.TaskStatus:2"]

@@ -1,4 +1,4 @@
-"""The numbers of a master that may or may not lead."""
+"""Metrics of a master, leading or not."""
 
 from types import SimpleNamespace
 
@@ -15,7 +15,7 @@ def samples(numbers):
     return {sample.name: sample.value for family in families for sample in family.samples}
 
 
-def test_a_master_that_does_not_lead_tells_of_itself():
+def test_non_leader_exports_only_election_metrics():
     led = SimpleNamespace(elections=2, doubts=3, registrar=None, shell=None, epoch=0)
     assert samples(MasterMetrics(led)) == {
         "mesos_py_master_leading": 0,
@@ -28,7 +28,7 @@ def test_a_master_that_does_not_lead_tells_of_itself():
     assert reported["master/elections"] == 2
 
 
-def test_a_leader_tells_of_its_leadership_and_of_the_registry_as_well():
+def test_leader_also_exports_term_and_registry_metrics():
     certainty = SimpleNamespace(held=5)
     shell = SimpleNamespace(core=World().core, failures=1, lease=certainty)
     figures = SimpleNamespace(batches=4, operations=9, bytes=100, seconds=0.5, last_seconds=0.125)

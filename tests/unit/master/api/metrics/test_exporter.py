@@ -1,4 +1,4 @@
-"""The master's numbers for Prometheus."""
+"""The master's Prometheus metrics."""
 
 from prometheus_client.parser import text_string_to_metric_families
 
@@ -8,7 +8,7 @@ from mesos_py.telemetry.metrics import rendered
 from tests.kit.master.core import World
 
 
-def test_gauges_and_counters_with_states_and_reasons_as_labels():
+def test_cluster_gauges_and_labelled_counters_are_exported():
     world = World()
     world.agent()
     framework = world.framework()
@@ -30,7 +30,7 @@ def test_gauges_and_counters_with_states_and_reasons_as_labels():
     assert gauges(cluster, 0)["frameworks"] == 1
 
 
-def test_the_registry_has_numbers_of_its_own():
+def test_registry_write_statistics_are_exported():
     figures = RegistrarStats(batches=2, operations=5, bytes=70, seconds=0.5, last_seconds=0.125)
     text = rendered(registry_families(figures, 3)).decode()
     found = {

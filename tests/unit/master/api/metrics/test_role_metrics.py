@@ -1,4 +1,4 @@
-"""The numbers of roles and frameworks for Prometheus."""
+"""Prometheus metrics of roles and frameworks."""
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -29,7 +29,7 @@ def numbers(world):
     }
 
 
-def test_of_a_role_and_of_a_framework_shares_and_offers_are_told(world, allocator):
+def test_share_and_offer_metrics_are_exported_per_role_and_framework(world, allocator):
     world.agent(resources="cpus:1;mem:100")
     framework = world.framework("f", role="web")
     (offer,) = framework.offers()
@@ -52,7 +52,7 @@ def test_of_a_role_and_of_a_framework_shares_and_offers_are_told(world, allocato
     assert found["m_role_answer_seconds_total", "web"] == pytest.approx(0.5)
 
 
-def test_only_so_many_frameworks_are_told_one_by_one(world, allocator, monkeypatch):
+def test_per_framework_metrics_are_capped_at_max_frameworks(world, allocator, monkeypatch):
     monkeypatch.setattr(role_metrics, "MAX_FRAMEWORKS", 1)
     first, second = world.framework("f"), world.framework("g")
     allocator.fixed_standings = tuple(

@@ -1,4 +1,4 @@
-"""What the master asks of agents: in parallel, within a time, and who is missing."""
+"""The master's queries to agents: parallelism, timeouts and missing agents."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Container = Response.GetContainers.Container
 
 
 class Answers(AgentOperatorServiceServicer):
-    """An agent's server with these containers; `hangs` until it is cancelled."""
+    """A fake agent server with a list of containers. With `hangs`, it blocks until cancelled."""
 
     def __init__(self) -> None:
         self.containers: list[Container] = []
@@ -69,7 +69,7 @@ async def scene() -> AsyncIterator[Scene]:
     await made.channels.close()
     for each in made.servers:
         await each.server.stop(None)
-    # gRPC keeps a socket of its own as long as there is a server.
+    # gRPC keeps a socket open for as long as a server object exists.
     made.servers.clear()
     made.world.check()
 
@@ -88,7 +88,7 @@ def seen(answer: op.Response.GetUsage) -> dict[str, list[str]]:
     }
 
 
-async def test_all_agents_are_asked_and_their_answers_told_apart(scene):
+async def test_usage_queries_all_agents_and_groups_containers_by_agent(scene):
     first, _ = await scene.agent("a", container("c1"), container("c2"))
     await scene.agent("b")
     answer = await scene.usage()
@@ -99,7 +99,7 @@ async def test_all_agents_are_asked_and_their_answers_told_apart(scene):
 
 
 @pytest.mark.long
-async def test_one_that_hangs_one_that_is_gone_and_one_that_is_away_are_missing(scene):
+async def test_hung_stopped_and_disconnected_agents_are_listed_as_missing(scene):
     await scene.agent("good", container("c1"))
     _, hanging = await scene.agent("hangs")
     hanging.hangs = True
@@ -116,7 +116,7 @@ async def test_one_that_hangs_one_that_is_gone_and_one_that_is_away_are_missing(
     assert "is not connected" in reasons["away"]
 
 
-async def test_one_agent_or_one_framework(scene):
+async def test_usage_can_be_filtered_by_agent_or_framework(scene):
     framework = scene.world.framework()
     mine, other = container("mine", framework), container("other")
     first, _ = await scene.agent("a", mine, other)
@@ -125,21 +125,21 @@ async def test_one_agent_or_one_framework(scene):
     scene.world.settle()
     framework.start("t1")
     (task,) = scene.world.core.cluster.frameworks[framework.id].tasks.values()
-    # Only where it has something: the other agent is not even asked.
+    # Only agents with tasks of the framework are queried, so the other one may hang.
     idle.hangs = task.agent_id == first.id
     scene.servers[0].hangs = not idle.hangs
     answer = await scene.usage(framework_id=pb.FrameworkID(value=framework.id))
     assert seen(answer) == ({"a": ["mine"]} if idle.hangs else {"b": []})
 
 
-async def test_an_answer_has_room_for_so_many_containers(scene, monkeypatch):
+async def test_usage_response_is_capped_and_counts_omitted_containers(scene, monkeypatch):
     monkeypatch.setattr(asking, "MAX_CONTAINERS", 3)
     await scene.agent("a", *(container(f"c{n}") for n in range(5)))
     answer = await scene.usage()
     assert (len(seen(answer)["a"]), answer.left_out) == (3, 2)
 
 
-async def test_channels_of_agents_that_are_gone_are_closed(scene):
+async def test_prune_closes_channels_of_removed_agents(scene):
     agent, _ = await scene.agent("a")
     await scene.usage()
     cluster = scene.world.core.cluster
@@ -150,12 +150,12 @@ async def test_channels_of_agents_that_are_gone_are_closed(scene):
 
 
 @pytest.mark.parametrize("seconds", [0, -1, float("nan"), float("inf"), 31])
-async def test_a_time_that_cannot_be_is_named(scene, seconds):
+async def test_invalid_usage_timeout_is_rejected(scene, seconds):
     with pytest.raises(InvalidValue, match=r"^get_usage\.timeout_seconds: "):
         await scene.usage(timeout_seconds=seconds)
 
 
-async def test_an_agent_or_framework_that_is_not_there_is_named(scene):
+async def test_usage_of_an_unknown_agent_or_framework_raises_not_found(scene):
     with pytest.raises(NotFound, match="agent 'x'"):
         await scene.usage(agent_id=pb.AgentID(value="x"))
     with pytest.raises(NotFound, match="framework 'x'"):

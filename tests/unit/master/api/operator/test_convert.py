@@ -34,14 +34,14 @@ def shown_agent(agent):
     return convert.agent_message(c, c.agents[agent.id])
 
 
-def test_a_moment_is_wall_clock_time():
+def test_time_info_uses_the_wall_clock():
     assert convert.time_info(Now(5.0, 1.5)).nanoseconds == 1_500_000_000
 
 
 # ---- Tasks -----------------------------------------------------------------------------
 
 
-def test_a_task_with_everything(world):
+def test_task_message_has_all_fields_but_omits_status_data(world):
     agent, framework = world.agent(), world.framework()
     (offer,) = framework.offers()
     task = world.custom_task("t1", text="cpus:0.5;mem:32", own="")
@@ -65,7 +65,7 @@ def test_a_task_with_everything(world):
     assert not message.statuses[0].HasField("data")
 
 
-def test_a_task_that_never_started(world):
+def test_rejected_task_has_no_launch_time_executor_or_resources(world):
     world.agent()
     framework = world.framework()
     framework.start("t1", text="cpus:100")
@@ -79,7 +79,7 @@ def test_a_task_that_never_started(world):
     assert not message.resources
 
 
-def test_a_task_that_an_agent_brought_back_shows_its_resources_once(world):
+def test_task_from_agent_reregistration_lists_its_resources_once(world):
     agent = world.agent()
     info = pb.FrameworkInfo(name="f", user="u", id=pb.FrameworkID(value="old-1"))
     labels = pb.Labels(labels=[pb.Label(key="k")])
@@ -95,7 +95,7 @@ def test_a_task_that_an_agent_brought_back_shows_its_resources_once(world):
 # ---- Agents ----------------------------------------------------------------------------
 
 
-def test_an_agent_with_tasks_and_offers(world):
+def test_agent_message_reports_allocated_and_offered_resources(world):
     agent, framework = world.agent(), world.framework()
     framework.start("t1", "t2", text="cpus:1;mem:32")
     agent.report("t2", pb.TASK_FINISHED, framework)
@@ -113,7 +113,7 @@ def test_an_agent_with_tasks_and_offers(world):
     assert not message.HasField("reregistered_time")
 
 
-def test_an_agent_that_goes_and_comes_back(world):
+def test_agent_message_tracks_disconnect_unreachable_and_reregistration(world):
     agent = world.agent()
     agent.disconnect()
     assert (shown_agent(agent).state, shown_agent(agent).active) == ("disconnected", False)
@@ -132,7 +132,7 @@ def test_an_agent_that_goes_and_comes_back(world):
 # ---- Frameworks --------------------------------------------------------------------------
 
 
-def test_a_framework_with_tasks_executors_and_offers(world):
+def test_framework_message_reports_resources_offers_and_constraints(world):
     world.agent()
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="u", failover_timeout=60.0))
     only = sched.OfferConstraints(role_constraints={"*": hosts_only(["host1", "host2"])})
@@ -159,7 +159,7 @@ def test_a_framework_with_tasks_executors_and_offers(world):
     assert executor.agent_id == offer.agent_id
 
 
-def test_what_a_framework_has_is_said_for_each_role_and_of_all_its_agents_together(world):
+def test_framework_resources_are_summed_over_agents_per_role(world):
     for host in ("host1", "host2"):
         world.agent(host, "cpus:4;mem:100;ports:[1-9]")
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE])
@@ -177,7 +177,7 @@ def test_what_a_framework_has_is_said_for_each_role_and_of_all_its_agents_togeth
     assert text(agent.allocated_resources) == "cpus:1;ports:[1-2]"
 
 
-def test_what_runs_in_a_role_that_was_left_is_still_the_frameworks(world):
+def test_tasks_in_a_removed_role_still_count_as_allocated(world):
     world.agent()
     framework = world.framework(roles=["a"], capabilities=[MULTI_ROLE])
     framework.start("t1")
@@ -188,7 +188,7 @@ def test_what_runs_in_a_role_that_was_left_is_still_the_frameworks(world):
     assert text(shown_framework(framework).allocated_resources) == "cpus:1;mem:32"
 
 
-def test_a_framework_that_has_suppressed_and_ended(world):
+def test_framework_message_shows_suppressed_roles_and_teardown(world):
     framework = world.framework(roles=["b", "a"], capabilities=[MULTI_ROLE])
     framework.call(type=sched.Call.SUPPRESS)
     assert list(shown_framework(framework).suppressed_roles) == ["a", "b"]
@@ -202,7 +202,7 @@ def test_a_framework_that_has_suppressed_and_ended(world):
 # ---- Roles ---------------------------------------------------------------------------------
 
 
-def test_roles_with_a_framework_a_weight_or_a_share(world):
+def test_role_messages_list_roles_with_a_framework_weight_or_share(world):
     world.agent()
     framework = world.framework(role="web")
     framework.start("t1")
@@ -218,7 +218,7 @@ def test_roles_with_a_framework_a_weight_or_a_share(world):
     assert isinstance(web, pb.Role)
 
 
-def test_the_messages_are_those_of_the_operator_api(world):
+def test_converters_return_operator_api_message_types(world):
     agent, framework = world.agent(), world.framework()
     assert isinstance(shown_agent(agent), op.Response.GetAgents.Agent)
     assert isinstance(shown_framework(framework), op.Response.GetFrameworks.Framework)

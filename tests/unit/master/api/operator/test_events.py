@@ -1,4 +1,6 @@
-"""What subscribers are told: each change once, in order, and nothing while nobody listens."""
+"""Operator events: each change is published once and in order, and only while there are
+subscribers.
+"""
 
 import asyncio
 
@@ -13,7 +15,7 @@ Event = op.Event
 
 
 class Listener:
-    """A subscriber whose snapshot is there at once."""
+    """A subscriber whose snapshot is complete immediately."""
 
     def __init__(self, events, *, begun=True):
         self.cut = False
@@ -38,11 +40,11 @@ class Scene:
         return Listener(self.events, **kind)
 
     def watched(self):
-        """Whether the core tells anything."""
+        """Return whether the core publishes events."""
         return self.world.cluster.observer is self.events
 
     def received(self, listener):
-        """What it was told since it was asked last: the kinds, and the events."""
+        """Return the types and the events that the listener received since the last call."""
         self.events.flush()
         found = listener.take()
         return [Event.Type.Name(each.type) for each in found], found
@@ -56,7 +58,7 @@ async def scene():
     made.world.check()
 
 
-async def test_without_subscribers_nothing_is_told(scene):
+async def test_no_events_are_published_without_subscribers(scene):
     assert not scene.watched()
     listener = scene.listener()
     assert scene.watched()
@@ -67,7 +69,7 @@ async def test_without_subscribers_nothing_is_told(scene):
     assert scene.received(listener) == ([], [])
 
 
-async def test_of_a_task_that_was_not_launched_nothing_is_told(scene):
+async def test_rejected_task_publishes_no_event(scene):
     world = scene.world
     made = world.agent()
     framework = world.framework()
@@ -81,7 +83,7 @@ async def test_of_a_task_that_was_not_launched_nothing_is_told(scene):
     assert ended.ended_wall_s is not None
 
 
-async def test_a_task_from_its_launch_to_its_end(scene):
+async def test_task_launch_and_state_changes_publish_added_and_updated(scene):
     world = scene.world
     agent = world.agent()
     framework = world.framework()
@@ -96,21 +98,21 @@ async def test_a_task_from_its_launch_to_its_end(scene):
     assert kinds == ["TASK_UPDATED"]
     assert updated.task_updated.framework_id.value == framework.id
     assert updated.task_updated.state == updated.task_updated.status.state == pb.TASK_RUNNING
-    # The same again is no change of state.
+    # A repeated update is not a state change.
     agent.report("t1", pb.TASK_RUNNING, framework)
     assert scene.received(listener)[0] == []
     agent.report("t1", pb.TASK_FINISHED, framework)
     assert scene.received(listener)[0] == ["TASK_UPDATED"]
 
 
-async def test_agents_come_go_away_and_come_back(scene):
+async def test_agent_events_follow_registration_removal_and_reregistration(scene):
     world = scene.world
     listener = scene.listener()
     agent = world.agent("host1")
     kinds, [added] = scene.received(listener)
     assert kinds == ["AGENT_ADDED"]
     assert added.agent_added.agent.agent_info.hostname == "host1"
-    # A link that breaks is none of their news: the agent is registered still.
+    # A broken link publishes nothing: the agent is still registered.
     agent.disconnect()
     assert scene.received(listener)[0] == []
     world.advance(world.cluster.options.agent_timeout_s + 1)
@@ -123,7 +125,7 @@ async def test_agents_come_go_away_and_come_back(scene):
     assert scene.received(listener)[0] == ["AGENT_ADDED"]
 
 
-async def test_tasks_of_an_agent_that_is_lost_and_returns(scene):
+async def test_unreachable_agent_publishes_agent_removed_and_task_updated(scene):
     world = scene.world
     agent = world.agent()
     aware = [pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.PARTITION_AWARE)]
@@ -139,7 +141,7 @@ async def test_tasks_of_an_agent_that_is_lost_and_returns(scene):
     assert found[1].task_updated.state == pb.TASK_UNREACHABLE
 
 
-async def test_frameworks_subscribe_change_leave_and_end(scene):
+async def test_framework_lifecycle_publishes_added_updated_and_removed(scene):
     world = scene.world
     listener = scene.listener()
     framework = world.framework("it", failover_timeout=60.0)
@@ -157,7 +159,7 @@ async def test_frameworks_subscribe_change_leave_and_end(scene):
     assert removed.framework_removed.framework_info.id.value == framework.id
 
 
-async def test_what_was_there_before_is_not_told_as_new(scene):
+async def test_existing_agents_and_frameworks_are_not_published_as_added(scene):
     world = scene.world
     agent = world.agent()
     framework = world.framework()
@@ -167,7 +169,7 @@ async def test_what_was_there_before_is_not_told_as_new(scene):
     assert scene.received(listener)[0] == []
 
 
-async def test_what_happens_while_the_snapshot_is_made_waits_behind_it(scene):
+async def test_events_during_the_snapshot_are_delivered_after_it(scene):
     listener = scene.listener(begun=False)
     scene.world.agent()
     assert scene.received(listener)[0] == []
@@ -178,7 +180,7 @@ async def test_what_happens_while_the_snapshot_is_made_waits_behind_it(scene):
     assert scene.received(listener)[0] == ["AGENT_ADDED"]
 
 
-async def test_events_are_sent_when_the_step_is_over(scene):
+async def test_events_are_flushed_on_the_next_loop_iteration(scene):
     listener = scene.listener()
     scene.world.agent()
     assert listener.take() == []
@@ -186,7 +188,7 @@ async def test_events_are_sent_when_the_step_is_over(scene):
     assert len(listener.take()) == 1
 
 
-async def test_of_too_many_subscribers_the_oldest_goes(scene):
+async def test_oldest_subscriber_is_evicted_at_the_limit(scene):
     first = scene.listener()
     for _ in range(MAX_SUBSCRIBERS):
         last = scene.listener()
@@ -197,7 +199,7 @@ async def test_of_too_many_subscribers_the_oldest_goes(scene):
     assert scene.received(first)[0] == []
 
 
-async def test_who_reads_too_slowly_is_cut_off(scene):
+async def test_slow_subscriber_is_disconnected(scene):
     listener = scene.listener()
     listener.subscriber.queue.max_items = 2
     for _ in range(3):
@@ -206,14 +208,14 @@ async def test_who_reads_too_slowly_is_cut_off(scene):
     assert listener.cut
 
 
-async def test_an_event_that_cannot_be_made_does_not_keep_the_others(scene):
+async def test_failure_to_build_one_event_does_not_block_later_events(scene):
     listener = scene.listener()
     scene.events.framework_removed(None)
     scene.world.agent()
     assert scene.received(listener)[0] == ["AGENT_ADDED"]
 
 
-async def test_streams_end_with_the_leadership(scene):
+async def test_event_streams_close_when_the_leader_term_ends(scene):
     listener = scene.listener()
     scene.events.end()
     scene.events.end()

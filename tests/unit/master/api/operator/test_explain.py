@@ -1,4 +1,4 @@
-"""EXPLAIN as messages."""
+"""Response messages of the EXPLAIN call."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def explanation_of(framework) -> op.Response.Explain.Framework:
     return explain.explain_framework(world.cluster, record, world.clock.now())
 
 
-def test_where_a_framework_stands_is_told_with_its_role_before_it(world):
+def test_explain_lists_the_roles_share_and_then_the_frameworks(world):
     world.agent(resources="cpus:4;mem:100")
     framework = world.framework("f", role="web")
     framework.start("t", text="cpus:1;mem:10")
@@ -31,7 +31,7 @@ def test_where_a_framework_stands_is_told_with_its_role_before_it(world):
     assert [(each.name, each.scalar.value) for each in own.held] == [("cpus", 1), ("mem", 10)]
 
 
-def test_how_often_and_when_it_was_passed_over_is_told_by_reason(world):
+def test_explain_reports_skip_count_and_time_per_reason(world):
     framework = world.framework("f")
     only = sched.OfferConstraints(role_constraints={"*": hosts_only(["elsewhere"])})
     framework.subscribe(offer_constraints=only)
@@ -44,7 +44,7 @@ def test_how_often_and_when_it_was_passed_over_is_told_by_reason(world):
     assert refusal.last_time == pytest.approx(at, abs=0.1)
 
 
-def test_a_role_is_told_with_what_is_below_it(world):
+def test_role_explanation_includes_its_frameworks(world):
     framework = world.framework("f", role="web")
     world.settle()
     answer = explain.explain_role(world.cluster, "web", world.clock.now())

@@ -1,4 +1,4 @@
-"""Words of operators about agents: answered once they are stored, refused in words."""
+"""Operator requests about agents: answered once durable, or rejected with an error message."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ Call = op.Call
 
 
 class Scene:
-    """A master whose registry answers when the test says so, and one agent."""
+    """A master with one agent, whose registry confirms writes only when the test says so."""
 
     def __init__(self):
         self.world = World(Options(durable=True))
@@ -36,7 +36,7 @@ class Scene:
         return pb.AgentID(value=self.agent.id)
 
     async def ask(self, kind, **fields):
-        """The answer, given when the registry has everything."""
+        """Send a call, confirm all registry writes and return the response."""
         asked = asyncio.create_task(self.service.Execute(Call(type=kind, **fields), context()))
         await asyncio.sleep(0)
         self.world.stored()
@@ -57,7 +57,7 @@ async def scene():
 
 
 @pytest.mark.parametrize("seconds", [2**63 - 1, 315_576_000_000, 9_223_372_037, -(2**63)])
-async def test_a_grace_longer_than_can_be_written_is_refused_in_words(scene, seconds):
+async def test_out_of_range_drain_grace_period_is_an_invalid_argument(scene, seconds):
     drain = Call.DrainAgent(agent_id=scene.agent_id())
     drain.max_grace_period.seconds = seconds
     with pytest.raises(Aborted) as refused:
@@ -66,7 +66,7 @@ async def test_a_grace_longer_than_can_be_written_is_refused_in_words(scene, sec
     assert scene.world.cluster.agents[scene.agent.id].drain is None
 
 
-async def test_a_drain_is_answered_once_it_is_stored(scene):
+async def test_drain_call_returns_only_after_it_is_persisted(scene):
     drain = Call.DrainAgent(
         agent_id=scene.agent_id(), max_grace_period=Duration(seconds=2, nanos=5), mark_gone=True
     )
@@ -84,7 +84,7 @@ async def test_a_drain_is_answered_once_it_is_stored(scene):
     assert shown.drain_info.config == config
 
 
-async def test_deactivated_and_reactivated(scene):
+async def test_deactivate_and_reactivate_are_reflected_in_get_agents(scene):
     deactivate = Call.DeactivateAgent(agent_id=scene.agent_id())
     await scene.ask(Call.DEACTIVATE_AGENT, deactivate_agent=deactivate)
     shown = (await scene.shown())["web1"]
@@ -95,13 +95,13 @@ async def test_deactivated_and_reactivated(scene):
     assert (shown.active, shown.deactivated) == (True, False)
 
 
-async def test_an_agent_that_is_gone_is_still_shown(scene):
+async def test_agent_marked_gone_is_still_listed(scene):
     gone = Call.MarkAgentGone(agent_id=scene.agent_id())
     await scene.ask(Call.MARK_AGENT_GONE, mark_agent_gone=gone)
     assert (await scene.shown())["web1"].state == "gone"
 
 
-async def test_an_agent_that_is_expected_is_shown(scene):
+async def test_agent_expected_after_failover_is_listed_as_expected(scene):
     scene.world = scene.world.successor()
     scene.shell.core = scene.world.core
     shown = (await scene.shown())["web1"]
@@ -117,7 +117,7 @@ async def test_an_agent_that_is_expected_is_shown(scene):
         (Call.MARK_AGENT_GONE, "mark_agent_gone"),
     ],
 )
-async def test_an_agent_that_nobody_knows_is_named(scene, kind, field):
+async def test_maintenance_call_for_an_unknown_agent_returns_not_found(scene, kind, field):
     call = Call(type=kind)
     getattr(call, field).agent_id.value = "nobody"
     with pytest.raises(Aborted) as caught:
@@ -126,7 +126,7 @@ async def test_an_agent_that_nobody_knows_is_named(scene, kind, field):
     assert "agent 'nobody': unknown" in caught.value.details
 
 
-async def test_who_has_gone_meanwhile_does_not_disturb(scene):
+async def test_deactivation_completes_even_if_the_caller_cancels(scene):
     deactivate = Call.DeactivateAgent(agent_id=scene.agent_id())
     call = Call(type=Call.DEACTIVATE_AGENT, deactivate_agent=deactivate)
     asked = asyncio.create_task(scene.service.Execute(call, context()))

@@ -1,4 +1,4 @@
-"""UPDATE_ROLES and GET_ROLES: what goes in comes out, and what is refused says why."""
+"""UPDATE_ROLES and GET_ROLES: round trips and error messages."""
 
 import grpc
 import pytest
@@ -23,7 +23,7 @@ async def scene():
 
 
 def changes(*items, force=False):
-    """Of (role, fields, cpus that are its limit and guarantee, other fields of its policy)."""
+    """Build an UPDATE_ROLES call from (role, fields, policy) items."""
     made = Call.UpdateRoles(force=force)
     for role, fields, policy in items:
         made.changes.add(role=role, fields=fields, policy=policy)
@@ -43,7 +43,7 @@ async def shown(scene):
     return {role.name: role for role in (await scene.ask(Call.GET_ROLES)).get_roles.roles}
 
 
-async def test_a_role_that_has_nothing_but_what_agents_reserve_for_it_is_shown(scene):
+async def test_role_with_only_agent_reservations_is_listed(scene):
     made = scene.world.agent(resources="cpus:1;mem:100;ports(eng/web):[1-9]")
     roles = await shown(scene)
     assert list(roles) == ["eng", "eng/web"]
@@ -53,7 +53,7 @@ async def test_a_role_that_has_nothing_but_what_agents_reserve_for_it_is_shown(s
     assert await shown(scene) == {}
 
 
-async def test_what_is_said_of_roles_is_shown_with_what_they_hold(scene):
+async def test_get_roles_returns_policies_and_allocated_resources(scene):
     scene.world.agent()
     framework = scene.world.framework(roles=["eng/web"], capabilities=ANY_ROLE)
     framework.start("t1")
@@ -76,7 +76,7 @@ async def test_what_is_said_of_roles_is_shown_with_what_they_hold(scene):
     assert web.HasField("share")
 
 
-async def test_a_role_above_others_is_shown_though_nothing_is_said_of_it(scene):
+async def test_parent_roles_without_a_policy_are_listed(scene):
     scene.world.framework(roles=["a/b/c"], capabilities=ANY_ROLE)
     roles = await shown(scene)
     assert list(roles) == ["a", "a/b", "a/b/c"]
@@ -110,7 +110,7 @@ async def test_a_role_above_others_is_shown_though_nothing_is_said_of_it(scene):
         ),
     ],
 )
-async def test_what_is_refused_says_which_field_and_why(scene, code, items, details):
+async def test_rejected_update_names_the_field_and_changes_nothing(scene, code, items, details):
     scene.world.agent()
     refused = await scene.refused(
         Call.UPDATE_ROLES, **changes(("good", [], policy(limit=1)), *items)
@@ -119,13 +119,13 @@ async def test_what_is_refused_says_which_field_and_why(scene, code, items, deta
     assert scene.world.cluster.policies == {}
 
 
-async def test_by_force_more_is_guaranteed_than_there_is(scene):
+async def test_force_allows_a_guarantee_above_cluster_capacity(scene):
     wanted = changes(("web", ["guarantees"], policy(guarantee=4.5)), force=True)
     await scene.ask(Call.UPDATE_ROLES, **wanted)
     assert scene.world.cluster.policies == {"web": RolePolicy(guarantee={"cpus": 4500})}
 
 
-async def test_a_weight_by_its_own_call_is_part_of_the_policy(scene):
+async def test_update_weights_merges_into_the_role_policy(scene):
     await scene.ask(Call.UPDATE_ROLES, **changes(("web", [], policy(priority=7))))
     weights = Call.UpdateWeights(weight_infos=[pb.WeightInfo(role="web", weight=3)])
     await scene.ask(Call.UPDATE_WEIGHTS, update_weights=weights)

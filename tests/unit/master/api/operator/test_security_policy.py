@@ -134,7 +134,9 @@ def other_admin(acls):
         ("crl", lambda crl: crl + crl[:80], InvalidValue, "is not a PEM"),
     ],
 )
-async def test_a_bad_policy_is_refused(leader, part, change, error, text):
+async def test_invalid_or_lockout_policy_is_refused_and_not_stored(
+    leader, part, change, error, text
+):
     with pytest.raises(error, match=text):
         await leader.apply(**{part: change(leader.texts()[part])})
     assert (leader.keeper.status.version, leader.world.records) == (0, {})
@@ -176,7 +178,7 @@ async def test_an_old_copy_cannot_undo_a_revocation(leader, problem):
         await leader.apply(crl=old)
 
 
-async def test_a_diverged_copy_with_a_higher_list_number_cannot_undo_a_revocation(leader, tmp_path):
+async def test_diverged_crl_with_a_higher_number_cannot_undo_a_revocation(leader, tmp_path):
     other = Authority(shutil.copytree(leader.authority.directory, tmp_path / "copy", symlinks=True))
     leader.authority.revoke("ann")
     await leader.apply()

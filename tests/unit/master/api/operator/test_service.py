@@ -1,4 +1,4 @@
-"""What operators and the command line ask: each call once, and each way to ask wrongly."""
+"""The operator service: each call, and each kind of invalid request."""
 
 import math
 from typing import Any
@@ -31,7 +31,7 @@ class Aborted(Exception):
 
 
 class Context:
-    """A call's context, as far as errors go through it."""
+    """A fake gRPC context that supports only `abort`."""
 
     async def abort(self, code, details="", trailing_metadata=()):
         raise Aborted(code, details)
@@ -79,7 +79,7 @@ def named(framework=None, task=None):
 # ---- Reading ---------------------------------------------------------------------------
 
 
-# Calls that cannot be carried out without saying whom they are about.
+# Calls that need a target, such as an agent, a framework or a role.
 ABOUT_SOMEBODY = {
     Call.TEARDOWN,
     Call.KILL_TASK,
@@ -100,11 +100,11 @@ ABOUT_SOMEBODY = {
 }
 
 
-# Calls of Mesos that have names, so that they can be refused by name.
+# Mesos calls that are declared only so that they can be rejected by name.
 NOT_THERE = {
     Call.UNKNOWN,
     *(Call.LIST_FILES, Call.READ_FILE),
-    # A stream, and over HTTP only.
+    # A stream, available over HTTP only.
     Call.SUBSCRIBE,
 }
 
@@ -117,7 +117,7 @@ def test_every_call_has_a_handler():
 
 
 @pytest.mark.parametrize("kind", sorted(set(Call.Type.values()) - NOT_THERE))
-async def test_an_answer_says_what_it_answers(scene, kind):
+async def test_each_call_returns_its_response_type_or_the_expected_error(scene, kind):
     if kind in ABOUT_SOMEBODY:
         code, _ = await scene.refused(kind)
         assert code in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.INVALID_ARGUMENT)
@@ -136,13 +136,13 @@ async def test_an_answer_says_what_it_answers(scene, kind):
 
 
 @pytest.mark.parametrize("kind", [Call.UNKNOWN, 77, -1])
-async def test_a_call_that_nobody_knows_is_an_invalid_argument(scene, kind):
+async def test_unknown_call_type_is_an_invalid_argument(scene, kind):
     code, details = await scene.refused(kind)
     assert code == grpc.StatusCode.INVALID_ARGUMENT
     assert details == f"type: {kind}: is not supported by this master"
 
 
-async def test_health_flags_version_and_master(scene):
+async def test_health_flags_version_and_master_calls_describe_the_master(scene):
     assert (await scene.ask(Call.GET_HEALTH)).get_health.healthy
     (flag,) = (await scene.ask(Call.GET_FLAGS)).get_flags.flags
     assert (flag.name, flag.value) == ("port", "5050")
@@ -154,7 +154,7 @@ async def test_health_flags_version_and_master(scene):
     assert (master.epoch, master.leading) == (3, True)
 
 
-async def test_metrics_count_what_there_is_and_what_happened(scene):
+async def test_get_metrics_reports_cluster_gauges_and_counters(scene):
     scene.world.agent()
     framework = scene.world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -169,7 +169,7 @@ async def test_metrics_count_what_there_is_and_what_happened(scene):
     assert metrics["master/step_failures"] == 1
 
 
-async def test_the_state_is_all_of_it(scene):
+async def test_get_state_includes_agents_frameworks_tasks_and_executors(scene):
     agent = scene.world.agent()
     framework = scene.world.framework(failover_timeout=60.0)
     (offer,) = framework.offers()
@@ -187,7 +187,7 @@ async def test_the_state_is_all_of_it(scene):
     assert executor.executor_info.executor_id.value == "e1"
 
 
-async def test_tasks_live_unreachable_and_ended(scene):
+async def test_get_tasks_separates_live_unreachable_and_completed_tasks(scene):
     agent, other = scene.world.agent(), scene.world.agent()
     framework = scene.world.framework(failover_timeout=1e6)
     for offer in framework.offers():
@@ -204,14 +204,14 @@ async def test_tasks_live_unreachable_and_ended(scene):
     assert (len(tasks.tasks), len(tasks.unreachable_tasks)) == (0, 1)
 
 
-async def test_tasks_of_a_framework_that_nobody_knows(scene):
+async def test_get_tasks_for_an_unknown_framework_returns_not_found(scene):
     wanted = Call.GetTasks(framework_id=pb.FrameworkID(value="nobody"))
     code, details = await scene.refused(Call.GET_TASKS, get_tasks=wanted)
     assert code == grpc.StatusCode.NOT_FOUND
     assert "'nobody'" in details
 
 
-async def test_roles_and_weights(scene):
+async def test_updated_weights_appear_in_get_roles_and_get_weights(scene):
     scene.world.framework(role="web")
     weights = Call.UpdateWeights(
         weight_infos=[pb.WeightInfo(role="web", weight=2), pb.WeightInfo(role="db", weight=0.5)]
@@ -235,7 +235,7 @@ async def test_roles_and_weights(scene):
         pb.WeightInfo(weight=1),
     ],
 )
-async def test_one_wrong_weight_and_none_is_set(scene, wrong):
+async def test_one_invalid_weight_rejects_the_whole_update(scene, wrong):
     infos = [pb.WeightInfo(role="web", weight=2), wrong]
     weights = Call.UpdateWeights(weight_infos=infos)
     code, _ = await scene.refused(Call.UPDATE_WEIGHTS, update_weights=weights)
@@ -246,7 +246,7 @@ async def test_one_wrong_weight_and_none_is_set(scene, wrong):
 # ---- Changing ----------------------------------------------------------------------------
 
 
-async def test_a_teardown_ends_the_framework_once(scene):
+async def test_teardown_succeeds_once_and_then_returns_not_found(scene):
     framework = scene.world.framework()
     wanted = Call.Teardown(framework_id=framework.info.id)
     assert (await scene.ask(Call.TEARDOWN, teardown=wanted)).type == op.Response.DONE
@@ -262,7 +262,7 @@ def kill(framework=None, task="t1", grace_ns=None):
     return wanted
 
 
-async def test_a_kill_by_the_tasks_id_alone(scene):
+async def test_kill_task_works_without_a_framework_id_and_forwards_the_policy(scene):
     agent, framework = scene.world.agent(), scene.world.framework()
     framework.start("t1")
     agent.take()
@@ -275,7 +275,7 @@ async def test_a_kill_by_the_tasks_id_alone(scene):
     assert not event.kill_task.HasField("kill_policy")
 
 
-async def test_a_kill_of_a_task_on_an_unreachable_agent_waits_for_it(scene):
+async def test_kill_on_an_unreachable_agent_is_sent_when_it_reregisters(scene):
     agent, framework = scene.world.agent(), scene.world.framework(failover_timeout=1e6)
     framework.start("t1")
     agent.disconnect()
@@ -294,7 +294,7 @@ async def test_a_kill_of_a_task_on_an_unreachable_agent_waits_for_it(scene):
         ("t1", -1, grpc.StatusCode.INVALID_ARGUMENT),
     ],
 )
-async def test_a_kill_that_cannot_be(scene, task, grace_ns, code):
+async def test_invalid_kill_is_rejected_and_not_sent_to_the_agent(scene, task, grace_ns, code):
     agent, framework = scene.world.agent(), scene.world.framework()
     framework.start("t1")
     agent.take()
@@ -303,7 +303,7 @@ async def test_a_kill_that_cannot_be(scene, task, grace_ns, code):
     assert agent.take(agent_pb2.Event.KILL_TASK) == []
 
 
-async def test_a_kill_of_what_has_ended_is_a_conflict(scene):
+async def test_killing_a_terminal_task_is_a_conflict(scene):
     scene.world.agent()
     framework = scene.world.framework()
     framework.start("t1", text="cpus:100")
@@ -315,7 +315,7 @@ async def test_a_kill_of_what_has_ended_is_a_conflict(scene):
 # ---- Finding -------------------------------------------------------------------------------
 
 
-async def test_the_live_task_is_found_before_ended_ones_of_its_id(scene):
+async def test_find_task_prefers_the_live_task_over_completed_ones(scene):
     agent, framework = scene.world.agent(), scene.world.framework(failover_timeout=60.0)
     for _ in range(2):
         (offer,) = framework.offers()
@@ -327,7 +327,7 @@ async def test_the_live_task_is_found_before_ended_ones_of_its_id(scene):
     assert scene.service.find_task(framework.id, "t1").state == pb.TASK_FINISHED
 
 
-async def test_a_task_of_an_ended_framework_is_found(scene):
+async def test_find_task_finds_tasks_of_a_torn_down_framework(scene):
     scene.world.agent()
     framework = scene.world.framework()
     framework.start("t1")
@@ -336,7 +336,7 @@ async def test_a_task_of_an_ended_framework_is_found(scene):
     assert scene.service.find_task(framework.id, "t1").state == pb.TASK_KILLED
 
 
-async def test_one_id_in_two_frameworks_needs_a_name(scene):
+async def test_task_id_used_by_two_frameworks_requires_a_framework_id(scene):
     world = scene.world
     ends = []
     for name in ("first", "second"):
@@ -350,7 +350,7 @@ async def test_one_id_in_two_frameworks_needs_a_name(scene):
     assert scene.service.find_task(ends[0].id, "t1").framework_id == ends[0].id
 
 
-async def test_tasks_that_are_not_there(scene):
+async def test_find_task_rejects_empty_and_unknown_ids(scene):
     framework = scene.world.framework()
     with pytest.raises(InvalidValue, match="must not be empty"):
         scene.service.find_task("", "")
@@ -368,7 +368,7 @@ async def explained(scene, framework=None, task=None):
     return response.explain.frameworks
 
 
-async def test_every_framework_is_explained(scene):
+async def test_explain_without_a_target_covers_every_framework(scene):
     scene.world.agent()
     framework = scene.world.framework("one")
     scene.world.framework("two")
@@ -384,7 +384,7 @@ async def test_every_framework_is_explained(scene):
     assert one.HasField("last_offer_time") != two.HasField("last_offer_time")
 
 
-async def test_a_framework_that_has_ended_is_said_to_have(scene):
+async def test_explain_reports_that_a_framework_has_ended(scene):
     framework = scene.world.framework()
     framework.call(type=sched.Call.TEARDOWN)
     (entry,) = await explained(scene, framework)
@@ -392,7 +392,7 @@ async def test_a_framework_that_has_ended_is_said_to_have(scene):
     assert len(await explained(scene)) == 0
 
 
-async def test_a_task_that_runs_or_ran_is_explained(scene):
+async def test_explain_of_a_task_reports_its_state_and_host(scene):
     scene.world.agent("web1")
     framework = scene.world.framework()
     framework.start("t1")
@@ -402,7 +402,7 @@ async def test_a_task_that_runs_or_ran_is_explained(scene):
     assert entry.framework_id.value == framework.id
 
 
-async def test_a_need_that_waits_is_explained_by_its_name(scene):
+async def test_unmet_need_can_be_explained_by_its_name(scene):
     scene.world.agent(resources="cpus:2;mem:100")
     framework = scene.world.framework()
     need = pb.Request(name="big", resources=Resources.parse("cpus:100").to_proto())
@@ -414,7 +414,7 @@ async def test_a_need_that_waits_is_explained_by_its_name(scene):
 
 
 @pytest.mark.parametrize("known", [True, False])
-async def test_what_is_not_there_cannot_be_explained(scene, known):
+async def test_explain_of_an_unknown_task_or_framework_returns_not_found(scene, known):
     framework = scene.world.framework()
     wanted = Call.Explain(task_id=pb.TaskID(value="x"))
     if known:
@@ -429,7 +429,7 @@ async def test_what_is_not_there_cannot_be_explained(scene, known):
 # ---- When something is broken --------------------------------------------------------------------
 
 
-async def test_a_fault_of_ours_is_an_internal_error_and_the_master_stays_up(scene):
+async def test_handler_bug_returns_internal_and_the_master_keeps_serving(scene):
     agent = scene.world.agent()
     scene.world.cluster.agents[agent.id].total = None
     code, _ = await scene.refused(Call.GET_AGENTS)
@@ -449,7 +449,7 @@ async def chunks(scene, task, framework_id=""):
 
 
 class Relay(LogRelay):
-    """Stands for the way to the agent."""
+    """A fake log relay to the agent."""
 
     def __init__(self, found):
         self.found = found
@@ -461,7 +461,7 @@ class Relay(LogRelay):
             yield agent_pb2.LogChunk(data=data)
 
 
-async def test_a_log_comes_from_the_tasks_agent(scene):
+async def test_read_log_relays_chunks_from_the_tasks_agent(scene):
     scene.world.agent()
     framework = scene.world.framework()
     framework.start("t1")
@@ -471,7 +471,7 @@ async def test_a_log_comes_from_the_tasks_agent(scene):
     assert [chunk.data for chunk in await chunks(scene, "t1")] == [b"a", b"b"]
 
 
-async def test_a_log_of_nothing_or_of_an_agent_that_is_away(scene):
+async def test_read_log_fails_for_an_unknown_task_or_an_unavailable_agent(scene):
     with pytest.raises(Aborted) as caught:
         await chunks(scene, "nonsense")
     assert caught.value.code == grpc.StatusCode.NOT_FOUND

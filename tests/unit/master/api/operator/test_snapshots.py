@@ -1,4 +1,4 @@
-"""Long lists in slices: nobody waits for them, and each entry is there once."""
+"""Long listings built in time slices: they do not block the loop, and list each entry once."""
 
 import asyncio
 
@@ -26,7 +26,7 @@ def agents(world):
 
 @pytest.fixture
 def framework(world, agents):
-    """With a task on each agent."""
+    """Return a framework with a task on each agent."""
     found = world.framework()
     world.settle()
     for number, offer in enumerate(found.offers()):
@@ -35,11 +35,11 @@ def framework(world, agents):
 
 
 def snapshots(world):
-    """Each entry is a slice of its own."""
+    """Return snapshots that put each entry in its own time slice."""
     return Snapshots(lambda: world.cluster, slice_s=0.0)
 
 
-async def test_others_have_their_turn_between_entries(world, framework):
+async def test_snapshot_yields_to_the_event_loop_between_entries(world, framework):
     turns = 0
 
     async def other():
@@ -67,7 +67,9 @@ async def test_response_within_the_time_budget_does_not_yield(world, framework, 
     assert len(finished.value.value.get_tasks.tasks) == 4
 
 
-async def test_a_task_that_ends_meanwhile_is_there_once_as_it_is_then(world, agents, framework):
+async def test_task_finishing_during_a_snapshot_appears_once_with_its_new_state(
+    world, agents, framework
+):
     answer = snapshots(world).tasks()
     task = world.cluster.frameworks[framework.id].tasks["t3"]
     agents[task.agent_id].report("t3", pb.TASK_FINISHED, framework)
@@ -78,7 +80,7 @@ async def test_a_task_that_ends_meanwhile_is_there_once_as_it_is_then(world, age
     assert not found.completed_tasks
 
 
-async def test_an_agent_that_is_gone_meanwhile_is_left_out(world):
+async def test_agent_marked_gone_during_a_snapshot_is_omitted(world):
     agents = [world.agent() for _ in range(3)]
     answer = snapshots(world).agents()
     decommission.mark_gone(world.cluster, agents[1].id, lambda *_: None, world.clock.now())
@@ -86,13 +88,13 @@ async def test_an_agent_that_is_gone_meanwhile_is_left_out(world):
     assert there == [agents[0].id, agents[2].id]
 
 
-async def test_a_state_that_is_not_waited_for_leaves_nothing(world, framework, recwarn):
+async def test_abandoned_state_snapshot_leaves_no_unawaited_coroutines(world, framework, recwarn):
     answer = snapshots(world).state()
     answer.send(None)
     answer.close()
     assert not [each for each in recwarn if each.category is RuntimeWarning]
 
 
-async def test_tasks_of_a_framework_that_nobody_knows(world):
+async def test_task_snapshot_of_an_unknown_framework_raises_not_found(world):
     with pytest.raises(NotFound, match="framework"):
         snapshots(world).tasks("nobody")

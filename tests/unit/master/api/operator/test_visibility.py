@@ -53,7 +53,7 @@ def populate(world):
 
 
 @pytest.mark.parametrize("name", ["GET_STATE", "GET_ROLES", "GET_WEIGHTS", "EXPLAIN"])
-async def test_operator_listings_omit_what_is_hidden(service, name):
+async def test_operator_listings_omit_objects_hidden_by_acls(service, name):
     populate(service.world)
     call = Call(type=name)
     assert "hidden-" in str(await service.answer(call, service.world.caller("admin")))
@@ -66,7 +66,7 @@ async def test_operator_listings_omit_what_is_hidden(service, name):
 @pytest.mark.parametrize(
     "name", ["state", "state_summary", "slaves", "frameworks", "tasks", "roles"]
 )
-async def test_v0_pages_omit_what_is_hidden(service, name):
+async def test_v0_pages_omit_objects_hidden_by_acls(service, name):
     world = service.world
     populate(world)
     about = MasterSummary("1", "m", "h", "127.0.0.1", 1, 0, 0, flags={"hidden-flag": "x"})
@@ -82,7 +82,7 @@ async def test_v0_pages_omit_what_is_hidden(service, name):
     assert (b"shown-" in text) == (name not in ("slaves", "roles"))
 
 
-async def test_each_subscriber_gets_its_own_events(service):
+async def test_events_are_filtered_by_each_subscribers_permissions(service):
     subscribers = {}
     for principal in ("admin", "ann"):
         caller = service.world.caller(principal)
@@ -117,7 +117,7 @@ async def test_hidden_tasks_cannot_be_explained_or_killed(service):
         await service.answer(kill, ann)
 
 
-def test_agents_are_told_whose_output_a_caller_may_read(service):
+def test_readable_users_limits_log_access_to_the_callers_permissions(service):
     world = service.world
     framework = populate(world)
 

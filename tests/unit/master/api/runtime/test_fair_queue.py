@@ -1,4 +1,4 @@
-"""Fair turns, in a loop whose time moves only when a step takes some."""
+"""The fair queue, in a loop whose clock advances only when a step takes time."""
 
 import asyncio
 from typing import Any
@@ -10,7 +10,7 @@ from master.api.runtime.fair_queue import HURRY_S, LATE_S, FairQueue
 
 @pytest.fixture
 async def seconds(monkeypatch):
-    """The loop's clock: a list with one number, to be added to."""
+    """Return the loop's clock as a one-element list that tests advance."""
     now = [100.0]
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: now[0])
     return now
@@ -30,7 +30,7 @@ def step(seconds, taken, name, takes=0.004, result=True):
     return run
 
 
-async def test_what_fits_into_a_round_is_not_held_up(turns, seconds):
+async def test_steps_run_immediately_until_the_round_budget_is_spent(turns, seconds):
     assert turns.can_run_now()
     seconds[0] += 0.009
     assert turns.can_run_now()
@@ -38,7 +38,7 @@ async def test_what_fits_into_a_round_is_not_held_up(turns, seconds):
     assert not turns.can_run_now()
 
 
-async def test_each_round_has_a_budget_of_its_own(turns, seconds):
+async def test_budget_resets_on_each_loop_iteration(turns, seconds):
     for _ in range(3):
         assert turns.can_run_now()
         seconds[0] += 1.0
@@ -46,24 +46,24 @@ async def test_each_round_has_a_budget_of_its_own(turns, seconds):
         await asyncio.sleep(0)
 
 
-async def test_what_waits_is_taken_in_order_and_only_so_much_per_round(turns, seconds):
+async def test_queued_steps_run_in_order_within_each_rounds_budget(turns, seconds):
     taken: list[Any] = []
     assert turns.can_run_now()
     seconds[0] += 1.0
     waiting = [asyncio.ensure_future(turns.take(step(seconds, taken, n))) for n in range(7)]
-    await asyncio.sleep(0)  # they wait; the next round is to come
+    await asyncio.sleep(0)  # queued for the next round
     rounds = []
     while not all(each.done() for each in waiting):
         before = len(taken)
         await asyncio.sleep(0)
         rounds.append(len(taken) - before)
     assert taken == list(range(7))
-    # A step that began within the budget is carried out.
+    # A step that starts within the budget runs to completion.
     assert max(rounds) == 3
     assert all(each.result() for each in waiting)
 
 
-async def test_nobody_overtakes_those_who_wait(turns, seconds):
+async def test_new_steps_cannot_overtake_queued_ones(turns, seconds):
     assert turns.can_run_now()
     seconds[0] += 1.0
     waiting = asyncio.ensure_future(turns.take(step(seconds, [], "a")))
@@ -73,13 +73,13 @@ async def test_nobody_overtakes_those_who_wait(turns, seconds):
     assert turns.can_run_now()
 
 
-async def test_the_one_who_waited_learns_what_became_of_its_step(turns, seconds):
+async def test_take_returns_the_result_of_the_step(turns, seconds):
     assert turns.can_run_now()
     assert not await turns.take(step(seconds, [], "a", result=False))
 
 
-async def test_who_does_not_wait_any_more_takes_no_step(turns, seconds):
-    """A stream that has ended is not to be registered afterwards."""
+async def test_cancelled_waiters_step_is_not_run(turns, seconds):
+    """Guard against registering a stream after it has ended."""
     taken: list[Any] = []
     assert turns.can_run_now()
     seconds[0] += 1.0
@@ -92,7 +92,7 @@ async def test_who_does_not_wait_any_more_takes_no_step(turns, seconds):
     assert turns.can_run_now()
 
 
-async def test_rounds_are_short_for_a_while_after_a_stream_has_come(turns, seconds):
+async def test_shorten_iterations_reduces_the_budget_temporarily(turns, seconds):
     turns = FairQueue(budget_s=0.01, short_s=0.001)
     turns.shorten_iterations()
     assert turns.can_run_now()
@@ -105,7 +105,7 @@ async def test_rounds_are_short_for_a_while_after_a_stream_has_come(turns, secon
     assert turns.can_run_now()
 
 
-async def test_a_step_that_nobody_waits_for_has_its_turn_in_order(turns, seconds):
+async def test_fire_and_forget_step_runs_in_queue_order(turns, seconds):
     taken: list[Any] = []
     assert not turns.budget_spent()
     turns.queue(step(seconds, taken, "a"))
@@ -117,7 +117,7 @@ async def test_a_step_that_nobody_waits_for_has_its_turn_in_order(turns, seconds
     assert not turns.has_backlog
 
 
-async def test_a_step_that_can_be_parted_asks_whether_the_round_is_over(turns, seconds):
+async def test_budget_spent_reports_the_end_of_the_current_round(turns, seconds):
     assert turns.can_run_now()
     assert not turns.budget_spent()
     seconds[0] += 0.01
@@ -126,7 +126,7 @@ async def test_a_step_that_can_be_parted_asks_whether_the_round_is_over(turns, s
     assert not turns.budget_spent()
 
 
-async def test_short_steps_come_first_but_leave_half_of_the_round(turns, seconds):
+async def test_short_steps_run_first_but_use_only_half_of_the_round(turns, seconds):
     taken: list[Any] = []
     assert turns.can_run_now()
     seconds[0] += 1.0
@@ -142,7 +142,7 @@ async def test_short_steps_come_first_but_leave_half_of_the_round(turns, seconds
     assert taken == [0, 1, "long 0", 2, 3, "long 1", 4, "long 2"]
 
 
-async def test_short_steps_have_the_whole_round_if_nobody_else_waits(turns, seconds):
+async def test_short_steps_use_the_whole_round_when_no_others_are_queued(turns, seconds):
     taken: list[Any] = []
     for number in range(4):
         turns.queue(step(seconds, taken, number, takes=0.003), short=True)
@@ -150,7 +150,7 @@ async def test_short_steps_have_the_whole_round_if_nobody_else_waits(turns, seco
     assert taken == [0, 1, 2, 3]
 
 
-async def test_it_is_late_only_when_something_has_waited_for_several_rounds(turns, seconds):
+async def test_queue_is_overloaded_only_while_a_step_has_waited_too_long(turns, seconds):
     assert not turns.overloaded
     for _ in range(3):
         turns.queue(step(seconds, [], "a", takes=0.02))
@@ -158,7 +158,7 @@ async def test_it_is_late_only_when_something_has_waited_for_several_rounds(turn
     assert not turns.overloaded
     seconds[0] += LATE_S + 0.001
     assert turns.overloaded
-    # One step per round, so that the second and the third still are the oldest for a while.
+    # One step runs per round, so the second and the third remain overdue for a while.
     for _ in range(3):
         assert turns.overloaded
         await asyncio.sleep(0)
@@ -167,7 +167,9 @@ async def test_it_is_late_only_when_something_has_waited_for_several_rounds(turn
 
 @pytest.mark.parametrize("short", [False, True])
 @pytest.mark.parametrize("burst_s", [0.0, 0.1])
-async def test_any_step_that_waits_longer_than_a_burst_means_overload(monkeypatch, short, burst_s):
+async def test_any_step_waiting_beyond_the_burst_allowance_means_overload(
+    monkeypatch, short, burst_s
+):
     now = [100.0]
     monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: now[0])
     queue = FairQueue()

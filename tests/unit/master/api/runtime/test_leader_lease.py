@@ -1,4 +1,4 @@
-"""Certainty: the word of the election, and until when it is good."""
+"""The leader lease: the election's verdict and its expiry."""
 
 import asyncio
 
@@ -6,7 +6,7 @@ from master.api.runtime.leader_lease import LeaderLease
 
 
 class Watch:
-    """A clock and a lease, both moved by hand."""
+    """A clock and a lease, both advanced manually."""
 
     def __init__(self, now_s=0.0, until_s=10.0):
         self.now_s = now_s
@@ -14,11 +14,11 @@ class Watch:
         self.lease = LeaderLease(lambda: self.until_s, lambda: self.now_s)
 
 
-async def test_a_master_without_rivals_is_always_certain():
+async def test_lease_without_an_election_is_always_valid():
     assert LeaderLease().is_valid()
 
 
-async def test_it_ends_with_the_moment_until_which_it_is_good_though_nobody_says_so():
+async def test_lease_expires_at_its_deadline_without_notification():
     watch = Watch()
     watch.now_s = 9.99
     assert watch.lease.is_valid()
@@ -28,7 +28,7 @@ async def test_it_ends_with_the_moment_until_which_it_is_good_though_nobody_says
     assert watch.lease.is_valid()
 
 
-async def test_a_word_of_doubt_counts_at_once_until_the_election_is_sure_again():
+async def test_suspend_invalidates_the_lease_until_resume():
     watch = Watch()
     watch.lease.suspend()
     assert (watch.lease.is_valid(), watch.lease.suspended) == (False, True)
@@ -36,7 +36,7 @@ async def test_a_word_of_doubt_counts_at_once_until_the_election_is_sure_again()
     assert (watch.lease.is_valid(), watch.lease.suspended) == (True, False)
 
 
-async def test_who_waits_goes_on_when_it_is_certain_again():
+async def test_wait_returns_when_the_lease_is_extended():
     watch = Watch(now_s=11.0)
     waiting = asyncio.create_task(watch.lease.wait())
     await asyncio.sleep(0)
@@ -47,7 +47,7 @@ async def test_who_waits_goes_on_when_it_is_certain_again():
     assert watch.lease.held == 1
 
 
-async def test_who_waits_is_told_when_the_leadership_is_over_and_it_is_never_certain_again():
+async def test_ended_lease_wakes_waiters_and_never_becomes_valid_again():
     watch = Watch()
     watch.lease.suspend()
     waiting = asyncio.create_task(watch.lease.wait())
@@ -60,7 +60,7 @@ async def test_who_waits_is_told_when_the_leadership_is_over_and_it_is_never_cer
     assert not await watch.lease.wait()
 
 
-async def test_nobody_waits_while_it_is_certain():
+async def test_wait_returns_immediately_while_the_lease_is_valid():
     watch = Watch()
     assert await watch.lease.wait()
     assert watch.lease.held == 0

@@ -44,7 +44,7 @@ async def test_events_go_to_their_link_in_order(links):
     assert [event.ping.sequence for event in pings] == [0, 1, 2]
 
 
-async def test_a_link_that_is_gone_takes_nothing(links):
+async def test_forgotten_link_ignores_events_and_close(links):
     link = links.open("a", never)
     assert len(links) == 1
     links.forget(link)
@@ -57,13 +57,13 @@ async def test_a_link_that_is_gone_takes_nothing(links):
     assert link.queue.closed is None
 
 
-async def test_numbers_are_never_used_again(links):
+async def test_link_numbers_are_never_reused(links):
     link = links.open("a", never)
     links.forget(link)
     assert links.open("a", never).number > link.number
 
 
-async def test_a_closed_link_sends_what_was_put_before_and_nothing_after(links):
+async def test_closed_link_sends_earlier_events_and_drops_later_ones(links):
     link = links.open("a", never)
     links.to_framework(link.number, sched.Event(type=sched.Event.ERROR))
     links.close(link.number, "the framework failed over")
@@ -73,7 +73,7 @@ async def test_a_closed_link_sends_what_was_put_before_and_nothing_after(links):
 
 
 @pytest.mark.parametrize("drain", [True, False])
-async def test_all_links_end_with_the_same_error_after_what_is_queued_or_at_once(links, drain):
+async def test_end_closes_all_links_with_one_error_and_optionally_drains(links, drain):
     opened = [links.open("a", never) for _ in range(3)]
     for link in opened:
         links.to_framework(link.number, sched.Event(type=sched.Event.HEARTBEAT))
@@ -84,7 +84,7 @@ async def test_all_links_end_with_the_same_error_after_what_is_queued_or_at_once
     assert [len(await queued(link)) for link in opened] == [1 if drain else 0] * 3
 
 
-async def test_who_waits_for_the_last_link_is_told_when_it_is_gone(links):
+async def test_wait_closed_returns_after_the_last_link_is_forgotten(links):
     await links.wait_closed()
     first, second = links.open("a", never), links.open("b", never)
     waiting = asyncio.create_task(links.wait_closed())
@@ -95,7 +95,7 @@ async def test_who_waits_for_the_last_link_is_told_when_it_is_gone(links):
     await waiting
 
 
-async def test_writes_to_the_registry_wait_in_order_and_somebody_is_told(links):
+async def test_registry_writes_are_queued_in_order_and_trigger_a_callback(links):
     reported = []
     links.on_store = lambda: reported.append(len(links.writes))
     links.store(1, {"a": b"1"})
@@ -103,7 +103,7 @@ async def test_writes_to_the_registry_wait_in_order_and_somebody_is_told(links):
     assert (reported, list(links.writes)) == ([1, 2], [(1, {"a": b"1"}), (2, {})])
 
 
-async def test_a_peer_that_reads_too_slowly_is_cut_off_once_and_not_in_the_middle_of_a_step():
+async def test_slow_peer_is_disconnected_once_after_the_current_step():
     links = Links(max_items=5, max_bytes=MB)
     cuts = []
     link = links.open("slow", lambda: cuts.append("cut"))
@@ -135,13 +135,13 @@ INFO = pb.FrameworkInfo(labels=pb.Labels(labels=[pb.Label(key=LARGE)]))
     ],
     ids=["data", "message", "task id", "executor's message"],
 )
-async def test_what_a_scheduler_does_not_read_counts_with_its_size(links, event):
+async def test_queued_scheduler_events_count_with_their_full_size(links, event):
     link = links.open("a", never)
     links.to_framework(link.number, event)
     assert 100_000 <= link.queue.queued_bytes <= 101_000
 
 
-async def test_offers_count_with_their_size(links):
+async def test_queued_offers_count_with_their_serialized_size(links):
     link = links.open("a", never)
     resources = Resources.parse("cpus:4;mem:4096;disk:1000;ports:[31000-32000]").to_proto()
     offers = [pb.Offer(hostname="host", resources=resources)] * 100
@@ -150,7 +150,7 @@ async def test_offers_count_with_their_size(links):
     assert link.queue.queued_bytes == sched.Events(events=[event]).ByteSize()
 
 
-async def test_what_is_queued_cannot_be_changed_any_more(links):
+async def test_mutating_an_event_after_queueing_does_not_change_it(links):
     link = links.open("a", never)
     event = sched.Event(type=sched.Event.ERROR, error=sched.Event.Error(message="before"))
     links.to_framework(link.number, event)
@@ -176,13 +176,13 @@ async def test_what_is_queued_cannot_be_changed_any_more(links):
     ],
     ids=["tasks", "message", "framework"],
 )
-async def test_what_an_agent_does_not_read_counts_with_its_size(links, event):
+async def test_queued_agent_events_count_with_their_full_size(links, event):
     link = links.open("a", never)
     links.to_agent(link.number, event)
     assert 100_000 <= link.queue.queued_bytes <= 101_000
 
 
-async def test_what_was_dropped_is_only_logged(links):
+async def test_dropped_notification_does_not_create_a_link(links):
     links.dropped("agent-refused", hostname="h")
     assert len(links) == 0
 

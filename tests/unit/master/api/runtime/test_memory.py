@@ -1,4 +1,4 @@
-"""When the master collects garbage, and which memory it asks huge pages for."""
+"""Garbage collection timing and huge page selection in the master."""
 
 import asyncio
 import gc

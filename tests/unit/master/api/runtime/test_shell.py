@@ -1,4 +1,4 @@
-"""The shell: the core is woken when it is due, and no exception ends that."""
+"""The shell's timer: it wakes the core at each deadline, even after exceptions."""
 
 import asyncio
 from typing import Any, cast
@@ -13,7 +13,7 @@ from mesos_py.v1 import agent_pb2
 
 
 class Core:
-    """As much of a core as the shell uses; its deadlines are the loop's seconds."""
+    """A minimal core for the shell; its deadlines are in loop time."""
 
     def __init__(self):
         self.deadlines = []
@@ -49,18 +49,18 @@ async def shell():
 
 
 def armed_s(shell):
-    """When the shell will wake the core, None: never."""
+    """Return when the shell will wake the core, or None for never."""
     return shell._timer.when() if shell._timer is not None else None
 
 
 async def woken(shell):
-    """Let the loop run until the core was woken."""
+    """Run the loop until the core is woken."""
     async with asyncio.timeout(5):
         await shell.core.woken.wait()
 
 
 async def rounds_until(done):
-    """Let the loop go round, without a pause, until it has come to that."""
+    """Run loop iterations without sleeping until `done` returns true."""
     async with asyncio.timeout(5):
         while not done():  # noqa: ASYNC110
             await asyncio.sleep(0)
@@ -97,7 +97,7 @@ async def test_a_tick_that_raises_is_counted_and_the_next_deadline_armed(shell):
     assert armed_s(shell) == now_s + 50
 
 
-async def test_a_deadline_that_cannot_be_told_is_asked_for_again_soon(shell):
+async def test_failing_deadline_query_is_retried_after_a_second(shell):
     shell.core.deadline_error = RuntimeError("an allocator's fault")
     before_s = shell.now().monotonic_s
     shell.rearm()
@@ -105,7 +105,7 @@ async def test_a_deadline_that_cannot_be_told_is_asked_for_again_soon(shell):
     assert before_s + 1 <= armed_s(shell) <= shell.now().monotonic_s + 1
 
 
-async def test_a_step_that_raises_ends_there(shell):
+async def test_exception_in_a_guarded_step_is_contained_and_counted(shell):
     def step(number, *, name):
         assert (number, name) == (1, "a")
         raise RuntimeError("one bad message")
@@ -116,7 +116,7 @@ async def test_a_step_that_raises_ends_there(shell):
     assert shell.failures == 1
 
 
-async def test_cancellation_is_no_failure_of_a_step(shell):
+async def test_cancellation_propagates_and_is_not_counted_as_a_failure(shell):
     def step():
         raise asyncio.CancelledError
 
@@ -125,7 +125,7 @@ async def test_cancellation_is_no_failure_of_a_step(shell):
     assert shell.failures == 0
 
 
-async def test_a_stopped_shell_wakes_nobody(shell):
+async def test_stopped_shell_cancels_its_timer(shell):
     shell.core.deadlines = [shell.now().monotonic_s + 50]
     shell.rearm()
     shell.stop()
@@ -134,14 +134,14 @@ async def test_a_stopped_shell_wakes_nobody(shell):
     assert shell.core.ticks == []
 
 
-async def test_while_the_leadership_is_in_doubt_the_core_is_not_woken_and_what_is_due_stays_due():
+async def test_due_tick_is_deferred_while_the_lease_is_suspended():
     certainty = LeaderLease()
     shell: Any = Shell(cast("Any", Core()), LoopClock(), certainty)
     due_s = shell.now().monotonic_s
     certainty.suspend()
     shell.core.deadlines = [due_s]
     shell.rearm()
-    await rounds_until(lambda: armed_s(shell) > due_s)  # it has come, and looks again later
+    await rounds_until(lambda: armed_s(shell) > due_s)  # the timer fired and was rearmed
     assert shell.core.ticks == []
     certainty.resume()
     await woken(shell)
@@ -149,17 +149,17 @@ async def test_while_the_leadership_is_in_doubt_the_core_is_not_woken_and_what_i
     shell.stop()
 
 
-async def test_after_the_leadership_the_core_is_never_woken_again():
+async def test_core_is_never_woken_after_the_lease_ends():
     certainty = LeaderLease()
     shell: Any = Shell(cast("Any", Core()), LoopClock(), certainty)
     certainty.end()
     shell.core.deadlines = [shell.now().monotonic_s]
     shell.rearm()
-    await rounds_until(lambda: armed_s(shell) is None)  # it has come, and is not armed again
+    await rounds_until(lambda: armed_s(shell) is None)  # the timer fired and was not rearmed
     assert shell.core.ticks == []
 
 
-async def test_all_inputs_of_a_round_arm_the_core_once(shell):
+async def test_rearm_soon_calls_in_one_iteration_are_coalesced(shell):
     asked = []
     shell.core.next_deadline_s = lambda: asked.append(1)
     for _ in range(5):

@@ -86,7 +86,7 @@ async def test_lifting_a_limit_keeps_the_order_of_calls(scene):
     assert scene.calls == 53
 
 
-def test_the_mesos_format():
+def test_rate_limits_are_parsed_from_the_mesos_json_format():
     limits = [{"principal": "a", "qps": 55.5, "capacity": "100"}, {"principal": "b"}]
     text = json.dumps({"limits": limits, "aggregate_default_qps": 3})
     expected = RateLimits({"a": Limit(55.5, 100), "b": None}, Limit(3, 100_000))

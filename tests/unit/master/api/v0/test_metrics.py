@@ -1,4 +1,4 @@
-"""/metrics/snapshot: names that people's alerts have, with the numbers that they mean."""
+"""/metrics/snapshot: the metric names that existing alerts use, with their Mesos meanings."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def numbers(world, *, leading=True):
     return snapshot(world.cluster, uptime_s=12.5, leading=leading)
 
 
-def test_an_empty_cluster_has_all_names_and_divides_by_nothing(world):
+def test_empty_cluster_reports_all_metrics_without_dividing_by_zero(world):
     found = numbers(world)
     assert (found["master/elected"], found["master/uptime_secs"]) == (1.0, 12.5)
     for kind in ("cpus", "mem", "disk", "gpus"):
@@ -31,7 +31,7 @@ def test_an_empty_cluster_has_all_names_and_divides_by_nothing(world):
     assert found["system/mem_total_bytes"] >= found["system/mem_free_bytes"] > 0.0
 
 
-def test_what_is_used_and_what_became_of_tasks(world):
+def test_metrics_report_resource_usage_and_task_states(world):
     agent = world.agent(resources="cpus:4;mem:4096")
     framework = world.framework("it")
     world.settle()
@@ -54,7 +54,7 @@ def test_what_is_used_and_what_became_of_tasks(world):
     assert found[prefix + "roles/*/suppressed"] == 0.0
 
 
-def test_agents_that_are_away_are_told_apart(world):
+def test_disconnected_and_unreachable_agents_are_counted_separately(world):
     agents = [world.agent() for _ in range(3)]
     agents[0].disconnect()
     world.advance(world.cluster.options.agent_timeout_s + 1)

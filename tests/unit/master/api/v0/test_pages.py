@@ -1,4 +1,4 @@
-"""/state and its siblings: what is in them, and that nobody waits for them."""
+"""/state and related pages: their contents, and rendering that does not block the loop."""
 
 import asyncio
 import json
@@ -30,7 +30,7 @@ ABOUT = MasterSummary(
     flags={"port": "5050"},
 )
 AMOUNTS = {"cpus": 0.0, "gpus": 0.0, "mem": 0.0, "disk": 0.0}
-# What Apache Mesos 1.11 was seen to answer, but for what only it can know (git_sha, git_tag).
+# The keys observed from Apache Mesos 1.11, except those that only it can know (git_sha, git_tag).
 MASTER_KEYS = (
     "version build_date build_time build_user start_time elected_time id pid hostname capabilities "
     "activated_slaves deactivated_slaves unreachable_slaves leader leader_info flags slaves "
@@ -72,7 +72,7 @@ def framework(world, agent):
 
 @pytest.fixture
 def pages(world):
-    """Each entry is a slice of its own."""
+    """Return pages that put each entry in its own time slice."""
     return Pages(lambda: world.cluster, lambda: ABOUT, AS_JSON, slice_s=0.0)
 
 
@@ -80,7 +80,7 @@ def keys(text):
     return set(text.split())
 
 
-async def test_state_has_what_is_always_there_even_of_an_empty_cluster(world, pages):
+async def test_state_of_an_empty_cluster_has_all_mesos_keys(world, pages):
     state = json.loads(await pages.state())
     assert set(state) == keys(MASTER_KEYS)
     assert state["pid"] == state["leader"] == "master@10.0.0.1:5050"
@@ -90,7 +90,7 @@ async def test_state_has_what_is_always_there_even_of_an_empty_cluster(world, pa
     assert {name: state[name] for name in lists.split()} == {key: [] for key in lists.split()}
 
 
-async def test_an_agent_says_what_it_has_and_who_uses_it(world, agent, framework, pages):
+async def test_agent_entry_shows_total_used_and_offered_resources(world, agent, framework, pages):
     task = world.task("t1", text="cpus:1;mem:32;ports:[31000-31001]")
     framework.launch(framework.offers()[0], task)
     world.settle()
@@ -112,7 +112,7 @@ async def test_an_agent_says_what_it_has_and_who_uses_it(world, agent, framework
     assert (state["activated_slaves"], state["deactivated_slaves"]) == (0.0, 1.0)
 
 
-async def test_an_unreachable_agent_is_only_counted(world, agent, pages):
+async def test_unreachable_agent_is_counted_but_not_listed(world, agent, pages):
     agent.disconnect()
     world.advance(world.cluster.options.agent_timeout_s + 1)
     state = json.loads(await pages.state())
@@ -120,7 +120,7 @@ async def test_an_unreachable_agent_is_only_counted(world, agent, pages):
     assert json.loads(await pages.slaves()) == {"slaves": [], "recovered_slaves": []}
 
 
-async def test_a_framework_comes_with_its_tasks_and_offers(world, agent, framework, pages):
+async def test_framework_entry_includes_its_tasks_and_offers(world, agent, framework, pages):
     framework.launch(framework.offers()[0], world.task("t1"), world.task("t2"))
     agent.report("t1", pb.TASK_RUNNING, framework)
     world.settle()
@@ -139,7 +139,7 @@ async def test_a_framework_comes_with_its_tasks_and_offers(world, agent, framewo
     assert shown["resources"]["cpus"] == 4.0
 
 
-async def test_a_framework_in_several_roles_shows_them_and_no_single_one(world, pages):
+async def test_multi_role_framework_has_a_roles_field_and_no_role_field(world, pages):
     multi = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
     world.framework(roles=["a", "b"], capabilities=[multi])
     [shown] = json.loads(await pages.frameworks())["frameworks"]
@@ -147,7 +147,7 @@ async def test_a_framework_in_several_roles_shows_them_and_no_single_one(world, 
     assert shown["capabilities"] == ["MULTI_ROLE"]
 
 
-async def test_what_is_not_wanted_is_left_out(world, agent, framework, pages):
+async def test_frameworks_and_slaves_pages_filter_by_id(world, agent, framework, pages):
     framework.launch(framework.offers()[0], world.task("t1"))
     other = world.framework("other")
     assert len(json.loads(await pages.frameworks())["frameworks"]) == 2
@@ -162,7 +162,7 @@ async def test_what_is_not_wanted_is_left_out(world, agent, framework, pages):
     }
 
 
-async def test_the_summary_counts_states_by_framework_and_agent(world, agent, framework, pages):
+async def test_summary_counts_task_states_by_framework_and_agent(world, agent, framework, pages):
     framework.launch(framework.offers()[0], world.task("t1"), world.task("t2"))
     agent.report("t1", pb.TASK_RUNNING, framework)
     summary = json.loads(await pages.state_summary())
@@ -192,7 +192,7 @@ async def test_the_summary_counts_states_by_framework_and_agent(world, agent, fr
         (TaskQuery(framework_id="nobody"), []),
     ],
 )
-async def test_tasks_come_in_the_order_of_their_first_statuses(
+async def test_tasks_are_sorted_by_first_status_time_then_paged_and_filtered(
     world, agent, framework, pages, wanted, found
 ):
     for name in ("t1", "t2", "t3"):
@@ -203,7 +203,7 @@ async def test_tasks_come_in_the_order_of_their_first_statuses(
     assert [each["id"] for each in json.loads(await pages.tasks(wanted))["tasks"]] == found
 
 
-async def test_an_ended_task_is_among_the_completed(world, agent, framework, pages):
+async def test_finished_task_is_listed_under_completed_tasks(world, agent, framework, pages):
     framework.launch(framework.offers()[0], world.task("t1"))
     uuid = agent.report("t1", pb.TASK_FINISHED, framework)
     framework.acknowledge(agent, "t1", uuid)
@@ -213,7 +213,7 @@ async def test_an_ended_task_is_among_the_completed(world, agent, framework, pag
     assert ended["state"] == "TASK_FINISHED"
 
 
-async def test_a_role_shows_what_it_and_those_below_it_hold(world, agent, pages):
+async def test_role_entry_includes_the_resources_of_its_subroles(world, agent, pages):
     multi = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
     framework = world.framework(roles=["dev/a"], capabilities=[multi])
     world.settle()
@@ -229,7 +229,9 @@ async def test_a_role_shows_what_it_and_those_below_it_hold(world, agent, pages)
     assert shown["dev"]["frameworks"] == []
 
 
-async def test_others_have_their_turn_between_the_entries(world, agent, framework, pages):
+async def test_state_rendering_yields_to_the_event_loop_between_entries(
+    world, agent, framework, pages
+):
     for number in range(3):
         framework.launch(framework.offers()[0], world.task(f"t{number}"))
         world.settle()
@@ -247,7 +249,7 @@ async def test_others_have_their_turn_between_the_entries(world, agent, framewor
     assert turns >= 4
 
 
-async def test_an_agent_that_goes_away_meanwhile_is_left_out(world, pages):
+async def test_agent_marked_gone_during_rendering_is_omitted(world, pages):
     agents = [world.agent() for _ in range(3)]
     made = asyncio.ensure_future(pages.state())
     await asyncio.sleep(0)
@@ -257,12 +259,12 @@ async def test_an_agent_that_goes_away_meanwhile_is_left_out(world, pages):
     assert [each["id"] for each in shown] == [each.id for each in agents[:2]]
 
 
-def test_text_is_escaped_and_ranges_of_several_agents_are_united():
+def test_resource_totals_sum_scalars_and_merge_ranges():
     both = amounts(Resources.parse("cpus:1;ports:[1-3]"), Resources.parse("cpus:0.5;ports:[2-9]"))
     assert both == AMOUNTS | {"cpus": 1.5, "ports": "[1-9]"}
 
 
-def test_an_agent_shows_what_is_reserved_by_role():
+def test_agent_entry_lists_reserved_resources_by_role():
     world = World()
     made = world.agent(resources="cpus:1;mem:100;cpus(ads):3;cpus(web/x):2;ports(ads):[1-9]")
     agent = world.cluster.agents[made.id]
@@ -283,7 +285,7 @@ def test_an_agent_shows_what_is_reserved_by_role():
     assert [each["role"] for each in shape["unreserved_resources_full"]] == ["*", "*"]
 
 
-async def test_a_volume_is_disk_of_its_role_and_says_what_it_is():
+async def test_persistent_volume_counts_as_role_disk_and_shows_its_disk_info():
     world = World()
     made = world.agent(resources="cpus:1;mem:100;cpus(ads):1;mem(ads):50;disk(ads):60")
     stack = (Reservation("ads"),)
@@ -316,7 +318,7 @@ async def test_a_volume_is_disk_of_its_role_and_says_what_it_is():
     assert framework_shown["tasks"][0]["resources"]["disk"] == 40.0
 
 
-async def test_a_role_for_which_something_is_reserved_is_a_role():
+async def test_roles_with_reservations_are_listed_with_their_quota_consumption():
     world = World()
     made = world.agent(resources="cpus:1;mem:100;cpus(ads):3;cpus(ads/x):2")
     pages = Pages(lambda: world.cluster, lambda: ABOUT, AS_JSON)
@@ -332,8 +334,8 @@ async def test_a_role_for_which_something_is_reserved_is_a_role():
     assert shown["ads/x"]["quota"]["consumed"] == {"cpus": 2.0}
 
 
-async def test_of_a_roles_ports_and_items_their_number_is_counted():
-    """As Mesos 1.11 answers for the same."""
+async def test_role_entry_counts_ports_and_set_items_as_quantities():
+    """Match the response of Mesos 1.11 for the same cluster."""
     world = World()
     text = "cpus:4;mem:100;ports:[1-1001];names:{a,b};cpus(ads):2;ports(ads):[2001-2010]"
     made = world.agent(resources=text)

@@ -1,4 +1,4 @@
-"""Agents that are marked as gone, by themselves or at the end of a drain."""
+"""Agents that are marked gone, directly or at the end of a drain."""
 
 import pytest
 
@@ -39,7 +39,7 @@ class Scene:
         return reg.Agent.FromString(self.world.records[f"agent/{self.agent.id}"])
 
     def answer(self):
-        """What the agent is told when it comes with its old id."""
+        """Return the refusal that the agent gets when it registers with its old id."""
         [event] = self.agent.register()
         assert event.type == Event.REFUSED
         return event.refused
@@ -52,14 +52,14 @@ def scene(request):
     made.world.check()
 
 
-def test_nothing_is_told_before_it_is_stored(scene):
+def test_mark_gone_has_no_effect_until_it_is_persisted(scene):
     scene.framework.offers()
     done = scene.operator.mark_gone(scene.agent)
     assert (done, scene.agent.orders(), scene.framework.kinds()) == ([], [], [])
     assert scene.agent.id in scene.world.cluster.agents
 
 
-def test_the_agent_is_told_to_end_and_its_tasks_have_ended(scene):
+def test_mark_gone_shuts_down_the_agent_and_terminates_its_tasks(scene):
     (offer,) = scene.framework.offers()
     link = scene.agent.link
     scene.mark_gone()
@@ -80,7 +80,7 @@ def test_the_agent_is_told_to_end_and_its_tasks_have_ended(scene):
     assert scene.record().gone_time.nanoseconds > 0
 
 
-def test_an_agent_that_is_gone_never_comes_back(scene):
+def test_gone_agent_is_refused_when_it_reregisters(scene):
     scene.mark_gone()
     refused = scene.answer()
     assert (refused.code, refused.final, refused.shut_down) == ("agent-gone", True, True)
@@ -88,13 +88,13 @@ def test_an_agent_that_is_gone_never_comes_back(scene):
     assert scene.agent.id not in scene.world.cluster.agents
 
 
-def test_a_successor_refuses_it_as_well(scene):
+def test_new_leader_also_refuses_a_gone_agent(scene):
     scene.mark_gone()
     scene.agent.world = scene.world.successor()
     assert scene.answer().shut_down
 
 
-def test_an_agent_that_comes_before_the_mark_is_stored_is_answered_after(scene):
+def test_registration_during_mark_gone_is_refused_once_the_mark_is_persisted(scene):
     scene.agent.disconnect()
     scene.operator.mark_gone(scene.agent)
     assert scene.agent.register() == []
@@ -105,7 +105,7 @@ def test_an_agent_that_comes_before_the_mark_is_stored_is_answered_after(scene):
     assert scene.agent.id not in scene.world.cluster.expected
 
 
-def test_marked_twice_it_is_gone_once(scene):
+def test_mark_gone_is_idempotent(scene):
     first, second = scene.operator.mark_gone(scene.agent), scene.operator.mark_gone(scene.agent)
     scene.world.stored()
     assert (len(first), len(second)) == (1, 1)
@@ -116,14 +116,14 @@ def test_marked_twice_it_is_gone_once(scene):
     assert scene.world.cluster.counters["agents_marked_gone"] == 1
 
 
-def test_an_agent_that_is_away_is_gone_as_well(scene):
+def test_disconnected_agent_can_be_marked_gone(scene):
     scene.agent.disconnect()
     scene.mark_gone()
     assert scene.framework.updates()[-1].state == scene.ended
     assert scene.answer().final
 
 
-def test_tasks_of_an_unreachable_agent_are_told_to_be_gone(scene):
+def test_marking_an_unreachable_agent_gone_terminates_its_tasks(scene):
     scene.agent.disconnect()
     scene.world.advance(75)
     scene.world.stored()
@@ -134,28 +134,28 @@ def test_tasks_of_an_unreachable_agent_are_told_to_be_gone(scene):
     assert scene.world.cluster.frameworks[scene.framework.id].unreachable_tasks == {}
 
 
-def test_reconciliation_says_that_the_operator_did_it(scene):
+def test_reconciliation_reports_that_the_agent_was_marked_gone(scene):
     scene.mark_gone()
     [status] = scene.framework.reconcile(("t9", scene.agent.id))
     assert status.state == scene.ended
     assert status.message.endswith("its agent was marked gone")
 
 
-def test_reconciliation_says_nothing_of_a_mark_that_is_not_stored(scene):
+def test_reconciliation_ignores_a_gone_mark_that_is_not_yet_persisted(scene):
     scene.operator.mark_gone(scene.agent)
     [status] = scene.framework.reconcile(("t1", scene.agent.id))
     assert status.state == pb.TASK_RUNNING
     scene.world.stored()
 
 
-def test_a_kill_of_a_task_there_is_answered_alike(scene):
+def test_kill_of_a_task_on_a_gone_agent_returns_a_terminal_update(scene):
     scene.mark_gone()
     scene.framework.take()
     scene.framework.kill("t9", scene.agent.id)
     assert [each.state for each in scene.framework.updates()] == [scene.ended]
 
 
-def test_an_unknown_agent_cannot_be_marked(scene):
+def test_marking_an_unknown_agent_gone_raises_not_found(scene):
     with pytest.raises(NotFound, match="agent 'a7'"):
         scene.operator.mark_gone("a7")
 
@@ -163,7 +163,7 @@ def test_an_unknown_agent_cannot_be_marked(scene):
 # ---- At the end of a drain -------------------------------------------------------------------
 
 
-def test_a_drained_agent_is_gone_if_that_was_wanted(scene):
+def test_drain_with_mark_gone_shuts_down_the_agent_once_drained(scene):
     scene.operator.drain(scene.agent, mark_gone=True)
     scene.world.stored()
     scene.agent.take()
@@ -181,7 +181,7 @@ def test_a_drained_agent_is_gone_if_that_was_wanted(scene):
     assert scene.answer().shut_down
 
 
-def test_it_is_not_gone_while_a_task_runs(scene):
+def test_drain_with_mark_gone_waits_for_running_tasks(scene):
     scene.operator.drain(scene.agent, mark_gone=True)
     scene.world.stored()
     scene.world.advance(30)
@@ -190,7 +190,7 @@ def test_it_is_not_gone_while_a_task_runs(scene):
     assert not scene.record().HasField("gone_time")
 
 
-def test_an_agent_that_is_drained_already_can_be_drained_again_to_be_gone(scene):
+def test_drained_agent_can_be_drained_again_with_mark_gone(scene):
     uuid = scene.agent.report("t1", pb.TASK_FINISHED, scene.framework)
     scene.framework.acknowledge(scene.agent, "t1", uuid)
     for mark_gone in (False, True):
@@ -204,7 +204,7 @@ def test_an_agent_that_is_drained_already_can_be_drained_again_to_be_gone(scene)
 # ---- Agents that are expected ----------------------------------------------------------------
 
 
-def test_an_agent_that_a_successor_expects_can_be_marked_and_is_expected_no_more(scene):
+def test_agent_expected_after_failover_can_be_marked_gone(scene):
     world = scene.world.successor()
     scene.agent.world = world
     done = Operator(world).mark_gone(scene.agent)

@@ -1,4 +1,4 @@
-"""Agents that an operator takes out of service: deactivated, drained, taken back."""
+"""Agent deactivation, draining and reactivation by an operator."""
 
 import pytest
 
@@ -30,7 +30,7 @@ def world():
 # ---- Deactivated -----------------------------------------------------------------------------
 
 
-def test_nothing_is_told_of_a_deactivation_before_it_is_stored(scene):
+def test_deactivation_rescinds_offers_only_after_it_is_persisted(scene):
     (offer,) = scene.framework.offers()
     done = scene.operator.deactivate(scene.agent)
     assert (done, scene.framework.kinds()) == ([], [])
@@ -41,7 +41,7 @@ def test_nothing_is_told_of_a_deactivation_before_it_is_stored(scene):
     assert event.rescind.offer_id == offer.id
 
 
-def test_a_deactivated_agent_is_not_offered_and_its_tasks_go_on(scene):
+def test_deactivated_agent_is_not_offered_and_keeps_its_tasks(scene):
     scene.operator.deactivate(scene.agent)
     scene.world.stored()
     scene.framework.take()
@@ -59,7 +59,7 @@ def test_a_deactivated_agent_is_not_offered_and_its_tasks_go_on(scene):
     assert "the agent is deactivated by an operator (inactive)" in text
 
 
-def test_it_stays_deactivated_when_it_registers_again(scene):
+def test_agent_stays_deactivated_after_reregistering(scene):
     scene.operator.deactivate(scene.agent)
     scene.world.stored()
     scene.agent.disconnect()
@@ -68,7 +68,7 @@ def test_it_stays_deactivated_when_it_registers_again(scene):
     assert scene.framework.offers() == []
 
 
-def test_an_agent_that_is_unreachable_can_be_deactivated(scene):
+def test_unreachable_agent_can_be_deactivated(scene):
     scene.cut_off()
     scene.operator.deactivate(scene.agent)
     scene.world.stored()
@@ -77,7 +77,7 @@ def test_an_agent_that_is_unreachable_can_be_deactivated(scene):
     assert scene.framework.offers() == []
 
 
-def test_a_successor_keeps_the_agent_deactivated(scene):
+def test_agent_stays_deactivated_after_master_failover(scene):
     scene.operator.deactivate(scene.agent)
     scene.world.stored()
     successor = scene.world.successor()
@@ -89,20 +89,20 @@ def test_a_successor_keeps_the_agent_deactivated(scene):
 
 
 @pytest.mark.parametrize("word", ["deactivate", "drain", "reactivate", "mark_gone"])
-def test_an_unknown_agent_is_named(world, word):
+def test_operator_call_for_an_unknown_agent_raises_not_found(world, word):
     with pytest.raises(NotFound, match="agent 'a7': unknown"):
         getattr(Operator(world), word)("a7")
 
 
 @pytest.mark.parametrize("word", ["deactivate", "drain", "reactivate"])
-def test_an_agent_that_is_being_marked_as_gone_is_not_to_be_had(scene, word):
+def test_operator_call_for_an_agent_being_marked_gone_raises_not_found(scene, word):
     scene.operator.mark_gone(scene.agent)
     with pytest.raises(NotFound, match="has been marked as gone"):
         getattr(scene.operator, word)(scene.agent)
     scene.world.stored()
 
 
-def test_without_a_registry_it_counts_at_once(world):
+def test_deactivation_is_immediate_without_a_registry(world):
     agent, framework = world.agent(), world.framework()
     framework.offers()
     done = Operator(world).deactivate(agent)
@@ -114,7 +114,7 @@ def test_without_a_registry_it_counts_at_once(world):
 # ---- Reactivated -----------------------------------------------------------------------------
 
 
-def test_a_reactivated_agent_is_offered_once_that_is_stored(scene):
+def test_reactivated_agent_is_offered_only_after_the_change_is_persisted(scene):
     scene.operator.deactivate(scene.agent)
     scene.world.stored()
     scene.framework.take()
@@ -132,7 +132,7 @@ def test_only_a_deactivated_agent_can_be_reactivated(scene):
         scene.operator.reactivate(scene.agent)
 
 
-def test_what_is_decided_counts_before_it_is_stored(scene):
+def test_operator_calls_see_earlier_changes_that_are_not_yet_persisted(scene):
     scene.operator.deactivate(scene.agent)
     first = scene.operator.reactivate(scene.agent)
     with pytest.raises(Conflict, match="is not deactivated"):
@@ -144,13 +144,13 @@ def test_what_is_decided_counts_before_it_is_stored(scene):
     assert len(scene.framework.offers()) == 1
 
 
-def test_a_drain_cannot_be_undone(scene):
+def test_agent_cannot_be_reactivated_while_draining(scene):
     scene.drain()
     with pytest.raises(Conflict, match="is being drained, which cannot be undone"):
         scene.operator.reactivate(scene.agent)
 
 
-def test_a_drained_agent_is_reactivated_and_told_that_it_is_over(scene):
+def test_reactivating_a_drained_agent_clears_its_drain_and_resumes_offers(scene):
     scene.drain()
     scene.end()
     scene.agent.take()
@@ -164,7 +164,7 @@ def test_a_drained_agent_is_reactivated_and_told_that_it_is_over(scene):
     assert not scene.record().HasField("drain_info")
 
 
-def test_an_agent_that_missed_the_end_of_its_drain_is_told_when_it_registers(scene):
+def test_agent_that_missed_its_reactivation_gets_the_drain_cleared_on_reregistration(scene):
     scene.drain()
     scene.end()
     scene.operator.reactivate(scene.agent)
@@ -176,7 +176,7 @@ def test_an_agent_that_missed_the_end_of_its_drain_is_told_when_it_registers(sce
     assert not drain.drain.HasField("config")
 
 
-def test_an_agent_that_is_unreachable_cannot_be_reactivated(scene):
+def test_unreachable_agent_cannot_be_reactivated(scene):
     scene.operator.deactivate(scene.agent)
     scene.world.stored()
     scene.cut_off()
@@ -187,7 +187,7 @@ def test_an_agent_that_is_unreachable_cannot_be_reactivated(scene):
 # ---- Drained ---------------------------------------------------------------------------------
 
 
-def test_nothing_is_told_of_a_drain_before_it_is_stored(scene):
+def test_drain_is_sent_to_the_agent_only_after_it_is_persisted(scene):
     scene.framework.offers()
     done = scene.operator.drain(scene.agent, grace_s=30)
     assert (done, scene.agent.orders(), scene.framework.kinds()) == ([], [], [])
@@ -202,7 +202,7 @@ def test_nothing_is_told_of_a_drain_before_it_is_stored(scene):
     assert scene.record().drain_info.state == pb.DRAINING
 
 
-def test_it_is_drained_when_the_last_end_is_acknowledged(scene):
+def test_agent_is_drained_once_the_last_terminal_update_is_acknowledged(scene):
     scene.drain()
     scene.end(acknowledge=False)
     assert not scene.drained()
@@ -212,7 +212,7 @@ def test_it_is_drained_when_the_last_end_is_acknowledged(scene):
     assert scene.framework.offers() == []
 
 
-def test_it_is_not_drained_before_that_is_stored(scene):
+def test_drained_state_takes_effect_only_after_it_is_persisted(scene):
     scene.drain()
     uuid = scene.agent.report("t1", pb.TASK_KILLED, scene.framework)
     scene.framework.acknowledge(scene.agent, "t1", uuid)
@@ -222,7 +222,7 @@ def test_it_is_not_drained_before_that_is_stored(scene):
     assert scene.drained()
 
 
-def test_an_agent_with_nothing_on_it_is_drained_at_once(scene):
+def test_empty_agent_is_drained_immediately(scene):
     scene.end()
     scene.drain()
     scene.world.advance(0)
@@ -243,7 +243,7 @@ def test_an_executor_keeps_an_agent_from_being_drained(scene):
     assert scene.drained()
 
 
-def test_what_a_framework_that_is_gone_left_behind_keeps_it_from_being_drained(scene):
+def test_task_of_a_removed_framework_blocks_drain_completion(scene):
     scene.drain()
     scene.world.core.teardown(scene.framework.id, scene.world.clock.now())
     scene.world.advance(0)
@@ -257,9 +257,7 @@ def test_what_a_framework_that_is_gone_left_behind_keeps_it_from_being_drained(s
 
 @pytest.mark.parametrize("own", ["", "cpus:0.5"])
 @pytest.mark.parametrize("comes_back", [False, True])
-def test_an_executor_of_a_framework_that_is_gone_keeps_it_from_being_drained(
-    scene, own, comes_back
-):
+def test_executor_of_a_removed_framework_blocks_drain_completion(scene, own, comes_back):
     (offer,) = scene.framework.offers()
     task = scene.world.custom_task("t2", own=own)
     scene.framework.launch(offer, task)
@@ -281,7 +279,7 @@ def test_an_executor_of_a_framework_that_is_gone_keeps_it_from_being_drained(
     assert scene.drained()
 
 
-def test_an_agent_is_told_again_each_time_that_it_registers(scene):
+def test_drain_is_resent_on_every_reregistration(scene):
     scene.drain(grace_s=7)
     for _ in range(2):
         scene.agent.disconnect()
@@ -292,7 +290,7 @@ def test_an_agent_is_told_again_each_time_that_it_registers(scene):
         assert scene.framework.offers() == []
 
 
-def test_an_agent_that_is_away_is_drained_when_it_is_back(scene):
+def test_unreachable_agent_is_drained_after_it_reregisters(scene):
     scene.cut_off()
     scene.drain()
     scene.world.advance(1)
@@ -304,7 +302,7 @@ def test_an_agent_that_is_away_is_drained_when_it_is_back(scene):
     assert scene.drained()
 
 
-def test_an_agent_whose_link_breaks_is_not_drained_before_it_is_back(scene):
+def test_disconnected_agent_is_not_marked_drained(scene):
     scene.end()
     scene.agent.disconnect()
     scene.drain()
@@ -313,7 +311,7 @@ def test_an_agent_whose_link_breaks_is_not_drained_before_it_is_back(scene):
     assert not scene.drained()
 
 
-def test_a_successor_goes_on_draining(scene):
+def test_drain_continues_after_master_failover(scene):
     scene.drain(grace_s=9)
     successor = scene.world.successor()
     scene.agent.world = scene.framework.world = successor
@@ -328,7 +326,7 @@ def test_a_successor_goes_on_draining(scene):
     assert scene.drained()
 
 
-def test_said_again_the_newest_words_count(scene):
+def test_repeated_drain_call_replaces_the_drain_config(scene):
     scene.drain()
     scene.agent.take()
     scene.drain(grace_s=1, mark_gone=True)
@@ -337,7 +335,7 @@ def test_said_again_the_newest_words_count(scene):
     assert event.drain.config.max_grace_period.nanoseconds == 10**9
 
 
-def test_two_orders_at_once_are_both_answered_in_their_order(scene):
+def test_concurrent_drain_calls_are_applied_in_order(scene):
     first = scene.operator.drain(scene.agent, grace_s=60)
     second = scene.operator.drain(scene.agent, grace_s=5)
     scene.world.stored()
@@ -347,7 +345,7 @@ def test_two_orders_at_once_are_both_answered_in_their_order(scene):
     assert scene.row.drain.config.max_grace_period.nanoseconds == 5 * 10**9
 
 
-def test_an_agent_that_cannot_be_drained_is_not(scene):
+def test_agent_without_the_draining_capability_cannot_be_drained(scene):
     scene.agent.disconnect()
     scene.agent.capabilities = []
     scene.agent.register(**scene.running())
@@ -355,7 +353,7 @@ def test_an_agent_that_cannot_be_drained_is_not(scene):
         scene.operator.drain(scene.agent)
 
 
-def test_a_negative_grace_is_refused(scene):
+def test_negative_drain_grace_period_is_rejected(scene):
     with pytest.raises(InvalidValue, match="max_grace_period"):
         scene.operator.drain(scene.agent, grace_s=-1)
     assert scene.row.drain is None
@@ -366,13 +364,13 @@ def test_a_negative_grace_is_refused(scene):
 
 @pytest.fixture
 def away(scene):
-    """The agent is unreachable, so its registration waits for the registry."""
+    """Make the agent unreachable, so that its registration waits for the registry."""
     scene.cut_off()
     scene.framework.take()
     return scene
 
 
-def test_what_is_decided_while_the_agent_is_admitted_is_told_once_it_is_stored(away):
+def test_drain_requested_during_admission_is_sent_once_persisted(away):
     assert away.agent.register() == []
     done = away.operator.drain(away.agent)
     first, changes = away.world.outbox.writes[0]
@@ -389,7 +387,7 @@ def test_what_is_decided_while_the_agent_is_admitted_is_told_once_it_is_stored(a
     assert away.drained()
 
 
-def test_a_deactivation_before_a_restart_of_the_agent_is_not_forgotten_by_a_word_after(away):
+def test_deactivation_during_reregistration_keeps_an_earlier_drain(away):
     away.operator.drain(away.agent)
     away.world.stored()
     away.agent.register()
@@ -399,7 +397,7 @@ def test_a_deactivation_before_a_restart_of_the_agent_is_not_forgotten_by_a_word
     assert away.row.draining
 
 
-def test_an_agent_that_a_successor_expects_can_be_drained(scene):
+def test_agent_expected_after_failover_can_be_drained(scene):
     successor = scene.world.successor()
     scene.agent.world = scene.framework.world = successor
     done = Operator(successor).drain(scene.agent)

@@ -1,4 +1,4 @@
-"""Operations whose outcome nobody has acknowledged keep an agent from being drained."""
+"""Unacknowledged operation statuses that keep an agent from being drained."""
 
 import pytest
 
@@ -15,7 +15,7 @@ def scene():
 
 @pytest.fixture
 def reserved(scene):
-    """An operation with an id, which the agent has carried out; nothing else is there."""
+    """Leave the agent with nothing but a finished operation that has an id."""
     scene.end()
     ads = scene.world.framework(role="ads", principal="alice", failover_timeout=1e6)
     ads.accept(ads.offers(), [reserve(amount(by("ads", "alice"), cpus=1), "op")])
@@ -27,7 +27,7 @@ def reserved(scene):
     return ads, done
 
 
-def test_it_is_drained_when_the_last_outcome_of_an_operation_is_acknowledged(scene, reserved):
+def test_agent_is_drained_once_the_last_operation_status_is_acknowledged(scene, reserved):
     ads, done = reserved
     acknowledge(ads, scene.agent, done)
     assert not scene.drained()
@@ -35,20 +35,20 @@ def test_it_is_drained_when_the_last_outcome_of_an_operation_is_acknowledged(sce
     assert scene.drained()
 
 
-def test_whose_operation_it_was_is_gone_and_the_agent_drained(scene, reserved):
+def test_teardown_of_the_operations_framework_completes_the_drain(scene, reserved):
     scene.world.core.teardown(reserved[0].id, scene.world.clock.now())
     scene.run_timers()
     assert scene.drained()
 
 
-def test_an_agent_may_be_given_up_while_nobody_acknowledges(scene, reserved):
+def test_agent_with_an_unacknowledged_operation_can_be_marked_gone(scene, reserved):
     scene.operator.mark_gone(scene.agent)
     scene.run_timers()
     assert scene.agent.id not in scene.world.cluster.agents
     assert scene.record().HasField("gone_time")
 
 
-def test_an_agent_that_has_an_outcome_to_tell_is_not_drained_when_it_is_back(scene, reserved):
+def test_unacknowledged_operation_still_blocks_the_drain_after_reregistration(scene, reserved):
     ads, done = reserved
     scene.agent.disconnect()
     there = amount(by("ads", "alice"), cpus=1).to_proto()

@@ -1,4 +1,4 @@
-"""Agents: registration, row by row, pings, and the loss of the link."""
+"""Agents: each registration case, pings and disconnection."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def row(agent):
 
 
 def attempt(world, agent=None, **fields):
-    """REGISTER with what may be refused: the refusal, None if it is not."""
+    """Send REGISTER and return the refusal, or None if it is accepted."""
     agent = agent or FakeAgent(world, "host", "cpus:4", {})
     link = world.link()
     register = Call.Register(
@@ -56,7 +56,7 @@ def attempt(world, agent=None, **fields):
 # ---- Registration ------------------------------------------------------------------------
 
 
-def test_a_new_agent_gets_an_id_and_is_told_how_long_to_wait_for_pings(world):
+def test_new_agent_gets_an_id_and_the_ping_timeout(world):
     agent = FakeAgent(world, "web1", "cpus:4;mem:4096", {})
     (registered,) = agent.register()
     assert registered.registered.agent_id.value == "m-S0"
@@ -67,14 +67,14 @@ def test_a_new_agent_gets_an_id_and_is_told_how_long_to_wait_for_pings(world):
     assert world.cluster.counters["agents_registered"] == 1
 
 
-def test_an_id_that_this_master_does_not_know_is_taken_as_it_is(world):
+def test_unknown_agent_id_is_accepted_unchanged(world):
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.id.value = "old-master-S3"
     agent.register()
     assert list(world.cluster.agents) == ["old-master-S3"]
 
 
-def test_a_new_id_is_never_one_that_somebody_brought(world):
+def test_generated_agent_id_never_collides_with_an_existing_one(world):
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.id.value = "m-S0"
     agent.register()
@@ -82,7 +82,7 @@ def test_a_new_id_is_never_one_that_somebody_brought(world):
     assert len(world.cluster.agents) == 2
 
 
-def test_the_same_register_twice_on_a_stream_changes_nothing(world):
+def test_second_register_on_the_same_stream_is_ignored(world):
     agent = world.agent()
     for info in (agent.info, pb.AgentInfo(hostname="x", resources=agent.info.resources)):
         register = Call.Register(agent_info=info, protocol_version=1)
@@ -105,14 +105,14 @@ def test_the_same_register_twice_on_a_stream_changes_nothing(world):
         ),
     ],
 )
-def test_an_agent_that_cannot_be_is_refused_and_not_kept(world, change, why):
+def test_invalid_agent_info_is_refused_and_not_stored(world, change, why):
     agent = FakeAgent(world, "web1", "cpus:4", {})
     change(agent.info)
     assert attempt(world, agent).message.startswith(why)
     assert world.cluster.agents == {}
 
 
-def test_a_newer_agent_is_refused_in_words_that_name_both_versions(world):
+def test_newer_agent_protocol_is_refused_naming_both_versions(world):
     refused = attempt(world, protocol_version=9, version="7.0")
     assert refused.code == "unsupported-protocol"
     assert refused.message == ("the agent (version 7.0) speaks protocol 9, this master at most 1")
@@ -126,13 +126,13 @@ def test_a_known_id_under_another_host_name_is_refused(world):
     assert row(agent).connected
 
 
-def test_a_refusal_repeats_only_so_much_of_what_was_sent(world):
+def test_refusal_message_is_truncated(world):
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.resources[0].name = "x" * 100_000
     assert len(attempt(world, agent).message) <= 500
 
 
-def test_an_agent_with_less_than_its_tasks_use_is_refused_and_nothing_changes(world):
+def test_reregistration_with_fewer_resources_than_its_tasks_use_is_refused(world):
     agent = world.agent(resources="cpus:4;mem:4096")
     framework = subscribed(world)
     framework.start("t1", text="cpus:3;mem:32")
@@ -145,7 +145,7 @@ def test_an_agent_with_less_than_its_tasks_use_is_refused_and_nothing_changes(wo
     assert row(agent).connected
 
 
-def test_two_tasks_on_one_port_are_refused(world):
+def test_agent_reporting_two_tasks_on_one_port_is_refused(world):
     agent = FakeAgent(world, "web1", "cpus:4;ports:[1-5]", {})
     tasks = [agent.task(n, "f", pb.TASK_RUNNING, "cpus:1;ports:[2-2]") for n in ("t1", "t2")]
     assert "overlaps" in attempt(world, agent, tasks=tasks).message
@@ -155,7 +155,7 @@ def test_two_tasks_on_one_port_are_refused(world):
 # ---- Registering again -------------------------------------------------------------------
 
 
-def test_an_agent_that_is_back_takes_the_place_of_its_old_stream(world):
+def test_reregistration_replaces_the_agents_old_stream(world):
     agent = world.agent()
     framework = subscribed(world)
     (offer,) = framework.offers()
@@ -164,13 +164,13 @@ def test_an_agent_that_is_back_takes_the_place_of_its_old_stream(world):
     assert world.outbox.closed[old_link] == "the agent registered again"
     assert [e.rescind.offer_id for e in framework.take()] == [offer.id]
     assert len(framework.offers()) == 1
-    # The end of the old stream, which comes later, is no news.
+    # The later end of the old stream is ignored.
     world.core.agent_disconnected(old_link, world.clock.now())
     assert row(agent).connected
     assert row(agent).reregistered is not None
 
 
-def test_what_comes_over_the_old_stream_is_not_heard(world):
+def test_updates_on_a_replaced_stream_are_ignored(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.start("t1")
@@ -182,7 +182,7 @@ def test_what_comes_over_the_old_stream_is_not_heard(world):
     assert world.cluster.ledger.allocated(agent.id) == Resources.parse("cpus:1;mem:32")
 
 
-def test_changed_resources_and_attributes_are_taken_over(world):
+def test_reregistration_applies_changed_resources_and_attributes(world):
     agent = world.agent("web1", "cpus:4", rack="r1")
     framework = subscribed(world)
     bigger = FakeAgent(world, "web1", "cpus:8;mem:100", {"rack": "r2"})
@@ -193,7 +193,7 @@ def test_changed_resources_and_attributes_are_taken_over(world):
     assert offer.attributes[0].text.value == "r2"
 
 
-def test_a_new_agent_at_the_address_of_one_that_is_away_replaces_it(world):
+def test_new_agent_replaces_a_disconnected_one_at_the_same_address(world):
     old = world.agent("web1")
     framework = subscribed(world)
     framework.start("t1")
@@ -209,7 +209,7 @@ def test_a_new_agent_at_the_address_of_one_that_is_away_replaces_it(world):
 
 
 @pytest.mark.parametrize("field", ["port", "ip", "hostname", "no port", "connected"])
-def test_a_new_agent_at_another_address_replaces_nobody(world, field):
+def test_new_agent_does_not_replace_a_connected_or_differently_addressed_one(world, field):
     old = world.agent("web1")
     new = FakeAgent(world, "web1", "cpus:4", {})
     new.info.port = old.info.port
@@ -231,7 +231,7 @@ def test_a_new_agent_at_another_address_replaces_nobody(world, field):
 # ---- Pings ------------------------------------------------------------------------------------
 
 
-def test_an_agent_is_pinged_and_its_pongs_keep_it(world):
+def test_agent_that_answers_pings_stays_connected(world):
     agent = world.agent()
     for number in range(1, 20):
         world.advance(15)
@@ -241,7 +241,7 @@ def test_an_agent_is_pinged_and_its_pongs_keep_it(world):
     assert row(agent).connected
 
 
-def test_five_pings_without_a_pong_and_the_agent_is_unreachable(world):
+def test_agent_is_unreachable_after_five_missed_pings(world):
     agent = world.agent()
     world.advance(15 * 5)
     assert len(agent.take(Event.PING)) == 5
@@ -250,12 +250,12 @@ def test_five_pings_without_a_pong_and_the_agent_is_unreachable(world):
     assert row(agent).unreachable is not None
     assert "5 pings went unanswered" in world.outbox.closed[agent.link]
     assert world.cluster.agent_of_link == {}
-    # The end of its stream, which follows, is no news.
+    # The end of its stream, which follows, changes nothing.
     agent.disconnect()
     assert row(agent).unreachable is not None
 
 
-def test_one_late_pong_is_enough(world):
+def test_one_late_pong_resets_the_missed_ping_count(world):
     agent = world.agent()
     world.advance(15 * 5)
     agent.pong()
@@ -263,7 +263,7 @@ def test_one_late_pong_is_enough(world):
     assert row(agent).connected
 
 
-def test_nobody_pings_an_agent_that_is_away(world):
+def test_disconnected_agent_is_not_pinged(world):
     agent = world.agent()
     agent.disconnect()
     world.advance(60)
@@ -273,7 +273,7 @@ def test_nobody_pings_an_agent_that_is_away(world):
 # ---- Disconnected -----------------------------------------------------------------------------
 
 
-def test_an_agent_that_is_away_keeps_its_tasks_and_is_offered_to_nobody(world):
+def test_disconnected_agent_keeps_its_tasks_and_is_not_offered(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.start("t1")
@@ -284,7 +284,7 @@ def test_an_agent_that_is_away_keeps_its_tasks_and_is_offered_to_nobody(world):
     assert list(world.cluster.frameworks[framework.id].tasks) == ["t1"]
 
 
-def test_back_within_its_time_an_agent_was_never_gone(world):
+def test_agent_reregistering_within_the_timeout_causes_no_task_updates(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.start("t1")

@@ -1,4 +1,4 @@
-"""Agents that are lost: unreachable, removed; and executors that exit."""
+"""Unreachable and removed agents, and executor exits."""
 
 import pytest
 
@@ -39,7 +39,7 @@ def row(agent):
 # ---- Unreachable ------------------------------------------------------------------------------
 
 
-def test_an_agent_that_leaves_while_it_waits_to_be_lost_just_leaves():
+def test_agent_that_unregisters_while_queued_for_removal_is_removed():
     world = World(Options(durable=True, removal_limit=1, removal_per_s=600.0))
     first, second = world.agent("a"), world.agent("b")
     world.stored()
@@ -47,7 +47,7 @@ def test_an_agent_that_leaves_while_it_waits_to_be_lost_just_leaves():
         agent.disconnect()
     world.advance(80)
     world.stored()
-    # One of them is lost, the other one waits; it is silent, not away.
+    # One is marked unreachable; the other is queued, unresponsive but still connected.
     assert list(world.cluster.unreachable) == [first.id]
     second.register()
     second.take_registration()
@@ -61,7 +61,7 @@ def test_an_agent_that_leaves_while_it_waits_to_be_lost_just_leaves():
     world.check()
 
 
-def test_an_agent_that_is_not_back_in_time_is_unreachable_and_its_tasks_too(world, aware):
+def test_agent_and_its_tasks_become_unreachable_after_the_timeout(world, aware):
     agent = world.agent()
     framework = subscribed(world, aware)
     framework.start("t1", "t2", text="cpus:0.5;mem:32")
@@ -98,7 +98,7 @@ def test_the_executors_of_an_unreachable_agent_are_forgotten(world):
     assert world.cluster.frameworks[framework.id].executors == {}
 
 
-def test_a_task_that_had_ended_is_not_unreachable(world):
+def test_terminal_task_is_not_marked_unreachable(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.start("t1")
@@ -112,7 +112,7 @@ def test_a_task_that_had_ended_is_not_unreachable(world):
     assert (record.tasks, record.unreachable_tasks) == ({}, {})
 
 
-def test_only_so_many_unreachable_tasks_are_remembered():
+def test_unreachable_tasks_are_capped_at_max_unreachable_tasks():
     world = World(Options(max_unreachable_tasks=2))
     agent = world.agent()
     framework = subscribed(world)
@@ -125,7 +125,7 @@ def test_only_so_many_unreachable_tasks_are_remembered():
     world.check()
 
 
-def test_only_so_many_unreachable_agents_are_remembered():
+def test_unreachable_agents_are_capped_at_max_remembered_agents():
     world = World(Options(max_remembered_agents=2))
     known = [world.agent() for _ in range(3)]
     for agent in known:
@@ -137,7 +137,7 @@ def test_only_so_many_unreachable_agents_are_remembered():
     assert world.cluster.counters["dropped/unreachable-agent-forgotten"] == 1
 
 
-def test_an_agent_that_flaps_keeps_a_limited_number_of_statuses(world):
+def test_task_status_history_stays_bounded_on_a_flapping_agent(world):
     agent = world.agent()
     framework = subscribed(world, aware=True)
     framework.start("t1")
@@ -151,7 +151,7 @@ def test_an_agent_that_flaps_keeps_a_limited_number_of_statuses(world):
     assert len(task.statuses) <= 16
 
 
-def test_agents_without_a_time_to_come_back_are_unreachable_at_once():
+def test_zero_agent_timeout_marks_a_disconnected_agent_unreachable_immediately():
     world = World(Options(agent_timeout_s=0.0))
     agent = world.agent()
     agent.disconnect()
@@ -181,7 +181,7 @@ def test_an_agent_that_unregisters_is_removed_and_its_tasks_are_lost(world, awar
     assert "maintenance" in world.outbox.closed[agent.link]
 
 
-def test_an_agent_may_unregister_without_a_word(world):
+def test_unregister_without_a_message_uses_a_default_reason(world):
     agent = world.agent()
     agent.call(type=Call.UNREGISTER)
     assert world.outbox.closed[agent.link] == "agent removed: it unregistered"
@@ -206,7 +206,7 @@ def test_the_unreachable_tasks_of_a_removed_agent_are_lost(world, aware):
     assert [t.agent_id for t in record.unreachable_tasks.values()] == [other.id]
 
 
-def test_what_lingered_on_an_agent_goes_with_it(world):
+def test_agent_removal_drops_lingering_tasks_of_removed_frameworks(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.start("t1")
@@ -219,7 +219,7 @@ def test_what_lingered_on_an_agent_goes_with_it(world):
 # ---- Executors ----------------------------------------------------------------------------------
 
 
-def test_an_executor_that_exits_frees_its_own_share_and_the_framework_is_told(world):
+def test_executor_exit_frees_its_resources_and_notifies_the_framework(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.launch(framework.offers()[0], world.custom_task("t1"))
@@ -236,7 +236,7 @@ def test_an_executor_that_exits_frees_its_own_share_and_the_framework_is_told(wo
 
 
 @pytest.mark.parametrize("framework_known", [True, False])
-def test_an_executor_that_nobody_knows_may_exit_as_often_as_it_likes(world, framework_known):
+def test_exit_of_an_unknown_executor_is_dropped(world, framework_known):
     agent = world.agent()
     framework = subscribed(world) if framework_known else "nobody"
     agent.executor_exited("e1", framework)
@@ -245,7 +245,7 @@ def test_an_executor_that_nobody_knows_may_exit_as_often_as_it_likes(world, fram
     assert drops == ["unknown-executor-exited"] * 2
 
 
-def test_the_executor_of_a_framework_that_was_torn_down_frees_its_share_when_it_exits(world):
+def test_executor_of_a_torn_down_framework_frees_its_resources_on_exit(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.launch(framework.offers()[0], world.custom_task("t1"))
@@ -254,7 +254,7 @@ def test_the_executor_of_a_framework_that_was_torn_down_frees_its_share_when_it_
     assert world.cluster.ledger.allocated(agent.id) == Resources.parse("cpus:1;mem:32")
 
 
-def test_an_executor_exits_once_although_it_is_said_twice(world):
+def test_duplicate_executor_exit_is_not_forwarded(world):
     agent = world.agent()
     framework = subscribed(world)
     framework.launch(framework.offers()[0], world.custom_task("t1"))

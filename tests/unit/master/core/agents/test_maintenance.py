@@ -1,4 +1,4 @@
-"""The maintenance schedule: what follows from it, and what from machines that are down."""
+"""The effects of the maintenance schedule and of machines that are down."""
 
 import pytest
 
@@ -19,7 +19,7 @@ STATUS = mt.InverseOfferStatus
 
 
 class Scene:
-    """Two agents; a framework with a task on web1."""
+    """Two agents, and a framework with a task on web1."""
 
     def __init__(self, aware=False):
         self.world = World(Options(durable=True))
@@ -51,7 +51,7 @@ class Scene:
         return None if value is None else reg.Maintenance.FromString(value)
 
     def offers(self):
-        """What has been offered since, by host name."""
+        """Return the offers since the last call, by hostname."""
         return {offer.hostname: offer for offer in self.framework.offers()}
 
     def register(self, **what):
@@ -74,7 +74,7 @@ def scene():
 # ---- The schedule ----------------------------------------------------------------------------
 
 
-def test_nothing_is_told_of_a_schedule_before_it_is_stored(scene):
+def test_schedule_has_no_effect_until_it_is_persisted(scene):
     scene.offers()
     done = scene.operator.schedule(window("web1"))
     assert (done, scene.framework.kinds(), scene.record()) == ([], [], None)
@@ -84,7 +84,7 @@ def test_nothing_is_told_of_a_schedule_before_it_is_stored(scene):
     assert [each.mode for each in scene.record().machines] == [pb.MachineInfo.DRAINING]
 
 
-def test_offers_of_such_a_machine_come_back_once_and_then_say_so(scene):
+def test_scheduled_machines_offer_is_rescinded_and_reissued_with_unavailability(scene):
     before = scene.offers()
     assert set(before) == {"web1", "web2"}
     assert not before["web1"].HasField("unavailability")
@@ -97,14 +97,14 @@ def test_offers_of_such_a_machine_come_back_once_and_then_say_so(scene):
     assert after["web1"].unavailability.duration.nanoseconds == 60 * 10**9
 
 
-def test_a_schedule_that_changes_nothing_for_an_agent_does_not_touch_its_offers(scene):
+def test_schedule_update_leaves_offers_of_unaffected_agents_alone(scene):
     scene.schedule(window("web1"))
     scene.offers()
     scene.schedule(window("web1"), window("web9"))
     assert scene.framework.kinds() == []
 
 
-def test_a_machine_that_is_scheduled_no_more_is_offered_as_before(scene):
+def test_unscheduled_machine_is_offered_without_unavailability(scene):
     scene.schedule(window("web1"))
     scene.offers()
     scene.schedule()
@@ -113,13 +113,13 @@ def test_a_machine_that_is_scheduled_no_more_is_offered_as_before(scene):
     assert scene.record() is None
 
 
-def test_an_agent_that_comes_later_is_on_its_machine(scene):
+def test_agent_registering_on_a_scheduled_machine_gets_its_unavailability(scene):
     scene.schedule(window("web3"))
     scene.world.agent("web3")
     assert scene.offers()["web3"].HasField("unavailability")
 
 
-def test_nothing_happens_when_the_window_begins(scene):
+def test_start_of_the_window_does_not_shut_down_the_agent(scene):
     scene.offers()
     scene.schedule(window("web1", start_s=scene.world.clock.wall_s + 5, duration_s=5))
     scene.offers()
@@ -132,7 +132,7 @@ def test_nothing_happens_when_the_window_begins(scene):
     assert scene.world.cluster.agents[scene.agent.id].connected
 
 
-def test_what_is_decided_counts_before_it_is_stored(scene):
+def test_maintenance_calls_see_earlier_changes_that_are_not_yet_persisted(scene):
     scene.operator.schedule(window("web1"))
     done = scene.operator.start(machine("web1"))
     with pytest.raises(InvalidValue, match="already down"):
@@ -142,7 +142,7 @@ def test_what_is_decided_counts_before_it_is_stored(scene):
     assert len(done) == 1
 
 
-def test_a_schedule_that_is_refused_changes_nothing(scene):
+def test_invalid_schedule_is_rejected_without_a_registry_write(scene):
     with pytest.raises(InvalidValue):
         scene.operator.schedule(window())
     assert scene.world.outbox.writes == []
@@ -156,7 +156,7 @@ def test_an_agent_in_the_schedule_cannot_be_drained(scene):
     scene.world.stored()
 
 
-def test_a_successor_goes_on_with_it(scene):
+def test_schedule_survives_master_failover(scene):
     scene.schedule(window("web1"))
     successor = scene.world.successor()
     scene.world = scene.agent.world = scene.framework.world = successor
@@ -170,7 +170,7 @@ def test_a_successor_goes_on_with_it(scene):
         Operator(successor).drain(scene.agent)
 
 
-def test_a_damaged_record_is_passed_over(scene):
+def test_corrupt_maintenance_record_is_skipped_on_recovery(scene):
     scene.world.records["maintenance"] = b"\xff"
     successor = scene.world.successor()
     assert [reason for reason, _ in successor.outbox.drops] == ["registry-record-damaged"]
@@ -181,7 +181,7 @@ def test_a_damaged_record_is_passed_over(scene):
 
 
 @pytest.mark.parametrize("aware", [False, True])
-def test_agents_of_a_machine_that_is_taken_away_are_sent_away_and_their_tasks_lost(aware):
+def test_machine_down_shuts_down_its_agents_and_loses_their_tasks(aware):
     scene = Scene(aware)
     scene.down()
     assert scene.agent.orders() == ["SHUTDOWN"]
@@ -196,7 +196,7 @@ def test_agents_of_a_machine_that_is_taken_away_are_sent_away_and_their_tasks_lo
     scene.world.check()
 
 
-def test_nothing_is_told_before_it_is_stored(scene):
+def test_machine_down_has_no_effect_until_it_is_persisted(scene):
     scene.schedule(window("web1"))
     scene.agent.take()
     scene.operator.start(machine("web1"))
@@ -205,7 +205,7 @@ def test_nothing_is_told_before_it_is_stored(scene):
     scene.world.stored()
 
 
-def test_an_agent_that_comes_while_its_machine_is_down_is_to_ask_again(scene):
+def test_registration_on_a_down_machine_gets_a_retryable_refusal(scene):
     scene.down()
     scene.agent.info.ClearField("id")
     [event] = scene.register()
@@ -214,20 +214,20 @@ def test_an_agent_that_comes_while_its_machine_is_down_is_to_ask_again(scene):
     assert "machine web1 is down for maintenance" in refused.message
 
 
-def test_an_agent_that_brings_tasks_there_is_to_end_them(scene):
+def test_agent_with_running_tasks_on_a_down_machine_is_shut_down(scene):
     scene.down()
     [event] = scene.register(**scene.running())
     assert (event.refused.final, event.refused.shut_down) == (True, True)
 
 
-def test_an_agent_whose_tasks_there_have_ended_waits(scene):
+def test_agent_with_only_terminal_tasks_on_a_down_machine_may_retry(scene):
     scene.down()
     ended = scene.agent.task("t1", scene.framework, pb.TASK_KILLED)
     [event] = scene.register(tasks=[ended], frameworks=[scene.framework.info])
     assert (event.refused.final, event.refused.shut_down) == (False, False)
 
 
-def test_nobody_is_told_to_end_tasks_before_it_is_stored_that_the_machine_is_down(scene):
+def test_agent_is_not_shut_down_before_machine_down_is_persisted(scene):
     scene.schedule(window("web1"))
     scene.agent.disconnect()
     scene.operator.start(machine("web1"))
@@ -236,7 +236,7 @@ def test_nobody_is_told_to_end_tasks_before_it_is_stored_that_the_machine_is_dow
     scene.world.stored()
 
 
-def test_an_agent_that_is_being_admitted_meanwhile_is_not_admitted(scene):
+def test_pending_admission_is_refused_when_the_machine_goes_down(scene):
     scene.schedule(window("web1"))
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -252,7 +252,7 @@ def test_an_agent_that_is_being_admitted_meanwhile_is_not_admitted(scene):
     assert f"agent/{scene.agent.id}" not in scene.world.records
 
 
-def test_an_agent_that_is_expected_there_is_expected_no_more(scene):
+def test_machine_down_removes_its_agents_expected_after_failover(scene):
     scene.schedule(window("web1"))
     successor = scene.world.successor()
     Operator(successor).start(machine("web1"))
@@ -263,7 +263,7 @@ def test_an_agent_that_is_expected_there_is_expected_no_more(scene):
     successor.check()
 
 
-def test_an_agent_that_was_marked_as_gone_stays_so(scene):
+def test_machine_down_keeps_the_record_of_an_agent_marked_gone(scene):
     scene.operator.mark_gone(scene.agent)
     scene.schedule(window("web1"))
     scene.operator.start(machine("web1"))
@@ -271,7 +271,7 @@ def test_an_agent_that_was_marked_as_gone_stays_so(scene):
     assert f"agent/{scene.agent.id}" in scene.world.records
 
 
-def test_a_successor_refuses_agents_there_as_well(scene):
+def test_new_leader_also_refuses_agents_on_a_down_machine(scene):
     scene.down()
     scene.world = scene.agent.world = scene.world.successor()
     [event] = scene.register()
@@ -281,7 +281,7 @@ def test_a_successor_refuses_agents_there_as_well(scene):
 # ---- Up again --------------------------------------------------------------------------------
 
 
-def test_agents_register_again_once_it_is_stored_that_the_machine_is_back(scene):
+def test_agents_can_register_once_machine_up_is_persisted(scene):
     scene.down()
     done = scene.operator.stop(machine("web1"))
     assert (done, scene.agent.register()) == ([], [])
@@ -296,7 +296,7 @@ def test_agents_register_again_once_it_is_stored_that_the_machine_is_back(scene)
 # ---- Status ----------------------------------------------------------------------------------
 
 
-def test_the_status_names_draining_and_down_machines(scene):
+def test_status_lists_draining_and_down_machines(scene):
     scene.schedule(window("web1"), window("web9"))
     scene.operator.start(machine("web9"))
     scene.world.stored()

@@ -1,4 +1,6 @@
-"""A new leader: whom it expects, whom it takes for lost and when, and when it offers."""
+"""Recovery by a new leader: expected agents, when they are marked unreachable, and when offers
+resume.
+"""
 
 import pytest
 
@@ -20,7 +22,7 @@ Event = agent_pb2.Event
 # ---- What is recovered --------------------------------------------------------------------
 
 
-def test_agents_that_were_there_are_expected_and_the_others_stay_what_they_were():
+def test_recovery_expects_registered_agents_and_keeps_unreachable_and_gone_ones():
     moment = pb.TimeInfo(nanoseconds=1_500_000_000 * 10**9)
     world = recovered(
         {
@@ -38,7 +40,7 @@ def test_agents_that_were_there_are_expected_and_the_others_stay_what_they_were(
     world.check()
 
 
-def test_unreachable_agents_are_in_the_order_in_which_they_were_lost():
+def test_recovery_orders_unreachable_agents_by_time_and_drops_the_oldest():
     times = {"a1": 30, "a2": 10, "a3": 20}
     records = {
         f"agent/{name}": agent_record(name, unreachable_time=pb.TimeInfo(nanoseconds=second))
@@ -62,7 +64,7 @@ def test_unreachable_agents_are_in_the_order_in_which_they_were_lost():
         ("maintenance", b"\xff", "cannot be decoded"),
     ],
 )
-def test_a_damaged_record_costs_that_record_only(key, value, why):
+def test_corrupt_registry_record_is_dropped_without_affecting_others(key, value, why):
     world = recovered({key: value, "agent/good": agent_record("good")})
     assert list(world.cluster.expected) == ["good"]
     ((reason, ids),) = world.outbox.drops
@@ -72,7 +74,7 @@ def test_a_damaged_record_costs_that_record_only(key, value, why):
     assert key not in world.cluster.registry
 
 
-def test_an_agent_whose_record_was_damaged_is_admitted_anew():
+def test_agent_with_a_corrupt_record_is_admitted_as_new():
     world = recovered({"agent/a1": b"\xff"})
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.id.value = "a1"
@@ -82,7 +84,7 @@ def test_an_agent_whose_record_was_damaged_is_admitted_anew():
     assert reg.Agent.FromString(world.records["agent/a1"]).info == agent.info
 
 
-def test_weights_and_records_of_other_kinds_are_taken_over():
+def test_recovery_keeps_weights_and_records_of_other_kinds():
     schedule = reg.Maintenance(schedule=maintenance.Schedule())
     world = recovered(
         {"weight/a": reg.Weight(weight=3), "maintenance": schedule, "later/x": b"\xff"}
@@ -96,7 +98,7 @@ def test_weights_and_records_of_other_kinds_are_taken_over():
 # ---- Expected agents -----------------------------------------------------------------------
 
 
-def test_an_expected_agent_that_comes_back_is_as_it_was_and_nobody_hears_of_it():
+def test_expected_agent_reregisters_without_a_registry_write():
     scene = LeaderScene(1)
     framework = scene.world.framework()
     scene.reregister(0)
@@ -109,7 +111,7 @@ def test_an_expected_agent_that_comes_back_is_as_it_was_and_nobody_hears_of_it()
     assert scene.lost() == 0
 
 
-def test_tasks_of_an_expected_agent_are_not_announced_since_nobody_took_them_for_lost():
+def test_tasks_of_a_reregistering_expected_agent_cause_no_updates():
     scene = LeaderScene(1)
     framework = scene.world.framework(id=pb.FrameworkID(value="f1"), failover_timeout=1e6)
     task = scene.agents[0].task("t1", "f1", pb.TASK_RUNNING)
@@ -118,7 +120,7 @@ def test_tasks_of_an_expected_agent_are_not_announced_since_nobody_took_them_for
     assert framework.reconcile(("t1", ""))[0].state == pb.TASK_RUNNING
 
 
-def test_nobody_is_lost_before_the_whole_time_has_passed_since_this_master_listens():
+def test_expected_agents_are_marked_unreachable_only_after_the_full_timeout():
     scene = LeaderScene(3)
     scene.reregister(0)
     scene.answering([0], 60)
@@ -136,7 +138,7 @@ def test_nobody_is_lost_before_the_whole_time_has_passed_since_this_master_liste
     scene.world.check()
 
 
-def test_an_expected_agent_that_was_lost_may_still_come_back():
+def test_expected_agent_marked_unreachable_can_still_reregister():
     scene = LeaderScene(1)
     scene.world.advance(75)
     scene.world.stored()
@@ -150,7 +152,7 @@ def test_an_expected_agent_that_was_lost_may_still_come_back():
     scene.world.check()
 
 
-def test_an_expected_agent_that_comes_back_while_it_is_marked_is_not_lost():
+def test_expected_agent_reregistering_while_being_marked_stays_reachable():
     scene = LeaderScene(1)
     scene.world.advance(75)
     framework = scene.world.framework()
@@ -162,7 +164,7 @@ def test_an_expected_agent_that_comes_back_while_it_is_marked_is_not_lost():
     scene.world.check()
 
 
-def test_an_expected_agent_that_vanishes_again_while_it_is_marked_is_expected_anew():
+def test_expected_agent_that_flaps_while_being_marked_gets_a_new_timeout():
     scene = LeaderScene(1)
     scene.world.advance(75)
     scene.agents[0].register()
@@ -195,7 +197,7 @@ def test_a_new_agent_at_the_address_of_an_expected_one_replaces_it():
 
 
 @pytest.mark.parametrize("step_s", [3600.0, -3600.0])
-def test_a_step_of_the_wall_clock_loses_nobody(step_s):
+def test_wall_clock_jump_marks_no_agent_unreachable(step_s):
     scene = LeaderScene(3)
     scene.world.clock.wall_s += step_s
     scene.world.advance(74)
@@ -208,7 +210,7 @@ def test_a_step_of_the_wall_clock_loses_nobody(step_s):
 
 
 @pytest.mark.parametrize("stall_s", [16.0, 20.0, 74.0, 30_000.0])
-def test_a_master_that_was_stopped_gives_expected_agents_their_time_anew(stall_s):
+def test_master_stall_restarts_the_timeout_of_expected_agents(stall_s):
     scene = LeaderScene(3)
     scene.world.advance(60)
     scene.world.clock.advance(stall_s)
@@ -221,7 +223,7 @@ def test_a_master_that_was_stopped_gives_expected_agents_their_time_anew(stall_s
     assert scene.lost() == 0
 
 
-def test_two_hundred_expected_agents_all_come_back_late_and_none_is_lost():
+def test_two_hundred_agents_reregistering_just_in_time_all_stay_reachable():
     scene = LeaderScene(200)
     scene.world.advance(74.9)
     scene.reregister(*range(200))
@@ -230,7 +232,7 @@ def test_two_hundred_expected_agents_all_come_back_late_and_none_is_lost():
     assert scene.world.outbox.writes == []
 
 
-def test_two_hundred_expected_agents_that_do_not_come_are_lost_at_the_limited_rate():
+def test_missing_agents_are_marked_unreachable_at_the_rate_limit():
     scene = LeaderScene(200, removal_limit=2, removal_per_s=60.0)
     scene.world.advance(75 + 59 * 30 + 1)
     scene.world.stored()
@@ -246,7 +248,7 @@ def test_two_hundred_expected_agents_that_do_not_come_are_lost_at_the_limited_ra
 # ---- Too many are missing ------------------------------------------------------------------
 
 
-def test_if_too_many_are_missing_nobody_is_lost_and_it_is_said():
+def test_no_agent_is_marked_unreachable_above_the_recovery_removal_limit():
     scene = LeaderScene(10, recovery_removal_percent=30.0)
     scene.reregister(*range(6))
     framework = scene.world.framework()
@@ -260,7 +262,7 @@ def test_if_too_many_are_missing_nobody_is_lost_and_it_is_said():
         "4 of 10 agents have not re-registered since the change of leader; that exceeds the "
         "removal limit, so none is marked unreachable"
     )
-    # One more comes: now the others may be lost, with the next look.
+    # One more re-registers, so the next check may mark the others unreachable.
     scene.reregister(6)
     scene.answering(range(7), 75)
     scene.world.stored()
@@ -268,7 +270,7 @@ def test_if_too_many_are_missing_nobody_is_lost_and_it_is_said():
     assert not scene.cluster.recovery.postponed
 
 
-def test_as_many_as_allowed_are_lost():
+def test_agents_are_marked_unreachable_at_exactly_the_recovery_removal_limit():
     scene = LeaderScene(100, recovery_removal_percent=29.0)
     scene.reregister(*range(71))
     scene.answering(range(71), 75)
@@ -276,7 +278,7 @@ def test_as_many_as_allowed_are_lost():
     assert scene.lost() == 29
 
 
-def test_the_limit_is_about_a_change_of_leader_only():
+def test_recovery_removal_limit_applies_only_to_failover():
     scene = LeaderScene(2, recovery_removal_percent=0.0)
     scene.reregister(0, 1)
     for agent in scene.agents:
@@ -289,7 +291,7 @@ def test_the_limit_is_about_a_change_of_leader_only():
 # ---- Hold-off ---------------------------------------------------------------------------------
 
 
-def test_nothing_is_offered_before_most_agents_are_back():
+def test_offers_are_paused_until_most_agents_reregister():
     scene = LeaderScene(10)
     framework = scene.world.framework()
     scene.reregister(*range(7))
@@ -314,7 +316,7 @@ def test_offers_wait_for_late_agents_while_a_role_has_a_limit():
     assert len(framework.offers()) == 9
 
 
-def test_after_a_while_what_is_there_is_offered():
+def test_offers_resume_at_the_recovery_timeout():
     scene = LeaderScene(10)
     framework = scene.world.framework()
     scene.reregister(0)
@@ -324,7 +326,7 @@ def test_after_a_while_what_is_there_is_offered():
     assert len(framework.offers()) == 1
 
 
-def test_with_nobody_expected_offers_flow_at_once():
+def test_offers_start_immediately_when_no_agents_are_expected():
     world = recovered({})
     framework = world.framework()
     world.agent()
@@ -334,14 +336,14 @@ def test_with_nobody_expected_offers_flow_at_once():
 @pytest.mark.parametrize(
     "options", [{"allocation_recovery_factor": 0.0}, {"allocation_recovery_timeout_s": 0.0}]
 )
-def test_the_hold_off_may_be_turned_off(options):
+def test_offer_pause_after_failover_can_be_disabled(options):
     scene = LeaderScene(10, **options)
     scene.reregister(0)
     framework = scene.world.framework()
     assert len(framework.offers()) == 1
 
 
-def test_the_same_agent_again_and_again_counts_once():
+def test_repeated_reregistration_counts_once_towards_resuming_offers():
     scene = LeaderScene(10)
     framework = scene.world.framework()
     for _ in range(20):
@@ -349,7 +351,7 @@ def test_the_same_agent_again_and_again_counts_once():
     assert framework.offers() == []
 
 
-def test_new_agents_do_not_count_as_back():
+def test_new_agents_do_not_count_towards_resuming_offers():
     scene = LeaderScene(2)
     framework = scene.world.framework()
     scene.world.agent()
@@ -357,7 +359,7 @@ def test_new_agents_do_not_count_as_back():
     assert framework.offers() == []
 
 
-def test_that_offers_are_held_back_is_explained():
+def test_explain_reports_the_offer_pause_after_failover():
     scene = LeaderScene(10)
     framework = scene.world.framework()
     scene.reregister(0, 1, 2)
@@ -370,7 +372,7 @@ def test_that_offers_are_held_back_is_explained():
     assert not any("offers are paused" in each for each in found)
 
 
-def test_the_shares_of_frameworks_that_only_agents_name_count():
+def test_tasks_recovered_from_agents_count_towards_framework_shares():
     scene = LeaderScene(2)
     info = pb.FrameworkInfo(name="old", user="nobody", failover_timeout=1e6)
     info.id.value = "old"
@@ -379,7 +381,7 @@ def test_the_shares_of_frameworks_that_only_agents_name_count():
     new = scene.world.framework("new")
     old = scene.world.framework("old", id=pb.FrameworkID(value="old"), failover_timeout=1e6)
     scene.agents[1].register()
-    # The whole of the second agent goes to the one that has less.
+    # All of the second agent goes to the framework that holds less.
     offers = {o.agent_id.value for o in new.offers()}
     assert scene.agents[1].id in offers
     assert all(o.agent_id.value != scene.agents[1].id for o in old.offers())

@@ -1,4 +1,4 @@
-"""What a new leader makes of frameworks that only agents name, and of tasks asked about."""
+"""A new leader's handling of frameworks known only from agents, and of reconciliation."""
 
 import pytest
 
@@ -10,7 +10,9 @@ from tests.kit.master.scenes import PARTITION_AWARE, LeaderScene, agent_record, 
 
 
 def named(failover_timeout, agent_timeout_s=75.0):
-    """A framework that an agent has brought, and whose scheduler has not come."""
+    """Return a scene with a framework that an agent reported and whose scheduler has not
+    subscribed.
+    """
     scene = LeaderScene(1, agent_timeout_s=agent_timeout_s)
     info = pb.FrameworkInfo(name="old", user="nobody", failover_timeout=failover_timeout)
     info.id.value = "old"
@@ -21,7 +23,7 @@ def named(failover_timeout, agent_timeout_s=75.0):
 
 
 @pytest.mark.parametrize(("failover_s", "within_s"), [(0.0, 75), (30.0, 75), (150.0, 150)])
-def test_a_framework_whose_scheduler_never_comes_is_removed(failover_s, within_s):
+def test_recovered_framework_that_never_subscribes_is_removed(failover_s, within_s):
     scene, _ = named(failover_s)
     scene.answering([0], within_s - 15)
     scene.world.advance(14)
@@ -37,7 +39,7 @@ def test_a_framework_whose_scheduler_never_comes_is_removed(failover_s, within_s
     scene.world.check()
 
 
-def test_the_time_is_counted_from_the_first_report():
+def test_recovered_frameworks_timeout_counts_from_the_first_agent_report():
     scene, info = named(0.0)
     scene.answering([0], 60)
     scene.agents[0].register(frameworks=[info])
@@ -45,7 +47,7 @@ def test_the_time_is_counted_from_the_first_report():
     assert "old" not in scene.cluster.frameworks
 
 
-def test_a_framework_that_subscribes_in_time_stays_and_has_its_own_time_out_again():
+def test_recovered_framework_that_subscribes_gets_its_own_failover_timeout():
     scene, _ = named(0.0)
     scene.world.advance(70)
     scene.agents[0].pong()
@@ -56,7 +58,7 @@ def test_a_framework_that_subscribes_in_time_stays_and_has_its_own_time_out_agai
     assert "old" not in scene.cluster.frameworks
 
 
-def test_after_a_stall_such_a_framework_has_time_to_come():
+def test_master_stall_extends_a_recovered_frameworks_timeout():
     scene, _ = named(0.0)
     scene.world.clock.advance(1000)
     scene.world.core.tick(scene.world.clock.now())
@@ -66,7 +68,7 @@ def test_after_a_stall_such_a_framework_has_time_to_come():
     assert framework.kinds() == []
 
 
-def test_a_task_of_such_a_framework_is_killed_if_it_was_asked_for_before_its_agent_came():
+def test_early_kills_are_held_and_cleared_when_the_tasks_agent_reregisters():
     scene = LeaderScene(2)
     framework = scene.world.framework("old", id=pb.FrameworkID(value="old"), failover_timeout=1e6)
     framework.kill("t1", scene.agents[0].id)
@@ -86,7 +88,9 @@ MOMENT = pb.TimeInfo(nanoseconds=1_500_000_000 * 10**9)
 
 @pytest.fixture(params=[False, True], ids=["non-PA", "PA"])
 def asked(request):
-    """A world with agents of each kind, and a way to ask about a task that it does not know."""
+    """Return a world with each kind of agent, a framework, and a function that asks about an
+    unknown task.
+    """
     world = recovered(
         {
             "agent/expected": agent_record("expected"),
@@ -110,14 +114,14 @@ def asked(request):
     return world, framework, ask
 
 
-def test_of_an_expected_agent_and_of_no_agent_while_one_is_expected_there_is_no_answer(asked):
+def test_reconciliation_is_unanswered_while_the_tasks_agent_may_be_expected(asked):
     world, framework, ask = asked
     ask("expected", None)
     ask("", None)
     assert list(world.cluster.frameworks[framework.id].early_kills) == ["x"]
 
 
-def test_unreachable_gone_and_unknown_agents_are_answered_also_while_one_is_expected(asked):
+def test_tasks_on_unreachable_gone_or_unknown_agents_reconcile_during_recovery(asked):
     _, _, ask = asked
     status = ask("away", pb.TASK_UNREACHABLE)
     assert status.unreachable_time == MOMENT
@@ -125,7 +129,7 @@ def test_unreachable_gone_and_unknown_agents_are_answered_also_while_one_is_expe
     ask("nowhere", pb.TASK_UNKNOWN)
 
 
-def test_once_the_expected_agent_is_back_there_are_answers(asked):
+def test_reconciliation_is_answered_once_the_expected_agent_reregisters(asked):
     world, _, ask = asked
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.CopyFrom(agent_record("expected").info)
@@ -134,7 +138,7 @@ def test_once_the_expected_agent_is_back_there_are_answers(asked):
     ask("", pb.TASK_UNKNOWN)
 
 
-def test_once_the_expected_agent_is_lost_there_are_answers(asked):
+def test_reconciliation_is_answered_once_the_expected_agent_is_unreachable(asked):
     world, _, ask = asked
     world.advance(75)
     ask("expected", None)
@@ -143,7 +147,7 @@ def test_once_the_expected_agent_is_lost_there_are_answers(asked):
     ask("", pb.TASK_UNKNOWN)
 
 
-def test_an_agent_that_is_about_to_be_admitted_is_not_answered_for(asked):
+def test_reconciliation_is_unanswered_while_the_agent_is_being_admitted(asked):
     world, _, ask = asked
     agent = FakeAgent(world, "web9", "cpus:4", {})
     agent.info.id.value = "stranger"
@@ -153,7 +157,7 @@ def test_an_agent_that_is_about_to_be_admitted_is_not_answered_for(asked):
     ask("stranger", pb.TASK_GONE)
 
 
-def test_an_unreachable_agent_on_its_way_back_is_unreachable_until_that_is_stored(asked):
+def test_reregistering_agent_reconciles_as_unreachable_until_persisted(asked):
     world, _, ask = asked
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.CopyFrom(agent_record("away").info)
@@ -163,7 +167,7 @@ def test_an_unreachable_agent_on_its_way_back_is_unreachable_until_that_is_store
     ask("away", pb.TASK_GONE)
 
 
-def test_with_a_registry_a_framework_from_before_is_not_made_to_wait_for_strangers():
+def test_unknown_task_reconciles_immediately_when_the_registry_expects_no_agents():
     world = recovered({})
     framework = world.framework(id=pb.FrameworkID(value="old"), failover_timeout=1e6)
     (status,) = framework.reconcile(("x", ""))

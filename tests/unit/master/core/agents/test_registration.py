@@ -1,4 +1,4 @@
-"""The registry has an agent's record before the agent hears that it is registered."""
+"""Agent admission: the registry stores the record before the agent gets REGISTERED."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def fresh(world, hostname="web1", resources="cpus:4;mem:4096", agent_id=""):
 
 
 def record(world, agent_id):
-    """What a successor would find."""
+    """Return the stored record, as a new leader would read it."""
     return reg.Agent.FromString(world.records[f"agent/{agent_id}"])
 
 
@@ -47,7 +47,7 @@ def kinds(events):
 # ---- Who is admitted, and when it is told --------------------------------------------------
 
 
-def test_a_new_agent_is_stored_before_it_is_told(world):
+def test_new_agent_is_persisted_before_registered_is_sent(world):
     agent = fresh(world)
     assert agent.register() == []
     assert world.cluster.agents == {}
@@ -58,7 +58,7 @@ def test_a_new_agent_is_stored_before_it_is_told(world):
     assert world.cluster.admissions == world.cluster.admission_of_link == {}
 
 
-def test_a_known_agent_costs_no_write(world):
+def test_known_agent_reregisters_without_a_registry_write(world):
     agent = world.agent()
     agent.disconnect()
     assert kinds(agent.register()) == ["REGISTERED"]
@@ -66,7 +66,7 @@ def test_a_known_agent_costs_no_write(world):
 
 
 @pytest.mark.parametrize("change", ["port", "resources"])
-def test_what_has_changed_of_a_known_agent_is_stored_but_not_waited_for(world, change):
+def test_changed_agent_info_is_persisted_without_delaying_reregistration(world, change):
     agent = world.agent()
     if change == "port":
         agent.info.port += 1
@@ -80,7 +80,7 @@ def test_what_has_changed_of_a_known_agent_is_stored_but_not_waited_for(world, c
     assert record(world, agent.id).info == agent.info
 
 
-def test_a_change_of_a_known_agent_keeps_what_others_put_into_the_record(world):
+def test_agent_info_update_preserves_other_record_fields(world):
     agent = world.agent()
 
     def deactivate(found):
@@ -97,7 +97,7 @@ def test_a_change_of_a_known_agent_keeps_what_others_put_into_the_record(world):
 
 @pytest.mark.long
 @pytest.mark.extended
-def test_four_thousand_known_agents_come_back_without_a_write():
+def test_four_thousand_known_agents_reregister_without_a_write():
     world = World(Options(durable=True))
     known = [fresh(world, f"h{n}") for n in range(4000)]
     for agent in known:
@@ -113,7 +113,7 @@ def test_four_thousand_known_agents_come_back_without_a_write():
     assert heir.cluster.expected == {}
 
 
-def test_a_stranger_with_an_id_is_admitted_as_one_without(world):
+def test_unknown_agent_with_an_id_is_admitted_like_a_new_one(world):
     agent = fresh(world, agent_id="old-S1")
     assert agent.register() == []
     world.stored()
@@ -121,7 +121,7 @@ def test_a_stranger_with_an_id_is_admitted_as_one_without(world):
     assert record(world, "old-S1").info == agent.info
 
 
-def test_what_is_wrong_with_a_registration_is_said_without_a_write(world):
+def test_invalid_registration_is_refused_without_a_registry_write(world):
     agent = fresh(world)
     agent.info.ClearField("resources")
     (event,) = agent.register()
@@ -129,7 +129,7 @@ def test_what_is_wrong_with_a_registration_is_said_without_a_write(world):
     assert world.outbox.writes == []
 
 
-def test_a_new_id_is_none_that_is_on_its_way_or_in_the_registry(world):
+def test_generated_id_avoids_ids_of_pending_admissions(world):
     first, second = fresh(world, "a"), fresh(world, "b")
     stranger = fresh(world, "c", agent_id="m1-S0")
     stranger.register()
@@ -144,7 +144,7 @@ def test_a_new_id_is_none_that_is_on_its_way_or_in_the_registry(world):
 # ---- While it is on its way ------------------------------------------------------------------
 
 
-def test_a_new_agent_whose_link_ends_meanwhile_leaves_no_record(world):
+def test_new_agent_disconnecting_during_admission_leaves_no_record(world):
     agent = fresh(world)
     agent.register()
     agent.disconnect()
@@ -155,19 +155,19 @@ def test_a_new_agent_whose_link_ends_meanwhile_leaves_no_record(world):
     assert agent.take() == []
 
 
-def test_a_stranger_with_an_id_whose_link_ends_meanwhile_is_expected(world):
+def test_agent_with_an_id_disconnecting_during_admission_becomes_expected(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register()
     agent.disconnect()
     world.stored()
     assert list(world.cluster.expected) == ["old-S1"]
     assert list(world.records) == ["agent/old-S1"]
-    # As its record says it is there, it costs nothing more.
+    # Its record already exists, so registering again needs no write.
     assert kinds(agent.register()) == ["REGISTERED"]
     assert world.cluster.expected == {}
 
 
-def test_a_stranger_that_vanished_and_does_not_come_is_unreachable(world):
+def test_agent_that_disconnects_during_admission_becomes_unreachable(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register()
     agent.disconnect()
@@ -178,7 +178,7 @@ def test_a_stranger_that_vanished_and_does_not_come_is_unreachable(world):
     assert world.cluster.agents["old-S1"].unreachable is not None
 
 
-def test_register_twice_on_a_stream_that_waits_changes_nothing(world):
+def test_second_register_during_admission_is_ignored(world):
     agent = fresh(world)
     agent.register()
     agent.call(type=Call.REGISTER, register=Call.Register(agent_info=agent.info))
@@ -188,18 +188,18 @@ def test_register_twice_on_a_stream_that_waits_changes_nothing(world):
     assert reasons(world) == ["agent-registered-twice"]
 
 
-def test_other_calls_of_a_stream_that_waits_are_refused(world):
+def test_other_calls_during_admission_are_rejected(world):
     agent = fresh(world)
     agent.register()
     agent.pong()
     assert reasons(world) == ["agent-call-before-register"]
-    # As the shell does when a link was closed.
+    # The shell does this when a link has been closed.
     agent.disconnect()
     world.stored()
     assert world.cluster.agents == {}
 
 
-def test_a_later_stream_of_the_agent_takes_the_place_of_one_that_waits(world):
+def test_newer_stream_replaces_one_that_awaits_admission(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register(instance="i", attempt=1)
     first = agent.link
@@ -209,12 +209,12 @@ def test_a_later_stream_of_the_agent_takes_the_place_of_one_that_waits(world):
     assert kinds(agent.take_registration()) == ["REGISTERED"]
     assert world.outbox.take(first) == []
     assert world.cluster.agent_of_link == {agent.link: "old-S1"}
-    # The end of the older link comes at last.
+    # The older link's disconnect finally arrives.
     world.core.agent_disconnected(first, world.clock.now())
     assert world.cluster.agents["old-S1"].connected
 
 
-def test_an_earlier_stream_that_comes_late_does_not(world):
+def test_late_older_stream_does_not_replace_a_newer_one(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register(instance="i", attempt=2)
     second = agent.link
@@ -225,7 +225,7 @@ def test_an_earlier_stream_that_comes_late_does_not(world):
     assert world.cluster.agent_of_link == {second: "old-S1"}
 
 
-def test_a_record_that_is_not_stored_yet_is_waited_for_by_later_streams_too(world):
+def test_later_stream_also_waits_for_the_pending_registry_write(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register()
     agent.disconnect()
@@ -234,7 +234,7 @@ def test_a_record_that_is_not_stored_yet_is_waited_for_by_later_streams_too(worl
     assert kinds(agent.take_registration()) == ["REGISTERED"]
 
 
-def test_several_wait_and_each_is_told_in_turn(world):
+def test_pending_admissions_complete_in_registry_write_order(world):
     waiting = [fresh(world, f"h{n}") for n in range(3)]
     for agent in waiting:
         agent.register()
@@ -243,7 +243,7 @@ def test_several_wait_and_each_is_told_in_turn(world):
     assert [len(agent.take_registration()) for agent in waiting] == [1, 1, 0]
 
 
-def test_two_with_one_id_the_last_one_wins_and_its_host_name_counts(world):
+def test_last_of_two_agents_with_one_id_wins_and_sets_the_hostname(world):
     one, other = fresh(world, "web1", agent_id="x"), fresh(world, "web2", agent_id="x")
     one.register()
     other.register()
@@ -254,7 +254,7 @@ def test_two_with_one_id_the_last_one_wins_and_its_host_name_counts(world):
     assert "differs from the registered hostname web2" in event.refused.message
 
 
-def test_an_agent_that_was_marked_gone_while_it_waited_is_refused_once_that_is_stored(world):
+def test_agent_marked_gone_during_admission_is_refused_once_persisted(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register()
     mark_gone(world, "old-S1", 1_700_000_000.0)
@@ -279,7 +279,7 @@ def test_another_host_with_the_id_of_an_expected_agent_is_refused(world):
 # ---- Ends --------------------------------------------------------------------------------------
 
 
-def test_an_agent_that_unregisters_is_out_of_the_registry_before_frameworks_are_told(world):
+def test_unregistered_agent_leaves_the_registry_before_frameworks_are_notified(world):
     agent = world.agent()
     framework = world.framework(failover_timeout=1e6)
     framework.start("t1")
@@ -292,7 +292,7 @@ def test_an_agent_that_unregisters_is_out_of_the_registry_before_frameworks_are_
     assert world.cluster.agents == {}
 
 
-def test_nothing_is_offered_of_an_agent_that_unregisters(world):
+def test_unregistering_agent_is_no_longer_offered(world):
     agent = world.agent()
     framework = world.framework(failover_timeout=1e6)
     assert framework.offers()
@@ -301,7 +301,7 @@ def test_nothing_is_offered_of_an_agent_that_unregisters(world):
     assert framework.offers() == []
 
 
-def test_an_agent_that_unregisters_and_comes_back_before_it_is_removed_is_kept(world):
+def test_agent_reregistering_before_its_removal_is_persisted_is_kept(world):
     agent = world.agent()
     agent.call(type=Call.UNREGISTER)
     agent.disconnect()
@@ -331,7 +331,7 @@ def test_a_new_agent_replaces_the_old_one_at_its_address_in_one_write(world):
     assert [s.state for s in framework.updates()] == [pb.TASK_LOST]
 
 
-def test_the_old_one_is_removed_also_if_the_new_one_vanishes(world):
+def test_replaced_agent_is_removed_even_if_the_new_one_disconnects(world):
     old = world.agent("web1")
     old.disconnect()
     new = fresh(world, "web1")
@@ -342,7 +342,7 @@ def test_the_old_one_is_removed_also_if_the_new_one_vanishes(world):
     assert (world.cluster.agents, world.records) == ({}, {})
 
 
-def test_an_old_one_that_comes_back_while_it_is_replaced_is_kept(world):
+def test_agent_reregistering_while_being_replaced_is_kept(world):
     old = world.agent("web1")
     old.disconnect()
     new = fresh(world, "web1")
@@ -368,7 +368,7 @@ def mark_gone(world, agent_id, since_wall_s):
     registry_record.remember_gone(world.cluster, agent_id, since_wall_s, now)
 
 
-def test_an_agent_that_is_gone_is_refused_for_ever_and_told_since_when(world):
+def test_gone_agent_is_refused_permanently_with_the_time_it_was_marked(world):
     mark_gone(world, "old-S1", 1_700_000_000.0)
     world.stored()
     for here in (world, world.successor()):
@@ -379,7 +379,7 @@ def test_an_agent_that_is_gone_is_refused_for_ever_and_told_since_when(world):
         assert here.cluster.agents == {}
 
 
-def test_that_an_agent_is_gone_outlives_its_end_and_its_replacement(world):
+def test_gone_mark_survives_unregistration_and_replacement(world):
     one, other = world.agent("web1"), world.agent("web2")
     other.disconnect()
     for agent in (one, other):
@@ -396,7 +396,7 @@ def test_that_an_agent_is_gone_outlives_its_end_and_its_replacement(world):
 
 
 @pytest.mark.parametrize("lost_first", [False, True])
-def test_an_agent_that_is_gone_is_not_marked_unreachable_as_well(world, lost_first):
+def test_gone_agent_is_not_also_marked_unreachable(world, lost_first):
     agent = world.agent()
     framework = world.framework(failover_timeout=1e6)
     agent.disconnect()
@@ -410,7 +410,7 @@ def test_an_agent_that_is_gone_is_not_marked_unreachable_as_well(world, lost_fir
     assert world.cluster.unreachable == {}
 
 
-def test_only_so_many_gone_agents_are_remembered():
+def test_gone_agents_are_capped_at_max_remembered_agents():
     world = World(Options(durable=True, max_remembered_agents=2))
     for number in range(3):
         mark_gone(world, f"g{number}", 100.0 + number)
@@ -423,7 +423,7 @@ def test_only_so_many_gone_agents_are_remembered():
 # ---- Epochs ----------------------------------------------------------------------------------
 
 
-def test_an_agent_with_newer_orders_proves_that_this_master_is_an_old_one(world):
+def test_agent_with_a_newer_epoch_is_refused_and_reveals_a_stale_master(world):
     agent = fresh(world)
     (event,) = agent.register(epoch=2)
     assert not event.refused.final
@@ -434,7 +434,7 @@ def test_an_agent_with_newer_orders_proves_that_this_master_is_an_old_one(world)
 
 
 @pytest.mark.parametrize("epoch", [2**32 + 2, 2**62 - 2, 2**63, 2**64 - 1])
-def test_an_epoch_that_cannot_be_ends_that_agent_and_no_leadership(world, epoch):
+def test_implausibly_high_epoch_refuses_the_agent_without_ending_the_term(world, epoch):
     agent = fresh(world)
     (event,) = agent.register(epoch=epoch)
     assert event.refused.final
@@ -444,14 +444,14 @@ def test_an_epoch_that_cannot_be_ends_that_agent_and_no_leadership(world, epoch)
 
 
 @pytest.mark.parametrize("epoch", [0, 1])
-def test_an_agent_with_orders_of_this_or_an_older_leadership_is_admitted(world, epoch):
+def test_agent_with_the_current_or_an_older_epoch_is_admitted(world, epoch):
     agent = fresh(world)
     agent.register(epoch=epoch)
     world.stored()
     assert kinds(agent.take_registration()) == ["REGISTERED"]
 
 
-def test_a_leadership_whose_number_was_raised_admits_the_agent(world):
+def test_agent_is_admitted_after_the_master_raises_its_epoch(world):
     agent = fresh(world)
     agent.register(epoch=7)
     world.core.raise_epoch(8)
@@ -460,7 +460,7 @@ def test_a_leadership_whose_number_was_raised_admits_the_agent(world):
     assert kinds(agent.take_registration()) == ["REGISTERED"]
 
 
-def test_an_agent_that_says_more_of_itself_than_can_be_kept_is_refused(world):
+def test_agent_info_above_the_registry_limit_is_refused(world):
     agent = fresh(world, hostname="h" * MAX_INFO_BYTES)
     (event,) = agent.register()
     assert event.refused.final

@@ -1,4 +1,4 @@
-"""The record of an agent: whoever changes it keeps what others have put there."""
+"""An agent's registry record: each change preserves the fields that others have set."""
 
 from typing import Any
 
@@ -16,7 +16,7 @@ def altered(**fields):
     return alter
 
 
-def test_a_change_keeps_the_other_fields_and_is_read_at_once():
+def test_change_keeps_other_fields_and_is_readable_before_it_is_persisted():
     world = World(Options(durable=True))
     done: list[Any] = []
     now = world.clock.now()
@@ -35,7 +35,7 @@ def test_a_change_keeps_the_other_fields_and_is_read_at_once():
     assert reg.Agent.FromString(world.records["agent/a1"]) == found
 
 
-def test_what_is_read_is_a_copy():
+def test_record_of_returns_a_copy():
     world = World(Options(durable=True))
     now = world.clock.now()
     registry_record.change(
@@ -49,7 +49,7 @@ def test_what_is_read_is_a_copy():
     assert again.deactivated
 
 
-def test_a_record_that_is_removed_is_gone_for_later_decisions_before_it_is_stored():
+def test_removed_record_is_invisible_before_the_removal_is_persisted():
     world = World(Options(durable=True))
     done: list[Any] = []
     now = world.clock.now()

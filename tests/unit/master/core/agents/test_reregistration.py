@@ -1,4 +1,4 @@
-"""What an agent brings when it registers again: two accounts are joined, its own is the truth."""
+"""Merging a re-registering agent's state with the master's; the agent's is authoritative."""
 
 import pytest
 
@@ -34,7 +34,7 @@ def kinds(events):
 # ---- Back after a moment -------------------------------------------------------------------
 
 
-def test_a_task_that_runs_on_goes_on(scene):
+def test_running_task_is_unchanged_by_reregistration(scene):
     scene.agent.report("t1", pb.TASK_RUNNING, scene.framework)
     scene.framework.take()
     assert scene.reregister(scene.task(pb.TASK_RUNNING)) == []
@@ -43,15 +43,15 @@ def test_a_task_that_runs_on_goes_on(scene):
     assert scene.used == ONE
 
 
-def test_a_task_that_ended_meanwhile_frees_its_resources_at_once(scene):
+def test_task_that_finished_while_disconnected_frees_its_resources_at_once(scene):
     scene.reregister(scene.task(pb.TASK_FINISHED))
     assert scene.used == EMPTY
     assert scene.record.tasks["t1"].state == pb.TASK_FINISHED
-    # The framework hears of it by the update, which the agent sends again.
+    # The framework learns of it from the update, which the agent resends.
     assert scene.updates() == []
 
 
-def test_a_task_that_the_agent_does_not_name_is_asked_for_and_stays_charged(scene):
+def test_task_missing_from_reregistration_is_reconciled_and_stays_allocated(scene):
     (event,) = scene.reregister(frameworks=[])
     (expected,) = event.reconcile.tasks
     assert (expected.framework_id.value, expected.task_id.value) == (scene.framework.id, "t1")
@@ -61,18 +61,18 @@ def test_a_task_that_the_agent_does_not_name_is_asked_for_and_stays_charged(scen
     assert scene.used == EMPTY
 
 
-def test_partition_awareness_goes_with_the_question():
+def test_reconcile_request_carries_the_partition_aware_flag():
     scene = ReturningScene(aware=True)
     (event,) = scene.reregister(frameworks=[])
     assert event.reconcile.tasks[0].partition_aware
 
 
-def test_a_question_that_was_lost_is_asked_again(scene):
+def test_reconcile_request_is_repeated_on_each_reregistration(scene):
     for _ in range(2):
         assert kinds(scene.reregister(frameworks=[])) == ["RECONCILE"]
 
 
-def test_an_end_that_the_agent_has_forgotten_is_said_once_more(scene):
+def test_terminal_state_forgotten_by_the_agent_is_sent_by_the_master(scene):
     scene.agent.report("t1", pb.TASK_STARTING, scene.framework, latest=pb.TASK_FINISHED)
     scene.framework.take()
     assert scene.reregister(frameworks=[]) == []
@@ -80,7 +80,7 @@ def test_an_end_that_the_agent_has_forgotten_is_said_once_more(scene):
     assert scene.record.tasks == {}
 
 
-def test_a_framework_that_changed_while_the_agent_was_away_is_made_known_to_it(scene):
+def test_framework_info_changed_while_disconnected_is_sent_on_reregistration(scene):
     old = pb.FrameworkInfo()
     old.CopyFrom(scene.framework.info)
     scene.agent.disconnect()
@@ -91,14 +91,14 @@ def test_a_framework_that_changed_while_the_agent_was_away_is_made_known_to_it(s
     assert scene.reregister(scene.task(pb.TASK_RUNNING), frameworks=[scene.record.info]) == []
 
 
-def test_an_older_state_than_is_known_moves_nothing_back(scene):
+def test_older_task_state_in_reregistration_is_ignored(scene):
     scene.agent.report("t1", pb.TASK_RUNNING, scene.framework)
     scene.reregister(scene.task(pb.TASK_STARTING))
     assert scene.record.tasks["t1"].state == pb.TASK_RUNNING
 
 
-def test_a_task_lives_that_its_agent_had_called_ended(scene):
-    """The agent's disk is older than what it had reported: what runs is charged again."""
+def test_finished_task_reported_running_on_reregistration_is_revived(scene):
+    """Simulate an agent whose disk is older than its reports: the running task is charged again."""
     scene.agent.report("t1", pb.TASK_FINISHED, scene.framework)
     scene.framework.take()
     assert scene.used == EMPTY
@@ -114,7 +114,7 @@ def test_a_task_lives_that_its_agent_had_called_ended(scene):
 # ---- Back from unreachable -----------------------------------------------------------------
 
 
-def test_the_tasks_of_an_agent_that_is_back_are_announced_with_their_true_state(aware):
+def test_unreachable_tasks_are_reported_running_when_their_agent_reregisters(aware):
     scene = ReturningScene(aware)
     scene.cut_off()
     scene.reregister(scene.task(pb.TASK_RUNNING))
@@ -125,8 +125,8 @@ def test_the_tasks_of_an_agent_that_is_back_are_announced_with_their_true_state(
     assert scene.world.cluster.agents[scene.agent.id].unreachable is None
 
 
-def test_nothing_is_announced_before_its_turn(scene):
-    """The framework has STARTING to acknowledge; RUNNING waits behind it on the agent."""
+def test_reregistration_update_uses_the_oldest_unacknowledged_state(scene):
+    """Leave STARTING unacknowledged, with RUNNING queued behind it on the agent."""
     scene.cut_off()
     waiting = scene.task(
         pb.TASK_RUNNING,
@@ -138,7 +138,7 @@ def test_nothing_is_announced_before_its_turn(scene):
     assert scene.record.tasks["t1"].update_uuid == b"u" * 16
 
 
-def test_a_task_that_ended_while_its_agent_was_cut_off_is_not_announced(scene):
+def test_master_sends_no_update_for_a_task_that_finished_while_unreachable(scene):
     scene.cut_off()
     scene.reregister(scene.task(pb.TASK_FINISHED))
     assert scene.updates() == []
@@ -148,11 +148,11 @@ def test_a_task_that_ended_while_its_agent_was_cut_off_is_not_announced(scene):
     assert [t.state for t in scene.record.completed_tasks] == [pb.TASK_FINISHED]
 
 
-def test_a_task_that_did_not_come_back_with_its_agent_is_gone(aware):
+def test_unreachable_task_missing_from_reregistration_becomes_gone_or_lost(aware):
     scene = ReturningScene(aware)
     scene.cut_off()
     scene.reregister(frameworks=[])
-    # Who was told that it is lost is not told again.
+    # A framework that already got TASK_LOST gets no second update.
     expected = [("t1", pb.TASK_GONE, RECONCILIATION)] if aware else []
     assert scene.updates() == expected
     assert scene.record.unreachable_tasks == {}
@@ -171,14 +171,14 @@ def test_unreachable_tasks_of_other_agents_are_left_alone(scene):
     assert list(scene.record.unreachable_tasks) == ["t2"]
 
 
-def test_an_unreachable_task_that_was_to_be_killed_is_killed_when_it_is_back(scene):
+def test_pending_kill_of_an_unreachable_task_is_sent_on_reregistration(scene):
     scene.agent.disconnect()
     scene.framework.kill("t1")
     scene.world.advance(75)
     assert kinds(scene.reregister(scene.task(pb.TASK_RUNNING))) == ["KILL_TASK"]
 
 
-def test_a_task_that_was_pushed_out_of_memory_comes_back_from_the_history(scene):
+def test_evicted_unreachable_task_is_restored_from_completed_tasks(scene):
     scene.cut_off()
     unreachable = scene.record.unreachable_tasks["t1"]
     scene.world.cluster.complete(scene.record, unreachable, scene.world.clock.now())
@@ -189,7 +189,7 @@ def test_a_task_that_was_pushed_out_of_memory_comes_back_from_the_history(scene)
     assert unreachable.launched_wall_s is not None
 
 
-def test_an_agent_that_was_removed_may_come_back_with_its_tasks(scene):
+def test_removed_agent_can_reregister_with_its_tasks(scene):
     scene.agent.call(type=agent_pb2.Call.UNREGISTER)
     scene.framework.take()
     scene.reregister(scene.task(pb.TASK_RUNNING))
@@ -200,7 +200,7 @@ def test_an_agent_that_was_removed_may_come_back_with_its_tasks(scene):
 # ---- Tasks that were started anew elsewhere ------------------------------------------------
 
 
-def test_the_old_copy_of_a_replaced_task_is_killed_and_its_room_kept_until_it_is_gone(scene):
+def test_old_copy_of_a_relaunched_task_is_killed_and_charged_until_it_exits(scene):
     scene.agent.call(type=agent_pb2.Call.UNREGISTER)
     other = scene.world.agent()
     (offer,) = scene.framework.offers()
@@ -211,7 +211,7 @@ def test_the_old_copy_of_a_replaced_task_is_killed_and_its_room_kept_until_it_is
     assert kinds(events) == ["KILL_TASK"]
     assert scene.used == ONE
     assert scene.record.tasks["t1"].agent_id == other.id
-    # The end of the copy is not the end of the task: the framework does not hear of it.
+    # The copy's terminal update is not the task's, so the framework does not get it.
     uuid = scene.agent.report("t1", pb.TASK_KILLED, scene.framework)
     assert scene.used == EMPTY
     assert scene.updates() == []
@@ -220,7 +220,7 @@ def test_the_old_copy_of_a_replaced_task_is_killed_and_its_room_kept_until_it_is
     assert event.acknowledge.uuid == uuid
 
 
-def test_the_old_copy_of_a_task_on_an_unreachable_agent_is_killed_too(scene):
+def test_old_copy_is_killed_even_if_the_relaunched_task_is_unreachable(scene):
     scene.agent.call(type=agent_pb2.Call.UNREGISTER)
     other = scene.world.agent()
     (offer,) = scene.framework.offers()
@@ -231,7 +231,7 @@ def test_the_old_copy_of_a_task_on_an_unreachable_agent_is_killed_too(scene):
     assert scene.record.unreachable_tasks["t1"].agent_id == other.id
 
 
-def test_an_old_copy_that_has_ended_needs_no_kill(scene):
+def test_finished_old_copy_of_a_relaunched_task_is_not_killed(scene):
     scene.agent.call(type=agent_pb2.Call.UNREGISTER)
     scene.world.agent()
     (offer,) = scene.framework.offers()
@@ -241,7 +241,7 @@ def test_an_old_copy_that_has_ended_needs_no_kill(scene):
     assert scene.world.cluster.lingering == {}
 
 
-def test_an_old_copy_outlives_the_new_one_and_is_the_task_again(scene):
+def test_old_copy_that_outlives_the_relaunched_task_becomes_the_task_again(scene):
     scene.agent.call(type=agent_pb2.Call.UNREGISTER)
     other = scene.world.agent()
     (offer,) = scene.framework.offers()
@@ -256,8 +256,8 @@ def test_an_old_copy_outlives_the_new_one_and_is_the_task_again(scene):
     assert scene.used == EMPTY
 
 
-def test_a_task_that_never_reached_an_agent_is_dropped_by_it_and_the_room_freed(aware):
-    """Cut between ACCEPT and the agent: RUN_TASKS is lost with the stream."""
+def test_task_that_never_reached_its_agent_is_dropped_and_its_resources_freed(aware):
+    """Disconnect between ACCEPT and the agent, so that RUN_TASKS is lost with the stream."""
     scene = ReturningScene(aware)
     scene.agent.disconnect()
     (event,) = scene.reregister(frameworks=[])

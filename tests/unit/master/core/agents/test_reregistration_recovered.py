@@ -1,4 +1,4 @@
-"""What an agent brings to a new master, of ended frameworks, and of executors."""
+"""Re-registration with a new master, with removed frameworks, and with executors."""
 
 import pytest
 
@@ -42,7 +42,7 @@ def executor(framework, executor_id="e1", own="cpus:0.5"):
 
 
 def recovered(**info):
-    """A master that knows nothing, and an agent that comes with a framework's task."""
+    """Return a master without state, an agent about to re-register, and its framework's info."""
     world = World()
     agent = FakeAgent(world, "web1", "cpus:4;mem:4096", {})
     agent.info.id.value = "old-S1"
@@ -50,7 +50,7 @@ def recovered(**info):
     return world, agent, pb.FrameworkInfo(**fields)
 
 
-def test_after_a_change_of_master_the_tasks_run_on_and_wait_for_their_framework():
+def test_new_master_recovers_tasks_and_frameworks_from_the_agent():
     world, agent, info = recovered(failover_timeout=1e6)
     running = agent.task(
         "t1",
@@ -91,7 +91,7 @@ def test_a_recovered_framework_subscribes_and_finds_its_tasks():
     world.check()
 
 
-def test_a_framework_that_was_here_first_is_told_of_its_tasks():
+def test_already_subscribed_framework_gets_updates_for_recovered_tasks():
     world, agent, info = recovered(failover_timeout=1e6)
     framework = FakeFramework(world, info)
     framework.subscribe()
@@ -109,7 +109,7 @@ def test_a_framework_that_was_here_first_is_told_of_its_tasks():
         ({"roles": ["a", "b"], "capabilities": [MULTI_ROLE]}, "b", "b"),
     ],
 )
-def test_recovered_tasks_are_charged_to_the_role_that_they_name(info, allocation_role, role):
+def test_recovered_tasks_are_charged_to_their_allocation_role(info, allocation_role, role):
     world, agent, framework = recovered(**info)
     task = agent.task("t1", "old-0001", pb.TASK_RUNNING, allocation_role=allocation_role)
     agent.register(tasks=[task], frameworks=[framework])
@@ -126,7 +126,7 @@ def test_recovered_tasks_are_charged_to_the_role_that_they_name(info, allocation
         ({"capabilities": [MULTI_ROLE]}, None, "*"),
     ],
 )
-def test_recovered_executors_are_charged_to_their_tasks_role_or_their_frameworks(
+def test_recovered_executors_are_charged_to_the_task_role_or_the_framework_role(
     info, task_role, role
 ):
     world, agent, framework = recovered(**info)
@@ -151,7 +151,7 @@ def test_recovered_executors_are_charged_to_their_tasks_role_or_their_frameworks
     world.check()
 
 
-def test_a_task_that_was_to_be_killed_before_it_was_known_is_killed():
+def test_kill_received_before_the_task_is_recovered_is_sent_on_reregistration():
     world, agent, info = recovered(failover_timeout=1e6)
     framework = FakeFramework(world, info)
     framework.subscribe()
@@ -163,7 +163,7 @@ def test_a_task_that_was_to_be_killed_before_it_was_known_is_killed():
     assert world.cluster.frameworks["old-0001"].early_kills == {}
 
 
-def test_a_framework_info_that_makes_no_sense_does_not_spoil_the_rest():
+def test_invalid_recovered_framework_info_falls_back_to_the_default_role():
     world, agent, info = recovered(roles=["web"])
     running = agent.task("t1", "old-0001", pb.TASK_RUNNING)
     agent.register(tasks=[running], frameworks=[info])
@@ -172,7 +172,7 @@ def test_a_framework_info_that_makes_no_sense_does_not_spoil_the_rest():
     world.check()
 
 
-def test_what_a_recovered_framework_is_like_is_not_told_to_other_agents():
+def test_recovered_framework_info_is_not_pushed_to_other_agents():
     world, agent, info = recovered()
     agent.register(tasks=[agent.task("t1", "old-0001", pb.TASK_RUNNING)], frameworks=[info])
     other = FakeAgent(world, "web2", "cpus:4;mem:4096", {})
@@ -189,7 +189,7 @@ def test_what_a_recovered_framework_is_like_is_not_told_to_other_agents():
 # ---- Frameworks that have ended ----------------------------------------------------------------
 
 
-def test_what_belongs_to_an_ended_framework_is_shut_down_once_for_all(scene):
+def test_removed_frameworks_tasks_get_one_shutdown_and_stay_charged_until_exit(scene):
     scene.agent.disconnect()
     scene.framework.call(type=sched.Call.TEARDOWN)
     events = scene.reregister(
@@ -206,8 +206,8 @@ def test_what_belongs_to_an_ended_framework_is_shut_down_once_for_all(scene):
     assert scene.used == EMPTY
 
 
-def test_a_framework_that_the_agent_does_not_name_has_ended_there(scene):
-    """It names all but those that it was told to shut down."""
+def test_task_without_framework_info_gets_its_framework_shut_down(scene):
+    """Rely on the agent listing every framework except those that it was told to shut down."""
     stray = scene.agent.task("x1", "somebody", pb.TASK_RUNNING)
     events = scene.reregister(scene.task(pb.TASK_RUNNING), stray)
     assert kinds(events) == ["SHUTDOWN_FRAMEWORK"]
@@ -217,7 +217,7 @@ def test_a_framework_that_the_agent_does_not_name_has_ended_there(scene):
     assert scene.used == ONE
 
 
-def test_what_lingered_and_is_not_named_any_more_is_free(scene):
+def test_lingering_task_missing_from_reregistration_is_freed(scene):
     scene.framework.call(type=sched.Call.TEARDOWN)
     assert scene.used == ONE
     assert scene.reregister(frameworks=[]) == []
@@ -225,7 +225,7 @@ def test_what_lingered_and_is_not_named_any_more_is_free(scene):
     assert scene.world.cluster.lingering == {}
 
 
-def test_what_lingers_and_is_named_keeps_its_role(scene):
+def test_lingering_task_keeps_its_role_on_reregistration(scene):
     scene.framework.call(type=sched.Call.TEARDOWN)
     named = scene.task(pb.TASK_RUNNING, allocation_role="web")
     scene.reregister(named, frameworks=[])
@@ -249,7 +249,7 @@ def with_executor(scene, own="cpus:0.5"):
     return task.executor
 
 
-def test_an_executor_that_runs_on_keeps_its_share_and_role(scene):
+def test_running_executor_keeps_its_resources_on_reregistration(scene):
     info = with_executor(scene)
     named = scene.task(pb.TASK_RUNNING, "t2", executor_id=info.executor_id)
     scene.reregister(scene.task(pb.TASK_RUNNING), named, executors=[info])
@@ -257,7 +257,7 @@ def test_an_executor_that_runs_on_keeps_its_share_and_role(scene):
     assert list(scene.record.executors) == [(scene.agent.id, "e1")]
 
 
-def test_an_executor_that_is_not_named_is_gone_and_the_framework_is_told(scene):
+def test_executor_missing_from_reregistration_is_removed_and_reported(scene):
     with_executor(scene)
     scene.reregister(scene.task(pb.TASK_RUNNING))
     (event,) = scene.framework.take()
@@ -267,13 +267,13 @@ def test_an_executor_that_is_not_named_is_gone_and_the_framework_is_told(scene):
     assert scene.used == Resources.parse("cpus:2;mem:64")
 
 
-def test_an_executor_without_a_share_of_its_own_comes_back(scene):
+def test_executor_without_resources_survives_reregistration(scene):
     info = with_executor(scene, own="")
     scene.reregister(scene.task(pb.TASK_RUNNING), executors=[info])
     assert list(scene.record.executors) == [(scene.agent.id, "e1")]
 
 
-def test_an_executor_that_the_master_did_not_know_is_taken_over(scene):
+def test_unknown_executor_is_adopted_on_reregistration(scene):
     scene.reregister(scene.task(pb.TASK_RUNNING), executors=[executor(scene.framework, "e9")])
     assert list(scene.record.executors) == [(scene.agent.id, "e9")]
     assert scene.used == Resources.parse("cpus:1.5;mem:32")
@@ -282,7 +282,7 @@ def test_an_executor_that_the_master_did_not_know_is_taken_over(scene):
     assert scene.used == Resources.parse("cpus:1.5;mem:32")
 
 
-def test_an_executor_of_an_ended_framework_keeps_its_role_while_it_lingers(scene):
+def test_lingering_executor_of_a_removed_framework_keeps_its_role(scene):
     info = with_executor(scene)
     scene.framework.call(type=sched.Call.TEARDOWN)
     scene.reregister(executors=[info], frameworks=[])
@@ -290,7 +290,7 @@ def test_an_executor_of_an_ended_framework_keeps_its_role_while_it_lingers(scene
     assert held == {"cpus": 500}
 
 
-def test_an_unknown_executor_without_a_share_is_charged_nothing(scene):
+def test_unknown_executor_without_resources_is_adopted_and_charged_nothing(scene):
     stray = executor(scene.framework, "e9", own="")
     scene.reregister(scene.task(pb.TASK_RUNNING), executors=[stray])
     assert scene.used == ONE
@@ -300,7 +300,7 @@ def test_an_unknown_executor_without_a_share_is_charged_nothing(scene):
 # ---- Records that cannot be -----------------------------------------------------------------
 
 
-def test_of_records_with_one_id_the_first_counts(scene):
+def test_first_of_duplicate_task_or_executor_records_wins(scene):
     twice = [scene.task(pb.TASK_RUNNING), scene.task(pb.TASK_FINISHED, allocation_role="web")]
     new = [scene.task(pb.TASK_RUNNING, "t9"), scene.task(pb.TASK_RUNNING, "t9")]
     ones = [executor(scene.framework, "e9"), executor(scene.framework, "e9", own="cpus:2")]
@@ -331,7 +331,7 @@ def test_of_records_with_one_id_the_first_counts(scene):
         (lambda call: call["frameworks"][0].id.Clear(), "frameworks.id: ''"),
     ],
 )
-def test_a_record_that_cannot_be_is_refused_before_anything_changes(scene, change, why):
+def test_invalid_record_refuses_the_reregistration_and_changes_nothing(scene, change, why):
     call = {
         "tasks": [scene.task(pb.TASK_FINISHED)],
         "executors": [executor(scene.framework)],

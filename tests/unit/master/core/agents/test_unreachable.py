@@ -1,4 +1,4 @@
-"""An agent is marked unreachable in the registry before anybody is told, at a limited rate."""
+"""Marking agents unreachable: persisted before anyone is notified, and rate-limited."""
 
 import itertools
 
@@ -16,7 +16,7 @@ Event = agent_pb2.Event
 
 
 class Scene:
-    """An agent with a task that runs, and the framework that has it."""
+    """An agent with a running task, and the task's framework."""
 
     def __init__(self, **options):
         self.world = World(Options(durable=True, **options), epoch=1)
@@ -37,13 +37,13 @@ class Scene:
         return self.world.cluster.agents[self.agent.id]
 
     def reregister(self):
-        """The agent registers with its task; what it is told at once."""
+        """Register the agent with its task and return the event types that it gets immediately."""
         task = self.agent.task("t1", self.framework, pb.TASK_RUNNING)
         events = self.agent.register(tasks=[task], frameworks=[self.framework.info])
         return [Event.Type.Name(event.type) for event in events]
 
     def reported(self):
-        """The states that the framework has heard of since the last time."""
+        """Return the task states that the framework received since the last call."""
         return [pb.TaskState.Name(status.state) for status in self.framework.updates()]
 
     def state(self):
@@ -52,14 +52,14 @@ class Scene:
 
 
 def silence(scene):
-    """The agent does not answer, and its link stays."""
+    """Let the agent miss its pings while its link stays open."""
     scene.world.advance(15 * 6)
 
 
 # ---- One ---------------------------------------------------------------------------------
 
 
-def test_nobody_is_told_before_the_mark_is_stored():
+def test_frameworks_are_notified_only_after_the_unreachable_mark_is_persisted():
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -76,14 +76,14 @@ def test_nobody_is_told_before_the_mark_is_stored():
     scene.world.check()
 
 
-def test_the_mark_is_removed_before_the_agent_is_told_that_it_is_back():
+def test_unreachable_mark_is_cleared_before_registered_is_sent():
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
     scene.world.stored()
     scene.framework.take()
     assert scene.reregister() == []
-    # It is not back for anybody yet.
+    # It still counts as unreachable until the write completes.
     assert scene.state() == "TASK_UNREACHABLE"
     scene.world.stored()
     assert [Event.Type.Name(e.type) for e in scene.agent.take_registration()] == ["REGISTERED"]
@@ -92,7 +92,7 @@ def test_the_mark_is_removed_before_the_agent_is_told_that_it_is_back():
     scene.world.check()
 
 
-def test_an_agent_that_comes_back_and_vanishes_before_it_is_told_stays_unreachable():
+def test_agent_disconnecting_again_during_readmission_stays_unreachable():
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -109,7 +109,7 @@ def test_an_agent_that_comes_back_and_vanishes_before_it_is_told_stays_unreachab
     scene.world.check()
 
 
-def test_an_agent_that_comes_back_while_it_is_marked_was_never_away_for_frameworks():
+def test_agent_reregistering_while_being_marked_causes_no_task_updates():
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -123,7 +123,7 @@ def test_an_agent_that_comes_back_while_it_is_marked_was_never_away_for_framewor
     scene.world.check()
 
 
-def test_an_agent_that_came_back_while_it_was_marked_and_vanishes_has_its_time_anew():
+def test_agent_that_flaps_while_being_marked_gets_a_new_timeout():
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -139,7 +139,7 @@ def test_an_agent_that_came_back_while_it_was_marked_and_vanishes_has_its_time_a
     scene.world.check()
 
 
-def test_a_silent_agent_that_answers_while_it_is_marked_is_kept():
+def test_unresponsive_agent_that_pongs_while_being_marked_is_kept():
     scene = Scene()
     silence(scene)
     assert scene.world.outbox.writes
@@ -154,7 +154,7 @@ def test_a_silent_agent_that_answers_while_it_is_marked_is_kept():
     scene.world.check()
 
 
-def test_a_silent_agent_is_offered_no_more_and_cut_off_once_that_is_stored():
+def test_unresponsive_agent_is_not_offered_and_is_disconnected_once_marked():
     scene = Scene()
     offers = scene.framework.offers()
     assert offers
@@ -168,15 +168,15 @@ def test_a_silent_agent_is_offered_no_more_and_cut_off_once_that_is_stored():
     assert scene.reported() == ["TASK_UNREACHABLE"]
 
 
-# The agent's part in any order against the storage's: whatever happens, in the end the
-# frameworks, the registry and this master say the same.
+# Agent steps in any order relative to registry writes: the frameworks, the registry and the master
+# always end up agreeing.
 STEPS = ("back", "vanish", "stored", "wait", "pong")
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("first", STEPS)
 @pytest.mark.extended
-def test_whatever_the_order_all_agree_in_the_end(first):
+def test_framework_registry_and_master_agree_after_any_event_order(first):
     for others in itertools.product(STEPS, repeat=3):
         _play((first, *others))
 
@@ -218,7 +218,7 @@ def _play(steps):
 
 
 def limited(**options):
-    """Four agents, of which one in ten minutes may be taken for lost."""
+    """Return four agents, of which one per ten minutes may be marked unreachable."""
     world = World(Options(removal_limit=1, removal_per_s=600.0, **options), epoch=1)
     return world, [world.agent(f"h{n}") for n in range(4)]
 
@@ -228,14 +228,14 @@ def lost(world):
 
 
 def answering(world, agents, seconds):
-    """Time passes, and these answer their pings."""
+    """Advance time while these agents answer their pings."""
     for _ in range(int(seconds / 15)):
         world.advance(15)
         for agent in agents:
             agent.pong()
 
 
-def test_without_a_limit_all_are_lost_together():
+def test_without_a_rate_limit_all_agents_are_marked_unreachable_together():
     world = World()
     for agent in [world.agent(f"h{n}") for n in range(4)]:
         agent.disconnect()
@@ -243,7 +243,7 @@ def test_without_a_limit_all_are_lost_together():
     assert lost(world) == 4
 
 
-def test_with_a_limit_they_are_lost_one_by_one():
+def test_rate_limit_marks_agents_unreachable_one_at_a_time():
     world, known = limited()
     for agent in known:
         agent.disconnect()
@@ -261,7 +261,7 @@ def test_with_a_limit_they_are_lost_one_by_one():
     world.check()
 
 
-def test_an_agent_that_comes_back_while_it_waits_is_off_the_list():
+def test_reregistering_agent_leaves_the_removal_queue():
     world, known = limited()
     for agent in known:
         agent.disconnect()
@@ -273,7 +273,7 @@ def test_an_agent_that_comes_back_while_it_waits_is_off_the_list():
     assert lost(world) == 1
 
 
-def test_a_silent_agent_that_answers_while_it_waits_is_off_the_list_and_offered_again():
+def test_agent_that_pongs_leaves_the_removal_queue_and_is_offered_again():
     world, (first, second, *others) = limited()
     answering(world, others, 90)
     assert lost(world) == 1
@@ -289,7 +289,7 @@ def test_a_silent_agent_that_answers_while_it_waits_is_off_the_list_and_offered_
     assert lost(world) == 1
 
 
-def test_a_silent_agent_whose_link_breaks_while_it_waits_stays_on_the_list():
+def test_queued_agent_that_disconnects_stays_in_the_removal_queue():
     world, (first, second, *_) = limited()
     first.disconnect()
     world.advance(75)
@@ -300,7 +300,7 @@ def test_a_silent_agent_whose_link_breaks_while_it_waits_stays_on_the_list():
     assert lost(world) == 2
 
 
-def test_one_that_unregisters_while_it_waits_is_removed():
+def test_queued_agent_that_unregisters_is_removed():
     world, (first, second, *_) = limited()
     first.disconnect()
     world.advance(90)
@@ -311,7 +311,7 @@ def test_one_that_unregisters_while_it_waits_is_removed():
 
 
 @pytest.mark.parametrize("stall_s", [30.0, 3000.0])
-def test_after_a_stall_of_this_process_those_on_the_list_have_time_to_be_heard(stall_s):
+def test_master_stall_gives_queued_agents_time_to_reregister(stall_s):
     world, known = limited()
     for agent in known:
         agent.disconnect()

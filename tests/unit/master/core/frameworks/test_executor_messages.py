@@ -51,7 +51,7 @@ def scene():
     made.world.check()
 
 
-def test_a_message_goes_to_the_executor_as_it_is(scene):
+def test_scheduler_message_is_forwarded_unchanged_to_the_executor(scene):
     scene.say(b"\0hello")
     (event,) = scene.agent.take()
     assert event.executor_message.framework_id.value == scene.framework.id
@@ -59,7 +59,7 @@ def test_a_message_goes_to_the_executor_as_it_is(scene):
     assert event.executor_message.data == b"\0hello"
 
 
-def test_a_message_for_an_agent_that_is_away_is_said_to_be_lost(scene):
+def test_message_for_a_disconnected_agent_is_reported_lost(scene):
     scene.agent.disconnect()
     scene.framework.take()
     scene.say(b"hello")
@@ -68,7 +68,7 @@ def test_a_message_for_an_agent_that_is_away_is_said_to_be_lost(scene):
     assert refusal.message.endswith("not connected; the message is lost")
 
 
-def test_a_message_for_an_agent_that_nobody_knows_is_said_to_be_lost(scene):
+def test_message_for_an_unknown_agent_is_reported_lost(scene):
     scene.say(b"hello", agent_id="nowhere")
     (refusal,) = scene.framework.refusals()
     assert (refusal.field, refusal.value) == ("agent", "nowhere")
@@ -83,7 +83,7 @@ def test_a_message_from_an_executor_goes_to_its_framework(scene):
     assert event.message.data == b"hi"
 
 
-def test_a_message_for_a_framework_that_is_away_or_unknown_is_dropped(scene):
+def test_message_for_a_disconnected_or_unknown_framework_is_dropped(scene):
     scene.answer(b"hi", "nobody")
     scene.framework.disconnect()
     scene.answer(b"hi")
@@ -91,7 +91,7 @@ def test_a_message_for_a_framework_that_is_away_or_unknown_is_dropped(scene):
     assert drops == ["message-framework-away"] * 2
 
 
-def test_a_shutdown_goes_to_the_agent(scene):
+def test_executor_shutdown_is_forwarded_to_the_agent(scene):
     scene.shutdown()
     (event,) = scene.agent.take()
     assert event.shutdown_executor.framework_id.value == scene.framework.id
@@ -99,7 +99,7 @@ def test_a_shutdown_goes_to_the_agent(scene):
 
 
 @pytest.mark.parametrize("case", ["executor", "agent", "away"])
-def test_a_shutdown_of_what_is_not_there_is_refused(scene, case):
+def test_shutdown_is_refused_for_an_unknown_executor_or_unavailable_agent(scene, case):
     match case:
         case "executor":
             scene.shutdown("e9")

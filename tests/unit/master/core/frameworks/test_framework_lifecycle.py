@@ -1,4 +1,4 @@
-"""Frameworks: subscription, row by row, and subscribing again."""
+"""Frameworks: each subscription case, and resubscription."""
 
 import math
 import re
@@ -32,7 +32,7 @@ def record(framework):
 
 
 def attempt(world, info=None, **fields):
-    """SUBSCRIBE with what may be refused: the error's text, None if it is not."""
+    """Send SUBSCRIBE and return the error message, or None if it is accepted."""
     framework = FakeFramework(world, info or pb.FrameworkInfo(name="f", user="u"))
     events = framework.subscribe(**fields)
     if events[0].type != sched.Event.ERROR:
@@ -47,7 +47,7 @@ def attempt(world, info=None, **fields):
 
 
 def filters(*names):
-    """Offer filters for the role "*" with the given amounts, as (name, value)."""
+    """Return offer filters for the role `*` with the given (name, value) quantities."""
     quantities = pb.OfferFilters.ResourceQuantities()
     for name, value in names:
         quantities.quantities[name].value = value
@@ -62,7 +62,7 @@ def hosts(*names, role="*"):
 # ---- Subscribing ----------------------------------------------------------------------------
 
 
-def test_a_new_framework_gets_an_id_the_master_and_a_heartbeat(world):
+def test_new_framework_gets_an_id_master_info_and_a_heartbeat(world):
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="u"))
     framework.link = world.link()
     call = Call(type=Call.SUBSCRIBE, subscribe=Call.Subscribe(framework_info=framework.info))
@@ -75,7 +75,7 @@ def test_a_new_framework_gets_an_id_the_master_and_a_heartbeat(world):
     assert heartbeat.type == sched.Event.HEARTBEAT
 
 
-def test_heartbeats_come_as_often_as_they_were_said_to(world):
+def test_heartbeats_are_sent_at_the_announced_interval(world):
     framework = world.framework()
     world.outbox.take(framework.link)
     world.advance(45)
@@ -83,7 +83,7 @@ def test_heartbeats_come_as_often_as_they_were_said_to(world):
     assert [event.type for event in beats] == [sched.Event.HEARTBEAT] * 3
 
 
-def test_no_heartbeats_go_to_who_has_left(world):
+def test_disconnected_framework_gets_no_heartbeats(world):
     framework = world.framework(failover_timeout=1000.0)
     framework.disconnect()
     world.outbox.take(framework.link)
@@ -92,13 +92,13 @@ def test_no_heartbeats_go_to_who_has_left(world):
 
 
 @pytest.mark.parametrize(("client", "spoken"), [(None, 1), (0, 1), (1, 1)])
-def test_the_protocol_is_what_both_speak(world, client, spoken):
+def test_unset_or_current_client_protocol_negotiates_version_1(world, client, spoken):
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="u"))
     (subscribed,) = framework.subscribe(protocol_version=client)
     assert subscribed.subscribed.protocol_version == spoken
 
 
-def test_a_newer_client_is_refused_in_words_that_name_both_versions(world):
+def test_newer_client_protocol_is_refused_naming_both_versions(world):
     text = attempt(world, protocol_version=9, client="mesos-py 7.0")
     assert text == "the client (mesos-py 7.0) speaks protocol 9, this master at most 1"
     assert "unnamed" in attempt(world, protocol_version=9)
@@ -112,19 +112,19 @@ def test_an_empty_subscribe_is_refused(world):
     assert world.cluster.frameworks == {}
 
 
-def test_an_id_that_nobody_knows_is_taken_as_it_is(world):
+def test_unknown_framework_id_is_accepted_unchanged(world):
     info = pb.FrameworkInfo(name="f", user="u", id=pb.FrameworkID(value="old-master-0007"))
     assert attempt(world, info) is None
     assert list(world.cluster.frameworks) == ["old-master-0007"]
 
 
-def test_an_empty_id_is_none(world):
+def test_empty_framework_id_gets_a_generated_one(world):
     info = pb.FrameworkInfo(name="f", user="u", id=pb.FrameworkID())
     assert attempt(world, info) is None
     assert list(world.cluster.frameworks) == ["m-0000"]
 
 
-def test_a_new_id_is_never_one_that_somebody_brought(world):
+def test_generated_framework_id_never_collides_with_an_existing_one(world):
     for number in range(2):
         info = pb.FrameworkInfo(name="f", user="u", id=pb.FrameworkID(value=f"m-000{number}"))
         assert attempt(world, info) is None
@@ -137,13 +137,13 @@ def test_a_new_id_is_never_one_that_somebody_brought(world):
 
 
 @pytest.mark.parametrize("framework_id", ["a/b", "..", "x" * 256, "a\nb"])
-def test_an_id_that_cannot_be_is_refused(world, framework_id):
+def test_invalid_framework_id_is_refused(world, framework_id):
     info = pb.FrameworkInfo(name="f", user="u", id=pb.FrameworkID(value=framework_id))
     assert attempt(world, info).startswith("framework_info.id: ")
     assert world.cluster.frameworks == {}
 
 
-def test_the_two_ids_of_a_subscription_must_agree(world):
+def test_call_framework_id_must_match_the_framework_info_id(world):
     link = world.link()
     call = Call(
         type=Call.SUBSCRIBE,
@@ -178,22 +178,22 @@ def test_the_two_ids_of_a_subscription_must_agree(world):
         ({"offer_filters": {"*": filters(("cpus", math.nan))}}, "finite"),
     ],
 )
-def test_a_framework_info_that_cannot_be_is_refused_and_nothing_is_kept(world, info, why):
+def test_invalid_framework_info_is_refused_and_not_stored(world, info, why):
     text = attempt(world, pb.FrameworkInfo(**{"name": "f", "user": "u", **info}))
     assert re.search(why, text)
     assert world.cluster.frameworks == {}
 
 
-def test_suppressed_roles_and_constraints_must_be_of_the_frameworks_roles(world):
+def test_suppressed_roles_and_constraints_must_name_the_frameworks_roles(world):
     assert "suppressed_roles: 'web'" in attempt(world, suppressed_roles=["web"])
     assert "no such role" in attempt(world, offer_constraints=hosts("h", role="web"))
 
 
-def test_a_refusal_repeats_only_so_much_of_what_was_sent(world):
+def test_subscribe_error_message_is_truncated(world):
     assert len(attempt(world, offer_constraints=hosts("h", role="x" * 100_000))) <= 500
 
 
-def test_a_multi_role_framework_may_have_no_role_and_gets_nothing(world):
+def test_multi_role_framework_without_roles_gets_no_offers(world):
     world.agent()
     framework = world.framework(capabilities=[MULTI_ROLE])
     assert record(framework).roles == ()
@@ -203,7 +203,7 @@ def test_a_multi_role_framework_may_have_no_role_and_gets_nothing(world):
     assert framework.take() == []
 
 
-def test_the_same_subscribe_twice_on_a_stream_changes_nothing(world):
+def test_second_subscribe_on_the_same_stream_is_refused(world):
     framework = world.framework()
     for info in (framework.info, pb.FrameworkInfo(name="g", user="u")):
         call = Call(type=Call.SUBSCRIBE, subscribe=Call.Subscribe(framework_info=info))
@@ -217,7 +217,7 @@ def test_the_same_subscribe_twice_on_a_stream_changes_nothing(world):
 # ---- Subscribing again ------------------------------------------------------------------------
 
 
-def test_a_second_instance_displaces_the_first(world):
+def test_second_scheduler_instance_fails_over_the_first(world):
     agent = world.agent()
     framework = world.framework()
     (offer,) = framework.offers()
@@ -228,16 +228,16 @@ def test_a_second_instance_displaces_the_first(world):
     (error,) = world.outbox.take(old_link)
     assert error.error.message == "Framework failed over"
     assert old_link in world.outbox.closed
-    # Its offers are void without a word, and made anew.
+    # Its offers are dropped without a rescind and made again.
     assert offer.id.value not in world.cluster.offers
     assert len(framework.offers()) == 1
     assert world.cluster.ledger.offered(agent.id) == WHOLE
-    # The end of the old stream, which comes later, is no news.
+    # The later end of the old stream is ignored.
     world.core.framework_disconnected(old_link, world.clock.now())
     assert record(framework).connected
 
 
-def test_what_the_displaced_instance_still_says_is_not_heard(world):
+def test_calls_from_a_failed_over_instance_are_ignored(world):
     framework = world.framework()
     old_link = framework.link
     framework.subscribe()
@@ -245,7 +245,7 @@ def test_what_the_displaced_instance_still_says_is_not_heard(world):
     assert framework.id in world.cluster.frameworks
 
 
-def test_back_within_its_failover_timeout_a_framework_goes_on(world):
+def test_framework_resubscribing_within_its_failover_timeout_keeps_its_tasks(world):
     agent = world.agent()
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -267,7 +267,7 @@ def test_each_disconnect_starts_a_new_failover_clock(world):
     assert record(framework).connected
 
 
-def test_leadership_lost_and_regained_three_times_leaves_the_counts_unchanged(world):
+def test_repeated_resubscription_duplicates_no_tasks_or_frameworks(world):
     agent = world.agent()
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -280,14 +280,14 @@ def test_leadership_lost_and_regained_three_times_leaves_the_counts_unchanged(wo
     assert len(world.cluster.frameworks) == 1
 
 
-def test_who_was_removed_can_never_subscribe_again(world):
+def test_removed_framework_cannot_resubscribe(world):
     framework = world.framework()
     framework.call(type=Call.TEARDOWN)
     text = attempt(world, framework.info)
     assert text == f"framework {framework.id}: Framework has been removed"
 
 
-def test_another_principal_is_refused(world):
+def test_resubscribing_with_a_different_principal_is_refused(world):
     framework = world.framework(principal="alice", failover_timeout=60.0)
     other = pb.FrameworkInfo()
     other.CopyFrom(framework.info)
@@ -301,7 +301,7 @@ def test_another_principal_is_refused(world):
 
 @pytest.mark.parametrize("before", [None, False, True])
 @pytest.mark.parametrize("after", [None, False, True])
-def test_user_and_checkpoint_silently_stay_as_they_were(world, before, after):
+def test_resubscribing_ignores_changes_to_user_and_checkpoint(world, before, after):
     fields = {} if before is None else {"checkpoint": before}
     framework = world.framework(failover_timeout=60.0, **fields)
     framework.info.user = "somebody-else"
@@ -315,7 +315,7 @@ def test_user_and_checkpoint_silently_stay_as_they_were(world, before, after):
     assert kept.checkpoint == bool(before)
 
 
-def test_what_may_change_is_taken_over_and_the_agents_are_told(world):
+def test_resubscribing_applies_mutable_fields_and_notifies_agents(world):
     agent = world.agent()
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -330,7 +330,7 @@ def test_what_may_change_is_taken_over_and_the_agents_are_told(world):
     assert agent.take(AgentEvent.UPDATE_FRAMEWORK) == []
 
 
-def test_who_subscribes_anew_has_all_its_agents_repeat_what_it_has_not_acknowledged(world):
+def test_resubscribing_makes_agents_resend_unacknowledged_updates(world):
     agent, other = world.agent(), world.agent()
     framework, stranger = world.framework(failover_timeout=60.0), world.framework("stranger")
     framework.start("t1")
@@ -340,7 +340,7 @@ def test_who_subscribes_anew_has_all_its_agents_repeat_what_it_has_not_acknowled
     framework.take()
     framework.disconnect()
     holder.take(), idle.take()
-    # The end was told to a scheduler that is gone: the task waits for its acknowledgement.
+    # The terminal update went to a scheduler that is gone, so the task awaits its acknowledgement.
     for again in range(3):
         framework.subscribe()
         (event,) = holder.take()
@@ -356,7 +356,7 @@ def test_who_subscribes_anew_has_all_its_agents_repeat_what_it_has_not_acknowled
     assert holder.take() == []
 
 
-def test_an_agent_without_a_link_is_not_asked_to_repeat_and_nothing_waits_for_it(world):
+def test_disconnected_agent_is_not_asked_to_resend_updates(world):
     agent = world.agent()
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -364,13 +364,13 @@ def test_an_agent_without_a_link_is_not_asked_to_repeat_and_nothing_waits_for_it
     agent.take()
     framework.subscribe()
     assert agent.take() == []
-    # It sends all that is not acknowledged when it has registered, by itself.
+    # After registering, it resends all unacknowledged updates on its own.
     running = agent.task("t1", framework, pb.TASK_RUNNING, "cpus:1;mem:32")
     events = agent.register(tasks=[running], frameworks=[record(framework).info])
     assert [event.type for event in events] == [AgentEvent.REGISTERED]
 
 
-def test_after_a_change_of_leader_what_agents_sent_before_their_framework_was_back_is_repeated(
+def test_agents_resend_updates_when_the_framework_subscribes_to_a_new_leader(
     world,
 ):
     agent = world.agent()
@@ -384,7 +384,7 @@ def test_after_a_change_of_leader_what_agents_sent_before_their_framework_was_ba
     agent.world.check()
 
 
-def test_an_agent_that_is_away_is_told_of_the_change_when_it_is_back(world):
+def test_disconnected_agent_gets_the_framework_update_on_reregistration(world):
     agent = world.agent()
     framework = world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -403,7 +403,7 @@ def test_an_agent_that_is_away_is_told_of_the_change_when_it_is_back(world):
     assert not any(e.HasField("update_framework") for e in events)
 
 
-def test_offers_of_a_role_that_was_left_are_rescinded(world):
+def test_offers_for_a_removed_role_are_rescinded(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE])
     world.agent()
     (offer,) = framework.offers()

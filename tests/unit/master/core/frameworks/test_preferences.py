@@ -1,4 +1,4 @@
-"""What frameworks want: filters, UPDATE_FRAMEWORK, SUPPRESS, REVIVE."""
+"""Framework preferences: filters, UPDATE_FRAMEWORK, SUPPRESS and REVIVE."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def record(framework):
 
 
 def filters(*names):
-    """Offer filters for the role "*" with the given amounts, as (name, value)."""
+    """Return offer filters for the role `*` with the given (name, value) quantities."""
     quantities = pb.OfferFilters.ResourceQuantities()
     for name, value in names:
         quantities.quantities[name].value = value
@@ -42,7 +42,7 @@ def hosts(*names, role="*"):
 # ---- What agents are offered --------------------------------------------------------------------
 
 
-def test_only_these_hosts(world):
+def test_hostname_constraint_limits_offers_to_matching_agents(world):
     world.agent("web1")
     world.agent("web2")
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="u"))
@@ -51,21 +51,21 @@ def test_only_these_hosts(world):
     assert record(framework).constraints_proto.role_constraints
 
 
-def test_at_least_so_much_free(world):
+def test_min_allocatable_filter_skips_agents_with_too_little_free(world):
     world.agent("small", "cpus:1;mem:100")
     world.agent("large", "cpus:8;mem:100")
     framework = world.framework(offer_filters={"*": filters(("cpus", 2.0))})
     assert [offer.hostname for offer in framework.offers()] == ["large"]
 
 
-def test_a_filter_without_amounts_is_none(world):
+def test_empty_offer_filter_has_no_effect(world):
     world.agent()
     framework = world.framework(offer_filters={"*": pb.OfferFilters()})
     assert record(framework).min_free == {}
     assert len(framework.offers()) == 1
 
 
-def test_agents_with_gpus_go_to_those_who_can_use_them(world):
+def test_gpu_agents_are_offered_only_to_gpu_capable_frameworks(world):
     world.agent("gpu", "cpus:4;mem:100;gpus:2")
     plain, able = world.framework("plain"), world.framework("able", capabilities=[GPU])
     assert plain.offers() == []
@@ -97,7 +97,7 @@ def test_an_update_replaces_suppressed_roles_and_constraints(world):
     assert record(framework).constraints_proto is None
 
 
-def test_a_priority_is_told_to_the_allocator_and_so_is_another():
+def test_initial_and_updated_framework_priority_reach_the_allocator():
     made = World(allocator=PriorityAllocator())
     first, other = made.framework("first", priority=-1), made.framework("other")
     made.agent("web1")
@@ -120,7 +120,7 @@ def test_a_priority_is_told_to_the_allocator_and_so_is_another():
         ({"suppressed": ["web"]}, "suppressed_roles"),
     ],
 )
-def test_an_update_is_all_or_nothing(world, changes, field):
+def test_update_with_one_invalid_field_changes_nothing(world, changes, field):
     framework = world.framework()
     before = record(framework).info
     update(framework, **{"webui_url": "http://x", **changes})
@@ -148,7 +148,7 @@ def roles_call(framework, kind, *roles):
     framework.call(type=kind, **{name: message})
 
 
-def test_no_roles_named_means_all(world):
+def test_suppress_and_revive_without_roles_apply_to_all_roles(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE])
     roles_call(framework, Call.SUPPRESS)
     assert record(framework).suppressed == {"a", "b"}
@@ -156,7 +156,7 @@ def test_no_roles_named_means_all(world):
     assert record(framework).suppressed == frozenset()
 
 
-def test_only_the_named_roles_are_meant(world):
+def test_suppress_and_revive_affect_only_the_named_roles(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE])
     roles_call(framework, Call.SUPPRESS, "a")
     assert record(framework).suppressed == {"a"}
@@ -165,7 +165,7 @@ def test_only_the_named_roles_are_meant(world):
 
 
 @pytest.mark.parametrize("kind", [Call.SUPPRESS, Call.REVIVE])
-def test_one_wrong_role_and_nothing_is_done(world, kind):
+def test_one_unknown_role_rejects_the_whole_suppress_or_revive(world, kind):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE])
     roles_call(framework, Call.SUPPRESS, "b")
     roles_call(framework, kind, "a", "b", "nonsense")
@@ -174,7 +174,7 @@ def test_one_wrong_role_and_nothing_is_done(world, kind):
     assert (refusal.call, refusal.value) == (kind, "nonsense")
 
 
-def test_suppressing_leaves_offers_that_are_out(world):
+def test_suppress_does_not_rescind_outstanding_offers(world):
     world.agent()
     framework = world.framework()
     (offer,) = framework.offers()

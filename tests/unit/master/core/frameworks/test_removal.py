@@ -1,4 +1,4 @@
-"""How frameworks end, and what stays of them until their processes are gone."""
+"""Framework removal, and what stays allocated until the processes exit."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def record(framework):
 
 
 def attempt(world, info=None, **fields):
-    """SUBSCRIBE with what may be refused: the error's text, None if it is not."""
+    """Send SUBSCRIBE and return the error message, or None if it is accepted."""
     framework = FakeFramework(world, info or pb.FrameworkInfo(name="f", user="u"))
     events = framework.subscribe(**fields)
     if events[0].type != sched.Event.ERROR:
@@ -40,7 +40,7 @@ def attempt(world, info=None, **fields):
 
 
 def filters(*names):
-    """Offer filters for the role "*" with the given amounts, as (name, value)."""
+    """Return offer filters for the role `*` with the given (name, value) quantities."""
     quantities = pb.OfferFilters.ResourceQuantities()
     for name, value in names:
         quantities.quantities[name].value = value
@@ -51,7 +51,7 @@ def filters(*names):
 # ---- Ends ---------------------------------------------------------------------------------------
 
 
-def test_without_a_failover_timeout_a_framework_ends_with_its_stream(world):
+def test_framework_without_a_failover_timeout_is_removed_on_disconnect(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -61,7 +61,7 @@ def test_without_a_failover_timeout_a_framework_ends_with_its_stream(world):
     assert agent.orders() == ["SHUTDOWN_FRAMEWORK"]
 
 
-def test_a_framework_ends_when_its_failover_timeout_is_over(world):
+def test_framework_is_removed_when_its_failover_timeout_expires(world):
     framework = world.framework(failover_timeout=60.0)
     framework.disconnect()
     world.advance(59.9)
@@ -72,11 +72,11 @@ def test_a_framework_ends_when_its_failover_timeout_is_over(world):
     assert ended.unregistered is not None
 
 
-def test_a_framework_that_could_not_be_heard_before_its_time_was_over_is_forgiven(world):
+def test_master_stall_extends_the_failover_timeout(world):
     framework = world.framework(failover_timeout=60.0)
     framework.disconnect()
     world.advance(30)
-    # The master stands still, and wakes just when the time is over.
+    # The master stalls and resumes just as the timeout expires.
     world.clock.advance(30.5)
     world.core.tick(world.clock.now())
     world.advance(25)
@@ -85,7 +85,7 @@ def test_a_framework_that_could_not_be_heard_before_its_time_was_over_is_forgive
     assert framework.id not in world.cluster.frameworks
 
 
-def test_a_teardown_ends_everything_of_the_framework(world):
+def test_teardown_kills_tasks_drops_offers_and_closes_the_stream(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -102,7 +102,7 @@ def test_a_teardown_ends_everything_of_the_framework(world):
     assert task.statuses[-1].reason == pb.TaskStatus.REASON_FRAMEWORK_REMOVED
 
 
-def test_what_a_removed_framework_has_stays_charged_until_its_processes_are_gone(world):
+def test_removed_frameworks_resources_stay_allocated_until_its_tasks_exit(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -111,7 +111,7 @@ def test_what_a_removed_framework_has_stays_charged_until_its_processes_are_gone
     (offer,) = other.offers()
     assert Resources.from_proto("o", offer.resources) == Resources.parse("cpus:3;mem:4064")
     assert world.cluster.ledger.allocated(agent.id) == Resources.parse("cpus:1;mem:32")
-    # The agent says so without a uuid: nobody would acknowledge.
+    # The agent reports it without a uuid, since no scheduler is left to acknowledge it.
     agent.report("t1", pb.TASK_KILLED, framework, uuid=b"")
     assert world.cluster.ledger.allocated(agent.id) == EMPTY
     agent.report("t1", pb.TASK_KILLED, framework, uuid=b"")
@@ -130,7 +130,7 @@ def test_an_executor_of_a_removed_framework_stays_charged_until_it_has_exited(wo
     assert world.cluster.ledger.allocated(agent.id) == EMPTY
 
 
-def test_an_executor_without_resources_of_its_own_leaves_nothing_charged(world):
+def test_executor_without_resources_adds_no_allocation_after_teardown(world):
     agent = world.agent()
     framework = world.framework()
     (offer,) = framework.offers()
@@ -141,7 +141,7 @@ def test_an_executor_without_resources_of_its_own_leaves_nothing_charged(world):
     assert world.cluster.ledger.allocated(agent.id) == Resources.parse("cpus:1;mem:32")
 
 
-def test_unreachable_tasks_of_a_removed_framework_are_killed_in_the_books(world):
+def test_unreachable_tasks_of_a_removed_framework_are_recorded_as_killed(world):
     agent = world.agent()
     framework = world.framework(capabilities=[PARTITION_AWARE])
     framework.start("t1")
@@ -153,7 +153,7 @@ def test_unreachable_tasks_of_a_removed_framework_are_killed_in_the_books(world)
     assert task.statuses[-1].reason == pb.TaskStatus.REASON_FRAMEWORK_REMOVED
 
 
-def test_a_task_that_ended_before_its_framework_keeps_its_end(world):
+def test_teardown_keeps_the_state_of_an_already_finished_task(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -163,7 +163,7 @@ def test_a_task_that_ended_before_its_framework_keeps_its_end(world):
     assert task.state == pb.TASK_FINISHED
 
 
-def test_an_agent_that_is_away_learns_of_the_removal_when_it_is_back(world):
+def test_removed_frameworks_tasks_stay_allocated_while_their_agent_reports_them(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1", "t2", text="cpus:0.5;mem:32")
@@ -180,7 +180,7 @@ def test_an_agent_that_is_away_learns_of_the_removal_when_it_is_back(world):
     assert world.cluster.ledger.allocated(agent.id) == Resources.parse("cpus:0.5;mem:32")
 
 
-def test_only_so_many_ended_frameworks_are_remembered():
+def test_completed_frameworks_are_capped_at_max_completed_frameworks():
     world = World(Options(max_completed_frameworks=2))
     ended = []
     for _ in range(3):
@@ -192,7 +192,7 @@ def test_only_so_many_ended_frameworks_are_remembered():
     assert attempt(world, ended[1].info) is not None
 
 
-def test_only_so_many_ended_tasks_are_remembered():
+def test_completed_tasks_are_capped_at_max_completed_tasks():
     world = World(Options(max_completed_tasks=3))
     world.agent()
     framework = world.framework()
@@ -202,6 +202,6 @@ def test_only_so_many_ended_tasks_are_remembered():
     assert names == ["t2", "t3", "t4"]
 
 
-def test_the_end_of_a_stream_that_never_subscribed_is_nothing(world):
+def test_disconnect_of_a_stream_that_never_subscribed_is_ignored(world):
     world.core.framework_disconnected(world.link(), world.clock.now())
     assert world.outbox.drops == []

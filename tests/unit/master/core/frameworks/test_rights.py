@@ -42,7 +42,7 @@ def test_a_tenant_cannot_subscribe_as_another_tenants_user(world):
     assert subscribe(world, "bob", "nobody").error == ""
 
 
-def test_the_first_user_survives_a_failover(world):
+def test_framework_keeps_its_original_user_after_master_failover(world):
     first = subscribe(world, "ann", "nobody")
     leader = world.next_leader()
     assert subscribe(leader, "ann", "root", first.info.id).error == ""
@@ -78,7 +78,7 @@ def test_a_reused_id_does_not_inherit_the_tasks_of_a_returning_agent(world, monk
     leader.check()
 
 
-def test_nothing_launches_until_the_owner_is_durable(world):
+def test_offers_and_commit_results_wait_until_the_owner_is_durable(world):
     agent = world.agent()
     framework = subscribe(world, "ann", "nobody")
     world.clock.advance(1)
@@ -97,7 +97,7 @@ def test_a_principal_cannot_supersede_the_stream_of_another(world):
     assert framework.subscribe(instance="same", attempt=1)[0].type == Event.SUBSCRIBED
 
 
-def test_a_withdrawn_role_gets_nothing_new_until_it_is_granted_again(world):
+def test_withdrawn_role_gets_no_offers_until_it_is_granted_again(world):
     world.agent()
     framework = world.login("ann").framework(role="ads")
     framework.start("running")
@@ -134,7 +134,7 @@ def test_a_commit_in_a_withdrawn_role_is_rejected(world):
     assert "register_frameworks on 'ads'" in framework.commit(claim).message
 
 
-def test_a_withdrawn_user_ends_messages_to_its_executors(world):
+def test_messages_to_executors_are_refused_after_run_tasks_is_withdrawn(world):
     agent = world.agent()
     framework = world.login("ann").framework()
     framework.launch(framework.offers()[0], world.custom_task("t"))

@@ -1,4 +1,4 @@
-"""Standbys: who waits, who is promoted when, and what all of them are told."""
+"""Standby schedulers: queueing, promotion and the events that they get."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HOLD_S = Options().standby_hold_s
 
 
 class Instance(FakeFramework):
-    """One of several schedulers of a framework: a process with streams of its own."""
+    """One of a framework's scheduler processes, with its own streams."""
 
     def __init__(self, world: World, name: str, **info: Any) -> None:
         info.setdefault("failover_timeout", 0.0)
@@ -29,7 +29,7 @@ class Instance(FakeFramework):
         self.attempt = 0
 
     def come(self, standby: bool = True, **fields: Any) -> list[str]:
-        """Subscribe on a new stream; what comes back."""
+        """Subscribe on a new stream and return the events received."""
         self.attempt += 1
         fields.setdefault("instance", self.name)
         fields.setdefault("attempt", self.attempt)
@@ -44,7 +44,7 @@ class Instance(FakeFramework):
 
 
 def event_names(events: list[Any]) -> list[str]:
-    """Events as words: STANDBY with the place, ERROR with its text."""
+    """Return events as strings: STANDBY with the queue position, ERROR with its message."""
     words = []
     for event in events:
         word = Event.Type.Name(event.type)
@@ -57,7 +57,7 @@ def event_names(events: list[Any]) -> list[str]:
 
 
 def instances(world: World, *names: str, **info: Any) -> list[Instance]:
-    """The first is active, the others wait in order."""
+    """Subscribe instances: the first is active and the others wait in order."""
     made = [Instance(world, name, **info) for name in names]
     assert made[0].come(was_active=True) == ["SUBSCRIBED"]
     for ahead, each in enumerate(made[1:]):
@@ -75,7 +75,7 @@ def world():
 # ---- Who waits -------------------------------------------------------------------
 
 
-def test_the_first_instance_of_an_id_that_is_new_to_the_master_waits_a_moment(world: World):
+def test_first_standby_of_an_unknown_framework_is_promoted_after_the_hold(world: World):
     one = Instance(world, "one")
     assert one.come() == ["STANDBY 0"]
     world.check()
@@ -85,14 +85,14 @@ def test_the_first_instance_of_an_id_that_is_new_to_the_master_waits_a_moment(wo
     assert one.received() == ["SUBSCRIBED"]
 
 
-def test_with_no_hold_it_is_active_at_once():
+def test_first_standby_is_active_immediately_with_a_zero_hold():
     world = World(Options(standby_hold_s=0.0))
     one = Instance(world, "one")
     assert one.come() == ["SUBSCRIBED"]
     world.check()
 
 
-def test_an_instance_that_was_active_does_not_wait_for_others(world: World):
+def test_previously_active_instance_skips_the_hold(world: World):
     one, two = Instance(world, "one"), Instance(world, "two")
     assert one.come() == ["STANDBY 0"]
     assert two.come(was_active=True) == ["SUBSCRIBED"]
@@ -102,12 +102,12 @@ def test_an_instance_that_was_active_does_not_wait_for_others(world: World):
     assert one.received() == ["SUBSCRIBED"]
 
 
-def test_an_instance_that_was_active_waits_when_another_is_active_now(world: World):
+def test_previously_active_instance_waits_if_another_is_active(world: World):
     instances(world, "one")
     assert Instance(world, "two").come(was_active=True) == ["STANDBY 0"]
 
 
-def test_one_that_does_not_stand_by_ends_the_hold(world: World):
+def test_non_standby_subscriber_ends_the_hold_and_becomes_active(world: World):
     one, plain = Instance(world, "one"), Instance(world, "plain")
     assert one.come() == ["STANDBY 0"]
     assert plain.come(standby=False) == ["SUBSCRIBED"]
@@ -115,7 +115,7 @@ def test_one_that_does_not_stand_by_ends_the_hold(world: World):
     assert one.received() == []
 
 
-def test_a_framework_known_from_its_agents_alone_is_held_for_its_active_instance(world: World):
+def test_standby_of_a_recovered_framework_waits_for_the_previous_instance(world: World):
     agent = world.agent()
     agent.disconnect()
     task = agent.task("t", "fw", TASK_RUNNING)
@@ -132,7 +132,7 @@ def test_a_framework_known_from_its_agents_alone_is_held_for_its_active_instance
     assert "t" in framework.tasks
 
 
-def test_a_framework_that_is_away_is_taken_over_at_once(world: World):
+def test_standby_takes_over_a_disconnected_framework_immediately(world: World):
     (one,) = instances(world, "one", failover_timeout=60.0)
     one.disconnect()
     assert Instance(world, "two", failover_timeout=60.0).come() == ["SUBSCRIBED"]
@@ -140,7 +140,7 @@ def test_a_framework_that_is_away_is_taken_over_at_once(world: World):
     assert "fw" in world.cluster.frameworks
 
 
-def test_a_long_stop_of_the_master_does_not_end_the_hold(world: World):
+def test_master_stall_does_not_expire_the_hold(world: World):
     one = Instance(world, "one")
     one.come()
     world.clock.advance(60)
@@ -150,7 +150,7 @@ def test_a_long_stop_of_the_master_does_not_end_the_hold(world: World):
     assert one.received() == ["SUBSCRIBED"]
 
 
-def test_a_standby_needs_the_id_of_a_framework(world: World):
+def test_standby_without_a_framework_id_is_refused(world: World):
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="nobody"))
     events = framework.subscribe(standby=True)
     assert event_names(events) == ["ERROR framework_info.id: '': is required for a standby"]
@@ -166,7 +166,7 @@ def test_a_standby_needs_the_id_of_a_framework(world: World):
         ({}, {"protocol_version": 99}, "speaks protocol 99"),
     ],
 )
-def test_a_standby_is_checked_like_a_subscriber(
+def test_standby_subscription_is_validated_like_a_normal_one(
     world: World, info: dict[str, Any], fields: dict[str, Any], reason: str
 ):
     instances(world, "one")
@@ -177,7 +177,7 @@ def test_a_standby_is_checked_like_a_subscriber(
     assert two.closed is not None
 
 
-def test_the_standbys_of_a_framework_are_of_a_bounded_number():
+def test_standbys_beyond_max_standbys_are_refused():
     world = World(Options(max_standbys=2))
     instances(world, "one", "two", "three")
     four = Instance(world, "four")
@@ -186,7 +186,7 @@ def test_the_standbys_of_a_framework_are_of_a_bounded_number():
     world.check()
 
 
-def test_a_framework_that_has_ended_has_no_standbys(world: World):
+def test_standby_of_a_removed_framework_is_refused(world: World):
     (one,) = instances(world, "one")
     one.call(type=FCall.TEARDOWN)
     assert Instance(world, "two").come() == ["ERROR framework fw: Framework has been removed"]
@@ -195,7 +195,7 @@ def test_a_framework_that_has_ended_has_no_standbys(world: World):
 # ---- Promotion -------------------------------------------------------------------
 
 
-def test_the_next_is_promoted_in_the_step_in_which_the_active_one_goes(world: World):
+def test_next_standby_is_promoted_as_soon_as_the_active_instance_disconnects(world: World):
     one, two, three = instances(world, "one", "two", "three")
     agent = world.agent()
     offer = one.start("t")
@@ -209,7 +209,7 @@ def test_the_next_is_promoted_in_the_step_in_which_the_active_one_goes(world: Wo
     assert "fw" in world.cluster.frameworks
 
 
-def test_offers_of_the_old_instance_are_void_and_what_it_refused_binds_nobody(world: World):
+def test_promotion_invalidates_the_old_instances_offers_and_filters(world: World):
     one, two = instances(world, "one", "two")
     world.agent()
     (first,) = one.offers()
@@ -223,7 +223,7 @@ def test_offers_of_the_old_instance_are_void_and_what_it_refused_binds_nobody(wo
     assert second.id.value in world.cluster.offers
 
 
-def test_updates_go_to_the_instance_that_was_promoted(world: World):
+def test_status_updates_go_to_the_promoted_instance(world: World):
     one, two = instances(world, "one", "two")
     agent = world.agent()
     one.start("t")
@@ -233,7 +233,7 @@ def test_updates_go_to_the_instance_that_was_promoted(world: World):
     assert [status.task_id.value for status in two.updates()] == ["t"]
 
 
-def test_a_subscriber_that_does_not_stand_by_displaces_the_active_one_only(world: World):
+def test_non_standby_subscriber_displaces_only_the_active_instance(world: World):
     one, two = instances(world, "one", "two")
     plain = Instance(world, "plain")
     assert plain.come(standby=False) == ["SUBSCRIBED"]
@@ -245,7 +245,7 @@ def test_a_subscriber_that_does_not_stand_by_displaces_the_active_one_only(world
     assert two.received() == ["SUBSCRIBED"]
 
 
-def test_its_own_framework_info_is_applied_when_it_is_promoted(world: World):
+def test_standbys_framework_info_is_applied_on_promotion(world: World):
     one, two = instances(world, "one", "two")
     two.info.role = "other"
     two.disconnect()
@@ -256,12 +256,12 @@ def test_its_own_framework_info_is_applied_when_it_is_promoted(world: World):
     assert world.cluster.frameworks["fw"].info.hostname == "host-two"
 
 
-def test_one_that_is_refused_when_its_turn_comes_is_passed_over(world: World):
+def test_standby_that_fails_validation_at_promotion_is_skipped(world: World):
     one = Instance(world, "one", principal="a")
     two = Instance(world, "two", principal="b")
     three = Instance(world, "three", principal="a")
     for each in (one, two, three):
-        each.come()  # nobody knows yet whose framework it is
+        each.come()  # the principal is not known yet
     world.advance(HOLD_S)
     assert one.received() == ["STANDBY 0", "SUBSCRIBED"][1:]
     two.received(), three.received()
@@ -272,7 +272,7 @@ def test_one_that_is_refused_when_its_turn_comes_is_passed_over(world: World):
     assert three.received() == ["SUBSCRIBED"]
 
 
-def test_when_all_are_refused_the_failover_timeout_runs(world: World):
+def test_failover_timeout_runs_when_all_standbys_are_refused(world: World):
     one = Instance(world, "one", principal="a", failover_timeout=60.0)
     two = Instance(world, "two", principal="b")
     one.come(), two.come()
@@ -284,7 +284,7 @@ def test_when_all_are_refused_the_failover_timeout_runs(world: World):
     assert "fw" in world.cluster.completed_frameworks
 
 
-def test_a_master_that_is_told_late_of_an_expired_failover_promotes_who_holds(world: World):
+def test_expired_failover_timeout_promotes_a_standby_on_hold(world: World):
     (one,) = instances(world, "one", failover_timeout=60.0)
     one.disconnect()
     world.cluster.frameworks["fw"].recovered = True
@@ -295,7 +295,7 @@ def test_a_master_that_is_told_late_of_an_expired_failover_promotes_who_holds(wo
     assert two.received() == ["SUBSCRIBED"]
 
 
-def test_it_wanders_through_all_instances(world: World):
+def test_active_role_rotates_through_all_instances_in_order(world: World):
     waiting = instances(world, "one", "two", "three")
     for _ in range(9):
         active = waiting.pop(0)
@@ -312,7 +312,7 @@ def test_it_wanders_through_all_instances(world: World):
 # ---- Waiting ---------------------------------------------------------------------
 
 
-def test_those_behind_one_that_leaves_are_told_that_they_move_up(world: World):
+def test_standbys_get_their_new_position_when_one_ahead_leaves(world: World):
     one, two, three, four = instances(world, "one", "two", "three", "four")
     three.disconnect()
     assert two.received() == []
@@ -322,10 +322,10 @@ def test_those_behind_one_that_leaves_are_told_that_they_move_up(world: World):
     four.disconnect()
     one.disconnect()
     assert not world.cluster.standbys
-    assert "fw" in world.cluster.completed_frameworks  # failover time-out 0, as ever
+    assert "fw" in world.cluster.completed_frameworks  # the failover timeout is 0
 
 
-def test_the_answer_names_framework_master_and_heartbeat(world: World):
+def test_standby_event_includes_framework_id_master_info_and_heartbeat_interval(world: World):
     instances(world, "one")
     two = Instance(world, "two")
     two.come()
@@ -338,7 +338,7 @@ def test_the_answer_names_framework_master_and_heartbeat(world: World):
     assert standby.protocol_version == 1
 
 
-def test_standbys_hear_heartbeats_as_long_as_they_wait(world: World):
+def test_standbys_get_heartbeats_while_they_wait(world: World):
     _, two, three = instances(world, "one", "two", "three")
     world.outbox.to.clear()
     world.advance(world.cluster.options.heartbeat_s)
@@ -352,7 +352,7 @@ def test_standbys_hear_heartbeats_as_long_as_they_wait(world: World):
 
 
 @pytest.mark.parametrize("kind", sorted(set(FCall.Type.values()) - {FCall.UNKNOWN}))
-def test_whatever_a_standby_calls_for_is_refused(world: World, kind: int):
+def test_every_call_from_a_standby_is_refused(world: World, kind: int):
     one, two = instances(world, "one", "two")
     two.call(type=kind)
     [refusal] = two.refusals()
@@ -363,7 +363,7 @@ def test_whatever_a_standby_calls_for_is_refused(world: World, kind: int):
     assert two.closed is None
 
 
-def test_a_call_of_no_known_kind_is_refused_too(world: World):
+def test_unknown_call_type_from_a_standby_is_refused(world: World):
     _, two = instances(world, "one", "two")
     two.call(type=4711)
     [refusal] = two.refusals()
@@ -374,7 +374,7 @@ def test_a_call_of_no_known_kind_is_refused_too(world: World):
 # ---- Streams of one process --------------------------------------------------------
 
 
-def test_a_process_that_comes_again_keeps_its_place(world: World):
+def test_reconnecting_standby_keeps_its_queue_position(world: World):
     _, two, three = instances(world, "one", "two", "three")
     old = two.link
     assert two.come() == ["STANDBY 0"]
@@ -384,14 +384,14 @@ def test_a_process_that_comes_again_keeps_its_place(world: World):
     assert len(world.cluster.standbys["fw"]) == 2
 
 
-def test_one_that_comes_again_is_taken_even_if_no_more_fit():
+def test_reconnecting_standby_is_accepted_even_at_max_standbys():
     world = World(Options(max_standbys=1))
     _, two = instances(world, "one", "two")
     assert two.come() == ["STANDBY 0"]
     world.check()
 
 
-def test_the_active_process_does_not_wait_behind_its_own_dead_stream(world: World):
+def test_reconnecting_active_instance_does_not_wait_behind_its_old_stream(world: World):
     one, two = instances(world, "one", "two")
     old = one.link
     assert one.come(was_active=True) == ["SUBSCRIBED"]
@@ -400,20 +400,20 @@ def test_the_active_process_does_not_wait_behind_its_own_dead_stream(world: Worl
     assert two.received() == []
 
 
-def test_a_process_that_no_longer_stands_by_leaves_its_place(world: World):
+def test_standby_resubscribing_as_non_standby_leaves_the_queue(world: World):
     _, two, three = instances(world, "one", "two", "three")
     assert two.come(standby=False) == ["SUBSCRIBED"]
     assert three.received() == ["STANDBY 0"]
 
 
-def test_a_process_whose_new_stream_is_refused_has_left_its_place(world: World):
+def test_standby_whose_new_stream_is_refused_leaves_the_queue(world: World):
     _, two, three = instances(world, "one", "two", "three")
     [error] = two.come(suppressed_roles=["none"])
     assert error.startswith("ERROR")
     assert three.received() == ["STANDBY 0"]
 
 
-def test_a_stream_that_was_overtaken_by_a_later_one_is_dropped(world: World):
+def test_stream_with_an_older_attempt_number_is_closed(world: World):
     _, two = instances(world, "one", "two")
     two.come(attempt=9)
     late = Instance(world, "two")
@@ -422,7 +422,7 @@ def test_a_stream_that_was_overtaken_by_a_later_one_is_dropped(world: World):
     assert two.closed is None
 
 
-def test_instances_without_a_name_are_different_ones(world: World):
+def test_unnamed_instances_are_treated_as_distinct(world: World):
     instances(world, "one")
     nameless = [Instance(world, "") for _ in range(2)]
     assert [each.come() for each in nameless] == [["STANDBY 0"], ["STANDBY 1"]]
@@ -432,7 +432,7 @@ def test_instances_without_a_name_are_different_ones(world: World):
 
 
 @pytest.mark.parametrize("by_operator", [False, True])
-def test_teardown_ends_those_who_wait_as_well(world: World, by_operator: bool):
+def test_teardown_also_disconnects_all_standbys(world: World, by_operator: bool):
     one, two, three = instances(world, "one", "two", "three")
     if by_operator:
         world.core.teardown("fw", world.clock.now())
@@ -446,7 +446,7 @@ def test_teardown_ends_those_who_wait_as_well(world: World, by_operator: bool):
     assert not world.cluster.standby_of_link
 
 
-def test_standbys_are_counted_and_explained(world: World):
+def test_explain_reports_the_number_of_standbys(world: World):
     one, two, three = instances(world, "one", "two", "three")
     framework = world.cluster.frameworks["fw"]
     found = findings(world.cluster, framework, world.clock.now())

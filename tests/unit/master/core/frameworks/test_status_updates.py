@@ -1,4 +1,4 @@
-"""Status updates up and acknowledgements down: twice, late, never, and in any order."""
+"""Status updates and acknowledgements: duplicated, late, lost and reordered."""
 
 import itertools
 
@@ -27,7 +27,7 @@ def scene():
 # ---- Updates ---------------------------------------------------------------------------
 
 
-def test_an_update_is_passed_on_as_it_came(scene):
+def test_status_update_is_forwarded_unchanged(scene):
     uuid = scene.report(pb.TASK_RUNNING, message="up", healthy=True)
     (status,) = scene.framework.updates()
     assert (status.state, status.uuid, status.message, status.healthy) == (
@@ -42,7 +42,7 @@ def test_an_update_is_passed_on_as_it_came(scene):
 
 
 @pytest.mark.parametrize("state", sorted(TERMINAL))
-def test_every_terminal_state_frees_what_the_task_had(scene, state):
+def test_every_terminal_state_frees_the_tasks_resources(scene, state):
     uuid = scene.report(state)
     assert scene.used == EMPTY
     assert scene.task.state == state
@@ -52,7 +52,7 @@ def test_every_terminal_state_frees_what_the_task_had(scene, state):
     assert [task.state for task in scene.record.completed_tasks] == [state]
 
 
-def test_the_resources_are_freed_by_the_news_before_the_framework_has_seen_the_end(scene):
+def test_terminal_latest_state_frees_resources_before_the_framework_sees_it(scene):
     scene.report(pb.TASK_STARTING, latest=pb.TASK_FINISHED)
     assert scene.used == EMPTY
     assert scene.states() == [("t1", pb.TASK_STARTING)]
@@ -60,7 +60,7 @@ def test_the_resources_are_freed_by_the_news_before_the_framework_has_seen_the_e
     assert scene.task.task_id in scene.record.tasks
 
 
-def test_three_times_finished_is_counted_once_and_all_are_passed_on(scene):
+def test_duplicate_terminal_updates_are_all_forwarded_but_counted_once(scene):
     uuid = scene.report(pb.TASK_FINISHED)
     scene.report(pb.TASK_FINISHED, uuid=uuid)
     scene.report(pb.TASK_FINISHED, uuid=uuid)
@@ -73,7 +73,7 @@ def test_three_times_finished_is_counted_once_and_all_are_passed_on(scene):
     assert scene.world.cluster.ledger.free(scene.agent.id) == WHOLE
 
 
-def test_an_update_of_an_unknown_task_is_passed_on_so_that_it_can_be_acknowledged(scene):
+def test_update_of_an_unknown_task_is_forwarded_for_acknowledgement(scene):
     uuid = scene.report(pb.TASK_FINISHED, "unknown")
     assert scene.states() == [("unknown", pb.TASK_FINISHED)]
     scene.framework.acknowledge(scene.agent, "unknown", uuid)
@@ -89,7 +89,7 @@ def test_an_update_of_an_unknown_task_is_passed_on_so_that_it_can_be_acknowledge
         (pb.TASK_KILLED, pb.TASK_KILLING),
     ],
 )
-def test_what_comes_after_the_end_changes_nothing_and_is_acknowledged(scene, first, late):
+def test_update_after_a_terminal_state_is_acknowledged_and_ignored(scene, first, late):
     scene.report(first)
     scene.framework.take()
     uuid = scene.report(late)
@@ -99,7 +99,7 @@ def test_what_comes_after_the_end_changes_nothing_and_is_acknowledged(scene, fir
     assert scene.used == EMPTY
 
 
-def test_a_second_end_does_not_replace_the_first(scene):
+def test_second_terminal_state_does_not_replace_the_first(scene):
     scene.report(pb.TASK_FINISHED)
     last = scene.report(pb.TASK_FAILED)
     assert scene.task.state == pb.TASK_FINISHED
@@ -113,14 +113,14 @@ def test_a_second_end_does_not_replace_the_first(scene):
     ("new", "old"),
     list(itertools.combinations([pb.TASK_KILLING, pb.TASK_RUNNING, pb.TASK_STARTING], 2)),
 )
-def test_a_state_never_moves_back(scene, new, old):
+def test_task_state_never_moves_backwards(scene, new, old):
     scene.report(new)
     scene.report(old)
     assert (scene.task.state, scene.task.update_state) == (new, new)
     assert "update-backwards" in scene.drops()
 
 
-def test_a_task_may_report_the_same_state_many_times_and_keeps_the_newest(scene):
+def test_repeated_state_keeps_only_the_newest_status(scene):
     scene.report(pb.TASK_RUNNING, healthy=True)
     scene.report(pb.TASK_RUNNING, healthy=False)
     (status,) = scene.task.statuses
@@ -128,7 +128,7 @@ def test_a_task_may_report_the_same_state_many_times_and_keeps_the_newest(scene)
     assert scene.world.cluster.counters["task_states/TASK_RUNNING"] == 1
 
 
-def test_an_end_with_older_news_is_an_end(scene):
+def test_terminal_update_wins_over_a_non_terminal_latest_state(scene):
     uuid = scene.report(pb.TASK_FINISHED, latest=pb.TASK_RUNNING)
     assert scene.task.state == pb.TASK_FINISHED
     assert scene.used == EMPTY
@@ -137,7 +137,7 @@ def test_an_end_with_older_news_is_an_end(scene):
 
 
 @pytest.mark.parametrize("state", [pb.TASK_UNREACHABLE, pb.TASK_UNKNOWN, 77, -1])
-def test_a_state_that_no_agent_can_report_changes_nothing(scene, state):
+def test_update_with_a_state_that_agents_cannot_report_is_dropped(scene, state):
     scene.report(state, latest=pb.TASK_RUNNING)
     scene.report(pb.TASK_RUNNING, latest=state)
     assert scene.task.state == pb.TASK_STAGING
@@ -146,14 +146,14 @@ def test_a_state_that_no_agent_can_report_changes_nothing(scene, state):
 
 
 @pytest.mark.parametrize("uuid", [b"", b"short", b"x" * 17])
-def test_an_update_that_nobody_could_acknowledge_is_dropped(scene, uuid):
+def test_non_terminal_update_without_a_valid_uuid_is_dropped(scene, uuid):
     scene.report(pb.TASK_RUNNING, uuid=uuid)
     assert scene.states() == []
     assert scene.task.state == pb.TASK_STAGING
     assert scene.drops() == ["update-without-uuid"]
 
 
-def test_an_end_that_nobody_could_acknowledge_is_the_end_at_once(scene):
+def test_terminal_update_without_a_uuid_completes_the_task_immediately(scene):
     scene.report(pb.TASK_KILLED, uuid=b"")
     (status,) = scene.framework.updates()
     assert status.state == pb.TASK_KILLED
@@ -162,7 +162,7 @@ def test_an_end_that_nobody_could_acknowledge_is_the_end_at_once(scene):
     assert scene.used == EMPTY
 
 
-def test_an_update_for_a_framework_that_is_away_is_applied_and_waits(scene):
+def test_update_for_a_disconnected_framework_is_applied_and_forwarded_on_resend(scene):
     scene.framework.disconnect()
     uuid = scene.report(pb.TASK_FINISHED)
     assert scene.used == EMPTY
@@ -174,19 +174,19 @@ def test_an_update_for_a_framework_that_is_away_is_applied_and_waits(scene):
     assert scene.record.tasks == {}
 
 
-def test_an_update_for_a_framework_that_nobody_knows_is_dropped(scene):
+def test_update_for_an_unknown_framework_is_dropped(scene):
     scene.agent.report("t9", pb.TASK_FINISHED, "nobody")
     assert scene.drops() == ["update-unknown-framework"]
 
 
-def test_an_agent_that_waits_for_a_framework_that_nobody_knows_is_told_of_its_end(scene):
+def test_update_with_a_uuid_for_an_unknown_framework_triggers_a_shutdown(scene):
     scene.agent.report("t9", pb.TASK_FINISHED, "nobody")
     assert scene.agent.orders() == ["SHUTDOWN_FRAMEWORK"]
     scene.agent.report("t9", pb.TASK_FINISHED, "nobody", uuid=b"")
     assert scene.agent.orders() == []
 
 
-def test_an_update_from_another_agent_than_the_tasks_does_not_count(scene):
+def test_update_from_the_wrong_agent_is_acknowledged_and_ignored(scene):
     stranger = scene.world.agent()
     scene.framework.take()
     stranger.take()
@@ -194,12 +194,12 @@ def test_an_update_from_another_agent_than_the_tasks_does_not_count(scene):
     assert scene.states() == []
     assert scene.task.state == pb.TASK_STAGING
     assert scene.used == ONE
-    # It is acknowledged for the framework, or would be repeated for ever.
+    # The master acknowledges it for the framework; otherwise it would be resent forever.
     (event,) = stranger.take(agent_pb2.Event.ACKNOWLEDGE)
     assert event.acknowledge.uuid == uuid
 
 
-def test_ports_are_offered_again_only_when_the_processes_are_gone():
+def test_ports_are_freed_only_when_the_task_is_terminal():
     world = World()
     agent = world.agent(resources="cpus:4;ports:[31000-31001]")
     framework = world.framework()
@@ -221,7 +221,7 @@ def test_ports_are_offered_again_only_when_the_processes_are_gone():
 # ---- Acknowledgements -----------------------------------------------------------------------
 
 
-def test_an_acknowledgement_goes_to_the_agent(scene):
+def test_acknowledgement_is_forwarded_to_the_agent(scene):
     uuid = scene.report(pb.TASK_RUNNING)
     scene.framework.acknowledge(scene.agent, "t1", uuid)
     (event,) = scene.agent.take()
@@ -250,14 +250,14 @@ def test_an_acknowledgement_without_a_uuid_is_refused(scene, uuid):
 
 
 @pytest.mark.parametrize("task_id", ["", "x" * 100_000, "a/b"])
-def test_an_acknowledgement_for_what_is_no_task_id_goes_no_further(scene, task_id):
+def test_acknowledgement_with_an_invalid_task_id_is_refused(scene, task_id):
     scene.framework.acknowledge(scene.agent, task_id, b"u" * 16)
     (refusal,) = scene.framework.refusals()
     assert (refusal.call, refusal.field) == (sched.Call.ACKNOWLEDGE, "task_id")
     assert scene.acknowledged() == []
 
 
-def test_an_acknowledgement_for_an_agent_that_is_away_is_dropped_and_given_again(scene):
+def test_acknowledgement_for_a_disconnected_agent_is_dropped_and_can_be_retried(scene):
     uuid = scene.report(pb.TASK_FINISHED)
     scene.agent.disconnect()
     scene.framework.acknowledge(scene.agent, "t1", uuid)
@@ -271,10 +271,10 @@ def test_an_acknowledgement_for_an_agent_that_is_away_is_dropped_and_given_again
     assert scene.record.tasks == {}
 
 
-def test_an_acknowledgement_that_is_lost_with_the_stream_is_passed_on_once_more(scene):
+def test_acknowledgement_lost_with_the_stream_is_resent_by_the_master(scene):
     uuid = scene.report(pb.TASK_FINISHED)
     scene.framework.acknowledge(scene.agent, "t1", uuid)
-    # The agent never saw it: it comes back with the task and its update.
+    # The agent never got it, and re-registers with the task and its update.
     ended = scene.agent.task(
         "t1",
         scene.framework,
@@ -302,7 +302,7 @@ def test_an_acknowledgement_for_an_unknown_agent_is_dropped(scene):
 # ---- Many ------------------------------------------------------------------------------------
 
 
-def test_losses_and_repeats_on_every_way_end_each_of_many_tasks_exactly_once():
+def test_each_task_completes_exactly_once_despite_lost_and_repeated_messages():
     world = World()
     agent = world.agent(resources="cpus:200;mem:20000")
     framework = world.framework(failover_timeout=1000.0)

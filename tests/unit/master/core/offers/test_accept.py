@@ -1,4 +1,4 @@
-"""ACCEPT that holds: what is claimed and ordered, and which tasks fail alone."""
+"""Valid ACCEPT calls: what is allocated and sent to the agent, and which tasks fail alone."""
 
 import pytest
 
@@ -29,7 +29,7 @@ def launch_of(*tasks):
 # ---- A call that holds ----------------------------------------------------------
 
 
-def test_a_launch_claims_what_the_task_asks_and_orders_it(scene):
+def test_launch_allocates_the_tasks_resources_and_sends_run_tasks(scene):
     assert scene.launch(scene.task("t1", "cpus:1;mem:32;ports:[31000-31001]")) == {}
     (event,) = scene.agent.take()
     assert event.run_tasks.framework_info == scene.framework.info
@@ -41,13 +41,13 @@ def test_a_launch_claims_what_the_task_asks_and_orders_it(scene):
     assert task.extras is None
 
 
-def test_many_tasks_go_in_one_order_in_their_order(scene):
+def test_many_tasks_are_sent_in_one_run_tasks_event(scene):
     scene.launch(*(scene.task(f"t{number}", "cpus:0.1;mem:1") for number in range(30)))
     assert len(scene.agent.take(agent_pb2.Event.RUN_TASKS)) == 1
     assert scene.used == Resources.of(cpus=3, mem=30)
 
 
-def test_what_is_left_of_the_offer_comes_back_with_the_calls_filter(scene):
+def test_offer_remainder_is_reoffered_after_the_accept_filter_expires(scene):
     scene.framework.accept([scene.offer], [launch_of(scene.task())], refuse_s=60)
     assert scene.framework.offers() == []
     scene.world.advance(60)
@@ -93,7 +93,7 @@ def test_several_launches_in_one_call_draw_on_the_same_offers(scene):
     assert scene.ordered() == ["t0", "t1"]
 
 
-def test_a_kill_that_was_meant_for_an_older_task_of_the_id_is_forgotten():
+def test_launch_clears_a_pending_kill_for_the_same_task_id():
     scene = LaunchScene(id=pb.FrameworkID(value="old-1"), failover_timeout=1e6)
     scene.framework.kill("t1")
     scene.framework.kill("t2")
@@ -102,7 +102,7 @@ def test_a_kill_that_was_meant_for_an_older_task_of_the_id_is_forgotten():
     assert list(record.early_kills) == ["t2"]
 
 
-def test_labels_and_the_like_are_kept_to_be_shown(scene):
+def test_labels_user_kill_policy_discovery_and_limits_are_stored(scene):
     task = scene.task()
     task.labels.labels.add(key="a", value="b")
     task.command.user = "nobody"
@@ -119,7 +119,7 @@ def test_labels_and_the_like_are_kept_to_be_shown(scene):
     assert not extras.resources
 
 
-def test_a_multi_role_frameworks_tasks_are_told_their_role():
+def test_multi_role_frameworks_task_resources_get_an_allocation_role():
     scene = LaunchScene(roles=["web"], capabilities=[MULTI_ROLE])
     scene.launch(scene.task())
     (event,) = scene.agent.take()
@@ -128,7 +128,7 @@ def test_a_multi_role_frameworks_tasks_are_told_their_role():
     assert scene.world.cluster.ledger.held(scene.framework.id, "web")["cpus"] == 1000
 
 
-def test_a_task_of_another_role_than_the_offers_is_an_error():
+def test_task_with_a_different_role_than_the_offer_is_an_error():
     scene = LaunchScene(roles=["web", "db"], capabilities=[MULTI_ROLE])
     task = scene.task()
     role = "db" if scene.offer.allocation_info.role == "web" else "web"
@@ -139,7 +139,7 @@ def test_a_task_of_another_role_than_the_offers_is_an_error():
 # ---- Ports ----------------------------------------------------------
 
 
-def test_from_six_ports_four_and_two_go_to_two_tasks_and_a_seventh_is_refused(scene):
+def test_tasks_can_use_all_offered_ports_and_one_more_is_refused(scene):
     ports = Resources.from_proto("offer", scene.offer.resources)
     texts = []
     for wanted in (4, 2):
@@ -159,7 +159,7 @@ def test_from_six_ports_four_and_two_go_to_two_tasks_and_a_seventh_is_refused(sc
     assert scene.used.ranges == {"ports": ((31000, 31005),)}
 
 
-def test_of_two_tasks_that_name_the_same_port_the_second_alone_is_refused(scene):
+def test_only_the_second_of_two_tasks_on_the_same_port_is_refused(scene):
     text = "cpus:0.1;ports:[31003-31003]"
     failed = scene.launch(scene.task("t1", text), scene.task("t2", text), scene.task("t3"))
     assert list(failed) == ["t2"]
@@ -198,7 +198,7 @@ def test_an_invalid_task_is_an_error_and_the_others_start(scene):
     assert scene.ordered() == ["t1", "t2"]
 
 
-def test_a_task_that_failed_is_in_the_history_with_its_reason(scene):
+def test_rejected_task_is_listed_as_completed_with_its_reason(scene):
     scene.launch(scene.task("t1", "cpus:100"))
     framework = scene.world.cluster.frameworks[scene.framework.id]
     (task,) = framework.completed_tasks
@@ -210,13 +210,13 @@ def test_a_task_that_failed_is_in_the_history_with_its_reason(scene):
     assert (tally.code, tally.count) == ("insufficient-resources", 1)
 
 
-def test_a_task_larger_than_its_offers_changes_nothing(scene):
+def test_task_larger_than_its_offers_allocates_nothing(scene):
     scene.launch(scene.task("t1", "cpus:4.001"))
     assert scene.used == EMPTY
     assert scene.free == Resources.parse(WHOLE)
 
 
-def test_two_tasks_with_one_id_in_one_call_the_second_fails(scene):
+def test_second_task_with_a_duplicate_id_in_one_call_fails(scene):
     scene.framework.launch(scene.offer, scene.task("t1"), scene.task("t1"))
     (update,) = scene.framework.updates()
     assert "is in this call twice" in update.message
@@ -226,7 +226,7 @@ def test_two_tasks_with_one_id_in_one_call_the_second_fails(scene):
     assert not framework.completed_tasks
 
 
-def test_the_id_of_a_task_that_runs_cannot_be_used_again(scene):
+def test_id_of_an_active_task_cannot_be_reused(scene):
     scene.launch(scene.task("t1"))
     (scene.offer,) = scene.framework.offers()
     assert "has not ended yet" in scene.launch(scene.task("t1"))["t1"][2]
@@ -235,7 +235,7 @@ def test_the_id_of_a_task_that_runs_cannot_be_used_again(scene):
     assert not framework.completed_tasks
 
 
-def test_the_id_of_a_task_that_is_over_may_be_used_again(scene):
+def test_id_of_a_completed_task_can_be_reused(scene):
     scene.launch(scene.task("t1"))
     uuid = scene.agent.report("t1", pb.TASK_FINISHED, scene.framework)
     scene.framework.acknowledge(scene.agent, "t1", uuid)
@@ -248,7 +248,7 @@ def test_a_task_without_an_id_fails_and_is_not_remembered(scene):
     assert not scene.world.cluster.frameworks[scene.framework.id].completed_tasks
 
 
-def test_a_huge_task_is_refused():
+def test_task_above_max_task_bytes_is_refused():
     world = World(Options(max_task_bytes=1000))
     world.agent()
     framework = world.framework()
@@ -260,7 +260,7 @@ def test_a_huge_task_is_refused():
     assert "the limit is 1000" in update.message
 
 
-def test_an_operation_that_is_not_supported_is_refused_and_the_others_are_done(scene):
+def test_unsupported_operation_is_refused_and_the_others_are_applied(scene):
     operations = [Operation(type=Operation.CREATE_DISK), launch_of(scene.task("t1"))]
     scene.framework.accept([scene.offer], operations)
     (refusal,) = scene.framework.refusals()
@@ -269,7 +269,7 @@ def test_an_operation_that_is_not_supported_is_refused_and_the_others_are_done(s
 
 
 @pytest.mark.parametrize("number", [0, 77, -1])
-def test_an_operation_of_no_known_type_is_refused(scene, number):
+def test_unknown_operation_type_is_refused(scene, number):
     scene.framework.accept([scene.offer], [Operation(type=number), launch_of(scene.task("t1"))])
     (refusal,) = scene.framework.refusals()
     assert refusal.field == "operations.type"

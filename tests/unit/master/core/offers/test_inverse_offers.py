@@ -1,4 +1,4 @@
-"""Inverse offers: who is asked to leave, when again, and what becomes of the answers."""
+"""Inverse offers: their recipients, their repetition and the handling of responses."""
 
 import pytest
 
@@ -16,7 +16,7 @@ STATUS = mt.InverseOfferStatus
 
 
 class Scene:
-    """A framework with a task on web1, of two agents."""
+    """Two agents, and a framework with a task on web1."""
 
     def __init__(self):
         self.world = World()
@@ -32,7 +32,7 @@ class Scene:
         self.operator.schedule(*([window(*names, **times)] if names else []))
 
     def asked(self, framework=None):
-        """Settle; the inverse offers that have come since."""
+        """Settle, and return the inverse offers received since the last call."""
         framework = framework or self.framework
         self.world.settle()
         return [
@@ -54,14 +54,14 @@ class Scene:
             framework.call(type=Call.DECLINE_INVERSE_OFFERS, decline_inverse_offers=refused)
 
     def wait(self, seconds):
-        """Time passes, and the agents are there."""
+        """Advance time while the agents answer their pings."""
         for _ in range(int(seconds)):
             self.world.advance(1)
             self.agent.pong()
             self.other.pong()
 
     def statuses(self):
-        """What the status says of web1: name of the status, by framework."""
+        """Return the inverse offer status names for web1, by framework."""
         found = {}
         for each in maintenance.status(self.world.cluster).draining_machines:
             for status in each.statuses:
@@ -80,7 +80,7 @@ def scene():
 # ---- Who is asked ----------------------------------------------------------------------------
 
 
-def test_who_has_something_there_is_asked(scene):
+def test_framework_with_a_task_on_a_scheduled_machine_gets_an_inverse_offer(scene):
     scene.schedule("web1", start_s=5e8, duration_s=60)
     [offer] = scene.asked()
     assert offer.agent_id.value == scene.agent.id
@@ -91,14 +91,14 @@ def test_who_has_something_there_is_asked(scene):
     assert scene.statuses() == {scene.framework.id: "UNKNOWN"}
 
 
-def test_who_has_nothing_there_is_not(scene):
+def test_framework_without_tasks_on_the_machine_gets_no_inverse_offer(scene):
     idle = scene.world.framework("idle")
     scene.schedule("web1", "web2")
     assert [each.agent_id.value for each in scene.asked()] == [scene.agent.id]
     assert scene.asked(idle) == []
 
 
-def test_executors_count_and_what_has_ended_does_not(scene):
+def test_inverse_offer_covers_executors_but_not_finished_tasks(scene):
     scene.agent.report("t1", pb.TASK_FINISHED, scene.framework)
     offers = {offer.hostname: offer for offer in scene.framework.offers()}
     scene.framework.launch(offers["web2"], scene.world.custom_task("t2"))
@@ -109,7 +109,7 @@ def test_executors_count_and_what_has_ended_does_not(scene):
     assert Resources.from_proto("resources", offer.resources) == Resources.parse("cpus:0.5")
 
 
-def test_one_question_at_a_time(scene):
+def test_outstanding_inverse_offer_is_not_sent_twice(scene):
     scene.schedule("web1")
     assert len(scene.asked()) == 1
     scene.world.framework("another")
@@ -117,7 +117,7 @@ def test_one_question_at_a_time(scene):
     assert scene.asked() == []
 
 
-def test_who_comes_to_such_a_machine_later_is_asked(scene):
+def test_launching_on_a_scheduled_machine_triggers_an_inverse_offer(scene):
     scene.schedule("web1", "web2")
     scene.world.settle()
     events = scene.framework.take()
@@ -127,7 +127,7 @@ def test_who_comes_to_such_a_machine_later_is_asked(scene):
     assert asked.agent_id.value == scene.other.id
 
 
-def test_an_agent_that_comes_back_with_tasks_is_asked_about(scene):
+def test_inverse_offer_is_rescinded_on_disconnect_and_resent_on_reregistration(scene):
     scene.schedule("web1")
     scene.asked()
     scene.agent.disconnect()
@@ -138,7 +138,7 @@ def test_an_agent_that_comes_back_with_tasks_is_asked_about(scene):
     assert len(scene.asked()) == 1
 
 
-def test_all_of_one_framework_comes_as_one_event(scene):
+def test_inverse_offers_for_one_framework_are_sent_in_one_event(scene):
     offers = {offer.hostname: offer for offer in scene.framework.offers()}
     scene.framework.launch(offers["web2"], scene.world.task("t2"))
     scene.schedule("web1", "web2")
@@ -151,7 +151,7 @@ def test_all_of_one_framework_comes_as_one_event(scene):
 
 
 @pytest.mark.parametrize(("accept", "name"), [(True, "ACCEPT"), (False, "DECLINE")])
-def test_an_answer_is_kept_and_shown(scene, accept, name):
+def test_inverse_offer_response_appears_in_the_maintenance_status(scene, accept, name):
     scene.schedule("web1")
     scene.answer(*scene.asked(), accept=accept)
     assert scene.statuses() == {scene.framework.id: name}
@@ -159,7 +159,7 @@ def test_an_answer_is_kept_and_shown(scene, accept, name):
 
 
 @pytest.mark.parametrize("accept", [True, False])
-def test_it_is_asked_again_when_the_filter_is_over_and_the_answer_stays(scene, accept):
+def test_inverse_offer_is_resent_after_the_filter_and_the_response_is_kept(scene, accept):
     scene.schedule("web1")
     scene.answer(*scene.asked(), accept=accept, refuse_s=8)
     reported = scene.statuses()
@@ -172,7 +172,7 @@ def test_it_is_asked_again_when_the_filter_is_over_and_the_answer_stays(scene, a
     assert scene.statuses() != reported
 
 
-def test_without_filters_it_is_asked_again_after_five_seconds(scene):
+def test_inverse_offer_is_resent_after_five_seconds_by_default(scene):
     scene.schedule("web1")
     scene.answer(*scene.asked())
     scene.wait(4)
@@ -181,7 +181,7 @@ def test_without_filters_it_is_asked_again_after_five_seconds(scene):
     assert len(scene.asked()) == 1
 
 
-def test_not_even_with_no_filter_is_it_asked_without_end(scene):
+def test_zero_second_filter_still_delays_the_next_inverse_offer(scene):
     scene.schedule("web1")
     scene.answer(*scene.asked(), refuse_s=0)
     assert scene.asked() == []
@@ -189,14 +189,14 @@ def test_not_even_with_no_filter_is_it_asked_without_end(scene):
     assert len(scene.asked()) == 1
 
 
-def test_revive_ends_the_filters(scene):
+def test_revive_clears_inverse_offer_filters(scene):
     scene.schedule("web1")
     scene.answer(*scene.asked(), refuse_s=1000)
     scene.framework.call(type=Call.REVIVE)
     assert len(scene.asked()) == 1
 
 
-def test_an_answer_to_what_is_gone_or_anothers_is_ignored(scene):
+def test_response_to_an_unknown_or_foreign_inverse_offer_is_ignored(scene):
     scene.schedule("web1")
     [offer] = scene.asked()
     thief = scene.world.framework("thief")
@@ -211,7 +211,7 @@ def test_an_answer_to_what_is_gone_or_anothers_is_ignored(scene):
 # ---- Ends ------------------------------------------------------------------------------------
 
 
-def test_when_the_window_changes_the_question_is_another_one(scene):
+def test_changed_window_rescinds_and_reissues_the_inverse_offer(scene):
     scene.schedule("web1", start_s=10)
     [offer] = scene.asked()
     scene.schedule("web1", start_s=20)
@@ -221,7 +221,7 @@ def test_when_the_window_changes_the_question_is_another_one(scene):
     assert again.unavailability.start.nanoseconds == 20 * 10**9
 
 
-def test_an_answer_to_another_window_does_not_count(scene):
+def test_changed_window_resets_the_earlier_response(scene):
     scene.schedule("web1", start_s=10)
     scene.answer(*scene.asked(), refuse_s=1000)
     scene.schedule("web1", start_s=20)
@@ -229,7 +229,7 @@ def test_an_answer_to_another_window_does_not_count(scene):
     assert scene.statuses() == {scene.framework.id: "UNKNOWN"}
 
 
-def test_nobody_is_asked_about_a_machine_that_stays(scene):
+def test_unscheduling_a_machine_rescinds_its_inverse_offers(scene):
     scene.schedule("web1")
     scene.asked()
     scene.schedule()
@@ -238,7 +238,7 @@ def test_nobody_is_asked_about_a_machine_that_stays(scene):
     assert scene.world.cluster.inverse.statuses == {}
 
 
-def test_one_that_is_not_answered_in_time_is_taken_back_and_comes_again(scene):
+def test_unanswered_inverse_offer_is_rescinded_and_resent(scene):
     scene.schedule("web1")
     scene.asked()
     scene.wait(31)
@@ -247,7 +247,7 @@ def test_one_that_is_not_answered_in_time_is_taken_back_and_comes_again(scene):
     assert len(scene.asked()) == 1
 
 
-def test_when_the_machine_is_taken_away_the_question_is_void(scene):
+def test_machine_down_rescinds_its_inverse_offers(scene):
     scene.schedule("web1")
     scene.asked()
     scene.operator.start(machine("web1"))
@@ -259,7 +259,7 @@ def test_when_the_machine_is_taken_away_the_question_is_void(scene):
 # ---- Streams ---------------------------------------------------------------------------------
 
 
-def test_another_stream_of_the_framework_is_asked_anew(scene):
+def test_resubscribing_replaces_the_inverse_offer(scene):
     scene.schedule("web1")
     [first] = scene.asked()
     scene.framework.subscribe()
@@ -269,7 +269,7 @@ def test_another_stream_of_the_framework_is_asked_anew(scene):
     assert scene.statuses() == {scene.framework.id: "UNKNOWN"}
 
 
-def test_another_stream_has_no_filters(scene):
+def test_resubscribing_clears_inverse_offer_filters(scene):
     scene.schedule("web1")
     scene.answer(*scene.asked(), refuse_s=1000)
     scene.framework.disconnect()
@@ -278,14 +278,14 @@ def test_another_stream_has_no_filters(scene):
     assert scene.statuses() == {scene.framework.id: "ACCEPT"}
 
 
-def test_a_framework_that_is_away_is_not_asked(scene):
+def test_disconnected_framework_gets_no_inverse_offer(scene):
     scene.framework.disconnect()
     scene.schedule("web1")
     scene.world.settle()
     assert scene.world.cluster.inverse.offers == {}
 
 
-def test_a_framework_that_ends_leaves_nothing_behind(scene):
+def test_teardown_removes_the_frameworks_inverse_offers_and_statuses(scene):
     scene.schedule("web1")
     scene.answer(*scene.asked())
     scene.framework.call(type=Call.TEARDOWN)
@@ -296,7 +296,7 @@ def test_a_framework_that_ends_leaves_nothing_behind(scene):
     assert scene.statuses() == {}
 
 
-def test_a_successor_asks_again(scene):
+def test_new_leader_resends_inverse_offers(scene):
     scene.schedule("web1")
     scene.asked()
     scene.world.records["maintenance"] = scene.world.cluster.machines.record.SerializeToString()

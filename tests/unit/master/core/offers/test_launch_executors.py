@@ -1,4 +1,4 @@
-"""ACCEPT of tasks for custom executors, what is still ending, and exact amounts."""
+"""ACCEPT with custom executors, ids that are still terminating, and exact resource arithmetic."""
 
 import pytest
 
@@ -34,19 +34,19 @@ def test_an_executor_is_charged_once_for_all_its_tasks(scene):
     assert scene.framework.offers()[0].executor_ids[0].value == "e1"
 
 
-def test_the_executors_framework_is_filled_in(scene):
+def test_executor_framework_id_is_filled_in(scene):
     scene.launch(scene.custom("t1"))
     (event,) = scene.agent.take()
     assert event.run_tasks.tasks[0].executor.framework_id.value == scene.framework.id
 
 
-def test_a_group_of_tenths_and_its_executor_take_exactly_four_tenths(scene):
+def test_three_tasks_and_an_executor_of_a_tenth_cpu_sum_to_exactly_four_tenths(scene):
     tasks = [scene.custom(f"t{n}", text="cpus:0.1", own="cpus:0.1") for n in range(3)]
     scene.launch(*tasks)
     assert scene.used == Resources.of(cpus=0.4)
 
 
-def test_two_executors_with_one_id_in_one_call_the_second_fails(scene):
+def test_conflicting_executor_info_in_one_call_fails_the_second_task(scene):
     other = scene.custom("t2")
     other.executor.command.value = "another"
     failed = scene.launch(scene.custom("t1"), other)
@@ -54,15 +54,15 @@ def test_two_executors_with_one_id_in_one_call_the_second_fails(scene):
     assert scene.ordered() == ["t1"]
 
 
-def test_another_executor_under_the_id_of_a_running_one_fails(scene):
+def test_different_executor_info_for_a_running_executor_id_fails_the_task(scene):
     scene.launch(scene.custom("t1"))
     (scene.offer,) = scene.framework.offers()
     failed = scene.launch(scene.custom("t2", own="cpus:0.6;mem:64"))
     assert "a different ExecutorInfo" in failed["t2"][2]
 
 
-def test_an_executor_is_the_same_in_the_other_form_of_its_reservations(scene):
-    """Its framework has taken up RESERVATION_REFINEMENT meanwhile."""
+def test_executor_info_matches_across_reservation_formats(scene):
+    """Simulate a framework that adopted RESERVATION_REFINEMENT between the launches."""
     first = scene.custom("t1")
     first.executor.resources[0].role = "*"
     scene.launch(first)
@@ -71,8 +71,8 @@ def test_an_executor_is_the_same_in_the_other_form_of_its_reservations(scene):
     assert scene.ordered() == ["t1", "t2"]
 
 
-def test_a_multi_role_frameworks_executor_is_told_for_which_role_it_has_its_resources():
-    """Its own, also with tasks of another role."""
+def test_multi_role_executor_resources_keep_their_original_allocation_role():
+    """Check that the executor keeps its own role even for tasks of another role."""
     scene = LaunchScene(roles=["a", "b"], capabilities=[MULTI_ROLE])
     first = scene.offer.allocation_info.role
     scene.launch(scene.custom("t1"))
@@ -87,7 +87,7 @@ def test_a_multi_role_frameworks_executor_is_told_for_which_role_it_has_its_reso
         assert {each.allocation_info.role for each in task.executor.resources} == {first}
 
 
-def test_an_executor_does_not_fit_where_its_task_alone_would(scene):
+def test_task_fails_when_it_fits_only_without_its_executor(scene):
     failed = scene.launch(scene.custom("t1", text="cpus:4;mem:32"))
     assert failed["t1"][2] == "resources.cpus: 4.5 wanted, the offers have 4 left"
     assert scene.used == EMPTY
@@ -95,7 +95,7 @@ def test_an_executor_does_not_fit_where_its_task_alone_would(scene):
     assert framework.executors == {}
 
 
-def test_an_executor_whose_first_task_fails_is_planned_with_the_next(scene):
+def test_executor_is_charged_with_the_next_task_when_its_first_one_fails(scene):
     failed = scene.launch(scene.custom("t1", text="cpus:4"), scene.custom("t2"))
     assert list(failed) == ["t1"]
     assert scene.used == Resources.parse("cpus:1.5;mem:96")
@@ -112,14 +112,14 @@ def test_an_executor_without_resources_is_charged_nothing(scene):
 
 
 def come_again_under_the_same_id(scene):
-    """The framework is torn down and forgotten, its processes are not gone yet."""
+    """Tear down, forget and resubscribe the framework while its processes are still running."""
     scene.framework.call(type=sched.Call.TEARDOWN)
     scene.world.cluster.completed_frameworks.clear()
     scene.framework.subscribe()
     (scene.offer,) = scene.framework.offers()
 
 
-def test_the_id_of_a_task_that_is_still_ending_cannot_be_used_there(scene):
+def test_id_of_a_still_terminating_task_cannot_be_reused_on_its_agent(scene):
     scene.launch(scene.task("t1"))
     come_again_under_the_same_id(scene)
     failed = scene.launch(scene.task("t1"), scene.task("t2"))
@@ -127,7 +127,7 @@ def test_the_id_of_a_task_that_is_still_ending_cannot_be_used_there(scene):
     assert list(failed) == ["t1"]
 
 
-def test_the_id_of_an_executor_that_is_still_ending_cannot_be_used_there(scene):
+def test_id_of_a_still_terminating_executor_cannot_be_reused_on_its_agent(scene):
     scene.launch(scene.custom("t1"))
     come_again_under_the_same_id(scene)
     failed = scene.launch(scene.custom("t2"))
@@ -137,7 +137,7 @@ def test_the_id_of_an_executor_that_is_still_ending_cannot_be_used_there(scene):
 # ---- Exactness ----------------------------------------------------------
 
 
-def test_amounts_are_exact_after_many_fractional_tasks_come_and_go():
+def test_resources_stay_exact_after_many_fractional_tasks_finish():
     scene = LaunchScene()
     sizes = ["cpus:0.1;mem:1.5", "cpus:0.2;mem:0.001", "cpus:0.66;mem:33.333"]
     for batch in range(20):
@@ -154,5 +154,5 @@ def test_amounts_are_exact_after_many_fractional_tasks_come_and_go():
     scene.world.check()
 
 
-def test_a_task_is_one_record():
+def test_task_holder_is_built_from_its_framework_role_and_id():
     assert Task("f", "t", "a", "n", "*", EMPTY).holder == Holder("f", "*", "task", "t")

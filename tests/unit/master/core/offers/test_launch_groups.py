@@ -39,14 +39,14 @@ class GroupScene(LaunchScene):
         )
 
     def accept(self, *operations):
-        """What became of the tasks that were not launched: state and reason by id."""
+        """Accept the offer and return each rejected task's state, reason and message, by id."""
         self.framework.accept([self.offer], list(operations), refuse_s=0)
         updates = self.framework.updates()
         assert all(update.source == pb.TaskStatus.SOURCE_MASTER for update in updates)
         return {u.task_id.value: (u.state, u.reason, u.message) for u in updates}
 
     def runs(self):
-        """What the agent was ordered: whether it is a group, its tasks, the new executors."""
+        """Return each RUN_TASKS event as (is a group, task ids, new executor ids)."""
         return [
             (
                 event.run_tasks.group,
@@ -65,7 +65,7 @@ def scene():
 
 
 def of_all(failed):
-    """The one message that all tasks of the group were told."""
+    """Return the error message that all tasks of the group share."""
     assert {reported[:2] for reported in failed.values()} == {
         (pb.TASK_ERROR, Reason.REASON_TASK_GROUP_INVALID)
     }
@@ -73,7 +73,7 @@ def of_all(failed):
     return message
 
 
-def test_a_group_goes_to_the_agent_in_one_order_with_its_executor_charged_once(scene):
+def test_group_is_sent_in_one_event_and_its_executor_is_charged_once(scene):
     assert scene.accept(scene.group(scene.task("a"), scene.task("b"))) == {}
     (event,) = scene.agent.take(agent_pb2.Event.RUN_TASKS)
     assert event.run_tasks.group
@@ -87,7 +87,7 @@ def test_a_group_goes_to_the_agent_in_one_order_with_its_executor_charged_once(s
     assert [each.value for each in offer.executor_ids] == ["e1"]
 
 
-def test_a_second_group_joins_the_executor_that_runs(scene):
+def test_second_group_reuses_the_running_executor(scene):
     scene.accept(scene.group(scene.task("a")))
     (scene.offer,) = scene.framework.offers()
     assert scene.accept(scene.group(scene.task("b"))) == {}
@@ -115,7 +115,7 @@ def test_groups_and_single_tasks_of_one_call_keep_their_order(scene):
     ]
 
 
-def test_one_task_that_does_not_fit_keeps_its_whole_group_from_running(scene):
+def test_whole_group_is_rejected_if_one_task_does_not_fit(scene):
     group = scene.group(scene.task("a"), scene.task("b", "cpus:4"), scene.task("c"))
     failed = scene.accept(group, scene.group(scene.task("d")))
     assert list(failed) == ["a", "b", "c"]
@@ -125,14 +125,14 @@ def test_one_task_that_does_not_fit_keeps_its_whole_group_from_running(scene):
     assert scene.used == Resources.parse("cpus:1.5;mem:96;disk:10")
 
 
-def test_the_executor_counts_towards_what_must_fit(scene):
+def test_group_is_rejected_if_tasks_plus_executor_exceed_the_offer(scene):
     failed = scene.accept(scene.group(scene.task("a", "cpus:3.8")))
     assert "4.3 wanted" in of_all(failed)
     assert scene.used == EMPTY
     assert scene.runs() == []
 
 
-def test_one_id_twice_in_a_group_or_in_the_call_fails_the_group(scene):
+def test_duplicate_task_id_in_a_group_or_call_fails_the_group(scene):
     assert "is in this call twice" in of_all(
         scene.accept(scene.group(scene.task("a"), scene.task("a")))
     )
@@ -150,7 +150,7 @@ def test_a_group_without_tasks_is_refused(scene):
     assert "at least one task" in refusal.message
 
 
-def test_a_group_for_an_executor_of_the_framework_takes_what_its_tasks_carry(scene):
+def test_custom_executor_group_accepts_tasks_with_data_or_the_same_executor(scene):
     task = scene.task("a")
     task.ClearField("command")
     task.data = b"what"
@@ -161,7 +161,7 @@ def test_a_group_for_an_executor_of_the_framework_takes_what_its_tasks_carry(sce
     assert scene.runs() == [(True, ["a", "b"], ["e1"])]
 
 
-def test_another_executor_with_the_id_of_one_that_runs_fails_the_group(scene):
+def test_group_fails_if_its_executor_differs_from_the_running_one_with_that_id(scene):
     scene.accept(scene.group(scene.task("a")))
     (scene.offer,) = scene.framework.offers()
     other = scene.executor(own="cpus:0.1;mem:64;disk:10")
@@ -180,7 +180,7 @@ def test_a_launch_cannot_use_the_default_executor(scene):
 
 
 def changed(scene, what):
-    """A group with one fault, which is its first task's or its executor's."""
+    """Return a group with one defect, in its first task or its executor."""
     task, other = scene.task("a"), scene.task("b")
     executor = scene.executor()
     match what:
@@ -241,7 +241,7 @@ def changed(scene, what):
         ("cgroups of one", "must be the same for all tasks"),
     ],
 )
-def test_what_is_wrong_with_one_is_told_of_all(scene, what, words):
+def test_one_invalid_task_or_executor_fails_all_tasks_with_the_same_error(scene, what, words):
     failed = scene.accept(changed(scene, what))
     assert list(failed) == ["a", "b"]
     assert words in of_all(failed)
@@ -249,7 +249,7 @@ def test_what_is_wrong_with_one_is_told_of_all(scene, what, words):
     assert scene.used == EMPTY
 
 
-def test_a_group_that_is_too_large_with_its_executor_in_each_task_is_refused(scene):
+def test_group_is_rejected_if_per_task_executor_copies_exceed_the_size_limit(scene):
     executor = scene.custom_executor()
     executor.data = b"x" * 1_000_000
     tasks = [scene.world.task(f"t{n}", text="cpus:0.001;mem:1") for n in range(17)]
@@ -259,7 +259,7 @@ def test_a_group_that_is_too_large_with_its_executor_in_each_task_is_refused(sce
     assert scene.runs() == []
 
 
-def test_groups_of_one_call_have_one_limit_together(scene):
+def test_size_limit_applies_to_all_groups_of_a_call_combined(scene):
     executor = scene.custom_executor()
     executor.data = b"x" * 1_000_000
     groups = [

@@ -1,4 +1,4 @@
-"""ACCEPT with offers that cannot be used: the whole call is void, and every task is answered."""
+"""ACCEPT with invalid offers: the whole call is rejected, and every task gets a status update."""
 
 from typing import Any
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.long
 Operation = pb.Offer.Operation
 Reason = pb.TaskStatus
 MULTI_ROLE = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
-ODD: Any = 77  # an enum's number that only a newer peer knows
+ODD: Any = 77  # enum value only a newer peer knows
 
 
 @pytest.fixture
@@ -81,7 +81,7 @@ VOID = {
 
 @pytest.mark.parametrize("case", VOID)
 @pytest.mark.parametrize("aware", [False, True], ids=["non-PA", "PA"])
-def test_a_call_with_offers_that_cannot_be_used_is_void(case, aware):
+def test_accept_with_invalid_offers_is_refused_and_drops_all_tasks(case, aware):
     scene = LaunchScene(capabilities=[PARTITION_AWARE] if aware else [], failover_timeout=9.0)
     make, why = VOID[case]
     offers = make(scene)
@@ -102,14 +102,14 @@ def test_a_call_with_offers_that_cannot_be_used_is_void(case, aware):
         assert not status.HasField("uuid")
         assert why in status.message
     assert scene.ordered() == []
-    # The framework's own offers are back, without a filter and without RESCIND.
+    # The framework's own offers are released, without a filter and without RESCIND.
     assert not any(offer.id.value in scene.world.cluster.offers for offer in mine)
     if mine and case != "two roles":
         assert len(scene.framework.offers()) >= 1
     scene.world.check()
 
 
-def test_every_task_of_a_void_call_is_answered_also_of_groups(scene):
+def test_refused_accept_sends_an_update_for_every_task_including_groups(scene):
     group = Operation(
         type=Operation.LAUNCH_GROUP,
         launch_group=Operation.LaunchGroup(
@@ -129,7 +129,7 @@ def test_every_task_of_a_void_call_is_answered_also_of_groups(scene):
         ("agent", "the agent disconnected"),
     ],
 )
-def test_a_late_accept_is_told_what_became_of_the_offer(scene, end, why):
+def test_late_accept_reports_why_the_offer_is_gone(scene, end, why):
     match end:
         case "accept":
             scene.framework.accept([scene.offer], [])
@@ -146,7 +146,7 @@ def test_a_late_accept_is_told_what_became_of_the_offer(scene, end, why):
     assert scene.ordered() == []
 
 
-def test_the_same_accept_twice_starts_its_tasks_once_and_does_not_call_them_lost(scene):
+def test_duplicate_accept_launches_tasks_once_without_reporting_them_lost(scene):
     operations = [launch_of(scene.task("t1"))]
     scene.framework.accept([scene.offer], operations)
     scene.framework.accept([scene.offer], operations)
@@ -156,7 +156,7 @@ def test_the_same_accept_twice_starts_its_tasks_once_and_does_not_call_them_lost
     assert "refused-task-lives" in [reason for reason, _ in scene.world.outbox.drops]
 
 
-def test_a_call_with_a_great_many_offer_ids_is_answered_shortly(scene):
+def test_accept_with_many_offer_ids_gets_a_small_error_response(scene):
     ids = [pb.OfferID(value="x" * 200)] * 100_000
     scene.framework.call(type=sched.Call.ACCEPT, accept=sched.Call.Accept(offer_ids=ids))
     (refusal,) = scene.framework.refusals()

@@ -1,4 +1,4 @@
-"""Offers: how they are made, and the ways in which one ends without being accepted."""
+"""Offer creation, and the ways in which an offer ends without being accepted."""
 
 import math
 
@@ -28,7 +28,7 @@ def world():
 
 @pytest.fixture
 def scripted():
-    """A world in which tests say who is granted what."""
+    """Yield a world in which the test scripts the allocator's grants."""
     made = ScriptedWorld()
     yield made
     made.check()
@@ -42,7 +42,7 @@ def grant(world, framework, agent, text, role="*"):
 # ---- What an offer says ----------------------------------------------------------
 
 
-def test_an_offer_has_all_that_is_free_there_and_where_it_is(world):
+def test_offer_contains_free_resources_hostname_and_attributes_of_the_agent(world):
     agent = world.agent("web1", "cpus:4;mem:4096;ports:[31000-31009]", rack="r1")
     framework = world.framework()
     (offer,) = framework.offers()
@@ -68,7 +68,7 @@ def test_all_offers_of_one_cycle_come_in_one_event(world):
     assert len(event.offers.offers) == 3
 
 
-def test_only_multi_role_frameworks_are_told_the_role(world):
+def test_allocation_role_is_set_in_offers_to_multi_role_frameworks(world):
     world.agent()
     framework = world.framework(roles=["web"], capabilities=[MULTI_ROLE])
     (offer,) = framework.offers()
@@ -76,7 +76,7 @@ def test_only_multi_role_frameworks_are_told_the_role(world):
     assert {r.allocation_info.role for r in offer.resources} == {"web"}
 
 
-def test_an_offer_names_the_domain_and_the_frameworks_own_executors_there(world):
+def test_offer_includes_the_domain_and_only_the_frameworks_own_executors(world):
     agent = world.agent()
     agent.disconnect()
     agent.info.domain.fault_domain.region.name = "eu"
@@ -102,7 +102,7 @@ def test_an_offer_names_the_domain_and_the_frameworks_own_executors_there(world)
 # ---- Grants that do not hold ----------------------------------------------------------
 
 
-def test_a_framework_holds_several_offers_of_one_agent(scripted):
+def test_framework_can_hold_several_offers_for_one_agent(scripted):
     agent, framework = scripted.agent(), scripted.framework()
     grant(scripted, framework, agent, "cpus:1")
     assert len(framework.offers()) == 1
@@ -113,9 +113,7 @@ def test_a_framework_holds_several_offers_of_one_agent(scripted):
 
 
 @pytest.mark.parametrize("case", ["framework", "agent", "framework away", "agent away", "role"])
-def test_a_grant_to_somebody_who_is_not_there_is_dropped_and_the_agent_looked_at_again(
-    scripted, case
-):
+def test_grant_for_an_absent_framework_agent_or_role_is_dropped(scripted, case):
     agent = scripted.agent()
     framework = scripted.framework(failover_timeout=60.0)
     scripted.settle()
@@ -139,7 +137,7 @@ def test_a_grant_to_somebody_who_is_not_there_is_dropped_and_the_agent_looked_at
     assert scripted.core.next_deadline_s() is not None
 
 
-def test_a_grant_of_nothing_is_dropped(scripted):
+def test_empty_grant_creates_no_offer(scripted):
     agent, framework = scripted.agent(), scripted.framework()
     assert (
         offer_lifecycle.make_offers(
@@ -149,7 +147,7 @@ def test_a_grant_of_nothing_is_dropped(scripted):
     )
 
 
-def test_a_grant_of_more_than_is_free_is_dropped_and_the_others_hold(scripted):
+def test_grants_exceeding_free_resources_are_dropped_and_others_are_offered(scripted):
     agent, framework = scripted.agent(resources="cpus:4"), scripted.framework()
     grant(scripted, framework, agent, "cpus:5")
     grant(scripted, framework, agent, "cpus:3")
@@ -162,7 +160,7 @@ def test_a_grant_of_more_than_is_free_is_dropped_and_the_others_hold(scripted):
 # ---- Expiry ----------------------------------------------------------
 
 
-def test_an_offer_that_is_not_answered_goes_to_who_waits_within_a_cycle():
+def test_expired_offer_is_rescinded_and_offered_to_a_waiting_framework():
     world = World(Options(offer_timeout_s=5.0))
     world.agent()
     silent, waiting = world.framework("silent"), world.framework("waiting")
@@ -175,7 +173,7 @@ def test_an_offer_that_is_not_answered_goes_to_who_waits_within_a_cycle():
     world.check()
 
 
-def test_an_offer_expires_once_and_to_the_moment():
+def test_offer_expires_once_exactly_at_its_timeout():
     world = World(Options(offer_timeout_s=5.0, first_offer_timeout_s=5.0))
     world.agent()
     framework = world.framework()
@@ -190,7 +188,7 @@ def test_an_offer_expires_once_and_to_the_moment():
     assert "not answered within 5 s" in world.cluster.ended_offers[offer.id.value]
 
 
-def test_offers_never_expire_if_the_operator_says_so():
+def test_offers_never_expire_with_a_zero_offer_timeout():
     world = World(Options(offer_timeout_s=0.0))
     world.agent()
     framework = world.framework()
@@ -199,7 +197,7 @@ def test_offers_never_expire_if_the_operator_says_so():
     assert framework.take() == []
 
 
-def test_an_expiry_says_that_the_framework_did_not_take_it_and_blocks_nothing(scripted):
+def test_expired_offer_counts_as_declined_without_a_filter(scripted):
     agent, framework = scripted.agent(), scripted.framework()
     grant(scripted, framework, agent, "cpus:1")
     framework.offers()
@@ -225,7 +223,7 @@ def test_an_expiry_says_that_the_framework_did_not_take_it_and_blocks_nothing(sc
         (1e300, YEAR),
     ],
 )
-def test_a_declined_offer_is_refused_for(scripted, given, effective):
+def test_decline_filter_lasts_refuse_seconds_with_default_and_cap(scripted, given, effective):
     agent, framework = scripted.agent(), scripted.framework()
     grant(scripted, framework, agent, "cpus:1;mem:5")
     (offer,) = framework.offers()
@@ -239,7 +237,7 @@ def test_a_declined_offer_is_refused_for(scripted, given, effective):
 
 
 @pytest.mark.parametrize(("given", "expected"), [(-1.0, 1), (math.nan, 1), (0.0, 0), (1e300, 0)])
-def test_a_filter_that_is_no_time_is_said_to_be_none(world, given, expected):
+def test_negative_or_nan_refuse_seconds_is_reported_to_the_framework(world, given, expected):
     world.agent()
     framework = world.framework()
     framework.decline(*framework.offers(), refuse_s=given)
@@ -250,7 +248,7 @@ def test_a_filter_that_is_no_time_is_said_to_be_none(world, given, expected):
         assert "using 5" in refusals[0].message
 
 
-def test_filters_without_refuse_seconds_are_the_default(scripted):
+def test_filter_without_refuse_seconds_lasts_five_seconds(scripted):
     agent, framework = scripted.agent(), scripted.framework()
     grant(scripted, framework, agent, "cpus:1")
     (offer,) = framework.offers()
@@ -259,7 +257,7 @@ def test_filters_without_refuse_seconds_are_the_default(scripted):
     assert scripted.script.refusals()[0].until_s == scripted.clock.monotonic_s + 5.0
 
 
-def test_declining_what_is_gone_unknown_or_anothers_is_ignored(world):
+def test_decline_of_an_ended_unknown_or_foreign_offer_is_ignored(world):
     world.agent()
     framework, other = world.framework("a"), world.framework("b")
     (offer,) = framework.offers() + other.offers()
@@ -293,7 +291,7 @@ def test_a_declined_agent_is_offered_again_when_the_filter_ends(world):
     assert len(framework.offers()) == 1
 
 
-def test_what_is_bigger_than_what_was_refused_passes_the_filter(world):
+def test_offer_larger_than_the_declined_one_bypasses_the_filter(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")
@@ -305,7 +303,7 @@ def test_what_is_bigger_than_what_was_refused_passes_the_filter(world):
 
 
 @pytest.mark.parametrize("how", ["revive", "subscribe again", "disconnect", "attributes"])
-def test_a_filter_dies_early_when(world, how):
+def test_filter_is_cleared_by_revive_resubscribe_or_attribute_change(world, how):
     agent = world.agent(rack="r1")
     framework = world.framework(failover_timeout=60.0)
     framework.decline(*framework.offers(), refuse_s=YEAR)
@@ -324,7 +322,7 @@ def test_a_filter_dies_early_when(world, how):
     assert len(framework.offers()) == 1
 
 
-def test_a_filter_outlives_an_agent_that_comes_back_as_it_was(world):
+def test_filter_survives_reregistration_of_an_unchanged_agent(world):
     agent = world.agent(rack="r1")
     framework = world.framework()
     framework.decline(*framework.offers(), refuse_s=YEAR)
@@ -335,7 +333,7 @@ def test_a_filter_outlives_an_agent_that_comes_back_as_it_was(world):
 # ---- Offers that are taken back ----------------------------------------------------------
 
 
-def test_an_agent_that_disconnects_takes_its_offers_with_it_by_rescind(world):
+def test_agent_disconnect_rescinds_its_offers(world):
     agent = world.agent()
     framework = world.framework()
     (offer,) = framework.offers()
@@ -346,7 +344,7 @@ def test_an_agent_that_disconnects_takes_its_offers_with_it_by_rescind(world):
     assert world.cluster.ended_offers[offer.id.value] == "the agent disconnected"
 
 
-def test_a_framework_that_disconnects_is_told_nothing(world):
+def test_framework_disconnect_releases_its_offers_without_rescind(world):
     agent = world.agent()
     framework = world.framework(failover_timeout=60.0)
     framework.offers()
@@ -356,7 +354,7 @@ def test_a_framework_that_disconnects_is_told_nothing(world):
     assert framework.take() == []
 
 
-def test_why_an_offer_ended_is_kept_for_a_limited_number(scripted):
+def test_history_of_ended_offers_is_bounded(scripted):
     agent, framework = scripted.agent(), scripted.framework()
     for number in range(cluster.MAX_ENDED_OFFERS + 5):
         scripted.cluster.remember_offer(f"x{number}", "test")
@@ -407,7 +405,7 @@ def test_a_revive_sent_while_an_offer_is_in_flight_leads_to_an_offer(world, dela
     assert len(framework.offers()) == 1
 
 
-def test_thirty_tasks_on_room_for_twenty_of_which_some_fail_all_run_without_a_restart(world):
+def test_thirty_tasks_finish_on_twenty_cpus_despite_some_failures(world):
     agent = world.agent(resources="cpus:20;mem:2000")
     framework = world.framework()
     waiting = [f"t{number}" for number in range(30)]
@@ -433,7 +431,7 @@ def test_thirty_tasks_on_room_for_twenty_of_which_some_fail_all_run_without_a_re
     assert waiting == []
 
 
-def test_a_freed_resource_is_offered_when_the_window_has_passed(world):
+def test_freed_resources_are_offered_within_50_ms(world):
     agent = world.agent(resources="cpus:1;mem:100")
     framework = world.framework()
     framework.start("t1", text="cpus:1;mem:100")

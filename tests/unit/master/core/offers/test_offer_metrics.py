@@ -1,4 +1,4 @@
-"""What became of offers, by framework and role."""
+"""Offer outcome metrics, by framework and role."""
 
 import pytest
 
@@ -18,7 +18,7 @@ def record(framework):
     return framework.world.cluster.frameworks[framework.id]
 
 
-def test_each_end_of_an_offer_is_counted_with_the_time_of_its_answer(world):
+def test_accepts_declines_and_response_time_are_counted_per_role(world):
     world.agent(resources="cpus:1;mem:100")
     framework = world.framework("a", role="web")
     (offer,) = framework.offers()
@@ -30,12 +30,12 @@ def test_each_end_of_an_offer_is_counted_with_the_time_of_its_answer(world):
     numbers = world.cluster.offer_stats["web"]
     assert numbers == record(framework).offer_stats["web"]
     assert (numbers.sent, numbers.declined, numbers.accepted) == (2, 1, 1)
-    # Offers wait until the window of allocation has passed, and so are younger by it.
+    # Offers are created only after the allocation window, which shortens their age.
     assert numbers.answer_s == pytest.approx(0.75, abs=0.05)
     assert (numbers.expired, numbers.rescinded) == (0, 0)
 
 
-def test_an_offer_that_expires_is_rescinded_too_and_is_no_answer(world):
+def test_expired_offer_counts_as_rescinded_and_adds_no_response_time(world):
     world.agent(resources="cpus:1;mem:100")
     framework = world.framework("a", role="web")
     framework.offers()
@@ -44,7 +44,7 @@ def test_an_offer_that_expires_is_rescinded_too_and_is_no_answer(world):
     assert (numbers.expired, numbers.rescinded, numbers.answer_s) == (1, 1, 0.0)
 
 
-def test_what_a_role_has_seen_outlives_its_frameworks(world):
+def test_role_offer_metrics_survive_framework_teardown(world):
     world.agent(resources="cpus:1;mem:100")
     framework = world.framework("a", role="web")
     framework.offers()
@@ -53,7 +53,7 @@ def test_what_a_role_has_seen_outlives_its_frameworks(world):
     assert world.cluster.offer_stats["web"].sent == 1
 
 
-def test_roles_that_nobody_has_any_more_are_forgotten_before_there_are_too_many(world):
+def test_metrics_of_unused_roles_are_dropped_at_the_role_limit(world):
     old = {f"r{number}": OfferStats(sent=1) for number in range(offer_metrics.MAX_ROLES)}
     world.cluster.offer_stats.update(old)
     world.agent(resources="cpus:1;mem:100")

@@ -1,4 +1,4 @@
-"""What becomes of operations that have an id: told, acknowledged, asked about."""
+"""Status updates, acknowledgement and reconciliation of operations that have an id."""
 
 import pytest
 
@@ -49,7 +49,7 @@ def framework(world, agent):
 
 @pytest.fixture
 def order(world, agent, framework):
-    """An operation with an id, as the agent was sent it."""
+    """Return an operation with an id, as sent to the agent."""
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO, "op")])
     (order,) = ordered(agent)
@@ -62,7 +62,7 @@ def roles(order):
     return [each.allocation_info.role for each in listed]
 
 
-def test_it_is_said_for_which_role_its_resources_were_had(world, agent, framework, order):
+def test_operation_sent_to_the_agent_carries_the_allocation_role(world, agent, framework, order):
     assert roles(order) == ["ads"]
     (offer,) = framework.offers()
     framework.accept([offer], [unreserve(TWO, "op2")])
@@ -70,7 +70,7 @@ def test_it_is_said_for_which_role_its_resources_were_had(world, agent, framewor
     assert roles(other) == ["ads"]
 
 
-def test_a_role_that_the_offers_are_not_of_is_not_overwritten(world, agent, framework):
+def test_operation_with_a_role_other_than_the_offers_is_rejected(world, agent, framework):
     (offer,) = framework.offers()
     asked = reserve(TWO, "op")
     asked.reserve.resources[0].allocation_info.role = "web"
@@ -91,7 +91,7 @@ def reconcile(framework, *asked):
     return [(each.operation_id.value, each.state) for each in statuses(framework)]
 
 
-def test_the_outcome_is_told_until_it_is_acknowledged(world, agent, framework, order):
+def test_operation_status_is_forwarded_until_acknowledged(world, agent, framework, order):
     assert reconcile(framework) == [("op", pb.OPERATION_PENDING)]
     operation = finished(agent, order)
     (status,) = statuses(framework)
@@ -109,9 +109,7 @@ def test_the_outcome_is_told_until_it_is_acknowledged(world, agent, framework, o
     assert not agent.take(agent_pb2.Event.ACKNOWLEDGE_OPERATION)
 
 
-def test_an_outcome_that_crosses_its_acknowledgement_is_told_no_more(
-    world, agent, framework, order
-):
+def test_status_retry_after_acknowledgement_is_not_forwarded(world, agent, framework, order):
     operation = finished(agent, order)
     acknowledge(framework, agent, order)
     agent.take()
@@ -126,8 +124,8 @@ def test_an_outcome_that_crosses_its_acknowledgement_is_told_no_more(
     assert reconcile(framework, ("op", agent.id)) == [("op", pb.OPERATION_PENDING)]
 
 
-def test_an_id_may_be_used_again_at_once(agent, framework, order):
-    """As in Mesos: by their uuids they are kept apart."""
+def test_operation_id_can_be_reused_while_still_pending(agent, framework, order):
+    """Tell operations apart by uuid, as Mesos does."""
     offers = framework.offers()
     framework.accept(offers, [reserve(amount(ADS, mem=1), "op")])
     (second,) = ordered(agent)
@@ -141,7 +139,7 @@ def test_an_id_may_be_used_again_at_once(agent, framework, order):
 
 
 @pytest.mark.parametrize(("operation_id", "why"), [("", "empty"), ("x" * 256, "longer than 255")])
-def test_an_id_is_something_and_not_too_long(agent, framework, operation_id, why):
+def test_empty_or_overlong_operation_id_is_rejected(agent, framework, operation_id, why):
     (offer,) = framework.offers()
     operation = reserve(TWO)
     operation.id.value = operation_id
@@ -152,14 +150,14 @@ def test_an_id_is_something_and_not_too_long(agent, framework, operation_id, why
 
 
 class Unread(dict):
-    """Nobody may go through all of it."""
+    """Dict that fails when all its values are scanned."""
 
     def values(self):
         raise AssertionError("all operations were looked at, to find one")
 
 
-def test_operations_are_found_by_their_ids_however_many_there_are(world, agent, framework, order):
-    """Else a call that asks about many keeps the master busy for minutes."""
+def test_operation_lookup_by_id_does_not_scan_all_operations(world, agent, framework, order):
+    """Avoid scans, which would block the master for minutes when a call names many operations."""
     known = world.cluster.frameworks[framework.id]
     known.operations = Unread(known.operations)
     asked = [("op", agent.id), ("none", agent.id), ("op", "")]
@@ -175,7 +173,7 @@ def test_operations_are_found_by_their_ids_however_many_there_are(world, agent, 
     assert not known.operations_by_id
 
 
-def test_an_agent_that_gives_an_operation_another_id_is_believed(world, agent, framework, order):
+def test_master_adopts_a_changed_operation_id_reported_by_the_agent(world, agent, framework, order):
     operation = pb.Operation()
     operation.CopyFrom(order)
     operation.info.id.value = "renamed"
@@ -189,7 +187,7 @@ def test_an_agent_that_gives_an_operation_another_id_is_believed(world, agent, f
     assert not world.cluster.frameworks[framework.id].operations_by_id
 
 
-def test_an_accept_that_comes_twice_says_nothing_of_an_operation_under_way(framework, order):
+def test_duplicate_accept_reports_no_error_for_a_pending_operation(framework, order):
     framework.accept([pb.Offer(id=pb.OfferID(value="gone"))], [reserve(TWO, "op")])
     assert not statuses(framework)
     framework.accept([pb.Offer(id=pb.OfferID(value="gone"))], [reserve(TWO, "other")])
@@ -197,7 +195,7 @@ def test_an_accept_that_comes_twice_says_nothing_of_an_operation_under_way(frame
     assert (status.operation_id.value, status.state) == ("other", pb.OPERATION_ERROR)
 
 
-def test_one_that_did_not_reach_its_agent_is_dropped(world, agent, framework, order):
+def test_operation_that_never_reached_the_agent_is_reported_dropped(world, agent, framework, order):
     agent.disconnect()
     agent.register()
     (status,) = statuses(framework)
@@ -206,17 +204,15 @@ def test_one_that_did_not_reach_its_agent_is_dropped(world, agent, framework, or
     assert reconcile(framework, ("op", agent.id)) == [("op", pb.OPERATION_UNKNOWN)]
 
 
-def test_of_one_that_its_agent_does_not_know_nobody_says_that_it_was_never_told(
-    agent, framework, order
-):
-    """Its record may have been damaged when it was carried out."""
+def test_status_of_an_operation_unknown_to_the_agent_names_both_causes(agent, framework, order):
+    """Allow for an operation that was applied but whose record was damaged."""
     agent.disconnect()
     agent.register()
     (status,) = statuses(framework)
     assert status.message.endswith("it never arrived, or its record was damaged")
 
 
-def test_one_that_did_is_known_from_its_agent(world, agent, framework, order):
+def test_operation_state_is_recovered_from_a_reregistering_agent(world, agent, framework, order):
     agent.disconnect()
     operation = pb.Operation()
     operation.CopyFrom(order)
@@ -227,7 +223,7 @@ def test_one_that_did_is_known_from_its_agent(world, agent, framework, order):
     assert world.cluster.ledger.total(agent.id).contains(TWO)
 
 
-def test_a_new_master_learns_it_from_the_agent(agent, framework, order):
+def test_new_master_recovers_operations_from_the_agent(agent, framework, order):
     operation = pb.Operation()
     operation.CopyFrom(order)
     operation.latest_status.state = pb.OPERATION_FINISHED
@@ -248,13 +244,13 @@ def test_a_new_master_learns_it_from_the_agent(agent, framework, order):
     new.check()
 
 
-def test_a_scheduler_that_comes_back_has_it_repeated(agent, framework, order):
+def test_resubscribe_makes_the_agent_resend_operation_updates(agent, framework, order):
     framework.disconnect()
     framework.subscribe()
     assert "REPEAT_UPDATES" in agent.orders()
 
 
-def test_nobody_acknowledges_for_a_framework_that_is_gone(world, agent, framework, order):
+def test_master_acknowledges_operations_of_a_removed_framework(world, agent, framework, order):
     framework.call(type=sched.Call.TEARDOWN)
     assert agent.orders() == ["SHUTDOWN_FRAMEWORK"]
     finished(agent, order)
@@ -264,7 +260,9 @@ def test_nobody_acknowledges_for_a_framework_that_is_gone(world, agent, framewor
     assert not world.cluster.agents[agent.id].operations
 
 
-def test_an_agent_that_is_cut_off_takes_its_operations_along(world, agent, framework, order):
+def test_operations_on_an_unreachable_agent_are_reported_unreachable(
+    world, agent, framework, order
+):
     agent.disconnect()
     world.advance(3600)
     (status,) = statuses(framework)
@@ -273,9 +271,7 @@ def test_an_agent_that_is_cut_off_takes_its_operations_along(world, agent, frame
     assert not framework.world.cluster.frameworks[framework.id].operations
 
 
-def test_an_agent_that_cannot_do_what_was_ordered_has_to_register_again(
-    world, agent, framework, order
-):
+def test_agent_that_drops_an_operation_must_reregister(world, agent, framework, order):
     operation = pb.Operation()
     operation.CopyFrom(order)
     operation.latest_status.state = pb.OPERATION_DROPPED
@@ -290,8 +286,8 @@ def test_an_agent_that_cannot_do_what_was_ordered_has_to_register_again(
     assert world.cluster.ledger.total(agent.id) == TOTAL
 
 
-def test_who_the_framework_is_goes_to_the_agent_once_with_a_call(world, agent):
-    """Else a small call of many operations is more than the agent's stream may hold."""
+def test_framework_info_is_sent_to_the_agent_once_per_accept_call(world, agent):
+    """Keep a small call with many operations from overflowing the agent's stream."""
     framework = world.framework("big", role="ads", labels=pb.Labels(labels=[pb.Label(key="k")]))
     asked = [reserve(amount(by("ads"), mem=1), name) for name in ("", "a", "", "b", "c")]
     framework.accept(framework.offers(), asked)
@@ -323,7 +319,7 @@ def test_a_call_of_too_many_operations_is_refused_as_a_whole(monkeypatch, world,
     assert agent.orders() == ["APPLY_OPERATION", "APPLY_OPERATION", "RUN_TASKS"]
 
 
-def test_operations_that_nobody_acknowledges_are_bounded(monkeypatch, agent, framework, order):
+def test_total_size_of_unacknowledged_operations_is_limited(monkeypatch, agent, framework, order):
     monkeypatch.setattr(operation_status, "MAX_WAITING_BYTES", order.ByteSize())
     framework.accept(framework.offers(), [reserve(amount(ADS, mem=1), "a"), reserve(TWO)])
     (status,) = statuses(framework)
@@ -332,7 +328,7 @@ def test_operations_that_nobody_acknowledges_are_bounded(monkeypatch, agent, fra
     assert len(ordered(agent)) == 1
 
 
-def test_a_framework_has_so_many_operations_on_an_agent_that_it_has_not_acknowledged(
+def test_unacknowledged_operations_per_framework_and_agent_are_limited(
     monkeypatch, world, agent, framework, order
 ):
     monkeypatch.setattr(operation_status, "MAX_WAITING", 2)

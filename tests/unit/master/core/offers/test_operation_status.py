@@ -1,4 +1,4 @@
-"""What frameworks ask about operations, of which this master has none."""
+"""Reconciliation and acknowledgement of operations that the master does not know."""
 
 import pytest
 
@@ -22,7 +22,7 @@ def operation(agent_id=""):
     return {"operation_id": pb.OperationID(value="o"), **named}
 
 
-def test_each_that_is_asked_about_is_answered_by_where_it_was():
+def test_unknown_operation_is_reconciled_according_to_its_agents_state():
     world = World()
     here, cut_off, gone = (world.agent(name) for name in ("here", "cut-off", "gone"))
     framework = world.framework()
@@ -44,12 +44,12 @@ def test_each_that_is_asked_about_is_answered_by_where_it_was():
     assert not any(answer.HasField("uuid") for answer in answers)
 
 
-def test_asked_about_all_there_is_nothing_to_say():
+def test_implicit_reconciliation_without_operations_returns_nothing():
     assert ask(World().framework()) == []
 
 
 @pytest.mark.parametrize(("uuid", "refused"), [(bytes(16), False), (b"short", True)])
-def test_an_acknowledgement_is_for_nobody(uuid, refused):
+def test_unknown_operation_ack_is_dropped_and_malformed_uuid_is_refused(uuid, refused):
     world = World()
     framework = world.framework()
     framework.take()

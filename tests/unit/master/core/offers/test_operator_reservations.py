@@ -1,4 +1,4 @@
-"""RESERVE and UNRESERVE of operators: of what nobody uses, offers included."""
+"""Operator RESERVE and UNRESERVE of unused resources, including offered ones."""
 
 import pytest
 
@@ -36,7 +36,7 @@ def ordered(agent):
     return [event.apply_operation.operation for event in agent.take(kind)]
 
 
-def test_what_is_free_is_reserved_without_a_principals_leave(world, agent):
+def test_operator_can_reserve_and_unreserve_free_resources(world, agent):
     operate(world, agent, reserve(TWO))
     (order,) = ordered(agent)
     assert not order.HasField("framework_id")
@@ -48,14 +48,14 @@ def test_what_is_free_is_reserved_without_a_principals_leave(world, agent):
     assert world.cluster.ledger.total(agent.id) == amount(cpus=4, mem=400)
 
 
-def test_it_can_be_moved_to_another_role(world, agent):
+def test_reservation_can_be_moved_to_another_role(world, agent):
     operate(world, agent, reserve(TWO))
     operate(world, agent, reserve(amount(by("web"), cpus=1), source=amount(OPS, cpus=1)))
     both = amount(by("web"), cpus=1) + amount(OPS, cpus=1)
     assert world.cluster.ledger.total(agent.id) == both + amount(cpus=2, mem=400)
 
 
-def test_offers_are_rescinded_as_far_as_it_takes(world, agent):
+def test_reserve_rescinds_only_the_offers_it_needs(world, agent):
     other = world.agent(resources="cpus:4;mem:400")
     framework = world.framework(role="web")
     offers = framework.offers()
@@ -64,14 +64,14 @@ def test_offers_are_rescinded_as_far_as_it_takes(world, agent):
     assert framework.kinds() == ["RESCIND"]
     assert [offer.agent_id for offer in world.cluster.offers.values()] == [other.id]
     framework.decline(*[each for each in offers if each.agent_id.value == other.id], refuse_s=3600)
-    # It is refused for a moment in the framework's name, as in Mesos.
+    # The master briefly filters the resources on the framework's behalf, as in Mesos.
     assert framework.offers() == []
     world.advance(5)
     (again,) = framework.offers()
     assert Resources.from_proto("offer", again.resources) == amount(cpus=2, mem=400)
 
 
-def test_offers_of_something_else_stay(world, agent):
+def test_unreserve_does_not_rescind_unrelated_offers(world, agent):
     operate(world, agent, reserve(TWO))
     framework = world.framework(role="web")
     (offer,) = framework.offers()
@@ -80,7 +80,7 @@ def test_offers_of_something_else_stay(world, agent):
     assert list(world.cluster.offers) == [offer.id.value]
 
 
-def test_what_runs_is_not_touched(world, agent):
+def test_reserving_resources_used_by_a_task_is_a_conflict(world, agent):
     framework = world.framework(role="web")
     framework.start("t1", text="cpus:3;mem:32")
     framework.take()
@@ -90,7 +90,7 @@ def test_what_runs_is_not_touched(world, agent):
     assert world.cluster.ledger.total(agent.id) == amount(cpus=4, mem=400)
 
 
-def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, world, agent):
+def test_operation_with_too_many_resources_is_rejected(monkeypatch, world, agent):
     monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 3)
     monkeypatch.setattr(resource_operations, "conversion_of", None)
     large = reserve(TWO, source=TWO)
@@ -100,7 +100,7 @@ def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, world, a
     assert not ordered(agent)
 
 
-def test_nothing_is_rescinded_in_vain(world, agent):
+def test_unsatisfiable_reserve_rescinds_no_offers(world, agent):
     framework = world.framework(role="web")
     assert framework.offers()
     with pytest.raises(Conflict):
@@ -118,13 +118,13 @@ def test_nothing_is_rescinded_in_vain(world, agent):
         (Operation(type=Operation.CREATE), InvalidValue),
     ],
 )
-def test_what_cannot_be_is_refused(world, agent, operation, error):
+def test_invalid_or_conflicting_reservation_operation_is_rejected(world, agent, operation, error):
     with pytest.raises(error):
         operate(world, agent, operation)
     assert not ordered(agent)
 
 
-def test_whose_agent_is_away_or_unknown_is_told_so(world, agent):
+def test_reserve_on_an_unknown_or_disconnected_agent_is_rejected(world, agent):
     with pytest.raises(NotFound):
         operate(world, "nobody", reserve(TWO))
     agent.disconnect()
@@ -135,7 +135,7 @@ def test_whose_agent_is_away_or_unknown_is_told_so(world, agent):
         operate(world, agent, reserve(TWO))
 
 
-def test_an_older_agent_has_none(world):
+def test_reserve_is_refused_on_an_agent_without_the_capability(world):
     agent = FakeAgent(world, "old", "cpus:4;mem:400", {})
     agent.capabilities = []
     agent.register()
@@ -143,7 +143,7 @@ def test_an_older_agent_has_none(world):
         operate(world, agent, reserve(TWO))
 
 
-def test_an_agent_that_could_not_do_it_registers_again(world, agent):
+def test_agent_that_drops_a_reservation_must_reregister(world, agent):
     operate(world, agent, reserve(TWO))
     (order,) = ordered(agent)
     order.latest_status.state = pb.OPERATION_DROPPED
@@ -155,7 +155,7 @@ def test_an_agent_that_could_not_do_it_registers_again(world, agent):
     assert world.cluster.ledger.total(agent.id) == amount(cpus=4, mem=400)
 
 
-def test_every_refusal_is_one_of_ours(world, agent):
+def test_empty_operation_of_any_type_raises_a_mesos_py_error(world, agent):
     for number in range(-1, 20):
         with pytest.raises(MesosPyError):
             operate(world, agent, Operation(type=number))  # type: ignore[arg-type]

@@ -1,4 +1,4 @@
-"""Persistent volumes of operators: made of what nobody uses, offers included."""
+"""Operator-created persistent volumes, made from unused resources, including offered ones."""
 
 import pytest
 
@@ -44,7 +44,7 @@ def operate(world, agent, operation):
     world.core.operate(agent.id, operation, world.clock.now())
 
 
-def test_a_volume_comes_changes_and_goes(world, agent):
+def test_volume_can_be_created_grown_shrunk_and_destroyed(world, agent):
     for operation, then in (
         (create(MADE), MADE + amount(OPS, disk=60)),
         (grow(MADE, amount(OPS, disk=10)), volume(OPS, 50, principal="olga")),
@@ -56,12 +56,12 @@ def test_a_volume_comes_changes_and_goes(world, agent):
     assert len(ordered(agent)) == 5
 
 
-def test_of_whose_principal_it_is_is_the_operators_to_say(world, agent):
+def test_operator_can_create_a_volume_with_any_principal(world, agent):
     operate(world, agent, create(volume(OPS, 10)))
     operate(world, agent, create(volume(OPS, 10, "v2", principal="x")))
 
 
-def test_offers_of_a_volume_are_rescinded_for_it_and_others_stay(world, agent):
+def test_destroy_rescinds_the_offer_that_contains_the_volume(world, agent):
     operate(world, agent, create(MADE))
     operate(world, agent, reserve(amount(OPS, cpus=1, mem=100)))
     framework = world.framework(role="ops")
@@ -71,7 +71,7 @@ def test_offers_of_a_volume_are_rescinded_for_it_and_others_stay(world, agent):
     assert offer.id.value not in world.cluster.offers
 
 
-def test_offers_of_something_else_stay(world, agent):
+def test_create_does_not_rescind_unrelated_offers(world, agent):
     framework = world.framework(role="web")
     (offer,) = framework.offers()
     operate(world, agent, create(MADE))
@@ -106,7 +106,9 @@ def test_offers_of_something_else_stay(world, agent):
         (unreserve(MADE), InvalidValue, "has to be destroyed first"),
     ],
 )
-def test_what_cannot_be_is_refused(world, agent, operation, error, why):
+def test_invalid_volume_operation_is_rejected_and_changes_nothing(
+    world, agent, operation, error, why
+):
     operate(world, agent, create(MADE))
     ordered(agent)
     before = world.cluster.ledger.total(agent.id)
@@ -116,7 +118,7 @@ def test_what_cannot_be_is_refused(world, agent, operation, error, why):
     assert world.cluster.ledger.total(agent.id) == before
 
 
-def test_what_a_task_uses_is_not_touched(world, agent):
+def test_volume_in_use_cannot_be_destroyed_or_resized(world, agent):
     operate(world, agent, create(MADE))
     operate(world, agent, reserve(amount(OPS, cpus=1, mem=100)))
     framework = world.framework(role="ops")
@@ -132,7 +134,7 @@ def test_what_a_task_uses_is_not_touched(world, agent):
             operate(world, agent, operation)
 
 
-def test_an_agent_without_volumes_says_so(world, agent):
+def test_create_is_refused_on_an_agent_without_volume_support(world, agent):
     world.cluster.agents[agent.id].capabilities = (
         pb.AgentInfo.Capability.AGENT_OPERATION_FEEDBACK,
     )
@@ -140,7 +142,7 @@ def test_an_agent_without_volumes_says_so(world, agent):
         operate(world, agent, create(MADE))
 
 
-def test_whose_agent_is_away_or_unknown_is_told_so(world, agent):
+def test_create_on_an_unknown_or_disconnected_agent_is_rejected(world, agent):
     with pytest.raises(NotFound):
         world.core.operate("nobody", create(MADE), world.clock.now())
     agent.disconnect()
@@ -148,7 +150,7 @@ def test_whose_agent_is_away_or_unknown_is_told_so(world, agent):
         operate(world, agent, create(MADE))
 
 
-def test_every_refusal_is_one_of_ours(world, agent):
+def test_empty_operation_of_any_type_raises_a_mesos_py_error(world, agent):
     for number in range(-1, 20):
         with pytest.raises(MesosPyError):
             operate(world, agent, Operation(type=number))  # type: ignore[arg-type]

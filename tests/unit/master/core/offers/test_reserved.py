@@ -1,5 +1,4 @@
-"""Amounts that agents reserve for roles: who is offered them, in which form, and who may use
-them."""
+"""Static reservations: who is offered them, in which format, and which may use them."""
 
 import pytest
 
@@ -32,7 +31,7 @@ def world():
     made.check()
 
 
-def test_an_offer_mixes_what_is_reserved_with_what_is_not(world):
+def test_offer_combines_reserved_and_unreserved_resources(world):
     world.agent(resources=TOTAL)
     (offer,) = world.framework(roles=["ads"], capabilities=[MULTI_ROLE, REFINES]).offers()
     assert of(offer) == amount(TOTAL)
@@ -45,7 +44,7 @@ def test_an_offer_mixes_what_is_reserved_with_what_is_not(world):
     assert {each.allocation_info.role for each in offer.resources} == {"ads"}
 
 
-def test_who_does_not_know_of_refined_reservations_reads_the_role(world):
+def test_framework_without_reservation_refinement_gets_the_legacy_role_field(world):
     world.agent(resources=TOTAL)
     (offer,) = world.framework(role="ads").offers()
     assert of(offer) == amount(TOTAL)
@@ -59,14 +58,14 @@ def test_who_does_not_know_of_refined_reservations_reads_the_role(world):
     assert not any(each.reservations for each in offer.resources)
 
 
-def test_other_roles_are_offered_what_is_not_reserved(world):
+def test_other_roles_are_offered_only_unreserved_resources(world):
     world.agent(resources=TOTAL)
     (offer,) = world.framework(role="web").offers()
     assert of(offer) == amount("cpus:1;mem:100")
 
 
 @pytest.mark.parametrize("capabilities", [[MULTI_ROLE], [MULTI_ROLE, REFINES]])
-def test_a_task_on_it_is_launched_and_charged_to_its_role(world, capabilities):
+def test_task_on_reserved_resources_is_launched_and_charged_to_its_role(world, capabilities):
     agent = world.agent(resources=TOTAL)
     framework = world.framework(roles=["ads"], capabilities=capabilities)
     (offer,) = framework.offers()
@@ -87,7 +86,7 @@ def test_a_task_on_it_is_launched_and_charged_to_its_role(world, capabilities):
     assert ledger.allocated(agent.id) == EMPTY
 
 
-def test_a_task_cannot_take_reserved_for_unreserved_or_the_other_way_round(world):
+def test_task_whose_reservations_do_not_match_the_offer_is_rejected(world):
     agent = world.agent(resources="cpus:1;mem:100;cpus(ads):3")
     framework = world.framework(role="ads")
     (offer,) = framework.offers()
@@ -100,7 +99,7 @@ def test_a_task_cannot_take_reserved_for_unreserved_or_the_other_way_round(world
     ]
 
 
-def test_a_limit_is_compared_with_what_is_reserved_too(world):
+def test_task_with_a_limit_below_its_reserved_request_is_rejected(world):
     agent = world.agent(resources="cpus(ads):3")
     framework = world.framework(role="ads")
     (offer,) = framework.offers()
@@ -110,7 +109,7 @@ def test_a_limit_is_compared_with_what_is_reserved_too(world):
     assert [each.state for each in framework.updates()] == [pb.TASK_ERROR]
 
 
-def test_a_decline_lets_it_come_back_to_the_role(world):
+def test_declined_reserved_resources_are_offered_to_the_role_again(world):
     agent = world.agent(resources="cpus(ads):3")
     framework = world.framework(role="ads")
     (offer,) = framework.offers()
@@ -121,7 +120,7 @@ def test_a_decline_lets_it_come_back_to_the_role(world):
     assert again.agent_id.value == agent.id
 
 
-def test_a_new_master_knows_it_from_the_agent(world):
+def test_new_master_recovers_static_reservations_from_the_agent(world):
     agent = world.agent(resources=TOTAL)
     framework = world.framework(roles=["ads"], capabilities=[MULTI_ROLE])
     (offer,) = framework.offers()
@@ -142,7 +141,7 @@ def test_a_new_master_knows_it_from_the_agent(world):
     new.check()
 
 
-def test_needs_and_policies_are_of_what_is_not_reserved(world):
+def test_resource_request_with_reserved_resources_is_refused(world):
     framework = world.framework(role="ads")
     asked = sched.Call.Request(requests=[pb.Request(resources=amount("cpus(ads):1").to_proto())])
     framework.call(type=sched.Call.REQUEST, request=asked)
@@ -150,7 +149,7 @@ def test_needs_and_policies_are_of_what_is_not_reserved(world):
     assert "are not allowed here" in refused.message
 
 
-def test_what_is_reserved_for_a_role_counts_in_its_quota_once(world):
+def test_reserved_resources_count_once_towards_the_roles_quota(world):
     agent = world.agent(resources="cpus:4;cpus(ads):3;cpus(ads/x):1;cpus(web):9")
     assert quotas.consumed(world.cluster, "ads") == {"cpus": 4000}
     framework = world.framework(role="ads")
@@ -160,7 +159,7 @@ def test_what_is_reserved_for_a_role_counts_in_its_quota_once(world):
     assert quotas.consumed(world.cluster, "ads") == {"cpus": 5000}
 
 
-def test_what_an_agent_that_is_gone_had_reserved_counts_no_more(world):
+def test_reservations_on_an_unreachable_agent_do_not_count_towards_quota(world):
     agent = world.agent(resources="cpus:1;cpus(ads):3")
     agent.disconnect()
     world.advance(3600)
@@ -171,8 +170,8 @@ def test_what_an_agent_that_is_gone_had_reserved_counts_no_more(world):
 
 
 @pytest.mark.parametrize("more", ["", ";cpus(ads):12;mem(ads):1200"])
-def test_what_is_reserved_is_nobodys_fair_share(world, more):
-    """So what is taken back for those that need it is the same."""
+def test_reserved_resources_are_excluded_from_fair_share(world, more):
+    """Revoke the same number of tasks for unmet demand, with or without reservations."""
     agent = world.agent(resources="cpus:4;mem:400" + more)
     first = world.framework("f", role="b")
     (offer,) = first.offers()
@@ -191,7 +190,7 @@ def test_what_is_reserved_is_nobodys_fair_share(world, more):
     assert len(killed) == 2
 
 
-def test_why_a_task_is_not_launched_is_kept_in_few_words(world):
+def test_launch_error_message_is_limited_to_2000_characters(world):
     world.agent(resources=TOTAL)
     framework = world.framework(role="ads")
     (offer,) = framework.offers()

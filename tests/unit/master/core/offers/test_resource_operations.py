@@ -1,4 +1,4 @@
-"""RESERVE and UNRESERVE of frameworks: what they change, and what is refused."""
+"""Framework RESERVE and UNRESERVE operations: their effects and their validation."""
 
 import pytest
 
@@ -58,7 +58,7 @@ def framework(world, agent):
 # ---- What they change ----------------------------------------------------------------
 
 
-def test_what_is_reserved_is_offered_again_at_once_and_only_to_the_role(world, agent, framework):
+def test_reserved_resources_are_reoffered_at_once_and_only_to_their_role(world, agent, framework):
     other = world.framework("g", role="web")
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO)], refuse_s=60)
@@ -73,7 +73,7 @@ def test_what_is_reserved_is_offered_again_at_once_and_only_to_the_role(world, a
     assert not statuses(framework)
 
 
-def test_reserve_and_launch_on_it_in_one_call(world, agent, framework):
+def test_task_can_use_a_reservation_made_in_the_same_call(world, agent, framework):
     (offer,) = framework.offers()
     task = world.task("t1", agent.id)
     task.ClearField("resources")
@@ -88,7 +88,7 @@ def test_reserve_and_launch_on_it_in_one_call(world, agent, framework):
     assert ledger.free(agent.id).contains(TWO)
 
 
-def test_unreserve_gives_it_back_to_everybody(world, agent, framework):
+def test_unreserve_returns_resources_to_the_unreserved_pool(world, agent, framework):
     (offer,) = framework.offers()
     both = amount(ADS, cpus=2, ports=(2, 3))
     framework.accept([offer], [reserve(both), unreserve(amount(ADS, cpus=1, ports=(2, 2)))])
@@ -99,7 +99,7 @@ def test_unreserve_gives_it_back_to_everybody(world, agent, framework):
     assert len(ordered(agent)) == 3
 
 
-def test_whose_framework_is_gone_stays_reserved(world, agent, framework):
+def test_reservation_survives_framework_teardown(world, agent, framework):
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO)])
     framework.call(type=sched.Call.TEARDOWN)
@@ -108,7 +108,7 @@ def test_whose_framework_is_gone_stays_reserved(world, agent, framework):
     assert of(offer.resources).contains(TWO)
 
 
-def test_labels_and_principals_keep_reservations_apart(world, agent, framework):
+def test_reservations_with_different_labels_are_distinct(world, agent, framework):
     (offer,) = framework.offers()
     labelled = amount(by("ads", "alice", {"b": "2", "a": "1"}), cpus=1)
     framework.accept([offer], [reserve(labelled), reserve(amount(ADS, cpus=1))])
@@ -121,7 +121,7 @@ def test_labels_and_principals_keep_reservations_apart(world, agent, framework):
     assert "requested" in refused.message
 
 
-def test_labels_count_in_any_order(agent, framework):
+def test_reservation_labels_match_in_any_order(agent, framework):
     (offer,) = framework.offers()
     message = amount(by("ads", "alice", {"a": "1", "b": "2"}), cpus=1).to_proto()[0]
     first, second = pb.Resource(), pb.Resource()
@@ -139,7 +139,7 @@ def test_labels_count_in_any_order(agent, framework):
     assert not framework.refusals()
 
 
-def test_the_older_form_will_do(world, agent, framework):
+def test_reserve_accepts_the_legacy_reservation_format(world, agent, framework):
     (offer,) = framework.offers()
     info = pb.Resource.ReservationInfo(principal="alice")
     older = pb.Resource(
@@ -157,7 +157,7 @@ def test_the_older_form_will_do(world, agent, framework):
     assert (shown.reservation, shown.scalar.value) == (info, 2)
 
 
-def test_what_is_reserved_can_be_refined(world):
+def test_static_reservation_can_be_refined_and_restored(world):
     agent = world.agent(resources="cpus(ads):4;mem(ads):100")
     framework = world.framework(
         roles=["ads/x"],
@@ -200,7 +200,9 @@ def refined(*pairs):
         (reserve(amount(ADS, ports=(5, 11))), "requested"),
     ],
 )
-def test_what_cannot_be_is_refused_and_the_rest_goes_on(world, agent, framework, operation, why):
+def test_invalid_operation_fails_and_later_operations_still_run(
+    world, agent, framework, operation, why
+):
     (offer,) = framework.offers()
     before = world.cluster.ledger.total(agent.id)
     operation.id.value = "op"
@@ -219,7 +221,7 @@ def test_what_cannot_be_is_refused_and_the_rest_goes_on(world, agent, framework,
 
 
 def test_ports_cannot_be_reserved_twice(world, agent, framework):
-    """Whole they were there once; two reservations of some are more than that."""
+    """Reject two reservations whose port ranges each fit the offer but overlap."""
     (offer,) = framework.offers()
     other = amount(by("ads", "alice", {"a": "1"}), ports=(3, 8))
     framework.accept(
@@ -230,7 +232,7 @@ def test_ports_cannot_be_reserved_twice(world, agent, framework):
     assert not ordered(agent)
 
 
-def test_the_role_of_a_resource_is_that_of_its_offer(agent, framework):
+def test_reserve_is_refused_if_the_allocation_role_differs_from_the_offers(agent, framework):
     (offer,) = framework.offers()
     operation = reserve(TWO)
     operation.reserve.resources[0].allocation_info.role = "web"
@@ -238,7 +240,7 @@ def test_the_role_of_a_resource_is_that_of_its_offer(agent, framework):
     assert "the offers are for ads" in framework.refusals()[0].message
 
 
-def test_room_for_short_tasks_is_kept_for_them():
+def test_reserve_is_rejected_on_offers_for_short_tasks():
     options = AllocatorOptions(short_share=0.5, short_max_s=60.0)
     world = World(allocator=DrfAllocator(options))
     agent = world.agent(resources="cpus:4;mem:400")
@@ -251,7 +253,7 @@ def test_room_for_short_tasks_is_kept_for_them():
     world.check()
 
 
-def test_room_for_short_tasks_is_the_same_however_much_is_reserved():
+def test_capacity_for_short_tasks_stays_constant_as_reservations_grow():
     options = AllocatorOptions(short_share=0.1, short_max_s=60.0)
     world = World(allocator=DrfAllocator(options))
     agent = world.agent(resources="cpus:10;mem:1000;cpus(ads):10")
@@ -270,8 +272,8 @@ def test_room_for_short_tasks_is_the_same_however_much_is_reserved():
     world.check()
 
 
-def test_what_is_left_is_refused_but_for_the_amounts_that_were_made(world, agent, framework):
-    """Not all that has the name of something that was made."""
+def test_accept_filter_covers_leftovers_except_the_converted_quantities(world, agent, framework):
+    """Exempt only the converted quantity from the filter, not every resource with its name."""
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO)], refuse_s=0)
     (offer,) = framework.offers()
@@ -292,12 +294,12 @@ def test_what_is_left_is_refused_but_for_the_amounts_that_were_made(world, agent
         ("cpus(a):1;mem:1", "cpus:1;mem:1", "mem:1"),
     ],
 )
-def test_what_was_offered_and_is_left_is_refused(left, offered, refused):
+def test_originally_offered_intersects_leftover_and_offered_resources(left, offered, refused):
     made = resource_operations.originally_offered(free_total(left), free_total(offered))
     assert made == free_total(refused)
 
 
-def test_an_older_agent_is_not_sent_any(world):
+def test_reserve_is_not_sent_to_an_agent_without_the_capability(world):
     agent = FakeAgent(world, "old", "cpus:4;mem:400", {})
     agent.capabilities = []
     agent.register()
@@ -309,7 +311,7 @@ def test_an_older_agent_is_not_sent_any(world):
     assert not ordered(agent)
 
 
-def test_what_an_agent_has_to_say_of_reservations_is_bounded(monkeypatch, agent, framework):
+def test_serialized_size_of_an_agents_reservations_is_limited(monkeypatch, agent, framework):
     (offer,) = framework.offers()
     wordy = amount(by("ads", "alice", {"k": "v" * 200}), cpus=1)
     monkeypatch.setattr(resource_operations, "MAX_BYTES", 250)
@@ -322,7 +324,7 @@ def test_what_an_agent_has_to_say_of_reservations_is_bounded(monkeypatch, agent,
 
 @pytest.fixture
 def read(monkeypatch):
-    """The operations that were read."""
+    """Record the operations that the master parses."""
     found = []
 
     def noted(operation, known, original=conversions.conversion_of):
@@ -333,7 +335,9 @@ def read(monkeypatch):
     return found
 
 
-def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, agent, framework, read):
+def test_operation_with_too_many_resources_is_refused_before_parsing(
+    monkeypatch, agent, framework, read
+):
     monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 3)
     (offer,) = framework.offers()
     large = reserve(TWO)
@@ -345,7 +349,9 @@ def test_an_operation_names_no_more_than_an_agent_can_have(monkeypatch, agent, f
     assert len(ordered(agent)) == 1
 
 
-def test_the_operations_of_a_call_name_so_many_together(monkeypatch, agent, framework, read):
+def test_total_resources_in_the_operations_of_a_call_are_limited(
+    monkeypatch, agent, framework, read
+):
     monkeypatch.setattr(resource_operations, "MAX_RESOURCES_PER_CALL", 3)
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO), unreserve(TWO), reserve(TWO), unreserve(TWO)])
@@ -358,9 +364,7 @@ def labelled(number, **scalars):
     return amount(by("ads", "alice", {"n": str(number)}), **scalars)
 
 
-def test_an_agent_has_so_many_amounts_that_are_reserved_in_different_ways(
-    monkeypatch, agent, framework
-):
+def test_number_of_distinct_reservations_per_agent_is_limited(monkeypatch, agent, framework):
     monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 2)
     (offer,) = framework.offers()
     operations = [reserve(labelled(number, cpus=1)) for number in (1, 2, 3, 2)]
@@ -372,7 +376,7 @@ def test_an_agent_has_so_many_amounts_that_are_reserved_in_different_ways(
     assert len(ordered(agent)) == 5
 
 
-def test_a_part_of_a_refined_reservation_that_is_unreserved_is_one_more_amount(
+def test_partial_unreserve_of_a_refinement_counts_against_the_reservation_limit(
     monkeypatch, world, agent
 ):
     monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 1)
@@ -390,8 +394,8 @@ def test_a_part_of_a_refined_reservation_that_is_unreserved_is_one_more_amount(
     assert not framework.refusals()
 
 
-def test_each_change_of_a_call_looks_at_what_it_changes_alone(monkeypatch, agent, framework):
-    """Else a small call of many keeps the master busy for seconds."""
+def test_cost_of_many_reserves_in_one_call_is_linear(monkeypatch, agent, framework):
+    """Keep a small call with many operations from blocking the master for seconds."""
     looked_at = []
 
     def part(resources):
@@ -405,7 +409,7 @@ def test_each_change_of_a_call_looks_at_what_it_changes_alone(monkeypatch, agent
     assert len(looked_at) < 10 * 100
 
 
-def test_a_launch_has_no_id(world, agent, framework):
+def test_launch_with_an_operation_id_is_rejected(world, agent, framework):
     (offer,) = framework.offers()
     operation = launch(world.task("t1", agent.id))
     operation.id.value = "op"
@@ -418,7 +422,7 @@ def test_a_launch_has_no_id(world, agent, framework):
 # ---- Agents that come back --------------------------------------------------------------------
 
 
-def test_tasks_that_rest_on_a_reservation_that_never_arrived_are_dropped(world, agent):
+def test_task_is_dropped_if_its_reservation_never_reached_the_agent(world, agent):
     framework = world.framework(
         role="ads", capabilities=[Capability(type=Capability.PARTITION_AWARE)]
     )
@@ -436,7 +440,7 @@ def test_tasks_that_rest_on_a_reservation_that_never_arrived_are_dropped(world, 
     assert event is None or [each.task_id.value for each in event.reconcile.tasks] == ["t2"]
 
 
-def test_what_an_agent_names_as_reserved_must_be_there(world):
+def test_agent_reporting_more_reserved_than_it_has_is_refused(world):
     agent = FakeAgent(world, "host", "cpus:4;mem:400", {})
     (refused,) = [
         event.refused

@@ -1,4 +1,4 @@
-"""Taking back: asked, then made to; what counts as given up, and when it is over."""
+"""Revocation: the inverse offer, the kills at the deadline, and which released resources count."""
 
 import pytest
 
@@ -23,7 +23,7 @@ def at_once():
 # ---- Asked ------------------------------------------------------------------------------
 
 
-def test_the_framework_is_told_what_until_when_which_and_why(scene):
+def test_inverse_offer_names_resources_deadline_tasks_and_reason(scene):
     scene.revoke()
     (offer,) = scene.asked()
     assert not offer.HasField("unavailability")
@@ -38,8 +38,8 @@ def test_the_framework_is_told_what_until_when_which_and_why(scene):
     assert "t1, t2 will be killed in" in scene.explained()
 
 
-def test_a_framework_of_several_roles_hears_in_which_one_it_is_asked():
-    """What it gives up in another one does not count."""
+def test_inverse_offer_to_a_multi_role_framework_names_the_role():
+    """Name the role, because resources released in another role do not count."""
     world = ScriptedWorld()
     several = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.MULTI_ROLE)
     agent, framework = world.agent(), world.framework(roles=["a", "b"], capabilities=[several])
@@ -57,7 +57,7 @@ def test_a_framework_of_several_roles_hears_in_which_one_it_is_asked():
     world.check()
 
 
-def test_what_it_gives_up_by_itself_ends_it_whichever_tasks_those_are(scene):
+def test_releasing_other_tasks_satisfies_the_revocation_without_kills(scene):
     scene.revoke()
     (offer,) = scene.asked()
     scene.end("t3", TASK_FINISHED)
@@ -71,7 +71,7 @@ def test_what_it_gives_up_by_itself_ends_it_whichever_tasks_those_are(scene):
     assert scene.counters["tasks_preempted"] == 0
 
 
-def test_offers_that_it_hands_back_there_count(scene):
+def test_declined_offer_on_the_same_agent_satisfies_the_revocation(scene):
     scene.end("t4")
     offer = scene.world.grant(scene.framework, scene.agent, "cpus:1;mem:100")
     scene.revoke("cpus:1", "t1")
@@ -80,7 +80,7 @@ def test_offers_that_it_hands_back_there_count(scene):
     assert scene.ends() == [(("t1",), True)]
 
 
-def test_what_it_is_offered_there_meanwhile_does_not_hide_what_it_gives_up(scene):
+def test_new_offer_during_a_revocation_does_not_mask_released_resources(scene):
     scene.end("t4")
     scene.revoke("cpus:1", "t1")
     scene.world.grant(scene.framework, scene.agent, "cpus:1;mem:100")
@@ -88,7 +88,7 @@ def test_what_it_is_offered_there_meanwhile_does_not_hide_what_it_gives_up(scene
     assert scene.ends() == [(("t1",), True)]
 
 
-def test_what_ends_elsewhere_does_not_count(scene):
+def test_resources_released_on_another_agent_do_not_satisfy_the_revocation(scene):
     elsewhere = scene.world.agent("elsewhere")
     offer = scene.world.grant(scene.framework, elsewhere)
     scene.revoke("cpus:1", "t1")
@@ -97,7 +97,7 @@ def test_what_ends_elsewhere_does_not_count(scene):
     assert scene.ends() == []
 
 
-def test_declining_saves_nothing_and_accepting_no_more(scene):
+def test_task_is_killed_whether_the_inverse_offer_is_accepted_or_declined(scene):
     for say in (scene.decline, scene.accept):
         task = {scene.decline: "t1", scene.accept: "t2"}[say]
         scene.revoke("cpus:1", task)
@@ -106,12 +106,12 @@ def test_declining_saves_nothing_and_accepting_no_more(scene):
         assert ("accepted" if say == scene.accept else "declined") in scene.explained()
         scene.world.advance(5)
         assert scene.killed() == [task]
-        assert scene.framework.take() == []  # it has answered: nothing is rescinded
+        assert scene.framework.take() == []  # already answered, so no rescind
         scene.end(task)
     assert scene.counters["revocations/accepted"] == scene.counters["revocations/declined"] == 1
 
 
-def test_an_answer_that_comes_twice_or_late_or_from_another_is_dropped(scene):
+def test_duplicate_late_or_foreign_inverse_offer_response_is_dropped(scene):
     scene.revoke("cpus:1", "t1")
     (offer,) = scene.asked()
     call = Call.AcceptInverseOffers(inverse_offer_ids=[offer.id])
@@ -123,8 +123,11 @@ def test_an_answer_that_comes_twice_or_late_or_from_another_is_dropped(scene):
     assert scene.counters["dropped/inverse-offer-unknown"] == 3
 
 
-def test_maintenance_and_revocation_are_answered_apart(scene):
-    """Answers to one leave the other open, and expiry asks about maintenance only."""
+def test_maintenance_and_revocation_inverse_offers_are_independent(scene):
+    """Leave one inverse offer open when the other is answered.
+
+    On expiry, only the maintenance one is resent.
+    """
     cluster = scene.world.cluster
     record = cluster.agents[scene.agent.id]
     record.unavailability = pb.Unavailability(start=pb.TimeInfo(nanoseconds=10**18))
@@ -143,7 +146,7 @@ def test_maintenance_and_revocation_are_answered_apart(scene):
 # ---- Made to ----------------------------------------------------------------------------
 
 
-def test_at_the_deadline_chosen_tasks_are_killed_with_the_reason(scene):
+def test_selected_tasks_are_killed_as_preempted_at_the_deadline(scene):
     scene.revoke()
     (offer,) = scene.asked()
     scene.world.advance(4.9)
@@ -164,14 +167,14 @@ def test_at_the_deadline_chosen_tasks_are_killed_with_the_reason(scene):
     assert scene.counters["tasks_preempted"] == 2
 
 
-def test_no_more_are_killed_than_it_takes(scene):
+def test_only_as_many_tasks_as_needed_are_killed(scene):
     scene.revoke()
     scene.end("t4")
     scene.world.advance(5)
     assert scene.killed() == ["t1"]
 
 
-def test_what_is_ending_already_is_waited_for_in_place_of_another_kill(scene):
+def test_tasks_already_being_killed_count_towards_the_revocation(scene):
     scene.revoke()
     scene.framework.kill("t3")
     scene.framework.kill("t1")
@@ -183,7 +186,7 @@ def test_what_is_ending_already_is_waited_for_in_place_of_another_kill(scene):
     assert scene.ends() == [(("t1", "t2"), True)]
 
 
-def test_a_kill_with_a_grace_of_an_hour_is_no_way_to_keep_it(scene):
+def test_revocation_caps_the_grace_period_of_a_pending_kill(scene):
     scene.revoke("cpus:1", "t1")
     scene.framework.kill("t1", grace_s=3600)
     scene.agent.take()
@@ -192,7 +195,7 @@ def test_a_kill_with_a_grace_of_an_hour_is_no_way_to_keep_it(scene):
     assert order.kill_policy.grace_period.nanoseconds == 30 * 10**9
 
 
-def test_a_task_with_a_grace_of_an_hour_of_its_own_gets_less():
+def test_revocation_caps_the_grace_period_of_the_tasks_kill_policy():
     scene = Scene()
     scene.end("t4")
     offer = scene.world.grant(scene.framework, scene.agent, "cpus:1;mem:100")
@@ -208,7 +211,7 @@ def test_a_task_with_a_grace_of_an_hour_of_its_own_gets_less():
     assert scene.kills() == []
 
 
-def test_without_grace_it_is_killed_at_once_and_nobody_is_asked():
+def test_zero_grace_kills_at_once_without_an_inverse_offer():
     scene = at_once()
     scene.revoke("cpus:1", "t2")
     assert scene.asked() == []
@@ -217,7 +220,7 @@ def test_without_grace_it_is_killed_at_once_and_nobody_is_asked():
     assert scene.ends() == [(("t2",), True)]
 
 
-def test_what_has_no_tasks_is_taken_out_of_its_offers_at_once(scene):
+def test_revocation_without_tasks_rescinds_offers_at_once(scene):
     scene.end("t4")
     offer = scene.world.grant(scene.framework, scene.agent, "cpus:1;mem:100")
     scene.world.revoke(scene.framework, scene.agent, "cpus:1")
@@ -228,19 +231,19 @@ def test_what_has_no_tasks_is_taken_out_of_its_offers_at_once(scene):
     assert scene.kills() == []
 
 
-def test_no_offers_and_no_tasks_frees_nothing(scene):
+def test_revocation_without_offers_or_tasks_frees_nothing(scene):
     scene.world.revoke(scene.framework, scene.agent, "cpus:1")
     assert scene.ends() == [((), False)]
 
 
-def test_a_framework_that_is_away_has_the_same_deadline(scene):
+def test_tasks_of_a_disconnected_framework_are_killed_at_the_same_deadline(scene):
     scene.framework.disconnect()
     scene.revoke("cpus:1", "t1")
     scene.world.advance(5)
     assert scene.killed() == ["t1"]
 
 
-def test_a_new_stream_is_asked_again_and_the_deadline_stays(scene):
+def test_inverse_offer_is_resent_on_resubscribe_with_the_same_deadline(scene):
     scene.revoke("cpus:1", "t1")
     (first,) = scene.asked()
     scene.world.advance(3)
@@ -260,14 +263,14 @@ def test_a_new_stream_is_asked_again_and_the_deadline_stays(scene):
     assert scene.killed() == ["t1"]
 
 
-def test_one_that_has_answered_is_not_asked_again(scene):
+def test_answered_inverse_offer_is_not_resent_on_resubscribe(scene):
     scene.revoke("cpus:1", "t1")
     scene.accept(scene.asked()[0])
     scene.framework.disconnect()
     assert Event.INVERSE_OFFERS not in [e.type for e in scene.framework.subscribe()]
 
 
-def test_another_instance_is_asked_what_the_last_one_has_promised(scene):
+def test_accepted_inverse_offer_is_resent_to_a_new_scheduler_instance(scene):
     scene.framework.subscribe(instance="one", attempt=1)
     scene.revoke("cpus:1", "t1")
     scene.accept(scene.asked()[0])
@@ -282,7 +285,7 @@ def test_another_instance_is_asked_what_the_last_one_has_promised(scene):
 # ---- Several ----------------------------------------------------------------------------
 
 
-def test_what_becomes_free_counts_once_for_two_that_are_in_progress(scene):
+def test_freed_resources_satisfy_only_one_of_two_pending_revocations(scene):
     scene.revoke("cpus:1", "t1")
     scene.revoke("cpus:1", "t2")
     scene.end("t4")
@@ -293,7 +296,7 @@ def test_what_becomes_free_counts_once_for_two_that_are_in_progress(scene):
     assert scene.ends() == [(("t2",), True)]
 
 
-def test_two_plans_are_both_made_good_at_their_deadlines(scene):
+def test_two_revocations_each_kill_their_tasks_at_their_own_deadline(scene):
     scene.revoke("cpus:1", "t1")
     scene.world.advance(2)
     scene.revoke("cpus:2", "t2", "t3")

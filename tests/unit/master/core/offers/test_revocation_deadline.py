@@ -1,4 +1,4 @@
-"""Taking back: when it is over, what goes wrong on the way, what is called off."""
+"""Revocation: completion, failures in progress, and cancellation."""
 
 from dataclasses import replace
 
@@ -25,7 +25,7 @@ def at_once():
 # ---- Over -------------------------------------------------------------------------------
 
 
-def test_it_is_called_off_for_what_is_not_there(scene):
+def test_revocation_of_unknown_tasks_ends_unfreed_without_kills(scene):
     gone = scene.world.framework("gone")
     scene.world.revoke(gone, scene.agent, "cpus:1", "x")
     scene.world.advance(5)
@@ -36,7 +36,7 @@ def test_it_is_called_off_for_what_is_not_there(scene):
     assert scene.kills() == []
 
 
-def test_it_is_void_at_once_for_a_framework_that_has_ended(scene):
+def test_revocation_for_a_removed_framework_is_dropped_at_once(scene):
     plan = scene.revoke("cpus:1", "t1")
     scene.world.advance(5)
     scene.end("t1")
@@ -50,7 +50,7 @@ def test_it_is_void_at_once_for_a_framework_that_has_ended(scene):
 
 
 @pytest.mark.parametrize("when", ["asked", "killed"])
-def test_an_agent_that_is_lost_gives_nothing_back(scene, when):
+def test_revocation_ends_unfreed_when_the_agent_is_lost(scene, when):
     scene.revoke("cpus:1", "t1")
     if when == "killed":
         scene.world.advance(5)
@@ -61,7 +61,7 @@ def test_an_agent_that_is_lost_gives_nothing_back(scene, when):
     assert ("revoke", "m-O1") not in scene.world.cluster.timers
 
 
-def test_a_framework_that_ends_gives_it_back_when_its_tasks_are_gone(scene):
+def test_revocation_completes_after_teardown_only_once_a_task_exits(scene):
     scene.revoke("cpus:1", "t1")
     scene.framework.call(type=Call.TEARDOWN)
     scene.world.advance(6)
@@ -70,7 +70,7 @@ def test_a_framework_that_ends_gives_it_back_when_its_tasks_are_gone(scene):
     assert scene.ends() == [(("t1",), True)]
 
 
-def test_part_of_it_counts_as_freed_if_no_more_can_come(scene):
+def test_partial_revocation_counts_as_freed_if_no_more_tasks_remain(scene):
     scene.revoke("cpus:2", "t1", "unknown")
     scene.world.advance(5)
     assert scene.killed() == ["t1"]
@@ -81,7 +81,7 @@ def test_part_of_it_counts_as_freed_if_no_more_can_come(scene):
 # ---- Faults -------------------------------------------------------------------------------
 
 
-def test_the_order_is_repeated_with_its_reason_to_an_agent_that_was_away(scene):
+def test_kill_is_resent_with_its_reason_when_the_agent_reregisters(scene):
     scene.revoke("cpus:1", "t1")
     scene.agent.disconnect()
     scene.world.advance(6)
@@ -96,7 +96,7 @@ def test_the_order_is_repeated_with_its_reason_to_an_agent_that_was_away(scene):
     assert scene.ends() == [(("t1",), True)]
 
 
-def test_an_agent_that_comes_back_without_its_tasks_has_given_them_up(scene):
+def test_revocation_completes_if_the_agent_reregisters_without_the_tasks(scene):
     scene.revoke()
     scene.agent.disconnect()
     scene.agent.register(frameworks=[scene.framework.info])
@@ -106,7 +106,7 @@ def test_an_agent_that_comes_back_without_its_tasks_has_given_them_up(scene):
     assert scene.ends() == [(("t1", "t2"), True)]
 
 
-def test_after_a_pause_of_the_master_frameworks_get_their_time_back(scene):
+def test_master_pause_extends_the_revocation_deadline(scene):
     scene.revoke("cpus:1", "t1")
     scene.world.clock.advance(100)
     scene.world.core.tick(scene.world.clock.now())
@@ -115,7 +115,7 @@ def test_after_a_pause_of_the_master_frameworks_get_their_time_back(scene):
     assert scene.killed() == ["t1"]
 
 
-def test_an_order_of_the_framework_itself_keeps_the_reason_of_ours(scene):
+def test_framework_kill_of_a_preempted_task_keeps_the_preemption_reason(scene):
     scene.revoke("cpus:1", "t1")
     scene.world.advance(5)
     scene.agent.take()
@@ -124,7 +124,7 @@ def test_an_order_of_the_framework_itself_keeps_the_reason_of_ours(scene):
     assert order.reason == PREEMPTED
 
 
-def test_stages_are_counted(scene):
+def test_each_revocation_stage_increments_its_counter(scene):
     scene.revoke()
     scene.accept(scene.asked()[0])
     scene.world.advance(5)
@@ -139,7 +139,7 @@ def test_stages_are_counted(scene):
 # ---- Called off ---------------------------------------------------------------------------
 
 
-def test_what_is_called_off_is_asked_for_no_more_and_nothing_is_killed(scene):
+def test_cancelled_revocation_rescinds_the_inverse_offer_and_kills_nothing(scene):
     plan = scene.revoke()
     (offer,) = scene.asked()
     scene.world.cancel_revocation(plan)
@@ -151,7 +151,7 @@ def test_what_is_called_off_is_asked_for_no_more_and_nothing_is_killed(scene):
     assert scene.kills() == []
 
 
-def test_what_is_being_killed_already_is_called_off_too_late(scene):
+def test_cancelling_a_revocation_after_the_kills_has_no_effect(scene):
     plan = scene.revoke()
     scene.world.advance(6.0)
     assert scene.killed() == ["t1", "t2"]
@@ -162,7 +162,7 @@ def test_what_is_being_killed_already_is_called_off_too_late(scene):
     assert scene.ends() == [(("t1", "t2"), True)]
 
 
-def test_calling_off_what_is_over_or_unknown_is_harmless(scene):
+def test_cancelling_a_completed_revocation_has_no_effect(scene):
     plan = scene.revoke()
     for name in ("t1", "t2"):
         scene.end(name)

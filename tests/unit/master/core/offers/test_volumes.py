@@ -73,7 +73,7 @@ def using(world, agent, resources, task_id="t1", **fields):
 # ---- What operations change ------------------------------------------------------------
 
 
-def test_reserve_create_and_launch_in_one_call(world, agent, framework):
+def test_task_can_use_a_volume_reserved_and_created_in_the_same_call(world, agent, framework):
     task = using(world, agent, mine())
     framework.accept(
         [offered(framework)], [reserve(DISK), create(mine(), "op"), launch(task)], refuse_s=0
@@ -88,14 +88,14 @@ def test_reserve_create_and_launch_in_one_call(world, agent, framework):
     assert of(again.resources).contains(mine())
 
 
-def test_destroy_gives_the_disk_back(world, agent, framework):
+def test_destroy_turns_the_volume_back_into_reserved_disk(world, agent, framework):
     operations = [reserve(DISK), create(mine()), destroy(mine())]
     framework.accept([offered(framework)], operations, refuse_s=0)
     assert len(ordered(agent)) == 3
     assert world.cluster.agents[agent.id].total == DISK + amount(cpus=4, mem=400, disk=100)
 
 
-def test_a_volume_grows_and_shrinks(world, agent, framework):
+def test_grow_and_shrink_change_the_volume_size(world, agent, framework):
     operations = [
         reserve(DISK),
         create(mine()),
@@ -108,21 +108,21 @@ def test_a_volume_grows_and_shrinks(world, agent, framework):
     assert total.contains(mine(25) + amount(ADS, disk=75))
 
 
-def test_a_volume_is_told_by_its_id_whoever_names_it(world, agent, framework):
+def test_destroy_matches_a_volume_without_its_principal(world, agent, framework):
     operations = [reserve(DISK), create(mine()), destroy(mine(principal=None))]
     framework.accept([offered(framework)], operations, refuse_s=0)
     assert not framework.refusals()
     assert world.cluster.agents[agent.id].total.contains(DISK)
 
 
-def test_whoever_names_the_volume_may_say_another_place(world, agent, framework):
+def test_destroy_matches_a_volume_with_a_different_container_path(world, agent, framework):
     operations = [reserve(DISK), create(mine()), destroy(mine(path="elsewhere"))]
     framework.accept([offered(framework)], operations, refuse_s=0)
     assert not framework.refusals()
     assert world.cluster.agents[agent.id].total.contains(DISK)
 
 
-def test_a_volume_outlives_its_framework_and_is_of_its_role(world, agent, framework):
+def test_volume_survives_teardown_and_is_offered_only_to_its_role(world, agent, framework):
     both = amount(ADS, cpus=1, mem=100, disk=100)
     framework.accept([offered(framework)], [reserve(both), create(mine())], refuse_s=0)
     other = world.framework("web", role="web")
@@ -138,7 +138,9 @@ def in_offer(offer):
     return shown
 
 
-def test_offers_say_it_in_the_form_that_the_framework_knows(world, agent, framework):
+def test_volume_is_offered_in_the_reservation_format_the_framework_supports(
+    world, agent, framework
+):
     framework.accept([offered(framework)], [reserve(DISK), create(mine())], refuse_s=0)
     older = in_offer(offered(framework))
     assert (older.role, older.reservation.principal) == ("ads", "alice")
@@ -150,7 +152,7 @@ def test_offers_say_it_in_the_form_that_the_framework_knows(world, agent, framew
     assert older.disk == newer.disk == mine().to_proto()[0].disk
 
 
-def test_the_older_form_will_do_for_operations_and_tasks(world, agent, framework):
+def test_launch_and_destroy_accept_a_volume_in_the_legacy_format(world, agent, framework):
     framework.accept([offered(framework)], [reserve(DISK), create(mine())], refuse_s=0)
     offer = offered(framework)
     task = using(world, agent, EMPTY)
@@ -165,7 +167,7 @@ def test_the_older_form_will_do_for_operations_and_tasks(world, agent, framework
     assert world.cluster.ledger.total(agent.id).contains(DISK)
 
 
-def test_of_static_reservations_there_are_volumes_too(world):
+def test_volume_can_be_created_on_statically_reserved_disk(world):
     agent = world.agent(resources="cpus:4;mem:400;disk(ads):50")
     framework = world.framework(role="ads", principal="alice")
     made = Resources.parse_reserved("disk(ads):50").renamed(
@@ -175,7 +177,7 @@ def test_of_static_reservations_there_are_volumes_too(world):
     assert world.cluster.agents[agent.id].total.contains(made)
 
 
-def test_the_outcome_is_told(world, agent, framework):
+def test_finished_create_is_reported_to_the_framework(world, agent, framework):
     framework.accept([offered(framework)], [reserve(DISK), create(mine(), "op")], refuse_s=0)
     (_, order) = ordered(agent)
     assert order.info.id.value == "op"
@@ -228,7 +230,9 @@ def of_role(role):
         (reserve(mine(20, "old")), "is a volume, which has to be destroyed first"),
     ],
 )
-def test_what_cannot_be_is_refused_and_the_rest_goes_on(world, agent, framework, operation, why):
+def test_invalid_volume_operation_fails_and_later_operations_still_run(
+    world, agent, framework, operation, why
+):
     old = [reserve(DISK), create(mine(20, "old"))]
     framework.accept([offered(framework)], old, refuse_s=0)
     before = world.cluster.ledger.total(agent.id)
@@ -246,7 +250,7 @@ def test_what_cannot_be_is_refused_and_the_rest_goes_on(world, agent, framework,
 @pytest.mark.parametrize(
     "operation", [destroy(mine()), grow(mine(), amount(ADS, disk=10)), shrink(mine(), 10)]
 )
-def test_a_volume_in_use_stays_as_it_is(world, agent, framework, operation):
+def test_volume_in_use_cannot_be_destroyed_or_resized(world, agent, framework, operation):
     task = using(world, agent, mine())
     framework.accept(
         [offered(framework)], [reserve(DISK), create(mine()), launch(task)], refuse_s=0
@@ -259,7 +263,7 @@ def test_a_volume_in_use_stays_as_it_is(world, agent, framework, operation):
     assert world.cluster.ledger.total(agent.id).contains(mine())
 
 
-def test_an_agent_that_knows_no_volumes_is_not_sent_any(world):
+def test_create_is_not_sent_to_an_agent_without_volume_support(world):
     agent = FakeAgent(world, "old", "cpus:4;mem:400;disk:200", {})
     agent.capabilities.remove(pb.AgentInfo.Capability.RESIZE_VOLUME)
     agent.register()
@@ -270,7 +274,7 @@ def test_an_agent_that_knows_no_volumes_is_not_sent_any(world):
     assert [order.info.type for order in ordered(agent)] == [Operation.RESERVE]
 
 
-def test_what_an_agent_has_to_say_of_volumes_is_bounded(monkeypatch, agent, framework):
+def test_volumes_count_against_the_agents_reservation_limit(monkeypatch, agent, framework):
     monkeypatch.setattr(resource_operations, "MAX_RESERVATIONS", 3)
     volumes = [create(mine(10, f"v{number}")) for number in range(3)]
     framework.accept([offered(framework)], [reserve(DISK), *volumes], refuse_s=0)
@@ -279,8 +283,8 @@ def test_what_an_agent_has_to_say_of_volumes_is_bounded(monkeypatch, agent, fram
     assert len(ordered(agent)) == 3
 
 
-def test_a_call_of_many_volumes_looks_at_few_closely(monkeypatch, world, agent, framework):
-    """Else a small call keeps the master busy for seconds."""
+def test_cost_of_many_volume_operations_in_one_call_is_linear(monkeypatch, world, agent, framework):
+    """Keep a small call from blocking the master for seconds."""
     looked_at = []
 
     def counted(key, original=conversions._role_and_id):
@@ -306,7 +310,7 @@ def test_a_call_of_many_volumes_looks_at_few_closely(monkeypatch, world, agent, 
         (amount(ADS, disk=20), amount(ADS, disk=60), amount(ADS, disk=20)),
     ],
 )
-def test_a_volume_of_another_size_is_fresh(left, was, refused):
+def test_new_or_resized_volume_does_not_count_as_originally_offered(left, was, refused):
     assert resource_operations.originally_offered(left, was) == refused
 
 
@@ -315,13 +319,13 @@ def test_a_volume_of_another_size_is_fresh(left, was, refused):
 
 @pytest.fixture
 def stored(world, agent, framework):
-    """There is a volume."""
+    """Create a volume and return the offer that contains it."""
     framework.accept([offered(framework)], [reserve(DISK), create(mine())], refuse_s=0)
     agent.take()
     return offered(framework)
 
 
-def test_a_task_says_itself_where_it_sees_a_volume(world, agent, framework, stored):
+def test_task_chooses_the_container_path_of_its_volume(world, agent, framework, stored):
     framework.accept([stored], [launch(using(world, agent, mine(path="here")))])
     assert world.cluster.ledger.allocated(agent.id) == mine() + amount(mem=32)
     ((reported,),) = [event.run_tasks.tasks for event in agent.take()]
@@ -339,7 +343,7 @@ def test_a_task_says_itself_where_it_sees_a_volume(world, agent, framework, stor
         (mine(read_only=True), "RO: is supported only for containers with an image"),
     ],
 )
-def test_a_task_that_cannot_have_a_volume_so(world, agent, framework, stored, wanted, why):
+def test_task_with_an_invalid_volume_is_rejected(world, agent, framework, stored, wanted, why):
     framework.accept([stored], [launch(using(world, agent, wanted))])
     (update,) = framework.updates()
     assert (update.state, update.reason) == (pb.TASK_ERROR, pb.TaskStatus.REASON_TASK_INVALID)
@@ -347,7 +351,9 @@ def test_a_task_that_cannot_have_a_volume_so(world, agent, framework, stored, wa
 
 
 @pytest.mark.parametrize("fields", [{"path": "/data"}, {"read_only": True}])
-def test_in_a_container_of_an_image_it_can(world, agent, framework, stored, fields):
+def test_image_container_allows_absolute_path_and_read_only_volumes(
+    world, agent, framework, stored, fields
+):
     task = using(world, agent, mine(**fields))
     task.container.type = pb.ContainerInfo.DOCKER
     task.container.docker.image = "busybox"
@@ -356,7 +362,7 @@ def test_in_a_container_of_an_image_it_can(world, agent, framework, stored, fiel
     assert world.cluster.ledger.allocated(agent.id).contains(mine())
 
 
-def test_one_volume_is_used_by_one_task(world, agent, framework, stored):
+def test_second_task_using_the_same_volume_is_rejected(world, agent, framework, stored):
     tasks = [using(world, agent, mine(path=name), name) for name in ("t1", "t2")]
     framework.accept([stored], [launch(*tasks)])
     (update,) = framework.updates()
@@ -372,7 +378,7 @@ def with_executor(task, resources):
     return task
 
 
-def test_a_task_and_its_executor_do_not_have_one_volume(world, agent, framework, stored):
+def test_task_cannot_use_the_same_volume_as_its_executor(world, agent, framework, stored):
     task = with_executor(using(world, agent, mine()), mine(path="other"))
     framework.accept([stored], [launch(task)])
     (update,) = framework.updates()
@@ -380,14 +386,14 @@ def test_a_task_and_its_executor_do_not_have_one_volume(world, agent, framework,
     assert not agent.orders()
 
 
-def test_an_executor_may_have_one(world, agent, framework, stored):
+def test_executor_can_use_a_volume(world, agent, framework, stored):
     task = with_executor(using(world, agent, EMPTY), mine(path="other"))
     framework.accept([stored], [launch(task)])
     assert not framework.updates()
     assert world.cluster.ledger.allocated(agent.id) == mine() + amount(mem=32)
 
 
-def test_of_a_group_one_task_has_a_volume(world, agent, framework, stored):
+def test_group_is_rejected_if_two_tasks_use_the_same_volume(world, agent, framework, stored):
     tasks = [using(world, agent, mine(path=name), name) for name in ("t1", "t2")]
     executor = pb.ExecutorInfo(type=pb.ExecutorInfo.DEFAULT)
     executor.executor_id.value = "g"
@@ -403,7 +409,7 @@ def test_of_a_group_one_task_has_a_volume(world, agent, framework, stored):
 # ---- Agents that come back ---------------------------------------------------------------
 
 
-def test_a_task_that_another_master_launched_uses_the_volume_of_its_agent(world):
+def test_recovered_task_is_matched_to_the_volume_on_its_agent(world):
     agent = FakeAgent(world, "host", "cpus:4;mem:400;disk:200", {})
     agent.info.id.value = "m-S1"
     info = pb.FrameworkInfo(name="f", user="root", roles=["ads"], failover_timeout=600)
@@ -421,8 +427,10 @@ def test_a_task_that_another_master_launched_uses_the_volume_of_its_agent(world)
 
 
 def not_destroyed(agent, framework, offer, task, new):
-    """The agent does neither the DESTROY nor the CREATE, and runs the task on what is there.
-    What it is sent once it has registered anew."""
+    """Simulate an agent that skips both DESTROY and CREATE and runs the task on the old volume.
+
+    Return the events that it receives on re-registration.
+    """
     framework.accept([offer], [destroy(mine()), create(new), launch(task)], refuse_s=0)
     assert len(ordered(agent)) == 2
     agent.disconnect()
@@ -443,9 +451,7 @@ def not_destroyed(agent, framework, offer, task, new):
     )
 
 
-def test_a_task_on_a_volume_that_was_not_made_anew_uses_the_old_one(
-    world, agent, framework, stored
-):
+def test_task_uses_the_old_volume_if_the_agent_did_not_recreate_it(world, agent, framework, stored):
     new = mine(path="other")
     answers = not_destroyed(agent, framework, stored, using(world, agent, new), new)
     assert answers[0].type == agent_pb2.Event.REGISTERED
@@ -455,7 +461,9 @@ def test_a_task_on_a_volume_that_was_not_made_anew_uses_the_old_one(
     assert of(offered(framework).resources).contains(mine())
 
 
-def test_nor_does_an_executor_use_another(world, agent, framework, stored):
+def test_executor_uses_the_old_volume_if_the_agent_did_not_recreate_it(
+    world, agent, framework, stored
+):
     new = mine(path="other")
     task = world.custom_task("t1")
     task.agent_id.CopyFrom(agent.info.id)
@@ -466,10 +474,10 @@ def test_nor_does_an_executor_use_another(world, agent, framework, stored):
     assert executor.resources.contains(mine())
 
 
-def test_of_each_operation_that_was_not_done_its_own_reason_is_told(
-    world, agent, framework, stored
-):
-    """The stream is closed at the first, and the agent says the others when it registers."""
+def test_each_dropped_operation_is_reported_with_its_own_reason(world, agent, framework, stored):
+    """Close the stream at the first dropped operation; the agent reports the rest when it
+    re-registers.
+    """
     new = mine(path="other")
     framework.accept([stored], [destroy(mine()), create(new, "c1")])
     first, second = ordered(agent)
@@ -485,7 +493,7 @@ def test_of_each_operation_that_was_not_done_its_own_reason_is_told(
     assert reported.message == "there is one"
 
 
-def test_tasks_on_a_volume_that_never_arrived_are_dropped(world, agent):
+def test_task_is_dropped_if_its_volume_never_reached_the_agent(world, agent):
     capability = pb.FrameworkInfo.Capability(type=pb.FrameworkInfo.Capability.PARTITION_AWARE)
     framework = world.framework(role="ads", principal="alice", capabilities=[capability])
     task = using(world, agent, mine())

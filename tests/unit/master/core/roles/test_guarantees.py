@@ -1,4 +1,4 @@
-"""What frameworks are told that they are guaranteed, and when."""
+"""When and how frameworks are notified of their guaranteed share."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def reported_guarantees(framework):
 
 
 def change(world):
-    """Something happens that lets the master allocate."""
+    """Trigger an allocation cycle."""
     world.cluster.request_allocation(world.clock.now())
     world.settle()
 
@@ -34,7 +34,7 @@ def said_at_subscription(framework):
     return str(Resources.from_proto("share", subscribed.subscribed.guaranteed_share))
 
 
-def test_it_is_said_at_the_subscription_and_is_no_news_then(world):
+def test_guarantee_is_sent_in_subscribed_and_not_repeated_as_an_event(world):
     framework = world.framework(failover_timeout=60.0)
     world.script.guaranteed = {framework.id: {"cpus": 2500, "gpus": 0}}
     assert said_at_subscription(framework) == "cpus:2.5"
@@ -43,7 +43,7 @@ def test_it_is_said_at_the_subscription_and_is_no_news_then(world):
     assert reported_guarantees(framework) == []
 
 
-def test_a_change_is_told_once(world):
+def test_changed_guarantee_is_sent_once(world):
     framework = world.framework()
     world.advance(2)
     world.script.guaranteed = {framework.id: {"cpus": 1000}}
@@ -57,7 +57,7 @@ def test_a_change_is_told_once(world):
     assert reported_guarantees(framework) == [""]
 
 
-def test_many_changes_in_a_second_are_told_together(world):
+def test_rapid_guarantee_changes_are_coalesced(world):
     framework = world.framework()
     world.advance(5)
     framework.take()
@@ -70,7 +70,7 @@ def test_many_changes_in_a_second_are_told_together(world):
     assert reported_guarantees(framework)[-1] == "cpus:89"
 
 
-def test_nobody_is_asked_while_nothing_happens(world):
+def test_idle_master_does_not_recompute_guarantees(world):
     world.framework()
     world.advance(5)
     asked = world.script.asked_guarantees
@@ -78,7 +78,7 @@ def test_nobody_is_asked_while_nothing_happens(world):
     assert world.script.asked_guarantees == asked
 
 
-def test_who_is_away_hears_it_when_he_is_back(world):
+def test_guarantee_changed_while_disconnected_is_sent_on_resubscribe(world):
     framework = world.framework(failover_timeout=60.0)
     framework.disconnect()
     world.script.guaranteed = {framework.id: {"cpus": 1000}}
@@ -87,7 +87,7 @@ def test_who_is_away_hears_it_when_he_is_back(world):
     assert said_at_subscription(framework) == "cpus:1"
 
 
-def test_of_many_that_subscribe_at_once_the_later_ones_are_told_a_moment_after(world):
+def test_guarantees_are_deferred_when_many_frameworks_subscribe_at_once(world):
     class Known(dict):
         def get(self, key, default=None):
             return {"cpus": 1000}
@@ -100,7 +100,7 @@ def test_of_many_that_subscribe_at_once_the_later_ones_are_told_a_moment_after(w
     assert received == [[]] * guarantees.MAX_LOOKUPS + [["cpus:1"]] * 5
 
 
-def test_an_allocator_that_fails_to_say_costs_nobody_his_subscription(world):
+def test_subscription_succeeds_when_the_guarantee_lookup_fails(world):
     def fail(view):
         raise RuntimeError("broken")
 

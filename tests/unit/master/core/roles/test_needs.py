@@ -1,4 +1,4 @@
-"""What frameworks say that they wait for and need, and what becomes of it."""
+"""Needs that frameworks state with REQUEST: validation, limits, admission and lifetime."""
 
 import pytest
 
@@ -41,7 +41,7 @@ def answers(framework):
 
 
 def rows(world):
-    """The needs of each row that the allocator was told since the last time."""
+    """Return the needs in each framework update that the allocator received since the last call."""
     reported = [e.framework.needs for e in world.script.received if isinstance(e, FrameworkChanged)]
     world.script.received.clear()
     return reported
@@ -59,7 +59,7 @@ def test_stated_needs_replace_the_older_ones(world):
     assert record(framework).needs.rows == ()
 
 
-def test_the_allocator_is_told_of_needs_and_the_framework_that_they_count(world):
+def test_needs_are_passed_to_the_allocator_and_confirmed_to_the_framework(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE])
     rows(world)
     state(
@@ -77,7 +77,7 @@ def test_the_allocator_is_told_of_needs_and_the_framework_that_they_count(world)
     assert [(item.role, item.count) for item in answer.accepted] == [("b", 3), ("a", 1)]
 
 
-def test_what_only_waits_explains_and_is_not_answered(world):
+def test_waiting_request_appears_in_explain_but_gets_no_response(world):
     framework = world.framework()
     rows(world)
     state(framework, need("cpus:100", waiting=True, name="big"))
@@ -87,7 +87,7 @@ def test_what_only_waits_explains_and_is_not_answered(world):
     assert any("'big' needs" in line for line in found)
 
 
-def test_needs_that_come_twice_are_answered_twice_and_told_once(world):
+def test_repeated_needs_get_two_responses_but_one_allocator_update(world):
     framework = world.framework()
     rows(world)
     for _ in range(2):
@@ -96,7 +96,7 @@ def test_needs_that_come_twice_are_answered_twice_and_told_once(world):
     assert len(rows(world)) == 1
 
 
-def test_needs_that_are_taken_back_are_answered_once_more(world):
+def test_withdrawing_needs_gets_one_final_response(world):
     framework = world.framework()
     state(framework, need())
     answers(framework)
@@ -121,7 +121,7 @@ def test_needs_that_are_taken_back_are_answered_once_more(world):
         (need(agent_id=pb.AgentID(value="a/b")), "requests.agent_id"),
     ],
 )
-def test_needs_that_cannot_be_are_refused_and_the_older_ones_stay(world, bad, field):
+def test_invalid_needs_are_refused_and_the_previous_ones_stay(world, bad, field):
     framework = world.framework()
     state(framework, need())
     answers(framework)
@@ -132,7 +132,7 @@ def test_needs_that_cannot_be_are_refused_and_the_older_ones_stay(world, bad, fi
     assert len(record(framework).requests) == 1
 
 
-def test_too_many_are_refused(world):
+def test_request_with_too_many_needs_is_refused(world):
     framework = world.framework()
     state(framework, *[pb.Request()] * (needs.MAX_NEEDS + 1))
     (refusal,) = framework.refusals()
@@ -140,7 +140,7 @@ def test_too_many_are_refused(world):
 
 
 @pytest.mark.parametrize("waiting", [False, True])
-def test_more_bytes_than_an_answer_should_have_are_refused(world, waiting):
+def test_request_over_the_byte_limit_is_refused(world, waiting):
     framework = world.framework()
     state(framework, need(name="x" * needs.MAX_BYTES, waiting=waiting))
     (refusal,) = framework.refusals()
@@ -148,7 +148,7 @@ def test_more_bytes_than_an_answer_should_have_are_refused(world, waiting):
     assert record(framework).requests == []
 
 
-def test_a_framework_without_roles_can_need_nothing(world):
+def test_needs_of_a_framework_without_roles_are_refused(world):
     framework = world.framework(capabilities=[MULTI_ROLE])
     state(framework, need())
     (refusal,) = framework.refusals()
@@ -164,7 +164,7 @@ def limit(world, role, **amounts):
     )
 
 
-def test_needs_are_cut_in_their_order_first_in_number_then_as_a_whole(world):
+def test_needs_over_the_limit_are_reduced_or_dropped_in_order(world):
     limit(world, "a", cpus=10)
     framework = world.framework(role="a")
     state(
@@ -188,7 +188,7 @@ def test_needs_are_cut_in_their_order_first_in_number_then_as_a_whole(world):
     assert any("need limit applied: need 'three'" in line for line in found)
 
 
-def test_the_nearest_role_with_a_limit_counts_and_all_roles_below_it_together(world):
+def test_need_limit_of_the_nearest_ancestor_is_shared_by_its_subroles(world):
     limit(world, "a", cpus=3)
     limit(world, "a/x", cpus=1)
     framework = world.framework(roles=["a/b", "a/c", "a/x"], capabilities=[MULTI_ROLE])
@@ -197,7 +197,7 @@ def test_the_nearest_role_with_a_limit_counts_and_all_roles_below_it_together(wo
     assert [(i.role, i.count) for i in answer.accepted] == [("a/b", 2), ("a/c", 1), ("a/x", 1)]
 
 
-def test_each_framework_has_the_limit_for_itself(world):
+def test_need_limit_applies_to_each_framework_separately(world):
     limit(world, "a", cpus=1)
     for name in ("f", "g"):
         framework = world.framework(name, role="a")
@@ -205,7 +205,7 @@ def test_each_framework_has_the_limit_for_itself(world):
         assert answers(framework)[0].message == ""
 
 
-def test_a_changed_limit_is_told_to_those_whom_it_concerns(world):
+def test_changed_need_limit_notifies_only_affected_frameworks(world):
     framework, other = world.framework(role="a"), world.framework("other", role="b")
     for each in (framework, other):
         state(each, need("cpus:1", count=4))
@@ -219,7 +219,7 @@ def test_a_changed_limit_is_told_to_those_whom_it_concerns(world):
     assert answers(other) == []
 
 
-def test_needs_of_a_role_that_the_framework_leaves_are_left_out(world):
+def test_needs_are_dropped_when_the_framework_leaves_their_role(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE], failover_timeout=100.0)
     state(framework, need(role="a"), need(role="b"))
     answers(framework)
@@ -233,7 +233,7 @@ def test_needs_of_a_role_that_the_framework_leaves_are_left_out(world):
     assert "no longer has the role 'b'" in answer.message
 
 
-def test_needs_of_a_role_that_the_framework_joins_again_count_again(world):
+def test_needs_are_restored_when_the_framework_rejoins_their_role(world):
     framework = world.framework(roles=["a", "b"], capabilities=[MULTI_ROLE], failover_timeout=100.0)
     state(framework, need(role="b", name="x"))
     answers(framework)
@@ -250,7 +250,7 @@ def test_needs_of_a_role_that_the_framework_joins_again_count_again(world):
 # ---- Admission ----------------------------------------------------------------------------
 
 
-def test_a_framework_hears_when_it_is_admitted_and_when_it_is_not(world):
+def test_framework_is_notified_when_its_admission_state_changes(world):
     agent, framework = world.agent(), world.framework()
     world.script.waiting_reasons = {framework.id: "4 cpus are not to be had"}
     state(framework, need("cpus:4", mandatory=True))
@@ -271,7 +271,7 @@ def instance(framework, name, attempt):
     return framework.subscribe(instance=name, attempt=attempt)
 
 
-def test_a_framework_that_is_away_keeps_its_needs_and_its_own_next_stream_has_them(world):
+def test_needs_survive_a_reconnect_of_the_same_scheduler_instance(world):
     framework = world.framework(failover_timeout=60.0)
     instance(framework, "one", 1)
     state(framework, need())
@@ -283,7 +283,7 @@ def test_a_framework_that_is_away_keeps_its_needs_and_its_own_next_stream_has_th
 
 
 @pytest.mark.parametrize("away", [True, False])
-def test_another_instance_begins_without_needs(world, away):
+def test_new_scheduler_instance_starts_without_needs(world, away):
     framework = world.framework(failover_timeout=60.0)
     instance(framework, "one", 1)
     state(framework, need())
@@ -297,7 +297,7 @@ def test_another_instance_begins_without_needs(world, away):
 
 
 @pytest.mark.parametrize("end", ["disconnect", "subscribe"])
-def test_what_waited_is_not_said_of_the_next_instance(end):
+def test_waiting_requests_are_cleared_on_disconnect_or_resubscribe(end):
     world = World()
     framework = world.framework(failover_timeout=60.0)
     state(framework, need(waiting=True))
@@ -305,7 +305,7 @@ def test_what_waited_is_not_said_of_the_next_instance(end):
     assert record(framework).requests == []
 
 
-def test_a_framework_that_ends_before_its_answer_leaves_nothing_behind(world):
+def test_teardown_discards_the_pending_needs_response(world):
     framework = world.framework()
     state(framework, need())
     framework.call(type=Call.TEARDOWN)

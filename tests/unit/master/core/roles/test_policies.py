@@ -1,4 +1,4 @@
-"""Operators' words about roles: merged, checked, stored, in effect, and recovered."""
+"""Role policy updates: merging, validation, persistence, effect on offers, and recovery."""
 
 import pytest
 
@@ -32,7 +32,7 @@ def change(role, *fields, **policy):
 
 
 class Scene:
-    """A master with a registry, and what it was told to have stored."""
+    """Master with a registry, and a record of which policy updates have completed."""
 
     def __init__(self, agents=1):
         self.world = World(Options(durable=True))
@@ -54,7 +54,7 @@ class Scene:
             self.world.stored()
 
     def refused(self, *changes, error=InvalidValue, **how):
-        """The text of the refusal, after which nothing has changed."""
+        """Assert that the update is refused and changes nothing, and return the error message."""
         before = dict(self.c.policies), dict(self.c.latest_policies)
         with pytest.raises(error) as caught:
             self.say(*changes, **how)
@@ -80,7 +80,7 @@ def scene():
 # ---- Merging ---------------------------------------------------------------------------
 
 
-def test_fields_that_are_named_are_replaced_and_the_others_stay(scene):
+def test_update_replaces_only_the_named_policy_fields(scene):
     scene.say(change("web", weight=2.0, priority=3, limit={"cpus": 8}, agents=["h0"]))
     scene.say(change("web", "priority", "need_limits", priority=4, need_limit={"mem": 1}))
     expected = RolePolicy(
@@ -93,44 +93,44 @@ def test_fields_that_are_named_are_replaced_and_the_others_stay(scene):
     assert scene.c.policies == scene.c.latest_policies == {"web": expected}
 
 
-def test_without_fields_all_of_it_is_replaced(scene):
+def test_update_without_field_names_replaces_the_whole_policy(scene):
     scene.say(change("web", weight=2.0, priority=3))
     scene.say(change("web", limit={"cpus": 8}))
     assert scene.c.policies == {"web": RolePolicy(limit={"cpus": 8000})}
     assert list(scene.records()) == ["role/web"]
 
 
-def test_a_policy_that_says_nothing_has_no_records(scene):
+def test_empty_policy_removes_its_registry_records(scene):
     scene.say(change("web", weight=2.0, guarantee={"cpus": 1}))
     assert sorted(scene.records()) == ["role/web", "weight/web"]
     scene.say(change("web"))
     assert scene.c.policies == scene.c.latest_policies == scene.records() == {}
 
 
-def test_a_guarantee_of_nothing_says_nothing_and_a_limit_of_nothing_does(scene):
+def test_zero_guarantee_is_dropped_but_zero_limit_is_kept(scene):
     scene.say(change("web", guarantee={"cpus": 0}, limit={"cpus": 0}))
     assert scene.c.policies == {"web": RolePolicy(limit={"cpus": 0})}
 
 
-def test_several_roles_at_once_are_in_one_write(scene):
+def test_update_of_several_roles_is_one_registry_write(scene):
     scene.say(change("a", priority=1, weight=2.0), change("b", priority=2), stored=False)
     ((_, written),) = scene.world.outbox.writes
     assert sorted(written) == ["role/a", "role/b", "weight/a"]
     assert reg.Role.FromString(written["role/a"]).policy == pb.RolePolicy(priority=1)
 
 
-def test_a_change_of_nothing_is_done_at_once(scene):
+def test_empty_update_completes_at_once(scene):
     scene.say(stored=False)
     assert scene.done == [0]
 
 
-def test_the_flags_of_this_master_hold_where_operators_say_nothing(scene):
+def test_weight_from_flags_applies_unless_an_operator_sets_one(scene):
     now = scene.world.clock.now()
     scene.world.core.set_weight("web", 3.0, now)
     scene.say(change("web", "priority", priority=1))
     assert scene.c.policy("web") == RolePolicy(weight=3.0, priority=1)
     assert list(scene.records()) == ["role/web"]
-    # The default, where the flags say another, is something that was said.
+    # The default weight is an explicit setting if the flags set a different one.
     scene.say(change("web", weight=1.0))
     assert scene.c.policies == {}
     assert list(scene.records()) == ["weight/web"]
@@ -184,17 +184,17 @@ def test_the_flags_of_this_master_hold_where_operators_say_nothing(scene):
         ),
     ],
 )
-def test_one_change_that_cannot_be_and_none_is_made(scene, wrong, text):
+def test_one_invalid_change_rejects_the_whole_update(scene, wrong, text):
     assert text in scene.refused(change("good", priority=1), wrong)
     assert scene.done == []
 
 
-def test_a_role_twice(scene):
+def test_update_naming_a_role_twice_is_rejected(scene):
     text = scene.refused(change("web", priority=1), change("web", priority=2))
     assert text == "role: 'web': is in the call twice"
 
 
-def test_more_than_the_registry_can_hold(scene):
+def test_policy_too_large_for_the_registry_is_rejected(scene):
     hosts = [f"{number:0250}" for number in range(2200)]
     scene.refused(change("web", agents=hosts), error=TooLarge)
 
@@ -202,7 +202,7 @@ def test_more_than_the_registry_can_hold(scene):
 # ---- What cannot hold together ---------------------------------------------------------
 
 
-def test_more_than_the_cluster_has_unless_it_is_forced(scene):
+def test_guarantee_above_cluster_capacity_is_rejected_unless_forced(scene):
     wanted = change("web", guarantee={"cpus": 5})
     assert scene.refused(wanted, error=InsufficientResources) == (
         "changes[web].policy.guarantees.cpus: 5: all guarantees come to 5 cpus, the cluster "
@@ -212,7 +212,7 @@ def test_more_than_the_cluster_has_unless_it_is_forced(scene):
     assert scene.c.policies == {"web": RolePolicy(guarantee={"cpus": 5000})}
 
 
-def test_what_became_impossible_by_itself_stands_in_nobodys_way(scene):
+def test_after_capacity_loss_only_guarantee_increases_are_rejected(scene):
     scene.say(change("web", guarantee={"cpus": 4}))
     scene.agents[0].disconnect()
     scene.world.advance(80)
@@ -225,7 +225,7 @@ def test_what_became_impossible_by_itself_stands_in_nobodys_way(scene):
     )
 
 
-def test_a_child_may_have_no_more_than_its_parent_whichever_comes_last(scene):
+def test_child_limit_cannot_exceed_the_parent_limit_in_either_update_order(scene):
     scene.say(change("a", limit={"cpus": 3}))
     assert scene.refused(change("a/b", limit={"cpus": 4}), error=Conflict) == (
         "changes[a/b].policy.limits.cpus: 4: is above the limit of a, 3"
@@ -237,19 +237,19 @@ def test_a_child_may_have_no_more_than_its_parent_whichever_comes_last(scene):
     scene.say(change("a", limit={"cpus": 1}), change("a/b", limit={"cpus": 1}))
 
 
-def test_force_takes_nothing_but_what_agents_may_bring(scene):
+def test_force_does_not_allow_a_guarantee_above_the_parent_limit(scene):
     scene.say(change("a", limit={"cpus": 3}))
     scene.refused(change("a/b", guarantee={"cpus": 4}), error=Conflict, force=True)
 
 
-def test_a_guarantee_below_that_of_a_child(scene):
+def test_parent_guarantee_below_that_of_a_child_is_rejected(scene):
     scene.say(change("a/b", guarantee={"cpus": 2}))
     assert scene.refused(change("a", guarantee={"cpus": 1}), error=Conflict) == (
         "changes[a].policy.guarantees.cpus: 1: the guarantees below it come to 2 cpus"
     )
 
 
-def test_an_agent_of_two_roles_by_its_host_and_by_its_id(scene):
+def test_agent_cannot_be_dedicated_to_two_roles_via_hostname_and_id(scene):
     scene.say(change("a", agents=["h0"]))
     agent_id = scene.agents[0].id
     assert scene.refused(change("b", agents=[agent_id]), error=Conflict) == (
@@ -257,7 +257,7 @@ def test_an_agent_of_two_roles_by_its_host_and_by_its_id(scene):
     )
 
 
-def test_after_a_change_of_leader_the_agents_that_are_expected_count(scene):
+def test_recovered_agents_count_towards_capacity_after_failover(scene):
     successor = scene.world.successor()
     assert successor.cluster.ledger.cluster_total() == {}
     successor.core.update_roles(
@@ -269,7 +269,7 @@ def test_after_a_change_of_leader_the_agents_that_are_expected_count(scene):
         )
 
 
-def test_a_host_that_nobody_knows_is_taken_and_said(scene):
+def test_unknown_host_in_a_policy_is_accepted_and_reported(scene):
     policy = RolePolicy(agents=frozenset({"h0", "h9", scene.agents[0].id}))
     scene.say(Change("web", policy_to_proto(policy)))
     assert scene.c.policies == {"web": policy}
@@ -279,7 +279,7 @@ def test_a_host_that_nobody_knows_is_taken_and_said(scene):
 # ---- Stored, and then in effect --------------------------------------------------------
 
 
-def test_nothing_follows_before_it_is_stored_and_the_next_change_builds_on_it(scene):
+def test_pending_updates_stack_and_take_effect_only_once_stored(scene):
     scene.say(change("web", "priority", priority=1), stored=False)
     scene.say(change("web", "limits", limit={"cpus": 1}), stored=False)
     assert (scene.c.policies, scene.done) == ({}, [])
@@ -291,14 +291,14 @@ def test_nothing_follows_before_it_is_stored_and_the_next_change_builds_on_it(sc
     assert scene.done == [0, 1]
 
 
-def test_two_changes_on_their_way_cannot_hold_together(scene):
+def test_pending_guarantee_counts_when_validating_the_next_update(scene):
     scene.say(change("a", guarantee={"cpus": 3}), stored=False)
     scene.world.outbox.writes.clear()
     scene.refused(change("b", guarantee={"cpus": 2}), error=InsufficientResources, stored=False)
 
 
 @pytest.mark.parametrize("arrived", [0, 1])
-def test_a_master_that_dies_in_the_middle_leaves_all_of_it_or_nothing(scene, arrived):
+def test_policy_update_is_atomic_across_a_master_crash(scene, arrived):
     scene.say(change("a", weight=2.0), change("b", priority=1))
     scene.say(change("a"), change("b", priority=2, weight=3.0), stored=False)
     successor = scene.world.successor(unconfirmed=arrived)
@@ -310,7 +310,7 @@ def test_a_master_that_dies_in_the_middle_leaves_all_of_it_or_nothing(scene, arr
     assert successor.cluster.policies == successor.cluster.latest_policies == expected
 
 
-def test_all_that_can_be_said_is_recovered(scene):
+def test_all_policy_fields_are_recovered_after_failover(scene):
     policy = RolePolicy(
         weight=0.5,
         priority=-7,
@@ -323,7 +323,7 @@ def test_all_that_can_be_said_is_recovered(scene):
     assert scene.world.successor().cluster.policies == {"a/b": policy}
 
 
-def test_stored_comes_before_what_the_flags_say():
+def test_stored_weight_overrides_the_weight_from_flags():
     world = World(Options(durable=True))
     for role in ("web", "db"):
         world.core.set_weight(role, 3.0, world.clock.now())
@@ -349,7 +349,7 @@ def test_stored_comes_before_what_the_flags_say():
         ("weight/a", reg.Weight(weight=float("inf")), "must be a finite number above zero"),
     ],
 )
-def test_a_damaged_record_costs_that_record_only(key, value, why):
+def test_recovery_skips_only_the_damaged_policy_record(key, value, why):
     good = reg.Role(policy=pb.RolePolicy(priority=1))
     world = recovered({key: value, "role/good": good, "agent/a1": agent_record("a1")})
     assert world.cluster.policies == {"good": RolePolicy(priority=1)}
@@ -365,7 +365,7 @@ def rescinded(framework):
     return framework.kinds().count("RESCIND")
 
 
-def test_a_lower_limit_rescinds_the_newest_offers_until_it_is_kept():
+def test_lower_limit_rescinds_the_newest_offers_until_it_is_met():
     scene = Scene(agents=3)
     a = scene.framework("a")
     offers = a.offers()
@@ -375,13 +375,13 @@ def test_a_lower_limit_rescinds_the_newest_offers_until_it_is_kept():
     assert scene.c.frameworks[a.id].offers == {offer.id.value for offer in offers[:2]}
     assert rescinded(a) == 1
     assert rescinded(b) == 0
-    # What it is told again, and what is no lower, takes nothing.
+    # A repeated limit, or one that is not below the offered total, rescinds nothing.
     scene.say(change("a", limit={"cpus": 9}), change("b", limit={"cpus": 1}))
     scene.say(change("a", limit={"cpus": 8, "mem": 10**6}))
     assert rescinded(a) == 0
 
 
-def test_a_lower_limit_touches_nothing_that_runs(scene):
+def test_lower_limit_rescinds_offers_but_keeps_running_tasks(scene):
     framework = scene.framework("a/b")
     framework.start("t1", text="cpus:2;mem:32")
     assert len(framework.offers()) == 1
@@ -390,14 +390,14 @@ def test_a_lower_limit_touches_nothing_that_runs(scene):
     assert list(scene.c.frameworks[framework.id].tasks) == ["t1"]
 
 
-def test_a_limit_of_what_no_offer_holds_rescinds_nothing(scene):
+def test_limit_on_a_resource_not_in_any_offer_rescinds_nothing(scene):
     framework = scene.framework("a")
     framework.offers()
     scene.say(change("a", limit={"gpus": 0}))
     assert framework.kinds() == []
 
 
-def test_a_reservation_rescinds_what_others_are_offered_there():
+def test_dedicating_an_agent_rescinds_its_offers_to_other_roles():
     scene = Scene(agents=2)
     others, below = scene.framework("b"), scene.framework("a/x")
     held = {o.agent_id.value: f for f in (others, below) for o in f.offers()}
@@ -410,21 +410,21 @@ def test_a_reservation_rescinds_what_others_are_offered_there():
     assert rescinded(below) == 0
 
 
-def test_a_weight_rescinds_only_where_it_turns_the_order_round():
+def test_weight_change_rescinds_offers_only_if_it_changes_the_drf_order():
     scene = Scene(agents=3)
     a, b = scene.framework("a"), scene.framework("b")
     beside = scene.framework("c/d")
-    beside.call(type=6)  # nothing that matters here
+    beside.call(type=6)  # irrelevant to this test
     sizes = sorted(((len(f.offers()), f.info.name, f) for f in (a, b, beside)), reverse=True)
     assert [size for size, _, _ in sizes] == [1, 1, 1]
     scene.say(change("a", weight=2.0))
-    # Equal before; "a" stands before the others now, whose offers it would have got.
+    # The shares were equal; "a" now ranks ahead of the others and would have received their offers.
     assert (rescinded(a), rescinded(b)) == (0, 1)
     scene.say(change("a", weight=1.9))
     assert (rescinded(a), rescinded(b)) == (0, 0)
 
 
-def test_a_weight_rescinds_the_newest_until_the_order_is_right():
+def test_weight_change_rescinds_the_newest_offers_until_drf_order_holds():
     scene = Scene(agents=4)
     a = scene.framework("a")
     offers = a.offers()
@@ -433,13 +433,14 @@ def test_a_weight_rescinds_the_newest_until_the_order_is_right():
     scene.world.agent("h9")
     b.start("t1", text="cpus:4;mem:4096")
     a.take()
-    # By 4 to 1 "a" stood before "b", which has one agent; by 1 to 1 it stands behind it.
+    # With weights of 4 to 1, "a" ranked ahead of "b", which has one agent; with 1 to 1 it ranks
+    # behind.
     scene.say(change("a", weight=1.0))
     assert scene.c.frameworks[a.id].offers == {offers[0].id.value}
     assert rescinded(a) == 3
 
 
-def test_a_weight_of_a_role_of_another_priority_rescinds_nothing():
+def test_weight_change_rescinds_nothing_across_different_priorities():
     scene = Scene(agents=2)
     a, b = scene.framework("a"), scene.framework("b")
     assert (len(a.offers()), len(b.offers())) == (1, 1)
@@ -448,7 +449,7 @@ def test_a_weight_of_a_role_of_another_priority_rescinds_nothing():
     assert (rescinded(a), rescinded(b)) == (0, 0)
 
 
-def test_a_weight_for_a_role_that_wants_nothing_rescinds_nothing(scene):
+def test_weight_change_for_a_role_without_demand_rescinds_nothing(scene):
     framework = scene.framework("a")
     framework.offers()
     scene.say(change("b", weight=100.0))

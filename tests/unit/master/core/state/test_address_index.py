@@ -1,4 +1,4 @@
-"""Which agents are at an address."""
+"""Lookup of agents by address."""
 
 from master.core.state.address_index import AddressIndex
 from mesos_py.v1 import types_pb2 as pb
@@ -19,7 +19,7 @@ def test_agents_are_found_at_their_address_and_nowhere_else():
         assert places.at(other) == []
 
 
-def test_an_agent_that_moves_or_ends_leaves_nothing_behind():
+def test_moved_or_forgotten_agent_leaves_no_stale_entries():
     places = AddressIndex()
     places.put("a", info())
     places.put("a", info(port=2))
@@ -31,7 +31,7 @@ def test_an_agent_that_moves_or_ends_leaves_nothing_behind():
     assert (places._at, places._address_of) == ({}, {})
 
 
-def test_an_address_without_a_port_is_nobodys():
+def test_address_without_a_port_matches_no_agent():
     places = AddressIndex()
     places.put("a", info(port=0))
     assert places.at(info(port=0)) == []

@@ -1,4 +1,4 @@
-"""The steps that every topic shares, where no other test comes to them."""
+"""Shared cluster state helpers that no other test covers."""
 
 from master.core.state import cluster
 from master.core.state.ledger import Holder
@@ -10,7 +10,7 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit.master.core import FakeAgent, World
 
 
-def test_nothing_is_sent_to_who_is_away():
+def test_events_are_not_sent_to_a_disconnected_agent_or_framework():
     world = World()
     agent, framework = world.agent(), world.framework(failover_timeout=60.0)
     c = world.cluster
@@ -22,7 +22,7 @@ def test_nothing_is_sent_to_who_is_away():
     assert not c.to_framework(c.frameworks[framework.id], sched.Event())
 
 
-def test_the_same_refusal_is_counted_and_the_number_of_kinds_is_limited():
+def test_repeated_refusals_are_tallied_and_the_tally_count_is_bounded():
     world = World()
     record = world.cluster.frameworks[world.framework().id]
     for number in range(cluster.MAX_TALLIES + 1):
@@ -35,7 +35,7 @@ def test_the_same_refusal_is_counted_and_the_number_of_kinds_is_limited():
     assert (tally.count, tally.agent_id, len(tally.message)) == (2, "agent1", 500)
 
 
-def test_a_holder_settles_once():
+def test_lingering_task_resources_are_released_only_once():
     world = World()
     agent, framework = world.agent(), world.framework()
     framework.start("t1")
@@ -49,7 +49,7 @@ def test_a_holder_settles_once():
     world.check()
 
 
-def test_only_what_is_in_the_history_is_recalled():
+def test_restore_completed_finds_only_tasks_in_the_history():
     world = World()
     agent, framework = world.agent(), world.framework()
     record = world.cluster.frameworks[framework.id]
@@ -69,7 +69,7 @@ def test_only_what_is_in_the_history_is_recalled():
     assert task.ended_wall_s == world.clock.wall_s
 
 
-def test_new_ids_are_none_that_somebody_brought():
+def test_generated_ids_skip_ids_supplied_by_frameworks_and_agents():
     world = World()
     world.framework(id=pb.FrameworkID(value="m-0000"))
     world.framework(id=pb.FrameworkID(value="m-0001")).call(type=sched.Call.TEARDOWN)
@@ -80,7 +80,7 @@ def test_new_ids_are_none_that_somebody_brought():
     assert world.cluster.new_agent_id() == "m-S1"
 
 
-def test_a_refusal_goes_back_in_short_form():
+def test_refusal_fields_are_truncated_to_500_characters():
     world = World()
     framework = world.framework()
     error = InvalidValue("x" * 10_000, "y" * 10_000, "z" * 10_000)
@@ -94,7 +94,7 @@ def test_a_refusal_goes_back_in_short_form():
     assert (refusal.field, refusal.value) == ("agent", "S1")
 
 
-def test_what_held_nothing_frees_nothing():
+def test_releasing_an_unknown_holder_does_not_trigger_allocation():
     world = World()
     agent = world.agent()
     world.settle()
@@ -102,7 +102,7 @@ def test_what_held_nothing_frees_nothing():
     assert world.cluster.allocation.wanted_since_s is None
 
 
-def test_a_task_whose_agent_is_gone_is_history():
+def test_task_of_an_unregistered_agent_moves_to_completed_tasks():
     world = World()
     agent, framework = world.agent(), world.framework(failover_timeout=60.0)
     framework.start("t1")
@@ -111,7 +111,7 @@ def test_a_task_whose_agent_is_gone_is_history():
     assert [task.task_id for task in record.completed_tasks] == ["t1"]
 
 
-def test_only_so_many_ended_offers_are_remembered(monkeypatch):
+def test_history_of_ended_offers_is_bounded(monkeypatch):
     monkeypatch.setattr(cluster, "MAX_ENDED_OFFERS", 2)
     world = World()
     for number in range(3):

@@ -1,4 +1,4 @@
-"""What an allocator sees of the tasks that it may take something back from."""
+"""The allocator's view of tasks that are candidates for revocation."""
 
 import math
 
@@ -25,7 +25,7 @@ def costly(world, task_id, cost):
     return task
 
 
-def test_the_cost_that_a_framework_says_is_seen_and_none_is_none(world):
+def test_revocation_cost_is_visible_to_the_allocator_or_none_if_unset(world):
     agent, framework = world.agent(), world.framework()
     (offer,) = framework.offers()
     tasks = costly(world, "dear", 50.0), costly(world, "free", 0.0), world.task("plain")
@@ -39,7 +39,7 @@ def test_the_cost_that_a_framework_says_is_seen_and_none_is_none(world):
 
 
 @pytest.mark.parametrize("cost", [-1.0, math.nan])
-def test_a_cost_that_is_none_is_refused(world, cost):
+def test_negative_or_nan_revocation_cost_is_refused(world, cost):
     agent, framework = world.agent(), world.framework()
     (offer,) = framework.offers()
     framework.launch(offer, costly(world, "t", cost))
@@ -52,7 +52,7 @@ def test_a_cost_that_is_none_is_refused(world, cost):
 
 
 def returned(world, **fields):
-    """What is seen of a task with which an agent comes to a new master."""
+    """Return the allocator's view of a task that an agent reports to a new master."""
     agent, framework = world.agent(), world.framework()
     task = agent.task("t", framework, TASK_RUNNING, **fields)
     agent.register(tasks=[task], frameworks=[framework.info])
@@ -63,7 +63,7 @@ def returned(world, **fields):
     ("reported", "cost"),
     [({"revocation_cost": 7.0}, 7.0), ({}, None), ({"revocation_cost": -1.0}, None)],
 )
-def test_a_new_master_hears_the_cost_from_the_agent(world, reported, cost):
+def test_new_master_recovers_the_revocation_cost_from_the_agent(world, reported, cost):
     assert returned(world, **reported).cost == cost
 
 
@@ -79,8 +79,8 @@ def test_a_new_master_hears_the_cost_from_the_agent(world, reported, cost):
     ],
     ids=["before", "in the future", "never", "always", "none", "not said"],
 )
-def test_a_new_master_knows_how_long_a_task_has_run(world, launched, ran_s):
-    """Of two that ran before it led, too, the youngest goes first."""
+def test_new_master_derives_task_age_from_the_reported_launch_time(world, launched, ran_s):
+    """Revoke the youngest task first, even among tasks launched under the previous leader."""
     now = world.clock.now()
     reported = {name: now.wall_s + by_s for name, by_s in launched.items()}
     since_s = returned(world, **reported).since_s

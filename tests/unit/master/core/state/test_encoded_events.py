@@ -15,7 +15,7 @@ TEXTS = pytest.mark.parametrize("text", [*("x" * n for n in SIZES), "é€😀" 
 
 
 @TEXTS
-def test_acknowledge(text):
+def test_encoded_acknowledge_parses_to_the_expected_event(text):
     expected = AgentEvent(type=AgentEvent.ACKNOWLEDGE)
     expected.acknowledge.framework_id.value = text + "f"
     expected.acknowledge.task_id.value = text
@@ -26,7 +26,7 @@ def test_acknowledge(text):
 
 @TEXTS
 @pytest.mark.parametrize(("executors", "group"), [([], False), (["a", "b"], False), ([], True)])
-def test_run_tasks(text, executors, group):
+def test_encoded_run_tasks_parses_to_the_expected_event(text, executors, group):
     info, tasks = pb.FrameworkInfo(name=text), [pb.TaskInfo(name=text), pb.TaskInfo(name="2")]
     run = AgentEvent.RunTasks(
         framework_info=info,
@@ -39,13 +39,13 @@ def test_run_tasks(text, executors, group):
 
 
 @pytest.mark.parametrize("sequence", [0, 1, 127, 128, 2**14, 2**32 - 1])
-def test_ping(sequence):
+def test_encoded_ping_parses_to_the_expected_event(sequence):
     expected = AgentEvent(type=AgentEvent.PING, ping=AgentEvent.Ping(sequence=sequence))
     assert AgentEvent.FromString(encoded_events.ping(sequence)) == expected
 
 
 @TEXTS
-def test_update(text):
+def test_encoded_update_parses_to_the_expected_event(text):
     status = pb.TaskStatus(state=pb.TASK_RUNNING, message=text)
     expected = sched.Event(type=sched.Event.UPDATE, update=sched.Event.Update(status=status))
     assert sched.Event.FromString(encoded_events.update(status.SerializeToString())) == expected
@@ -53,7 +53,7 @@ def test_update(text):
 
 @TEXTS
 @pytest.mark.parametrize("role", [None, "web"])
-def test_offers(text, role):
+def test_encoded_offers_parse_to_the_expected_event(text, role):
     resources = Resources.parse("cpus:2;ports:[1-9]")
     info = pb.AgentInfo(hostname=text, attributes=[pb.Attribute(name="rack")])
     info.domain.fault_domain.zone.name = "z"
@@ -78,7 +78,7 @@ def test_offers(text, role):
     assert (event.type, list(event.offers.offers)) == (sched.Event.OFFERS, [offer, offer])
 
 
-def test_cached_resource_fields_never_belong_to_another_value():
+def test_resource_field_cache_never_returns_a_stale_encoding():
     # Each value is freed before the next is made, so their addresses would repeat.
     for cpus in range(1, 3000):
         encoded = encoded_events.offer_resource_fields(Resources.of(cpus=cpus), None, True)

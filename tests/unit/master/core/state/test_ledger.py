@@ -1,4 +1,4 @@
-"""The account: every amount is free, offered or allocated, whatever is asked of it."""
+"""The ledger: every resource is free, offered or allocated after any operation."""
 
 import random
 
@@ -32,7 +32,7 @@ def ledger():
     made.check()
 
 
-def test_a_new_agent_is_free(ledger):
+def test_all_resources_of_a_new_agent_are_free(ledger):
     assert ledger.has("a")
     assert ledger.free("a") == ledger.total("a") == WHOLE
     assert ledger.offered("a") == ledger.allocated("a") == EMPTY
@@ -40,7 +40,7 @@ def test_a_new_agent_is_free(ledger):
     assert ledger.version("a") == 0
 
 
-def test_unknown_agents_have_nothing(ledger):
+def test_unknown_agent_has_no_resources_or_allocations(ledger):
     assert not ledger.has("b")
     assert ledger.free("b") == ledger.total("b") == EMPTY
     assert ledger.offered("b") == ledger.allocated("b") == EMPTY
@@ -64,14 +64,14 @@ def test_an_offer_counts_towards_its_framework_until_it_is_withdrawn(ledger):
     assert ledger.held("f", "web") == ledger.held_by_role("web") == {}
 
 
-def test_ports_alone_are_offered_but_count_towards_no_share(ledger):
+def test_offer_of_only_ports_does_not_count_towards_the_share(ledger):
     ports = Resources.parse("ports:[31005-31006]")
     ledger.offer("a", "o1", "f", "web", ports)
     assert ledger.held("f", "web") == {}
     assert ledger.withdraw("a", "o1") == ports
 
 
-def test_two_frameworks_of_one_role_are_summed_up_by_the_role(ledger):
+def test_role_usage_is_the_sum_over_its_frameworks(ledger):
     ledger.offer("a", "o1", "f", "web", Resources.of(cpus=1))
     ledger.offer("a", "o2", "g", "web", Resources.of(cpus=0.5))
     ledger.offer("a", "o3", "f", "db", Resources.of(cpus=0.25))
@@ -81,20 +81,20 @@ def test_two_frameworks_of_one_role_are_summed_up_by_the_role(ledger):
     assert ledger.held_by_role("web") == {"cpus": 500}
 
 
-def test_what_is_not_free_cannot_be_offered(ledger):
+def test_offering_more_than_is_free_raises(ledger):
     ledger.offer("a", "o1", "f", "*", Resources.of(cpus=3))
     with pytest.raises(InsufficientResources, match="cpus: 2 requested, 1 available"):
         ledger.offer("a", "o2", "g", "*", Resources.of(cpus=2))
     assert ledger.free("a").scalar("cpus") == 1
 
 
-def test_an_offer_id_is_used_once(ledger):
+def test_duplicate_offer_id_raises(ledger):
     ledger.offer("a", "o1", "f", "*", PART)
     with pytest.raises(InternalError):
         ledger.offer("a", "o1", "f", "*", Resources.of(cpus=1))
 
 
-def test_an_offer_is_withdrawn_once(ledger):
+def test_withdrawing_an_offer_twice_raises_not_found(ledger):
     ledger.offer("a", "o1", "f", "*", PART)
     ledger.withdraw("a", "o1")
     with pytest.raises(NotFound):
@@ -111,7 +111,7 @@ def test_an_offer_is_withdrawn_once(ledger):
         lambda ledger: ledger.remove_agent("b"),
     ],
 )
-def test_nothing_is_done_with_an_agent_that_is_not_there(ledger, step):
+def test_operations_on_an_unknown_agent_raise_not_found(ledger, step):
     with pytest.raises(NotFound, match="agent 'b'"):
         step(ledger)
 
@@ -119,7 +119,7 @@ def test_nothing_is_done_with_an_agent_that_is_not_there(ledger, step):
 # ---- Claims ----------------------------------------------------------
 
 
-def test_a_claim_takes_what_the_offers_hold_and_frees_the_rest(ledger):
+def test_claim_allocates_from_offers_and_frees_the_rest(ledger):
     ledger.offer("a", "o1", "f", "*", Resources.of(cpus=1))
     ledger.offer("a", "o2", "f", "*", Resources.of(cpus=2, mem=500))
     rest = ledger.claim("a", [(task(), Resources.of(cpus=2.5, mem=100))], ["o1", "o2"])
@@ -132,21 +132,21 @@ def test_a_claim_takes_what_the_offers_hold_and_frees_the_rest(ledger):
     assert ledger.held("f", "*") == {"cpus": 2500, "mem": 100_000}
 
 
-def test_a_claim_on_offers_does_not_reach_for_what_is_free_beside_them(ledger):
+def test_claim_on_offers_cannot_use_other_free_resources(ledger):
     ledger.offer("a", "o1", "f", "*", Resources.of(cpus=1))
     with pytest.raises(InsufficientResources):
         ledger.claim("a", [(task(), Resources.of(cpus=2))], ["o1"])
     assert ledger.offered("a") == Resources.of(cpus=1)
 
 
-def test_a_claim_without_offers_takes_what_is_free(ledger):
+def test_claim_without_offers_allocates_from_free_resources(ledger):
     rest = ledger.claim("a", [(task(), PART)], expected_version=0)
     assert rest == ledger.free("a") == WHOLE - PART
     with pytest.raises(InsufficientResources):
         ledger.claim("a", [(task("t2"), WHOLE)])
 
 
-def test_every_claim_raises_the_version_and_an_older_view_is_told_so(ledger):
+def test_claim_increments_the_version_and_a_stale_version_conflicts(ledger):
     ledger.claim("a", [(task("t1"), Resources.of(cpus=1))], expected_version=0)
     with pytest.raises(Conflict, match="at version 1, the claim expects 0"):
         ledger.claim("a", [(task("t2"), Resources.of(cpus=1))], expected_version=0)
@@ -154,7 +154,7 @@ def test_every_claim_raises_the_version_and_an_older_view_is_told_so(ledger):
     assert ledger.version("a") == 2
 
 
-def test_a_claim_of_nothing_consumes_the_offers(ledger):
+def test_empty_claim_frees_the_offered_resources(ledger):
     ledger.offer("a", "o1", "f", "*", PART)
     assert ledger.claim("a", [], ["o1"]) == PART
     assert ledger.free("a") == WHOLE
@@ -185,7 +185,7 @@ def test_a_claim_that_fails_changes_nothing(ledger, claims, offers, error):
     assert after == before
 
 
-def test_what_is_released_is_free_once(ledger):
+def test_release_frees_the_resources_and_is_idempotent(ledger):
     ledger.claim("a", [(task(), PART)])
     assert ledger.release("a", task()) == PART
     assert ledger.release("a", task()) == EMPTY
@@ -196,7 +196,7 @@ def test_what_is_released_is_free_once(ledger):
 # ---- Agents that come back ----------------------------------------------------------
 
 
-def test_an_agent_opens_anew_with_what_runs_on_it(ledger):
+def test_put_agent_replaces_the_total_and_the_allocations(ledger):
     ledger.claim("a", [(task("old"), PART)])
     smaller = Resources.parse("cpus:2;mem:1024")
     ledger.put_agent("a", smaller, {task("new", role="web"): Resources.of(cpus=1)})
@@ -207,7 +207,7 @@ def test_an_agent_opens_anew_with_what_runs_on_it(ledger):
     assert ledger.cluster_total() == {"cpus": 2000, "mem": 1_024_000}
 
 
-def test_an_agents_version_never_goes_back(ledger):
+def test_agent_version_keeps_increasing_across_reregistration(ledger):
     ledger.claim("a", [(task(), PART)])
     ledger.put_agent("a", WHOLE, {})
     assert ledger.version("a") == 2
@@ -216,7 +216,7 @@ def test_an_agents_version_never_goes_back(ledger):
     assert ledger.version("a") > 2
 
 
-def test_an_agent_does_not_open_anew_while_offers_of_it_are_out(ledger):
+def test_put_agent_conflicts_while_offers_are_outstanding(ledger):
     ledger.offer("a", "o1", "f", "*", PART)
     with pytest.raises(Conflict, match="outstanding offers"):
         ledger.put_agent("a", WHOLE, {})
@@ -231,13 +231,13 @@ def test_an_agent_that_has_less_than_its_tasks_use_is_refused(ledger):
     assert ledger.free("a") == WHOLE
 
 
-def test_two_tasks_on_one_port_do_not_fit():
+def test_require_fit_rejects_two_tasks_on_the_same_port():
     port = Resources.parse("ports:[31000-31000]")
     with pytest.raises(InvalidResources, match="overlaps"):
         require_fit("a", WHOLE, {task("t1"): port, task("t2"): port})
 
 
-def test_a_removed_agent_takes_everything_with_it(ledger):
+def test_removing_an_agent_removes_its_offers_and_allocations(ledger):
     ledger.claim("a", [(task(), PART)])
     ledger.offer("a", "o1", "f", "web", Resources.of(cpus=1))
     ledger.remove_agent("a")
@@ -266,7 +266,7 @@ def broken_role(ledger):
 
 
 @pytest.mark.parametrize("damage", [broken_row, broken_cluster, broken_held, broken_role])
-def test_check_finds_what_does_not_add_up(damage):
+def test_check_detects_inconsistent_totals(damage):
     ledger = Ledger()
     ledger.put_agent("a", WHOLE, {task(): PART})
     ledger.check()
@@ -275,7 +275,7 @@ def test_check_finds_what_does_not_add_up(damage):
         ledger.check()
 
 
-def test_random_steps_keep_the_account_exact():
+def test_random_operations_keep_the_ledger_consistent():
     rng = random.Random(5)
     ledger = Ledger()
     offers, holders = [], []

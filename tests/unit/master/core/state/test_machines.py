@@ -1,4 +1,4 @@
-"""Which machine an entry of the schedule means, and which schedules there can be."""
+"""Matching of maintenance schedule entries to agents, and schedule validation."""
 
 import pytest
 
@@ -39,36 +39,36 @@ def down(*entries, rest=()):
         (machine("", "10.0.0.2"), False),
     ],
 )
-def test_what_the_entry_says_must_fit_the_agent(entry, fits):
+def test_schedule_entry_matches_only_if_its_hostname_and_ip_match(entry, fits):
     assert (scheduled(window(entry)).of(agent()) is not None) == fits
 
 
-def test_an_agent_with_its_name_in_capitals_fits():
+def test_agent_hostname_matches_case_insensitively():
     assert scheduled(window("web1")).of(agent("WEB1")) is not None
 
 
-def test_addresses_are_compared_as_such():
+def test_ip_addresses_are_normalized_before_matching():
     found = scheduled(window(machine("", "2001:DB8:0:0::1")))
     assert found.of(agent(ip="2001:db8::1")) is not None
 
 
 @pytest.mark.parametrize("ip", ["", "nonsense"])
-def test_an_agent_without_an_address_fits_by_name_only(ip):
+def test_agent_without_a_valid_ip_matches_by_hostname_only(ip):
     assert scheduled(window("web1")).of(agent(ip=ip)) is not None
     assert scheduled(window(machine("web1", "10.0.0.1"))).of(agent(ip=ip)) is None
 
 
-def test_nothing_fits_an_empty_schedule():
+def test_empty_schedule_matches_no_agent():
     assert Machines().of(agent()) is None
     assert not Machines()
 
 
-def test_of_several_entries_the_earliest_counts():
+def test_earliest_of_several_matching_windows_applies():
     found = scheduled(window("web1", start_s=50), window(machine("", "10.0.0.1"), start_s=40))
     assert found.unavailability_of(agent()).start.nanoseconds == 40 * 10**9
 
 
-def test_of_several_entries_one_that_is_down_counts():
+def test_agent_is_down_if_any_matching_entry_is_down():
     found = scheduled(window("web1", start_s=50), window(machine("", "10.0.0.1"), start_s=40))
     found = Machines(machines.with_machines_down(found, [machine("web1")]))
     assert found.is_down(agent())
@@ -77,7 +77,7 @@ def test_of_several_entries_one_that_is_down_counts():
 # ---- Schedules -------------------------------------------------------------------------------
 
 
-def test_scheduled_machines_drain():
+def test_scheduled_machines_are_in_draining_mode():
     found = scheduled(window("a", "b", start_s=5, duration_s=60))
     assert [(each.id.hostname, each.mode) for each in found] == [
         ("a", MODE.DRAINING),
@@ -102,13 +102,13 @@ NEGATIVE = window("a", duration_s=-1)
         ([NEGATIVE], "unavailability.duration", "negative"),
     ],
 )
-def test_a_schedule_that_cannot_be_is_refused(windows, field, reason):
+def test_invalid_schedule_is_rejected(windows, field, reason):
     with pytest.raises(InvalidValue, match=reason) as caught:
         scheduled(*windows)
     assert caught.value.field == f"schedule.windows.{field}"
 
 
-def test_a_name_alone_and_with_an_address_are_two_entries():
+def test_hostname_with_and_without_an_ip_are_distinct_entries():
     assert len(list(scheduled(window("a", machine("a", "10.0.0.1"))))) == 2
 
 
@@ -123,7 +123,7 @@ def test_a_machine_that_is_down_must_stay_in_the_schedule():
 # ---- Down and up -----------------------------------------------------------------------------
 
 
-def test_only_scheduled_machines_can_be_taken_down_and_once():
+def test_machine_down_requires_a_scheduled_machine_that_is_not_yet_down():
     found = scheduled(window("a", "b"))
     with pytest.raises(InvalidValue, match="'c': is not in the schedule"):
         machines.with_machines_down(found, [machine("c")])
@@ -137,21 +137,21 @@ def test_only_scheduled_machines_can_be_taken_down_and_once():
         machines.with_machines_down(found, [machine("a")])
 
 
-def test_a_machine_that_is_back_is_in_no_window():
+def test_machine_brought_up_is_removed_from_the_schedule():
     now = down(machine("a"), rest=[machine("b")])
     found = Machines(machines.with_machines_up(now, [machine("A")]))
     assert [each.id.hostname for each in found] == ["b"]
     assert [list(each.machine_ids) for each in found.record.schedule.windows] == [[machine("b")]]
 
 
-def test_a_window_without_machines_goes():
+def test_window_is_removed_when_its_last_machine_comes_up():
     now = Machines(machines.with_machines_down(scheduled(window("a"), window("b")), [machine("a")]))
     found = Machines(machines.with_machines_up(now, [machine("a")]))
     assert len(found.record.schedule.windows) == 1
     assert not Machines(machines.with_machines_up(down(machine("a")), [machine("a")]))
 
 
-def test_only_machines_that_are_down_can_be_back():
+def test_only_down_machines_can_be_brought_up():
     with pytest.raises(InvalidValue, match="'a': is not down"):
         machines.with_machines_up(scheduled(window("a")), [machine("a")])
     with pytest.raises(InvalidValue, match=r"'c 10\.0\.0\.1': is not down"):

@@ -1,4 +1,4 @@
-"""How long a framework may think, and what its silence costs it."""
+"""The adaptive offer timeout, and the backoff for unresponsive frameworks."""
 
 import pytest
 
@@ -20,7 +20,7 @@ def rescinded(framework):
 # ---- The rule -----------------------------------------------------------------------
 
 
-def test_the_time_doubles_up_to_the_most():
+def test_timeout_doubles_on_expiry_up_to_the_maximum():
     patience = OfferTimeout(2.0, 30.0)
     given = []
     for _ in range(6):
@@ -29,7 +29,7 @@ def test_the_time_doubles_up_to_the_most():
     assert given == [2, 4, 8, 16, 30, 30]
 
 
-def test_many_offers_that_end_together_count_once():
+def test_simultaneous_expiries_double_the_timeout_only_once():
     patience = OfferTimeout(2.0, 30.0)
     for _ in range(100):
         patience.expired(2.0, 1.0, 50.0)
@@ -37,7 +37,7 @@ def test_many_offers_that_end_together_count_once():
     assert patience.silent_until_s == pytest.approx(50 + 4 * 24)
 
 
-def test_quick_answers_halve_it_down_to_the_first_and_many_at_once_count_once():
+def test_fast_responses_halve_the_timeout_once_per_batch_down_to_the_initial():
     patience = OfferTimeout(2.0, 30.0)
     for given in (2.0, 4.0, 8.0):
         patience.expired(given, 1.0, 0.0)
@@ -50,7 +50,7 @@ def test_quick_answers_halve_it_down_to_the_first_and_many_at_once_count_once():
     assert patience.timeout_s == 2
 
 
-def test_who_always_needs_three_seconds_loses_one_offer_only():
+def test_framework_that_always_takes_three_seconds_loses_only_one_offer():
     patience = OfferTimeout(2.0, 30.0)
     lost = 0
     for _ in range(50):
@@ -67,14 +67,14 @@ def test_who_always_needs_three_seconds_loses_one_offer_only():
     ("first", "most", "begins", "later"),
     [(2.0, 0.5, 0.5, 0.5), (0.0, 30.0, 30.0, 30.0), (2.0, 0.0, 0.0, 0.0), (2.0, 3.0, 2.0, 3.0)],
 )
-def test_the_time_is_never_above_the_most(first, most, begins, later):
+def test_timeout_never_exceeds_the_maximum(first, most, begins, later):
     patience = OfferTimeout(first, most)
     assert patience.timeout_s == begins
     patience.expired(begins, 1.0, 0.0)
     assert patience.timeout_s == later
 
 
-def test_who_never_answers_has_at_no_time_held_offers_for_more_than_a_small_part():
+def test_unresponsive_framework_holds_offers_within_the_max_duty_cycle():
     patience = OfferTimeout(2.0, 30.0)
     now = patience.expired(2.0, 1.0, 2.0)
     assert now is not None
@@ -88,7 +88,7 @@ def test_who_never_answers_has_at_no_time_held_offers_for_more_than_a_small_part
         now = until
 
 
-def test_who_answered_another_offer_since_is_there_and_not_silent():
+def test_framework_that_answered_another_offer_is_not_unresponsive():
     patience = OfferTimeout(2.0, 30.0)
     patience.answered(2.0, 0.5, 10.0)
     assert patience.expired(2.0, 9.5, 11.5) is None
@@ -99,7 +99,7 @@ def test_who_answered_another_offer_since_is_there_and_not_silent():
 
 
 def advance(world, seconds, *agents):
-    """Let time pass for agents that answer."""
+    """Advance the clock while the agents respond to pings."""
     whole, rest = divmod(seconds, 10)
     for step in [10] * int(whole) + [rest]:
         world.advance(step)
@@ -123,7 +123,7 @@ def contended_world():
 # ---- In the core ----------------------------------------------------------------------
 
 
-def test_a_silent_framework_is_offered_nothing_for_a_while_and_again_after_it():
+def test_unresponsive_framework_gets_no_offers_until_the_backoff_ends():
     world = contended_world()
     agent = world.agent()
     framework = world.framework()
@@ -157,7 +157,7 @@ def accept_late(framework, offer):
     ],
     ids=["accept", "decline", "revive", "request", "subscribe"],
 )
-def test_whatever_a_silent_framework_says_ends_its_wait(say):
+def test_call_from_an_unresponsive_framework_ends_its_backoff(say):
     world = contended_world()
     world.agent()
     framework = world.framework(failover_timeout=100.0)
@@ -170,7 +170,7 @@ def test_whatever_a_silent_framework_says_ends_its_wait(say):
     world.check()
 
 
-def test_an_acknowledgement_is_no_answer_to_an_offer():
+def test_status_acknowledgement_does_not_end_the_offer_backoff():
     world = contended_world()
     agent = world.agent()
     framework = world.framework()
@@ -182,7 +182,7 @@ def test_an_acknowledgement_is_no_answer_to_an_offer():
     assert framework.offers() == []
 
 
-def test_a_silent_framework_that_goes_away_leaves_no_timer_behind():
+def test_teardown_or_disconnect_cancels_the_backoff_timer():
     for end in ("teardown", "disconnect"):
         world = contended_world()
         world.agent()
@@ -198,7 +198,7 @@ def test_a_silent_framework_that_goes_away_leaves_no_timer_behind():
         world.check()
 
 
-def test_explain_says_that_it_is_left_alone_since_it_was_silent():
+def test_explain_reports_unanswered_offers_as_the_skip_reason():
     world = contended_world()
     world.agent()
     framework = world.framework()
@@ -210,7 +210,7 @@ def test_explain_says_that_it_is_left_alone_since_it_was_silent():
     assert "left offers unanswered" in skip.message
 
 
-def test_what_a_silent_framework_has_refused_stays_refused():
+def test_decline_filter_survives_the_backoff():
     world = contended_world()
     first = world.agent("a")
     second = world.agent("b")
@@ -224,7 +224,7 @@ def test_what_a_silent_framework_has_refused_stays_refused():
 
 
 @pytest.mark.parametrize("leaves", [True, False])
-def test_what_it_has_refused_is_forgotten_with_its_stream_while_it_is_silent(leaves):
+def test_resubscribe_during_backoff_clears_decline_filters(leaves):
     world = contended_world()
     first = world.agent("a")
     world.agent("b")
@@ -239,8 +239,8 @@ def test_what_it_has_refused_is_forgotten_with_its_stream_while_it_is_silent(lea
 
 
 @pytest.mark.long
-def test_a_silent_framework_takes_little_from_a_busy_one():
-    """One agent, tasks of a second: the busy one keeps 95 % of what it can have."""
+def test_unresponsive_framework_costs_a_busy_one_at_most_5_percent():
+    """Keep 95% of the busy framework's throughput, with one agent and one-second tasks."""
     world = World()
     agent = world.agent()
     busy = world.framework("busy")
@@ -261,7 +261,7 @@ def test_a_silent_framework_takes_little_from_a_busy_one():
     world.check()
 
 
-def test_frameworks_that_answer_at_once_lose_nothing():
+def test_offers_answered_promptly_are_never_rescinded():
     world = World()
     world.agent()
     frameworks = [world.framework(name) for name in ("a", "b")]
@@ -273,7 +273,7 @@ def test_frameworks_that_answer_at_once_lose_nothing():
     assert world.cluster.counters["offers_rescinded"] == 0
 
 
-def test_the_allocator_is_told_once_that_a_framework_is_silent():
+def test_allocator_is_notified_once_of_an_unresponsive_framework():
     world = ScriptedWorld()
     world.framework("rival")
     framework = world.framework()
@@ -285,7 +285,7 @@ def test_the_allocator_is_told_once_that_a_framework_is_silent():
     assert [(row.active, row.silent) for row in rows] == [(False, True)]
 
 
-def test_without_a_time_out_nobody_is_ever_silent():
+def test_zero_offer_timeout_never_rescinds_unanswered_offers():
     world = World(Options(offer_timeout_s=0.0))
     world.agent()
     framework = world.framework()
@@ -294,7 +294,7 @@ def test_without_a_time_out_nobody_is_ever_silent():
     assert rescinded(framework) == []
 
 
-def test_of_one_that_answers_others_an_offer_that_it_leaves_counts_as_declined_there():
+def test_expired_offer_of_a_responsive_framework_counts_as_declined():
     world = contended_world()
     first, second = world.agent(), world.agent()
     framework = world.framework()
@@ -305,7 +305,7 @@ def test_of_one_that_answers_others_an_offer_that_it_leaves_counts_as_declined_t
     assert "RESCIND" in framework.kinds()
     record = world.cluster.frameworks[framework.id]
     assert not record.silent
-    # Twice the 2 s that it sat on it, or what a decline without a word of it counts.
+    # The filter lasts twice the 2 s that the offer was held, or the default decline duration.
     world.advance(4.0)
     assert framework.offers() == []
     world.advance(1.5)
@@ -364,7 +364,7 @@ def test_two_slow_frameworks_keep_their_offers():
 
 
 @pytest.mark.parametrize("revives", [False, True])
-def test_an_extended_offer_is_rescinded_when_another_framework_wants_it(revives):
+def test_extended_offer_is_rescinded_when_another_framework_wants_it(revives):
     world = World()
     world.agent()
     other = world.framework("other")

@@ -1,4 +1,4 @@
-"""What the records say of themselves."""
+"""Derived properties of the master's task, executor, framework and agent records."""
 
 import pytest
 
@@ -17,19 +17,19 @@ def task(**fields):
     return Task("f", "t", "a", "n", "web", EMPTY, **fields)
 
 
-def test_holders_are_named_by_framework_role_kind_and_id():
+def test_ledger_holder_key_has_framework_role_kind_and_id():
     assert task().holder == Holder("f", "web", "task", "t")
     executor = Executor("f", "a", "e", "web", pb.ExecutorInfo(), EMPTY)
     assert executor.holder == Holder("f", "web", "executor", "e")
 
 
-def test_the_framework_may_be_told_what_was_last_forwarded_else_the_newest():
+def test_reported_state_is_the_last_forwarded_state_else_the_latest():
     assert task(state=pb.TASK_RUNNING).reported_state == pb.TASK_RUNNING
     waiting = task(state=pb.TASK_FINISHED, update_state=pb.TASK_STARTING)
     assert waiting.reported_state == pb.TASK_STARTING
 
 
-def test_who_has_a_link_is_connected():
+def test_framework_or_agent_with_a_link_is_connected():
     framework = Framework("f", pb.FrameworkInfo(), ("*",), NOW)
     agent = Agent("a", pb.AgentInfo(), Host("h", {}), EMPTY, "1", NOW)
     assert (framework.connected, agent.connected) == (False, False)
@@ -38,24 +38,24 @@ def test_who_has_a_link_is_connected():
 
 
 @pytest.mark.parametrize("capabilities", [[], [MULTI_ROLE]])
-def test_multi_role_is_a_capability(capabilities):
+def test_multi_role_property_follows_the_capability(capabilities):
     framework = Framework("f", pb.FrameworkInfo(capabilities=capabilities), (), NOW)
     assert framework.multi_role == bool(capabilities)
 
 
-def test_a_task_is_found_on_its_agent_or_on_one_that_is_cut_off():
+def test_find_returns_active_and_unreachable_tasks():
     framework = Framework("f", pb.FrameworkInfo(), ("*",), NOW)
     framework.tasks["here"] = framework.unreachable_tasks["away"] = task()
     assert framework.find("here") is framework.find("away") is not None
     assert framework.find("nowhere") is None
 
 
-def test_most_tasks_have_nothing_that_is_only_shown():
+def test_plain_task_has_no_extras():
     info = pb.TaskInfo(name="t", command=pb.CommandInfo(value="true"), data=b"x")
     assert extras_of(info, "") is None
 
 
-def test_what_is_only_shown_of_a_task():
+def test_extras_contain_only_the_display_fields_of_a_task():
     info = pb.TaskInfo(name="t", resources=[pb.Resource(name="cpus")])
     info.labels.labels.add(key="k")
     info.discovery.name = "web"
@@ -77,7 +77,7 @@ def test_what_is_only_shown_of_a_task():
 
 
 @pytest.mark.parametrize(("user", "limits"), [("nobody", {}), ("", {"cpus": 1.0})])
-def test_one_such_thing_is_enough(user, limits):
+def test_user_or_limits_alone_produce_extras(user, limits):
     info = pb.Task(name="t")
     for name, limit in limits.items():
         info.limits[name].value = limit

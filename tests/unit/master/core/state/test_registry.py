@@ -1,4 +1,4 @@
-"""What must outlive a master is stored before anything follows from it."""
+"""The registry: durable state is stored before it takes effect."""
 
 import pytest
 
@@ -21,7 +21,7 @@ def weight(value: float) -> reg.Weight:
     return reg.Weight(weight=value)
 
 
-def test_nothing_follows_from_a_write_before_it_is_stored():
+def test_write_callback_runs_once_and_only_after_the_write_is_stored():
     outbox, registry, done = durable()
     registry.write({"weight/a": weight(2)}, lambda now: done.append("a"), NOW)
     assert (done, registry.has_pending) == ([], True)
@@ -33,7 +33,7 @@ def test_nothing_follows_from_a_write_before_it_is_stored():
     assert done == ["a"]
 
 
-def test_what_is_decided_is_read_at_once_by_later_decisions():
+def test_pending_writes_are_visible_to_reads():
     _, registry, _ = durable()
     registry.write({"weight/a": weight(2)}, lambda now: None, NOW)
     found = registry.read("weight/a", reg.Weight())
@@ -44,11 +44,11 @@ def test_what_is_decided_is_read_at_once_by_later_decisions():
     assert registry.read("weight/a", reg.Weight()) is None
 
 
-def test_what_follows_keeps_the_order_of_the_writes_and_one_answer_may_be_for_many():
+def test_callbacks_run_in_write_order_and_one_confirmation_covers_many():
     outbox, registry, done = durable()
     registry.write({"weight/a": weight(1)}, lambda now: done.append("a"), NOW)
     registry.write({"weight/b": weight(1)}, lambda now: done.append("b"), NOW)
-    # Changes nothing, but what it rests on is not stored yet.
+    # This write changes nothing, but the write it depends on is not stored yet.
     registry.write({"weight/b": weight(1)}, lambda now: done.append("again"), NOW)
     assert [dict(changes) for _, changes in outbox.writes][2] == {}
     registry.stored(outbox.writes[1][0], NOW)
@@ -57,14 +57,14 @@ def test_what_follows_keeps_the_order_of_the_writes_and_one_answer_may_be_for_ma
     assert done == ["a", "b", "again"]
 
 
-def test_a_write_that_changes_nothing_costs_nothing():
+def test_no_op_write_completes_at_once_without_storage():
     outbox, registry, done = durable()
     registry.load({"weight/a": weight(1).SerializeToString()})
     registry.write({"weight/a": weight(1), "weight/b": None}, lambda now: done.append("a"), NOW)
     assert (done, outbox.writes) == (["a"], [])
 
 
-def test_without_a_place_to_store_all_follows_at_once():
+def test_non_durable_registry_runs_callbacks_at_once():
     outbox = RecordingOutbox()
     registry, done = Registry(outbox, durable=False), []
     registry.write({"weight/a": weight(1)}, lambda now: done.append("a"), NOW)
@@ -72,7 +72,7 @@ def test_without_a_place_to_store_all_follows_at_once():
     assert registry.read("weight/a", reg.Weight()) == weight(1)
 
 
-def test_the_kit_answers_for_a_storage():
+def test_simulated_storage_stores_and_confirms_registry_writes():
     world, done = World(Options(durable=True)), []
     changes = {"weight/a": weight(1)}
     world.cluster.registry.write(changes, lambda now: done.append("a"), world.clock.now())
@@ -81,7 +81,7 @@ def test_the_kit_answers_for_a_storage():
     assert world.records == {"weight/a": weight(1).SerializeToString()}
 
 
-def test_a_record_that_no_storage_is_sure_to_take_is_refused_and_changes_nothing():
+def test_oversized_record_is_rejected_and_changes_nothing():
     outbox, registry, done = durable()
     much = reg.Agent()
     much.info.hostname = "h" * (MAX_RECORD_BYTES + 1)
@@ -91,7 +91,7 @@ def test_a_record_that_no_storage_is_sure_to_take_is_refused_and_changes_nothing
     assert registry.read("weight/a", reg.Weight()) is None
 
 
-def test_more_records_at_once_than_a_storage_is_sure_to_take_are_refused():
+def test_write_over_the_total_size_limit_is_rejected():
     outbox, registry, done = durable()
     each = len("weight/000000") + len(weight(1).SerializeToString())
     many = {f"weight/{n:06}": weight(1) for n in range(MAX_WRITE_BYTES // each + 1)}

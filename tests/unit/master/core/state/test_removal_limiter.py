@@ -1,4 +1,4 @@
-"""How fast agents may be taken for lost."""
+"""The rate limit for marking agents unreachable."""
 
 from master.core.state.removal_limiter import RemovalLimiter
 
@@ -10,7 +10,7 @@ def filled(count, per_s, *names):
     return limiter
 
 
-def test_without_a_limit_all_go_at_once_in_order():
+def test_without_a_limit_all_agents_are_removed_at_once_in_order():
     limiter = filled(0, 0.0, "a", "b", "c")
     assert [limiter.take(5.0) for _ in range(4)] == [
         ("a", "why a"),
@@ -20,7 +20,7 @@ def test_without_a_limit_all_go_at_once_in_order():
     ]
 
 
-def test_the_first_goes_at_once_and_the_others_evenly_spaced():
+def test_first_removal_is_immediate_and_later_ones_are_evenly_spaced():
     limiter = filled(2, 60.0, "a", "b", "c")
     assert limiter.take(100.0) == ("a", "why a")
     assert limiter.take(129.9) is None
@@ -30,7 +30,7 @@ def test_the_first_goes_at_once_and_the_others_evenly_spaced():
     assert limiter.next_s() is None
 
 
-def test_tokens_do_not_pile_up():
+def test_tokens_do_not_accumulate_while_idle():
     limiter = filled(1, 10.0, "a")
     limiter.take(0.0)
     limiter.add("b", "")
@@ -39,7 +39,7 @@ def test_tokens_do_not_pile_up():
     assert limiter.take(1001.0) is None
 
 
-def test_whoever_is_heard_of_leaves_the_queue_and_costs_no_token():
+def test_discarded_agent_leaves_the_queue_and_costs_no_token():
     limiter = filled(1, 10.0, "a", "b", "c")
     limiter.take(0.0)
     limiter.discard("b")
@@ -49,14 +49,14 @@ def test_whoever_is_heard_of_leaves_the_queue_and_costs_no_token():
     assert limiter.take(10.0) == ("c", "why c")
 
 
-def test_who_waits_keeps_the_place_and_the_reason():
+def test_adding_a_queued_agent_again_keeps_its_position_and_reason():
     limiter = filled(1, 10.0, "x", "a", "b")
     limiter.take(0.0)
     limiter.add("a", "again")
     assert limiter.take(10.0) == ("a", "why a")
 
 
-def test_nobody_goes_before_the_moment_it_was_put_off_to():
+def test_no_agent_is_removed_before_the_postponed_time():
     limiter = filled(1, 10.0, "a", "b")
     limiter.postpone(50.0)
     limiter.postpone(40.0)

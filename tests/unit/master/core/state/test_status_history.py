@@ -1,4 +1,4 @@
-"""The statuses that are kept of a task."""
+"""The status history of a task."""
 
 from master.core.state.status_history import MAX_STATUSES, StatusHistory
 from mesos_py.model.task_states import TASK_FINISHED, TASK_RUNNING, TASK_STARTING, TASK_UNREACHABLE
@@ -18,13 +18,13 @@ def status(state, message="", **more) -> pb.TaskStatus:
     return pb.TaskStatus(state=state, message=message, **more)
 
 
-def test_of_each_state_the_newest_is_kept_without_its_data():
+def test_newest_status_per_state_is_kept_without_its_data():
     starting, first = status(TASK_STARTING), status(TASK_RUNNING, "a", data=b"x")
     second = status(TASK_RUNNING, "b", data=b"y")
     assert kept(starting, first, second) == [starting, status(TASK_RUNNING, "b")]
 
 
-def test_what_checks_say_does_not_hide_when_the_task_began_to_run():
+def test_health_updates_do_not_replace_the_first_running_status():
     running = status(TASK_RUNNING, timestamp=1)
     ill = status(TASK_RUNNING, reason=HEALTH, healthy=False, timestamp=2)
     well = status(TASK_RUNNING, reason=HEALTH, healthy=True, timestamp=3)
@@ -32,7 +32,7 @@ def test_what_checks_say_does_not_hide_when_the_task_began_to_run():
     assert kept(running, ill, well, ended) == [running, well, ended]
 
 
-def test_a_task_that_comes_and_goes_keeps_its_first_and_its_last():
+def test_flapping_task_history_is_bounded_and_keeps_first_and_last():
     states = [TASK_RUNNING, TASK_UNREACHABLE] * 50
     found = kept(*(status(state, str(n)) for n, state in enumerate(states)))
     assert len(found) == MAX_STATUSES

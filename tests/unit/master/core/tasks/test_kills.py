@@ -1,4 +1,4 @@
-"""KILL: ordered until the task has ended, refused, or answered like a question."""
+"""KILL: resent until the task terminates, refused, or answered like a reconciliation request."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def kills(agent):
     return [e.kill_task for e in agent.take(agent_pb2.Event.KILL_TASK)]
 
 
-def test_a_kill_goes_to_the_agent_with_its_grace(scene):
+def test_kill_is_forwarded_to_the_agent_with_its_grace_period(scene):
     scene.framework.kill("t1", grace_s=2.5)
     (order,) = kills(scene.agent)
     assert (order.framework_id.value, order.task_id.value) == (scene.framework.id, "t1")
@@ -33,19 +33,19 @@ def test_a_kill_goes_to_the_agent_with_its_grace(scene):
     assert scene.used == ONE
 
 
-def test_a_kill_without_a_policy_orders_none(scene):
+def test_kill_without_a_policy_is_forwarded_without_one(scene):
     scene.framework.kill("t1")
     (order,) = kills(scene.agent)
     assert not order.HasField("kill_policy")
 
 
 def from_before(world, **info):
-    """A framework that had its id from a master before this one."""
+    """Return a framework that got its id from a previous master."""
     before = {"id": pb.FrameworkID(value="old-1"), "failover_timeout": 1e6}
     return world.framework(**{**before, **info})
 
 
-def test_a_kill_before_the_tasks_agent_has_found_its_way_here_is_remembered():
+def test_kill_before_the_agent_reregisters_is_sent_when_it_does():
     world = World()
     framework = from_before(world)
     framework.kill("t1", grace_s=3)
@@ -60,7 +60,7 @@ def test_a_kill_before_the_tasks_agent_has_found_its_way_here_is_remembered():
     assert not killed["t2"].HasField("kill_policy")
 
 
-def test_a_remembered_kill_is_not_for_a_new_task_with_the_id():
+def test_deferred_kill_does_not_apply_to_a_new_task_with_the_same_id():
     world = World()
     framework = from_before(world)
     framework.kill("t1")
@@ -72,7 +72,7 @@ def test_a_remembered_kill_is_not_for_a_new_task_with_the_id():
     assert not any(event.HasField("kill_task") for event in events)
 
 
-def test_only_so_many_kills_are_remembered(monkeypatch):
+def test_number_of_deferred_kills_is_bounded(monkeypatch):
     monkeypatch.setattr(tasks, "MAX_EARLY_KILLS", 2)
     world = World()
     framework = from_before(world)
@@ -81,7 +81,7 @@ def test_only_so_many_kills_are_remembered(monkeypatch):
     assert list(world.cluster.frameworks["old-1"].early_kills) == ["t0", "t1"]
 
 
-def test_a_kill_with_the_right_agent_is_carried_out(scene):
+def test_kill_with_the_correct_agent_id_is_forwarded(scene):
     scene.framework.kill("t1", scene.agent.id)
     assert len(kills(scene.agent)) == 1
 
@@ -100,7 +100,7 @@ def test_a_kill_with_a_grace_below_zero_is_refused(scene):
     assert kills(scene.agent) == []
 
 
-def test_a_kill_of_a_task_that_has_ended_is_nothing(scene):
+def test_kill_of_a_terminal_task_is_ignored(scene):
     scene.report(pb.TASK_FINISHED)
     scene.framework.take()
     scene.framework.kill("t1")
@@ -109,7 +109,7 @@ def test_a_kill_of_a_task_that_has_ended_is_nothing(scene):
 
 
 @pytest.mark.parametrize("aware", [False, True])
-def test_a_kill_of_an_unknown_task_is_answered_like_a_question_about_it(aware):
+def test_kill_of_an_unknown_task_triggers_reconciliation(aware):
     scene = TaskScene(capabilities=[PARTITION_AWARE] if aware else [])
     scene.framework.kill("nonsense")
     scene.framework.kill("nonsense", scene.agent.id)
@@ -119,7 +119,7 @@ def test_a_kill_of_an_unknown_task_is_answered_like_a_question_about_it(aware):
     assert states == [(state, reason) for state in expected]
 
 
-def test_a_kill_is_ordered_when_the_agent_is_back(scene):
+def test_kill_for_a_disconnected_agent_is_sent_on_reregistration(scene):
     scene.agent.disconnect()
     scene.framework.kill("t1", grace_s=1)
     alive = scene.agent.task("t1", scene.framework, pb.TASK_RUNNING, "cpus:1;mem:32")
@@ -128,7 +128,7 @@ def test_a_kill_is_ordered_when_the_agent_is_back(scene):
     assert order.kill_policy.grace_period.nanoseconds == 1_000_000_000
 
 
-def test_a_policy_that_says_nothing_says_nothing_later_either(scene):
+def test_resent_kill_with_an_empty_policy_has_no_grace_period(scene):
     call = sched.Call.Kill(task_id=pb.TaskID(value="t1"), kill_policy=pb.KillPolicy())
     scene.framework.call(type=sched.Call.KILL, kill=call)
     alive = scene.agent.task("t1", scene.framework, pb.TASK_RUNNING)
@@ -138,7 +138,7 @@ def test_a_policy_that_says_nothing_says_nothing_later_either(scene):
     assert not any(order.kill_policy.HasField("grace_period") for order in orders)
 
 
-def test_a_kill_that_was_lost_with_the_stream_is_ordered_again_until_the_task_has_ended(scene):
+def test_kill_is_resent_on_each_reregistration_until_the_task_terminates(scene):
     scene.framework.kill("t1")
     alive = scene.agent.task("t1", scene.framework, pb.TASK_RUNNING, "cpus:1;mem:32")
     for _ in range(2):
@@ -150,7 +150,7 @@ def test_a_kill_that_was_lost_with_the_stream_is_ordered_again_until_the_task_ha
     assert agent_pb2.Event.KILL_TASK not in [event.type for event in events]
 
 
-def test_a_kill_of_a_task_that_ends_meanwhile_is_forgotten(scene):
+def test_kill_is_not_sent_if_the_task_finished_while_disconnected(scene):
     scene.agent.disconnect()
     scene.framework.kill("t1")
     ended = scene.agent.task("t1", scene.framework, pb.TASK_FINISHED, "cpus:1;mem:32")
@@ -158,7 +158,7 @@ def test_a_kill_of_a_task_that_ends_meanwhile_is_forgotten(scene):
     assert agent_pb2.Event.KILL_TASK not in [event.type for event in events]
 
 
-def test_an_operators_kill_of_a_task_that_ended_with_its_agent_is_nothing(scene):
+def test_operator_kill_of_a_task_on_an_unregistered_agent_is_ignored(scene):
     task = scene.task
     scene.agent.call(type=agent_pb2.Call.UNREGISTER)
     scene.world.core.kill_task(task, None)

@@ -1,4 +1,4 @@
-"""Status updates that the master itself makes, and which ones a task keeps."""
+"""Status updates that the master generates, and which statuses a task retains."""
 
 import pytest
 
@@ -13,14 +13,14 @@ from tests.kit.master.core import World
 
 
 @pytest.mark.parametrize("aware", [False, True])
-def test_only_partition_aware_frameworks_are_told_the_finer_states(aware):
+def test_partition_aware_states_become_task_lost_for_other_frameworks(aware):
     framework = Framework("f", pb.FrameworkInfo(), ("*",), Now(0.0, 0.0), partition_aware=aware)
     for state in (pb.TASK_DROPPED, pb.TASK_UNREACHABLE, pb.TASK_GONE, pb.TASK_UNKNOWN):
         expected = state if aware else pb.TASK_LOST
         assert master_updates.for_framework(framework, state) == expected
 
 
-def test_an_update_goes_to_a_framework_that_is_connected():
+def test_update_is_sent_only_while_the_framework_is_connected():
     world = World()
     framework = world.framework(failover_timeout=60.0)
     record = world.cluster.frameworks[framework.id]
@@ -39,7 +39,7 @@ def a_task():
     return Task("f", "t", "a", "n", "*", EMPTY)
 
 
-def test_of_one_state_after_the_other_the_newest_status_is_kept():
+def test_consecutive_statuses_of_one_state_keep_only_the_newest():
     task = a_task()
     for number, state in enumerate([pb.TASK_RUNNING, pb.TASK_RUNNING, pb.TASK_FINISHED]):
         master_updates.record(World().cluster, task, a_status(state, float(number)), Now(0.0, 9.0))
@@ -50,7 +50,7 @@ def test_of_one_state_after_the_other_the_newest_status_is_kept():
     assert task.ended_wall_s == 2.0
 
 
-def test_a_kept_status_is_a_copy_without_the_data():
+def test_stored_status_is_a_copy_without_the_data():
     task = a_task()
     status = pb.TaskStatus(state=pb.TASK_RUNNING, message="m", data=b"secret")
     task.statuses.keep(status)
@@ -61,13 +61,13 @@ def test_a_kept_status_is_a_copy_without_the_data():
     assert status.data == b"secret"
 
 
-def test_the_end_is_when_the_agent_says_or_else_when_it_was_heard():
+def test_task_end_time_defaults_to_the_receive_time():
     task = a_task()
     master_updates.record(World().cluster, task, pb.TaskStatus(state=pb.TASK_FAILED), Now(0.0, 9.0))
     assert task.ended_wall_s == 9.0
 
 
-def test_a_task_that_comes_and_goes_keeps_a_limited_number_of_statuses():
+def test_status_history_of_a_flapping_task_is_bounded():
     task = a_task()
     master_updates.record(World().cluster, task, a_status(pb.TASK_STARTING), Now(0.0, 0.0))
     for _ in range(100):
@@ -79,7 +79,7 @@ def test_a_task_that_comes_and_goes_keeps_a_limited_number_of_statuses():
     assert task.ended_wall_s is None
 
 
-def test_a_status_without_an_agent_names_none():
+def test_master_status_omits_an_empty_agent_id():
     status = master_updates.master_status(
         "t", "", pb.TASK_LOST, pb.TaskStatus.REASON_INVALID_OFFERS, "why", Now(0.0, 7.0)
     )
@@ -89,7 +89,7 @@ def test_a_status_without_an_agent_names_none():
     assert not status.HasField("uuid")
 
 
-def test_a_status_names_its_agent():
+def test_master_status_includes_the_agent_id():
     status = master_updates.master_status(
         "t", "a", pb.TASK_LOST, pb.TaskStatus.REASON_AGENT_REMOVED, "why", Now(0.0, 7.0)
     )

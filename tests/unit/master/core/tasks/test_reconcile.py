@@ -1,4 +1,4 @@
-"""RECONCILE: the answers of Mesos v1, row by row."""
+"""RECONCILE responses, case by case as in Mesos v1."""
 
 import pytest
 
@@ -18,7 +18,7 @@ class Scene:
         self.framework = self.world.framework(failover_timeout=1000.0, capabilities=capabilities)
 
     def ask(self, *tasks):
-        """The answers, after a look at what every answer must have."""
+        """Reconcile the tasks, check the fields common to all, and return the responses."""
         answers = self.framework.reconcile(*tasks)
         for status in answers:
             assert status.source == pb.TaskStatus.SOURCE_MASTER
@@ -45,20 +45,20 @@ def reported_state(state, aware):
 # ---- Known tasks -----------------------------------------------------------------------
 
 
-def test_a_task_that_nothing_was_heard_of_is_staging():
+def test_task_without_updates_is_reported_as_staging():
     scene = Scene()
     scene.framework.start("t1")
     assert scene.states(("t1", "")) == [("t1", pb.TASK_STAGING)]
 
 
-def test_the_answer_is_what_was_last_forwarded_although_more_is_known():
+def test_reconcile_returns_the_last_forwarded_state_not_the_latest():
     scene = Scene()
     scene.framework.start("t1")
     scene.agent.report("t1", pb.TASK_STARTING, scene.framework, latest=pb.TASK_FINISHED)
     assert scene.states(("t1", "")) == [("t1", pb.TASK_STARTING)]
 
 
-def test_an_ended_task_is_known_until_its_end_is_acknowledged():
+def test_terminal_task_is_known_until_its_update_is_acknowledged():
     scene = Scene()
     scene.framework.start("t1")
     uuid = scene.agent.report("t1", pb.TASK_FINISHED, scene.framework)
@@ -67,7 +67,7 @@ def test_an_ended_task_is_known_until_its_end_is_acknowledged():
     assert scene.states(("t1", "")) == [("t1", pb.TASK_LOST)]
 
 
-def test_the_answer_repeats_health_check_container_and_executor():
+def test_response_includes_health_check_container_and_executor_fields():
     scene = Scene()
     (offer,) = scene.framework.offers()
     task = scene.world.custom_task("t1", own="")
@@ -89,12 +89,12 @@ def test_the_answer_repeats_health_check_container_and_executor():
     assert status.container_status.executor_pid == 77
     assert status.executor_id.value == "e1"
     assert status.agent_id.value == scene.agent.id
-    # Not these (Mesos).
+    # Mesos omits these too.
     assert not status.HasField("data")
     assert not status.HasField("labels")
 
 
-def test_a_task_without_such_details_is_answered_without():
+def test_response_omits_optional_fields_that_the_task_lacks():
     scene = Scene()
     scene.framework.start("t1")
     scene.agent.report("t1", pb.TASK_RUNNING, scene.framework)
@@ -106,7 +106,7 @@ def test_a_task_without_such_details_is_answered_without():
 # ---- Unknown tasks ------------------------------------------------------------------------
 
 
-def test_unknown_on_an_agent_that_is_registered_is_gone(aware):
+def test_unknown_task_on_a_registered_agent_is_reported_gone(aware):
     scene = Scene(aware)
     assert scene.states(("x", scene.agent.id)) == [("x", reported_state(pb.TASK_GONE, aware))]
 
@@ -117,13 +117,13 @@ def test_only_a_task_missing_from_a_registered_agent_has_not_on_agent(aware):
     assert [status.not_on_agent for status in answers] == [True, False]
 
 
-def test_unknown_on_an_agent_that_is_away_for_a_moment_is_gone_too(aware):
+def test_unknown_task_on_a_disconnected_agent_is_reported_gone(aware):
     scene = Scene(aware)
     scene.agent.disconnect()
     assert scene.states(("x", scene.agent.id)) == [("x", reported_state(pb.TASK_GONE, aware))]
 
 
-def test_unknown_on_an_unreachable_agent_is_unreachable_and_since_when(aware):
+def test_unknown_task_on_an_unreachable_agent_is_unreachable_with_a_time(aware):
     scene = Scene(aware)
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -134,12 +134,12 @@ def test_unknown_on_an_unreachable_agent_is_unreachable_and_since_when(aware):
     assert status.unreachable_time.nanoseconds == pytest.approx(since * 1e9, abs=1e6)
 
 
-def test_unknown_on_an_agent_that_nobody_knows_is_unknown(aware):
+def test_unknown_task_on_an_unknown_agent_is_reported_unknown(aware):
     scene = Scene(aware)
     assert scene.states(("x", "nowhere")) == [("x", reported_state(pb.TASK_UNKNOWN, aware))]
 
 
-def test_a_task_on_an_unreachable_agent_that_is_asked_for_without_the_agent_is_unknown(aware):
+def test_unreachable_task_is_reported_unknown_unless_its_agent_is_named(aware):
     scene = Scene(aware)
     scene.framework.start("t1")
     scene.agent.disconnect()
@@ -150,7 +150,7 @@ def test_a_task_on_an_unreachable_agent_that_is_asked_for_without_the_agent_is_u
     ]
 
 
-def test_anothers_task_is_unknown(aware):
+def test_task_of_another_framework_is_reported_lost(aware):
     scene = Scene(aware)
     other = scene.world.framework("other")
     offers = [*scene.framework.offers(), *other.offers()]
@@ -164,7 +164,7 @@ def test_anothers_task_is_unknown(aware):
 # ---- All tasks ---------------------------------------------------------------------------
 
 
-def test_without_names_every_task_in_memory_is_answered_also_ended_ones():
+def test_implicit_reconcile_covers_active_and_unacknowledged_terminal_tasks():
     scene = Scene()
     scene.framework.start("t1", "t2", "t3", text="cpus:0.1;mem:1")
     scene.agent.report("t2", pb.TASK_RUNNING, scene.framework)
@@ -176,7 +176,7 @@ def test_without_names_every_task_in_memory_is_answered_also_ended_ones():
     ]
 
 
-def test_without_names_unreachable_and_completed_tasks_are_left_out():
+def test_implicit_reconcile_omits_unreachable_and_completed_tasks():
     scene = Scene(aware=True)
     scene.framework.start("t1", "t2", text="cpus:0.1;mem:1")
     uuid = scene.agent.report("t2", pb.TASK_FINISHED, scene.framework)
@@ -186,11 +186,11 @@ def test_without_names_unreachable_and_completed_tasks_are_left_out():
     assert scene.states() == []
 
 
-def test_a_framework_without_tasks_is_answered_nothing():
+def test_implicit_reconcile_without_tasks_returns_nothing():
     assert Scene().states() == []
 
 
-def test_many_questions_are_answered_in_their_order_repeats_too():
+def test_responses_follow_request_order_including_duplicates():
     scene = Scene()
     scene.framework.start("t1")
     answers = scene.states(("a", ""), ("t1", ""), ("a", ""), ("", ""))
@@ -201,10 +201,10 @@ def test_many_questions_are_answered_in_their_order_repeats_too():
 
 
 @pytest.mark.parametrize("how", ["returns without it", "unreachable", "unregisters"])
-def test_an_end_whose_agent_will_not_repeat_it_is_said_once_more(how):
+def test_master_sends_the_terminal_state_if_the_agent_will_not_resend_it(how):
     scene = Scene()
     scene.framework.start("t1")
-    # The framework has been told of STARTING; FINISHED waits on the agent behind it.
+    # The framework has received STARTING; FINISHED is queued behind it on the agent.
     scene.agent.report("t1", pb.TASK_STARTING, scene.framework, latest=pb.TASK_FINISHED)
     scene.framework.take()
     match how:
@@ -226,7 +226,7 @@ def test_an_end_whose_agent_will_not_repeat_it_is_said_once_more(how):
     scene.world.check()
 
 
-def test_an_end_that_could_not_be_said_is_said_when_the_agent_is_back():
+def test_undelivered_terminal_update_is_forwarded_when_the_agent_reregisters():
     scene = Scene()
     scene.framework.start("t1")
     uuid = scene.agent.report("t1", pb.TASK_STARTING, scene.framework, latest=pb.TASK_FINISHED)
@@ -244,7 +244,7 @@ def test_an_end_that_could_not_be_said_is_said_when_the_agent_is_back():
     scene.world.check()
 
 
-def test_no_answer_about_a_task_whose_agent_may_still_be_on_its_way_to_a_new_master() -> None:
+def test_unknown_task_gets_no_response_while_agents_may_still_reregister() -> None:
     world = World()
     framework = world.framework("old", id=pb.FrameworkID(value="from-before"))
     assert framework.reconcile(("t", "")) == []
@@ -253,13 +253,13 @@ def test_no_answer_about_a_task_whose_agent_may_still_be_on_its_way_to_a_new_mas
     assert [status.state for status in framework.reconcile(("t", ""))] == [pb.TASK_LOST]
 
 
-def test_a_framework_that_is_new_to_this_master_is_answered_at_once() -> None:
+def test_newly_registered_framework_gets_a_response_at_once() -> None:
     world = World()
     framework = world.framework("new")
     assert [status.state for status in framework.reconcile(("t", ""))] == [pb.TASK_LOST]
 
 
-def test_a_kill_of_a_task_that_is_not_back_yet_waits_for_it() -> None:
+def test_kill_of_an_unrecovered_task_is_sent_when_its_agent_reregisters() -> None:
     world = World()
     framework = world.framework("old", id=pb.FrameworkID(value="from-before"))
     framework.kill("t")

@@ -1,4 +1,4 @@
-"""Room that is kept for short tasks: offered, launched on, and known again after a failover."""
+"""Capacity reserved for short tasks: offers, launches, and recovery after a failover."""
 
 from dataclasses import replace
 
@@ -19,7 +19,7 @@ CPUS = 4000
 
 
 class Keeping(DrfAllocator):
-    """Grants of agents on the hosts that are named are for short tasks."""
+    """Allocator that marks grants on the named hosts as being for short tasks."""
 
     def __init__(self, **seconds):
         super().__init__(AllocatorOptions())
@@ -51,11 +51,11 @@ class Scene:
         return self.world.cluster
 
     def long_cpus(self):
-        """What is charged on the agent, but for short tasks."""
+        """Return the CPUs charged on the agent, excluding short tasks."""
         return self.c.ledger.held_for_long(self.agent.id).get("cpus", 0)
 
     def launched(self):
-        """What the agent was told to run."""
+        """Return the tasks that the agent received in RUN_TASKS events."""
         runs = self.agent.take(agent_pb2.Event.RUN_TASKS)
         return [info for run in runs for info in run.run_tasks.tasks]
 
@@ -79,19 +79,19 @@ def with_limit(task, seconds):
     return task
 
 
-def test_the_offer_says_how_long_tasks_may_run_and_is_not_charged_as_long(scene):
+def test_short_offer_has_a_max_task_duration_and_is_not_charged_as_long(scene):
     (offer,) = scene.framework.offers()
     assert offer.max_task_duration.nanoseconds == 60 * 10**9
     assert scene.long_cpus() == 0
     assert scene.c.ledger.held(scene.framework.id, "*")["cpus"] == CPUS
 
 
-def test_other_offers_say_nothing_of_that():
+def test_regular_offer_has_no_duration_limit_and_its_tasks_are_not_short():
     scene = Scene(other=60.0)
     (offer,) = scene.framework.offers()
     assert not offer.HasField("max_task_duration")
     assert scene.long_cpus() == CPUS
-    # It is the master who says whether a task is short.
+    # Only the master decides whether a task is short.
     task = scene.world.task("t1")
     task.short = True
     scene.framework.launch(offer, task)
@@ -101,7 +101,7 @@ def test_other_offers_say_nothing_of_that():
     scene.world.check()
 
 
-def test_tasks_there_are_short_and_end_in_time(scene):
+def test_tasks_on_a_short_offer_are_marked_short_with_a_capped_time_limit(scene):
     (offer,) = scene.framework.offers()
     tasks = [
         scene.world.task("t1"),
@@ -125,7 +125,7 @@ def test_tasks_there_are_short_and_end_in_time(scene):
 
 
 @pytest.mark.parametrize("seconds", [0.0, -1.0, float("nan"), float("inf"), 1e10])
-def test_a_time_that_is_none_makes_no_offer(seconds):
+def test_grant_with_an_invalid_task_duration_creates_no_offer(seconds):
     scene = Scene(h1=seconds)
     scene.world.core.tick(scene.world.clock.advance(0.02))
     assert scene.framework.take() == []
@@ -136,7 +136,7 @@ def test_a_time_that_is_none_makes_no_offer(seconds):
 # ---- Offers of both kinds --------------------------------------------------------------
 
 
-def test_offers_of_both_kinds_cannot_be_used_together(scene):
+def test_short_and_regular_offers_cannot_be_combined(scene):
     made = two_offers(scene, None, 60.0)
     scene.framework.accept(made, [launch_of(scene, made[0], "t1")])
     assert scene.errors() == [
@@ -149,7 +149,7 @@ def test_offers_of_both_kinds_cannot_be_used_together(scene):
     ]
 
 
-def test_of_several_short_offers_the_shortest_time_counts(scene):
+def test_combined_short_offers_use_the_smallest_duration(scene):
     made = two_offers(scene, 60.0, 30.0)
     scene.framework.accept(made, [launch_of(scene, made[0], "t1", text="cpus:4;mem:32")])
     (info,) = scene.launched()
@@ -158,7 +158,7 @@ def test_of_several_short_offers_the_shortest_time_counts(scene):
 
 
 def two_offers(scene, *seconds):
-    """The agent in two offers, each with its time."""
+    """Split the agent into two offers with the given task durations."""
     half = Resources.parse("cpus:2;mem:2048")
     grants = [Grant(scene.framework.id, "*", scene.agent.id, half, each) for each in seconds]
     make_offers(scene.c, grants, scene.world.clock.now())
@@ -175,7 +175,7 @@ def launch_of(scene, offer, task_id, text="cpus:1;mem:32"):
 # ---- Custom executors ------------------------------------------------------------------
 
 
-def test_an_executor_with_resources_of_its_own_is_not_started_there(scene):
+def test_executor_with_its_own_resources_is_rejected_on_a_short_offer(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.custom_task("t1", own="cpus:0.5;mem:64"))
     assert scene.errors() == [
@@ -189,14 +189,14 @@ def test_an_executor_with_resources_of_its_own_is_not_started_there(scene):
     assert scene.c.ledger.allocated(scene.agent.id).scalars == {}
 
 
-def test_an_executor_that_needs_nothing_for_itself_is(scene):
+def test_executor_without_resources_can_start_on_a_short_offer(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.custom_task("t1", own=""))
     (info,) = scene.launched()
     assert (info.short, limit_s(info)) == (True, 60.0)
 
 
-def test_tasks_go_there_to_an_executor_that_runs_on_other_room():
+def test_short_task_can_use_an_executor_started_on_a_regular_offer():
     scene = Scene()
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.custom_task("t1"))
@@ -215,7 +215,7 @@ def test_tasks_go_there_to_an_executor_that_runs_on_other_room():
 
 
 def registered_with(short, known=None):
-    """A new master, and an agent that comes to it with one task."""
+    """Return a scene in which an agent re-registers with one task, by default with a new master."""
     scene = Scene() if known is None else known
     scene.agent.register(
         tasks=[scene.agent.task("t1", scene.framework, TASK_RUNNING, short=short)],
@@ -225,7 +225,7 @@ def registered_with(short, known=None):
 
 
 @pytest.mark.parametrize(("short", "long_cpus"), [(True, 0), (False, 1000)])
-def test_a_new_master_hears_from_the_agent_which_tasks_are_short(short, long_cpus):
+def test_new_master_recovers_the_short_flag_from_the_agent(short, long_cpus):
     scene = registered_with(short)
     (task,) = scene.c.frameworks[scene.framework.id].tasks.values()
     assert task.short is short
@@ -237,7 +237,7 @@ def test_a_new_master_hears_from_the_agent_which_tasks_are_short(short, long_cpu
     assert scene.c.ledger.allocated(scene.agent.id).scalars == {}
 
 
-def test_what_the_master_knows_comes_before_what_the_agent_says(scene):
+def test_short_flag_known_to_the_master_overrides_the_agents_report(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.task("t1"))
     registered_with(short=False, known=scene)
@@ -246,7 +246,7 @@ def test_what_the_master_knows_comes_before_what_the_agent_says(scene):
     assert scene.long_cpus() == 0
 
 
-def test_a_task_whose_framework_has_ended_stays_short_until_it_is_gone(scene):
+def test_task_of_a_removed_framework_is_still_charged_as_short(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.task("t1"))
     scene.framework.call(type=sched.Call.TEARDOWN)
@@ -254,7 +254,7 @@ def test_a_task_whose_framework_has_ended_stays_short_until_it_is_gone(scene):
     assert scene.long_cpus() == 0
 
 
-def test_a_task_that_was_unreachable_comes_back_short(scene):
+def test_unreachable_task_is_still_short_after_reregistration(scene):
     (offer,) = scene.framework.offers()
     scene.framework.launch(offer, scene.world.task("t1"))
     scene.agent.disconnect()
@@ -265,7 +265,7 @@ def test_a_task_that_was_unreachable_comes_back_short(scene):
     assert [holder.short for holder in scene.c.ledger.allocations(scene.agent.id)] == [True]
 
 
-def test_what_is_declined_is_declined_for_short_tasks_only(scene):
+def test_declining_a_short_offer_filters_only_short_offers(scene):
     reported: list[Event] = []
     scene.allocator.received = reported
     (offer,) = two_offers(scene, 60.0)

@@ -55,7 +55,7 @@ def test_incremental_commit_keeps_the_claims_that_fit(world):
     assert launched(a) == ["1", "3"]
 
 
-def test_rejected_gang_leaves_no_trace(world):
+def test_rejected_gang_commit_changes_no_state(world):
     a, b = world.agent(), world.agent()
     other = world.framework()
     assert len(other.offers()) == 2
@@ -67,7 +67,7 @@ def test_rejected_gang_leaves_no_trace(world):
     assert (launched(a), other.take()) == ([], [])
 
 
-def test_version_changes_with_claims_only(world):
+def test_agent_version_changes_only_on_claims(world):
     a, f, g = world.agent(), SharedFramework(world), SharedFramework(world)
     first = f.view().agents[a.id].version
     assert g.commit(g.claim("g", a)).launched == 1
@@ -79,7 +79,7 @@ def test_version_changes_with_claims_only(world):
     assert f.commit(f.claim("1", a, version=second), f.claim("2", a, version=second)).launched == 2
 
 
-def test_inactive_agent_is_rejected(world):
+def test_claim_on_a_disconnected_agent_is_rejected(world):
     a, f = world.agent(), SharedFramework(world)
     a.disconnect()
     assert reasons(f.commit(f.claim("1", a))) == {"1": "AGENT_INACTIVE"}
@@ -152,7 +152,7 @@ def test_role_limit_spans_agents_and_commits(world):
     assert reasons(f.commit(f.claim("4", a))) == {"4": "LIMIT"}
 
 
-def test_guarantee_keeps_its_headroom(world):
+def test_commit_cannot_use_headroom_guaranteed_to_another_role(world):
     a, b = world.agent(), world.agent()
     policy(world, "web", guarantee={"cpus": 5000})
     f, web = SharedFramework(world), SharedFramework(world, role="web")
@@ -161,7 +161,7 @@ def test_guarantee_keeps_its_headroom(world):
     assert web.commit(web.claim("1", a, "cpus:2"), web.claim("2", b, "cpus:3")).launched == 2
 
 
-def test_reservations_dedicated_agents_and_gpus(world):
+def test_commit_respects_reservations_dedicated_agents_and_the_gpu_filter(world):
     reserved = world.agent(resources="cpus:1;cpus(ads):2")
     dedicated, gpu = world.agent("mine"), world.agent(resources="cpus:4;mem:99;gpus:1")
     policy(world, "ads", agents=frozenset({"mine"}))
@@ -176,7 +176,7 @@ def test_reservations_dedicated_agents_and_gpus(world):
     assert [agent.id for agent in f.view() if agent.roles] == [reserved.id]
 
 
-def test_short_task_share_applies_but_offer_size_does_not():
+def test_commit_respects_the_short_task_share_but_not_the_max_offer_size():
     options = AllocatorOptions(short_share=0.25, max_offer=Resources.of(cpus=1))
     world = World(allocator=DrfAllocator(options))
     a, f = world.agent(), SharedFramework(world)
@@ -191,7 +191,7 @@ def test_new_executor_is_charged_once(world):
     assert reasons(f.commit(*(Claim(task=task) for task in tasks))) == {"3": "RESOURCES"}
 
 
-def test_limit_on_held_resources():
+def test_claims_beyond_the_held_resources_limit_are_rejected():
     world = limited(max_held={"cpus": 2000})
     a, f = world.agent(), SharedFramework(world)
     assert f.commit(f.claim("1", a)).launched == 1
@@ -202,7 +202,7 @@ def test_limit_on_held_resources():
     assert reasons(f.commit(f.claim("2", a), f.claim("3", a))) == {"3": "LIMIT"}
 
 
-def test_limit_on_jobs():
+def test_commit_beyond_the_job_limit_is_rejected():
     world = limited(max_jobs=1)
     a, f = world.agent(), SharedFramework(world)
     assert f.commit(f.claim("1", a), job="x").launched == 1
@@ -213,7 +213,7 @@ def test_limit_on_jobs():
     assert f.commit(f.claim("3", a), job="y").launched == 1
 
 
-def test_limit_on_rate():
+def test_commit_beyond_the_rate_limit_is_rejected():
     world = limited(max_rate=2)
     a, f = world.agent(), SharedFramework(world)
     assert [f.commit(f.claim(name, a)).reason for name in "123"] == [0, 0, Rejection.RATE]
@@ -239,7 +239,7 @@ def test_scheduler_cannot_set_the_precedence_label(world):
     assert world.cluster.frameworks[f.id].tasks["1"].precedence == 0
 
 
-def test_allocator_must_opt_in():
+def test_commit_is_refused_if_the_allocator_has_no_claim_gate():
     class Plain(DrfAllocator):
         claim_gate = Allocator.claim_gate
 

@@ -74,7 +74,7 @@ def test_old_or_outranked_offer_is_rescinded_at_once(world, age_s, precedence):
     assert [status.reason for status in other.updates()] == [pb.TaskStatus.REASON_INVALID_OFFERS]
 
 
-def test_preemption_takes_the_lowest_then_youngest_after_notice(world):
+def test_preemption_kills_lowest_precedence_then_youngest_after_notice(world):
     a = world.agent()
     victim, f = fill(world, a, [-1, 0, 0, 5]), SharedFramework(world)
     result = f.commit(f.claim("1", a, "cpus:2"), precedence=5, preempt=True)
@@ -98,7 +98,7 @@ def test_preemption_takes_the_lowest_then_youngest_after_notice(world):
 
 
 @pytest.mark.parametrize("fields", [{"precedence": 3, "preempt": True}, {"precedence": 4}])
-def test_no_preemption_at_equal_precedence_or_unless_asked(world, fields):
+def test_no_preemption_at_equal_precedence_or_without_the_preempt_flag(world, fields):
     a = world.agent()
     fill(world, a, [3] * 4)
     f = SharedFramework(world)
@@ -106,7 +106,7 @@ def test_no_preemption_at_equal_precedence_or_unless_asked(world, fields):
     assert not world.cluster.revocations.by_name
 
 
-def test_one_large_victim_spares_the_small_ones(world):
+def test_preemption_spares_small_tasks_if_one_large_task_suffices(world):
     a, victim, f = world.agent(), SharedFramework(world), SharedFramework(world)
     victim.commit(victim.claim("large", a, "cpus:3"))
     victim.commit(victim.claim("small", a, "cpus:1"), precedence=-1)
@@ -161,7 +161,7 @@ def test_preemption_respects_guarantees(world):
 
 
 @pytest.mark.parametrize("event", ["exit", "disconnect", "timeout", "kill", "teardown"])
-def test_gang_waits_for_all_of_its_earmarks(world, event):
+def test_gang_launches_only_when_all_its_claims_are_satisfied(world, event):
     a, b = world.agent(), world.agent()
     victim, f = fill(world, a, [0] * 4), SharedFramework(world)
     f.commit(f.claim("1", a), f.claim("2", b), gang=True, precedence=1, preempt=True)
@@ -198,7 +198,7 @@ def test_precedence_survives_a_failover(world):
     assert [task.precedence for task in SharedFramework(a.world).view().agents[a.id].tasks] == [7]
 
 
-def test_needs_of_a_shared_framework_trigger_revocation(world):
+def test_needs_of_a_shared_state_framework_trigger_revocation(world):
     a = world.agent()
     victim, f = fill(world, a, [0] * 4, role="greedy"), SharedFramework(world, role="late")
     need(f, 1, 2)

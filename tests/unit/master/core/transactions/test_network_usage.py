@@ -16,7 +16,7 @@ def report(agent, **fields):
     agent.call(type=Call.UPDATE_NETWORK, update_network=update)
 
 
-def test_report_changes_nothing_but_the_usage():
+def test_network_report_changes_only_the_usage_field():
     world = World()
     a, f = world.agent(), SharedFramework(world)
     f.commit(f.claim("t", a))
@@ -70,7 +70,7 @@ def test_withdrawal_and_reregistration_clear_the_usage():
     assert f.view().agents[a.id].network is None
 
 
-def test_report_is_not_a_ping_reply():
+def test_network_report_does_not_count_as_a_ping_reply():
     world = World()
     a = world.agent()
     world.cluster.agents[a.id].pings_unanswered = 2

@@ -28,7 +28,7 @@ def test_snapshot_is_paged_and_ready_only_when_complete(monkeypatch):
     }
 
 
-def test_watcher_sees_a_maintenance_window_come_and_go():
+def test_watcher_sees_a_maintenance_window_added_and_removed():
     world = World()
     world.agent()
     f, operator = SharedFramework(world), Operator(world)
@@ -43,14 +43,14 @@ def test_watcher_sees_a_maintenance_window_come_and_go():
     assert seen == [True, False]
 
 
-def test_gpu_agents_are_open_to_all_frameworks_without_the_filter():
+def test_gpu_agents_are_offered_to_all_frameworks_if_the_gpu_filter_is_off():
     for is_filtered in (True, False):
         world = World(Options(filter_gpu_resources=is_filtered))
         world.agent("g", "cpus:2;mem:1024;gpus:2")
         assert bool(world.framework().offers()) != is_filtered
 
 
-def test_empty_cluster_has_a_snapshot():
+def test_empty_cluster_yields_an_empty_snapshot():
     assert SharedFramework(World()).view().agents == {}
 
 
@@ -82,7 +82,7 @@ def test_offers_do_not_change_the_view():
     assert SharedFramework(world).view().agents[a.id].free == before.agents[a.id].total
 
 
-def test_view_follows_agents_and_policies():
+def test_view_reflects_agent_and_role_policy_changes():
     world = World()
     f = SharedFramework(world)
     f.view()
@@ -97,7 +97,7 @@ def test_view_follows_agents_and_policies():
     assert f.view().agents == {}
 
 
-def test_stopping_frees_the_state():
+def test_stopping_the_last_watch_disables_change_tracking():
     world = World()
     f = SharedFramework(world)
     f.call(type=Call.WATCH_CELL, watch_cell=Watch(stop=True))

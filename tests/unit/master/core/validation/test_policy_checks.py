@@ -1,4 +1,4 @@
-"""What operators say of roles that cannot hold together, rule by rule."""
+"""Consistency rules for role policies, one by one."""
 
 import pytest
 
@@ -19,7 +19,7 @@ def kept(*agents):
 
 
 def found(policies, total=0, hosts=None):
-    """Each problem as it looks from each role."""
+    """Return each violation as described for each role involved."""
     listed = find_violations(policies, {"cpus": total * 1000}, hosts or {})
     return [f"{s.role} {s.field} {s.value}: {s.reason}" for p in listed for s in p.sides]
 
@@ -39,11 +39,11 @@ def found(policies, total=0, hosts=None):
         {"a": kept("h1"), "b": kept("h2")},
     ],
 )
-def test_what_can_hold_together(policies):
+def test_consistent_policies_have_no_violations(policies):
     assert found(policies, total=10) == []
 
 
-def test_guarantees_of_children_beyond_that_of_their_parent():
+def test_child_guarantees_above_the_parent_guarantee_are_a_violation():
     policies = {"a": guaranteed(9), "a/b": guaranteed(6), "a/c": guaranteed(4)}
     assert found(policies, total=100) == [
         "a/b guarantees.cpus 6: the guarantees below a come to 10 cpus, a has 9",
@@ -52,7 +52,7 @@ def test_guarantees_of_children_beyond_that_of_their_parent():
     ]
 
 
-def test_a_guarantee_counts_for_the_nearest_above_it_that_has_one():
+def test_guarantee_is_checked_against_the_nearest_guaranteed_ancestor():
     policies = {"a": guaranteed(9), "a/b/c": guaranteed(6), "a/d": guaranteed(4)}
     assert len(found(policies, total=100)) == 3
     between = {**policies, "a/b": guaranteed(5)}
@@ -61,12 +61,12 @@ def test_a_guarantee_counts_for_the_nearest_above_it_that_has_one():
     )
 
 
-def test_a_guarantee_of_another_scalar_is_no_guarantee_of_this_one():
+def test_parent_guarantee_of_another_resource_does_not_cover_the_child():
     policies = {"a": RolePolicy(guarantee={"mem": 1}), "a/b": guaranteed(6)}
     assert found(policies, total=5)[0].startswith("a/b guarantees.cpus 6: all guarantees come to 6")
 
 
-def test_guarantees_below_a_role_with_a_limit_and_no_guarantee():
+def test_descendant_guarantees_above_a_roles_limit_are_a_violation():
     policies = {
         "a": limited(9),
         "a/b": guaranteed(6),
@@ -80,7 +80,7 @@ def test_guarantees_below_a_role_with_a_limit_and_no_guarantee():
     ]
 
 
-def test_guarantees_beyond_the_cluster_may_be_forced_and_the_others_not():
+def test_only_cluster_capacity_violations_can_be_forced():
     (problem,) = find_violations({"a": guaranteed(6), "b": guaranteed(5)}, {"cpus": 10_000}, {})
     assert (problem.name, problem.wanted, problem.available) == ("cpus", 11_000, 10_000)
     assert problem.forceable
@@ -90,12 +90,12 @@ def test_guarantees_beyond_the_cluster_may_be_forced_and_the_others_not():
     assert not any(each.forceable for each in find_violations(policies, {"cpus": 10_000}, {}))
 
 
-def test_what_the_cluster_does_not_have_at_all_cannot_be_guaranteed():
+def test_guarantee_of_a_resource_absent_from_the_cluster_is_a_violation():
     (problem,) = find_violations({"a": RolePolicy(guarantee={"tapes": 1500})}, {"cpus": 10_000}, {})
     assert problem.sides[0].reason == "all guarantees come to 1.5 tapes, the cluster has 0"
 
 
-def test_a_limit_above_that_of_any_role_above():
+def test_limit_above_an_ancestors_limit_is_a_violation():
     policies = {"a": limited(5), "a/b/c": limited(6)}
     assert found(policies) == [
         "a/b/c limits.cpus 6: is above the limit of a, 5",
@@ -103,19 +103,19 @@ def test_a_limit_above_that_of_any_role_above():
     ]
 
 
-def test_an_agent_for_two_roles_that_are_not_above_one_another():
+def test_agent_dedicated_to_two_unrelated_roles_is_a_violation():
     assert found({"a": kept("h1", "h2"), "b": kept("h2"), "ab": kept("h3")}) == [
         "b agents h2: is reserved for a",
         "a agents h2: is reserved for b",
     ]
 
 
-def test_an_agent_is_the_same_by_its_id_and_by_its_host():
+def test_dedicated_agent_conflict_is_detected_across_id_and_hostname():
     policies = {"a": kept("h1"), "b": kept("S7")}
     assert found(policies, hosts={"h1": ["S6", "S7"]})[0] == "b agents S7: is reserved for a"
     assert found(policies, hosts={"h1": ["S6"], "h2": ["S7"]}) == []
 
 
-def test_two_roles_with_a_whole_host_of_agents_in_common_have_one_problem():
+def test_shared_host_with_several_agents_yields_one_violation():
     policies = {"a": kept("h1"), "b": kept("h1")}
     assert len(list(find_violations(policies, {}, {"h1": ["S1", "S2", "S3"]}))) == 1

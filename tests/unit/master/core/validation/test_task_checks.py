@@ -1,4 +1,4 @@
-"""What a task must be like: each rule of Mesos by itself, with the field that it names."""
+"""Task validation: each Mesos rule in isolation, and the field that its error names."""
 
 import math
 from typing import Any
@@ -15,7 +15,7 @@ from mesos_py.v1 import types_pb2 as pb
 
 AGENT = "m-S0"
 Variable = pb.Environment.Variable
-ODD: Any = 77  # an enum's number that only a newer peer knows
+ODD: Any = 77  # enum value only a newer peer knows
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ def check(framework, task, max_bytes=100_000, role="*"):
 
 
 def refused(framework, task):
-    """The field at fault and why."""
+    """Return the validation error, which names the field and the reason."""
     with pytest.raises(MesosPyError) as caught:
         check(framework, task)
     return str(caught.value)
@@ -59,11 +59,11 @@ def refused(framework, task):
 # ---- Good ones ----------------------------------------------------------
 
 
-def test_a_plain_command_task_is_good(framework):
+def test_plain_command_task_is_valid(framework):
     assert check(framework, command_task()) == Resources.parse("cpus:1;mem:32")
 
 
-def test_a_task_with_everything_is_good(framework):
+def test_task_with_user_environment_policies_and_limits_is_valid(framework):
     task = command_task()
     task.command.user = "nobody"
     task.command.environment.variables.add(name="A", value="")
@@ -75,7 +75,7 @@ def test_a_task_with_everything_is_good(framework):
     assert check(framework, task)
 
 
-def test_a_command_without_a_shell_may_be_arguments_alone(framework):
+def test_non_shell_command_with_only_arguments_is_valid(framework):
     task = command_task()
     task.command.shell = False
     task.command.ClearField("value")
@@ -83,7 +83,7 @@ def test_a_command_without_a_shell_may_be_arguments_alone(framework):
     assert check(framework, task)
 
 
-def test_a_limit_of_something_not_asked_for_is_good(framework):
+def test_limit_on_an_unrequested_resource_is_valid(framework):
     task = command_task()
     del task.resources[1:]
     task.limits["mem"].value = 64
@@ -94,29 +94,29 @@ def test_a_limit_of_something_not_asked_for_is_good(framework):
 
 
 @pytest.mark.parametrize("task_id", ["", ".", "a/b", "x" * 300, "a\nb"])
-def test_an_id_that_cannot_be(framework, task_id):
+def test_malformed_task_id_is_rejected(framework, task_id):
     task = command_task()
     task.task_id.value = task_id
     assert refused(framework, task).startswith("task_id: ")
 
 
-def test_an_id_that_is_taken(framework):
+def test_id_of_an_active_task_is_rejected(framework):
     framework.tasks["t1"] = known_task("t1")
     assert "has not ended yet" in refused(framework, command_task())
 
 
-def test_an_id_of_a_task_on_an_unreachable_agent(framework):
+def test_id_of_an_unreachable_task_is_rejected(framework):
     framework.unreachable_tasks["t1"] = known_task("t1")
     assert "unreachable agent" in refused(framework, command_task())
 
 
-def test_another_agent_than_the_offers(framework):
+def test_agent_id_that_differs_from_the_offers_is_rejected(framework):
     task = command_task()
     task.agent_id.value = "m-S9"
     assert refused(framework, task) == "agent_id: 'm-S9': the offers are for agent m-S0"
 
 
-def test_a_task_that_is_too_large(framework):
+def test_task_over_the_size_limit_is_rejected(framework):
     task = command_task()
     with pytest.raises(TooLarge, match=f"the limit is {task.ByteSize() - 1}"):
         check(framework, task, task.ByteSize() - 1)
@@ -126,20 +126,20 @@ def test_a_task_that_is_too_large(framework):
 # ---- Resources ----------------------------------------------------------
 
 
-def test_the_resources_of_a_task_for_an_executor_are_its_own(framework):
+def test_task_resources_exclude_the_executors_resources(framework):
     task = command_task()
     task.ClearField("command")
     task.executor.CopyFrom(executor_info())
     assert check(framework, task) == Resources.parse("cpus:1;mem:32")
 
 
-def test_no_resources(framework):
+def test_task_without_resources_is_rejected(framework):
     task = command_task()
     task.ClearField("resources")
     assert refused(framework, task) == "resources: '': a task must ask for some resources"
 
 
-def test_an_amount_of_nothing_says_nothing(framework):
+def test_zero_valued_resources_are_ignored(framework):
     task = command_task()
     before = check(framework, task)
     task.resources.add(name="gpus", type=pb.Value.SCALAR).scalar.value = 0
@@ -150,13 +150,13 @@ def test_an_amount_of_nothing_says_nothing(framework):
 
 
 @pytest.mark.parametrize("amount", [-1.0, math.nan, math.inf, 1e15])
-def test_an_amount_that_is_none(framework, amount):
+def test_negative_non_finite_or_huge_quantity_is_rejected(framework, amount):
     task = command_task()
     task.resources[0].scalar.value = amount
     assert refused(framework, task).startswith("resources.cpus: ")
 
 
-def test_a_role_that_is_not_the_offers(framework):
+def test_allocation_role_that_differs_from_the_offers_is_rejected(framework):
     task = command_task()
     check(framework, task, role="web")
     task.resources[1].allocation_info.role = "web"
@@ -175,7 +175,7 @@ def test_a_role_that_is_not_the_offers(framework):
         ("cpus", -math.inf, "at least what the task asks for"),
     ],
 )
-def test_a_limit_that_cannot_be(framework, name, limit, why):
+def test_invalid_resource_limit_is_rejected(framework, name, limit, why):
     task = command_task()
     task.limits[name].value = limit
     text = refused(framework, task)
@@ -186,20 +186,20 @@ def test_a_limit_that_cannot_be(framework, name, limit, why):
 # ---- Commands ----------------------------------------------------------
 
 
-def test_neither_command_nor_executor(framework):
+def test_task_with_neither_command_nor_executor_is_rejected(framework):
     task = command_task()
     task.ClearField("command")
     assert refused(framework, task).startswith("command: 'neither'")
 
 
-def test_both_command_and_executor(framework):
+def test_task_with_both_command_and_executor_is_rejected(framework):
     task = command_task()
     task.executor.CopyFrom(executor_info())
     assert refused(framework, task).startswith("command: 'both'")
 
 
 @pytest.mark.parametrize("shell", [None, True, False])
-def test_a_command_that_is_empty(framework, shell):
+def test_empty_command_is_rejected(framework, shell):
     task = command_task()
     task.command.value = ""
     if shell is not None:
@@ -207,7 +207,7 @@ def test_a_command_that_is_empty(framework, shell):
     assert refused(framework, task) == "command.value: '': must not be empty"
 
 
-def test_arguments_do_not_make_up_for_an_empty_shell_command(framework):
+def test_empty_shell_command_is_rejected_even_with_arguments(framework):
     task = command_task()
     task.command.value = ""
     task.command.arguments.append("true")
@@ -215,7 +215,7 @@ def test_arguments_do_not_make_up_for_an_empty_shell_command(framework):
 
 
 @pytest.mark.parametrize("where", ["value", "user", "arguments"])
-def test_a_nul_in_a_command(framework, where):
+def test_nul_character_in_a_command_is_rejected(framework, where):
     task = command_task()
     if where == "arguments":
         task.command.arguments.append("a\0b")
@@ -240,7 +240,7 @@ def test_a_nul_in_a_command(framework, where):
         (Variable(name="A"), "the value is missing"),
     ],
 )
-def test_a_variable_that_cannot_be_set(framework, variable, why):
+def test_invalid_environment_variable_is_rejected(framework, variable, why):
     task = command_task()
     task.command.environment.variables.append(variable)
     text = refused(framework, task)
@@ -273,7 +273,7 @@ Volume = pb.Volume
         ),
     ],
 )
-def test_a_volume_that_makes_no_sense(framework, volume, why):
+def test_malformed_container_volume_is_rejected(framework, volume, why):
     container = pb.ContainerInfo(volumes=[Volume(host_path="/fine"), volume])
     task = command_task()
     task.container.CopyFrom(container)
@@ -285,7 +285,7 @@ def test_a_volume_that_makes_no_sense(framework, volume, why):
     assert f"executor.container.{why}" in str(caught.value)
 
 
-def test_volumes_of_which_only_the_agent_can_tell_are_left_to_that(framework):
+def test_secret_and_sandbox_volumes_are_left_to_the_agent_to_validate(framework):
     task = command_task()
     path = Volume.Source.SandboxPath(path="/x")
     sources = [
@@ -296,13 +296,13 @@ def test_volumes_of_which_only_the_agent_can_tell_are_left_to_that(framework):
     check(framework, task)
 
 
-def test_a_grace_period_below_zero(framework):
+def test_negative_grace_period_is_rejected(framework):
     task = command_task()
     task.kill_policy.grace_period.nanoseconds = -1
     assert refused(framework, task) == "kill_policy.grace_period: -1: must not be negative"
 
 
-def test_a_completion_time_below_zero(framework):
+def test_negative_max_completion_time_is_rejected(framework):
     task = command_task()
     task.max_completion_time.nanoseconds = -1
     assert refused(framework, task) == "max_completion_time: -1: must not be negative"
@@ -316,17 +316,17 @@ def running(framework, info):
     return Executor("f", AGENT, "e1", "*", info, Resources.parse("cpus:0.1"))
 
 
-def test_a_new_executor_needs_its_resources(framework):
+def test_new_executor_is_charged_its_resources(framework):
     assert executor_resources(framework, executor_info(), None) == Resources.of(cpus=0.1)
 
 
-def test_a_new_executor_may_need_nothing_for_itself(framework):
+def test_new_executor_without_resources_is_valid(framework):
     info = executor_info()
     info.ClearField("resources")
     assert executor_resources(framework, info, None) == EMPTY
 
 
-def test_an_executor_that_runs_needs_nothing_more(framework):
+def test_running_executor_is_not_charged_again_and_its_info_must_match(framework):
     same = executor_info()
     same.type = pb.ExecutorInfo.CUSTOM
     known = running(framework, executor_info())
@@ -335,7 +335,7 @@ def test_an_executor_that_runs_needs_nothing_more(framework):
     assert executor_resources(framework, executor_info(), known) == EMPTY
 
 
-def test_an_executor_may_name_its_framework(framework):
+def test_executor_with_its_own_framework_id_is_valid(framework):
     info = executor_info()
     info.framework_id.value = "f"
     assert executor_resources(framework, info, None)
@@ -356,14 +356,14 @@ def test_an_executor_may_name_its_framework(framework):
         ),
     ],
 )
-def test_an_executor_that_cannot_be(framework, change, why):
+def test_invalid_executor_is_rejected(framework, change, why):
     info = executor_info()
     change(info)
     with pytest.raises(InvalidValue, match=why):
         executor_resources(framework, info, None)
 
 
-def test_wrong_executor_resources_name_their_place(framework):
+def test_invalid_executor_resources_error_names_the_field(framework):
     info = executor_info()
     info.resources[0].scalar.value = -1
     with pytest.raises(InvalidResources, match=r"executor.resources.cpus: -1.0"):
@@ -373,7 +373,7 @@ def test_wrong_executor_resources_name_their_place(framework):
 # ---- Checks -------------------------------------------------------------
 
 
-def test_a_good_health_check_and_check_are_taken(framework):
+def test_valid_health_check_and_check_are_accepted(framework):
     task = command_task()
     task.health_check.CopyFrom(pb.HealthCheck(command=pb.CommandInfo(value="true")))
     task.check.type = pb.CheckInfo.TCP
@@ -393,7 +393,7 @@ def test_a_good_health_check_and_check_are_taken(framework):
         ("check", pb.CheckInfo(), "check.type: 'UNKNOWN'"),
     ],
 )
-def test_a_wrong_one_is_named(framework, field, message, words):
+def test_invalid_health_check_or_check_error_names_the_field(framework, field, message, words):
     task = command_task()
     getattr(task, field).CopyFrom(message)
     assert refused(framework, task).startswith(words)

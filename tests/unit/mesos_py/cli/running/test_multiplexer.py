@@ -70,7 +70,7 @@ async def world(tmp_path, monkeypatch):
     await made.logs.close()
 
 
-async def test_many_logs_share_a_few_calls(world):
+async def test_many_logs_are_read_in_two_batched_calls(world):
     names = [f"t{number}" for number in range(600)]
     for name in names:
         world.write(name, name.encode())
@@ -97,7 +97,7 @@ async def test_lost_responses_neither_drop_nor_repeat_bytes(world, monkeypatch, 
     await asyncio.gather(*map(task, "abcde"))
 
 
-async def test_discarded_bytes_are_a_gap(world):
+async def test_bytes_discarded_by_rotation_are_reported_as_a_gap(world):
     world.cuts.cut = 4096
     world.write("t", b"rest")
     assert await world.parts("t") == [
@@ -106,13 +106,13 @@ async def test_discarded_bytes_are_a_gap(world):
     ]
 
 
-async def test_a_lossy_rotation_is_a_gap(world):
+async def test_lossy_rotation_is_reported_as_a_gap(world):
     world.cuts.lossy = True
     world.write("t", b"x")
     assert "rotation truncated" in (await world.parts("t"))[-1].reason
 
 
-async def test_truncation_by_the_task_is_a_gap(world):
+async def test_truncation_by_the_task_is_reported_as_a_gap(world):
     world.live.add("t")
     world.write("t", b"first")
     parts = world.follow("t")
@@ -122,13 +122,13 @@ async def test_truncation_by_the_task_is_a_gap(world):
     assert [part async for part in parts] == [Gap("the file was truncated after byte 5"), b"new"]
 
 
-async def test_a_missing_sandbox_is_a_gap_only_if_the_task_ran(world):
+async def test_missing_sandbox_is_reported_as_a_gap_only_if_the_task_ran(world):
     assert await world.parts("t", known=False) == []
     (gap,) = await world.parts("t")
     assert "sandbox was removed" in gap.reason
 
 
-async def test_only_ended_tasks_are_given_up(world, monkeypatch):
+async def test_read_errors_are_retried_for_live_tasks_and_raised_for_ended_ones(world, monkeypatch):
     monkeypatch.setattr(multiplexer, "ERROR_TIMEOUT_S", 0)
     world.errors = iter([Refused("no route")] * 4)
     with pytest.raises(Refused):
@@ -141,7 +141,7 @@ async def test_only_ended_tasks_are_given_up(world, monkeypatch):
     assert world.warnings == ["cannot read output, retrying: no route"]
 
 
-async def test_older_daemons_are_read_by_read_log(world):
+async def test_falls_back_to_read_log_if_read_output_is_unsupported(world):
     world.errors = iter([UnsupportedProtocol("unknown call")])
     assert await world.parts("t") == [b"by ReadLog"]
 

@@ -23,7 +23,7 @@ from mesos_py.errors import InvalidValue
         (lambda: secret_volume("key", ["hunter2"]), "must be bytes or a string"),
     ],
 )
-def test_errors(build, reason):
+def test_secret_errors_give_a_reason_without_revealing_the_value(build, reason):
     with pytest.raises(InvalidValue, match=reason) as caught:
         build()
     assert "hunter2" not in repr(caught.value)

@@ -1,4 +1,4 @@
-"""Signals that end a command are its own business, for as long as it says."""
+"""Scoped handling of the signals that terminate a command."""
 
 import asyncio
 import os
@@ -10,7 +10,7 @@ from mesos_py.cli.running.signals import ENDING, on_ending_signals
 
 
 @pytest.mark.parametrize("number", ENDING)
-async def test_a_signal_is_handled_in_the_block_and_as_before_after_it(number):
+async def test_signal_handler_applies_in_the_block_and_is_restored_after(number):
     reported = asyncio.get_running_loop().create_future()
     with on_ending_signals(reported.set_result):
         os.kill(os.getpid(), number)

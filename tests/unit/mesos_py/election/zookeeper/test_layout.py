@@ -23,7 +23,7 @@ from mesos_py.v1 import types_pb2 as pb
     [
         ("json.info_0000000000", 0),
         ("json.info_0000000012", 12),
-        # What the counter turns into after 2147483647.
+        # ZooKeeper's counter wraps to this after 2147483647.
         ("json.info_-2147483648", -2147483648),
         ("info_0000000001", None),
         ("log_replicas", None),
@@ -35,17 +35,17 @@ from mesos_py.v1 import types_pb2 as pb
         ("", None),
     ],
 )
-def test_the_number_of_a_candidate(name, number) -> None:
+def test_sequence_number_is_parsed_only_from_json_info_nodes(name, number) -> None:
     assert sequence_of(name) == number
     assert (why_skipped(name) is None) == (number is not None)
 
 
-def test_binary_candidates_of_long_ago_are_told_from_strangers() -> None:
+def test_skip_reason_distinguishes_legacy_binary_nodes_from_unrelated_ones() -> None:
     assert "binary" in str(why_skipped("info_0000000001"))
     assert "binary" not in str(why_skipped("log_replicas"))
 
 
-def test_the_smallest_number_leads_whatever_else_is_there() -> None:
+def test_candidate_with_the_lowest_sequence_number_leads() -> None:
     names = ["log_replicas", "json.info_0000000010", "info_0000000001", "json.info_0000000009"]
     assert leader_of(names) == "json.info_0000000009"
     assert leader_of(["log_replicas", "info_0000000001"]) is None
@@ -53,7 +53,9 @@ def test_the_smallest_number_leads_whatever_else_is_there() -> None:
 
 
 @given(st.lists(st.integers(0, 2**31 - 1), min_size=1, unique=True), st.randoms())
-def test_clients_that_compare_names_find_the_same_one(numbers: list[int], random) -> None:
+def test_leader_is_also_the_lexicographically_smallest_node_name(
+    numbers: list[int], random
+) -> None:
     names = [f"json.info_{number:010d}" for number in numbers]
     random.shuffle(names)
     assert leader_of(names) == min(names)
@@ -70,17 +72,17 @@ def info(ip: str = "10.0.0.1", version: str = "0.1.0") -> pb.MasterInfo:
     )
 
 
-def test_content_is_read_back() -> None:
+def test_master_address_round_trips_through_the_node_content() -> None:
     assert decode(encode(info())) == Address("10.0.0.1", 5050)
     assert decode(encode(info("fe80::1"))) == Address("fe80::1", 5050)
     assert json.loads(encode(info("fe80::1")))["pid"] == "master@[fe80::1]:5050"
 
 
-def test_clients_of_http_and_our_own_peers_find_different_ports() -> None:
+def test_node_advertises_separate_http_and_grpc_ports() -> None:
     info_message = info()
     info_message.grpc_port = 5060
     content = json.loads(encode(info_message))
-    # What clients of Mesos read.
+    # The fields that Mesos clients read.
     assert (content["address"]["port"], content["port"]) == (5050, 5050)
     assert content["pid"] == "master@10.0.0.1:5050"
     found = decode(encode(info_message))
@@ -88,7 +90,7 @@ def test_clients_of_http_and_our_own_peers_find_different_ports() -> None:
     assert found.http == Address("one", 5050)
 
 
-def test_a_candidate_that_names_one_port_has_both_there() -> None:
+def test_node_without_a_valid_grpc_port_uses_its_one_port_for_both() -> None:
     content = {"address": {"hostname": "", "ip": "10.0.0.1", "port": 5050}}
     for grpc_port in ({}, {"grpc_port": "x"}, {"grpc_port": True}):
         found = decode(json.dumps({**content, **grpc_port}).encode())
@@ -100,17 +102,17 @@ def test_a_candidate_that_names_one_port_has_both_there() -> None:
     ("version", "shown"),
     [("1.2.3", "1.2.3"), ("0.2.0.dev1", "0.2.0"), ("1.0rc1", "1.0"), ("", "0"), ("x", "0")],
 )
-def test_the_version_is_numbers_only(version, shown) -> None:
+def test_advertised_version_contains_only_numeric_components(version, shown) -> None:
     assert json.loads(encode(info(version=version)))["version"] == shown
 
 
 @pytest.mark.parametrize("ip", ["0.0.0.0", "::"])
-def test_an_address_that_nobody_can_connect_to_is_refused(ip) -> None:
+def test_wildcard_address_cannot_be_advertised(ip) -> None:
     with pytest.raises(InvalidValue, match="connect to"):
         encode(info(ip))
 
 
-def test_a_master_of_another_kind_is_read_by_its_host_name() -> None:
+def test_node_without_an_address_ip_is_decoded_by_hostname() -> None:
     content = {"address": {"hostname": "one", "port": 5050}, "more": [1], "ip": 16777343}
     assert decode(json.dumps(content).encode()) == Address("one", 5050)
 
@@ -135,13 +137,13 @@ def test_a_master_of_another_kind_is_read_by_its_host_name() -> None:
         b'{"address": {"ip": "10.0.0.1", "port": 1}, "grpc_port": 70000}',
     ],
 )
-def test_what_is_no_master_is_refused(data) -> None:
+def test_malformed_master_info_is_rejected(data) -> None:
     with pytest.raises(InvalidValue, match="MasterInfo"):
         decode(data)
 
 
 @given(st.binary(max_size=60))
-def test_any_content_is_read_or_refused(data: bytes) -> None:
+def test_decode_accepts_any_bytes_or_raises_invalid_value(data: bytes) -> None:
     try:
         decode(data)
     except InvalidValue:

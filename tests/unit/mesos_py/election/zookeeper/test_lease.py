@@ -10,25 +10,26 @@ from hypothesis import strategies as st
 from mesos_py.election.zookeeper.lease import Lease
 
 
-def test_before_anything_is_known_nothing_is_certain() -> None:
+def test_lease_is_invalid_before_the_first_connection() -> None:
     lease = Lease(10.0)
     assert lease.certain_until_s == lease.lost_at_s == -math.inf
 
 
-def test_a_connection_vouches_for_itself() -> None:
+def test_connection_grants_a_lease_for_90_percent_of_the_timeout() -> None:
     lease = Lease(10.0)
     lease.connected(100.0)
     assert lease.certain_until_s == pytest.approx(109.0)
     assert lease.lost_at_s == 110.0
 
 
-def test_a_probe_vouches_for_one_that_has_been_passed_on_by_then() -> None:
+def test_reply_extends_the_lease_only_from_an_already_forwarded_probe() -> None:
     lease = Lease(10.0)
     lease.connected(100.0)
     lease.answered(101.0)
     lease.answered(102.0)
     lease.answered(103.4)
-    # 101.0 may not have been passed on yet when 103.4 was sent, within half a tick of it.
+    # The probe at 101.0 may not have been forwarded yet at 103.4, which is within half a tick of
+    # it.
     assert lease.certain_until_s == pytest.approx(109.0)
     lease.answered(103.5)
     assert lease.certain_until_s == pytest.approx(110.0)
@@ -37,7 +38,7 @@ def test_a_probe_vouches_for_one_that_has_been_passed_on_by_then() -> None:
     assert lease.lost_at_s == 120.0
 
 
-def test_certainty_holds_between_probes_in_time() -> None:
+def test_lease_stays_valid_between_timely_probes() -> None:
     lease = Lease(10.0)
     lease.connected(0.0)
     now_s = 0.0
@@ -47,7 +48,7 @@ def test_certainty_holds_between_probes_in_time() -> None:
         lease.answered(now_s)
 
 
-def test_nothing_takes_certainty_back() -> None:
+def test_older_connection_time_does_not_shorten_the_lease() -> None:
     lease = Lease(10.0)
     lease.connected(100.0)
     lease.connected(90.0)
@@ -56,28 +57,28 @@ def test_nothing_takes_certainty_back() -> None:
 
 
 @pytest.mark.parametrize("timeout_s", [0.0, -1.0, math.inf, math.nan])
-def test_a_time_out_is_needed(timeout_s) -> None:
+def test_lease_rejects_a_non_positive_or_non_finite_timeout(timeout_s) -> None:
     with pytest.raises(ValueError, match="timeout"):
         Lease(timeout_s)
 
 
 @dataclass
 class Ensemble:
-    """A server that leads and one that follows, which the client speaks to.
+    """A ZooKeeper leader and a follower, to which the client is connected.
 
-    The worst that there is: what the client sends prolongs its session only when the
-    following server answers the next ping, half a tick later at most.
+    Models the worst case: a client request extends its session only when the follower answers the
+    next ping, at most half a tick later.
     """
 
     half_tick_s: float
     received: list[float] = field(default_factory=list)
-    # When the leading server last took the session for prolonged.
+    # When the leader last extended the session.
     prolonged_s: float = 0.0
 
     def pings_until(self, now_s: float) -> None:
         passed_on = [s for s in self.received if s <= now_s - self.half_tick_s]
         self.received = [s for s in self.received if s > now_s - self.half_tick_s]
-        # No later than it was heard: that is all that may be counted on.
+        # The session is guaranteed to be extended only from the time the request was received.
         self.prolonged_s = max([self.prolonged_s, *passed_on])
 
 
@@ -85,10 +86,10 @@ class Ensemble:
     st.sampled_from([0.0, 0.1, 0.25]),
     st.lists(st.tuples(st.floats(0.001, 0.3), st.sampled_from([True, True, False])), max_size=60),
 )
-def test_no_certainty_outlasts_the_session(
+def test_lease_never_outlasts_the_zookeeper_session(
     half_tick: float, probes: list[tuple[float, bool]]
 ) -> None:
-    """After any probes, answered or not, the servers are cut off from one another."""
+    """Assume that the servers are partitioned after any sequence of probes, answered or not."""
     timeout_s = 10.0
     ensemble = Ensemble(half_tick * timeout_s)
     lease = Lease(timeout_s)

@@ -39,7 +39,7 @@ def test_invalid_options_are_rejected(text, reason):
     assert reason in caught.value.reason
 
 
-def test_the_url_overrides_the_caller_who_overrides_the_environment(tmp_path, monkeypatch):
+def test_identity_precedence_is_url_then_caller_then_environment(tmp_path, monkeypatch):
     authority = Authority.create(tmp_path / "security", ["m"])
     in_url, given, ambient = (authority.issue_certificate(name) for name in "abc")
     monkeypatch.setenv("MESOS_PY_IDENTITY", str(ambient))
@@ -75,7 +75,7 @@ def test_a_tls_url_never_falls_back_to_plaintext(tmp_path):
         ("zk://10.0.0.1/m", ["not encrypted", "no user:password"]),
     ],
 )
-def test_warnings(text, expected):
+def test_remote_url_without_tls_or_credentials_produces_warnings(text, expected):
     for part, warning in zip(expected, exposure_warnings(parse_url(text)), strict=True):
         assert part in warning
         assert "hunter2" not in warning

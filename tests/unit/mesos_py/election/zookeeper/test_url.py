@@ -22,7 +22,7 @@ from mesos_py.errors import InvalidValue
         ("zk://me:p@s:s/w@h/m", "h:2181", "/m", "me:p@s:s/w"),
     ],
 )
-def test_what_is_read(text, servers, path, credentials) -> None:
+def test_url_is_parsed_into_servers_path_and_credentials(text, servers, path, credentials) -> None:
     url = parse_url(text)
     assert (url.servers, url.path, url.credentials) == (servers, path, credentials)
 
@@ -50,7 +50,7 @@ def test_what_is_read(text, servers, path, credentials) -> None:
         ("zk://me:hunter2@h", "must end with a path"),
     ],
 )
-def test_what_is_refused(text, reason) -> None:
+def test_invalid_url_is_rejected_without_revealing_the_password(text, reason) -> None:
     with pytest.raises(InvalidValue) as caught:
         parse_url(text, "--zk")
     assert caught.value.field == "--zk"
@@ -59,14 +59,14 @@ def test_what_is_refused(text, reason) -> None:
     assert caught.value.__cause__ is None
 
 
-def test_neither_text_nor_repr_show_the_credentials() -> None:
+def test_str_and_repr_hide_the_credentials() -> None:
     url = parse_url("zk://me:hunter2@h1,h2/mesos")
     assert str(url) == "zk://***@h1:2181,h2:2181/mesos"
     assert "hunter2" not in repr(url)
     assert str(parse_url("zk://h/mesos")) == "zk://h:2181/mesos"
 
 
-def test_the_text_is_read_back_and_values_are_equal() -> None:
+def test_url_round_trips_through_str_and_pickle() -> None:
     url = parse_url("zk://h1,h2:3/a/b")
     assert parse_url(str(url)) == url
     assert pickle.loads(pickle.dumps(url)) == url
@@ -74,7 +74,7 @@ def test_the_text_is_read_back_and_values_are_equal() -> None:
 
 
 @given(st.text(alphabet="zk:/@,.[] abc123\n", max_size=40))
-def test_any_text_is_read_or_refused(text: str) -> None:
+def test_any_string_parses_to_a_valid_url_or_raises_invalid_value(text: str) -> None:
     try:
         url = parse_url(f"zk://{text}")
     except InvalidValue:
@@ -85,12 +85,12 @@ def test_any_text_is_read_or_refused(text: str) -> None:
 
 
 @given(st.text(alphabet="@/:,xy\n", min_size=1))
-def test_whatever_a_password_holds_stays_hidden(password: str) -> None:
+def test_password_with_special_characters_is_hidden(password: str) -> None:
     hidden = hide_credentials(f"zk://me:secret{password}@h/m")
     assert "secret" not in hidden
     assert hidden.endswith("@h/m")
 
 
-def test_the_scheme_alone_tells() -> None:
+def test_is_zookeeper_checks_only_the_scheme() -> None:
     assert is_zookeeper(" zk://")
     assert not is_zookeeper("zk:2181")

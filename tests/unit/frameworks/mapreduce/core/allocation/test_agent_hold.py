@@ -1,4 +1,4 @@
-"""An agent is kept, for a while, for a job whose tasks are too large for what becomes free."""
+"""Temporary holds on an agent for a job whose tasks are larger than the freed resources."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SMALL, LARGE, OTHER = 1, 2, 3
 
 
 class Beside:
-    """Many small maps, each of a second and a quarter of an agent, and a job of one large map."""
+    """A job of many one-second maps, each a quarter of an agent, and a job of one large map."""
 
     def __init__(self, agents: int = 2, large_mb: int = 1000, **changes: object) -> None:
         self.shell = Shell(options(**changes))
@@ -28,7 +28,7 @@ class Beside:
         self.shell.submit(spec(number, 0, **needs(mem_mb), **conf), splits(1))
 
     def go_on(self, seconds: int, until: Callable[[], object] = lambda: False) -> int | None:
-        """Each second the oldest of all that runs ends.  After how many seconds `until` was so."""
+        """Finish the oldest small map each second, and return the seconds until `until` holds."""
         shell = self.shell
         for second in range(1, seconds + 1):
             small = [name for name in shell.running() if f"_{SMALL:04}_" in name]
@@ -52,25 +52,25 @@ def needs(mem_mb: int) -> dict[str, str]:
     return {"mapreduce__map__memory__mb": str(mem_mb), "mapreduce__map__cpu__vcores": "0.1"}
 
 
-def test_a_large_task_beside_many_small_ones_gets_its_room_after_a_while():
+def test_large_task_starts_among_small_ones_after_the_hold_delay():
     made = Beside(hold_after_s=30.0)
     after_s = made.go_on(200, made.runs)
-    # Patience, and then four small ones at the most of each agent in turn.
+    # The hold delay, then at most four small maps on each agent in turn.
     assert after_s is not None
     assert 30 < after_s <= 40
-    # Nothing is kept any more: what it has left of the agent, and what follows it, is for all.
+    # The hold is over: the rest of the agent, and whatever is freed later, is open to all jobs.
     made.shell.finish(*[name for name in made.shell.running() if "_0002_" in name])
     made.shell.commit()
     made.shell.offer()
     assert made.idle_mb() == 48
 
 
-def test_without_patience_it_would_wait_as_long_as_there_are_small_ones():
+def test_without_holds_a_large_task_starves_behind_small_ones():
     made = Beside(hold_after_s=1e9)
     assert made.go_on(200, made.runs) is None
 
 
-def test_only_one_agent_is_kept_at_a_time():
+def test_only_one_agent_is_held_at_a_time():
     made = Beside(agents=4)
     made.large(OTHER, 1000)
     idle = []
@@ -80,7 +80,7 @@ def test_only_one_agent_is_kept_at_a_time():
         return made.runs()
 
     made.go_on(200, look)
-    # Of the others that is what there is beside four small ones and a worker.
+    # On each other agent, only the remainder beside four small maps and a worker is idle.
     assert max(idle[:-1]) < 1024 + 3 * 24
     assert not made.runs(OTHER)
     made.shell.finish(*[name for name in made.shell.running() if "_0002_" in name])
@@ -88,14 +88,14 @@ def test_only_one_agent_is_kept_at_a_time():
     assert made.go_on(100, lambda: made.runs(OTHER)) is not None
 
 
-def test_no_agent_is_kept_where_there_would_not_be_room_either():
+def test_no_agent_is_held_for_a_task_that_fits_no_agent():
     made = Beside(large_mb=2000)
     idle = []
     made.go_on(200, lambda: idle.append(made.idle_mb()))
     assert max(idle) == 48
 
 
-def test_it_is_given_up_after_a_time_and_tried_again_later():
+def test_hold_is_released_after_its_time_limit():
     made = Beside(agents=1, hold_after_s=30.0, hold_s=20.0)
     shell = made.shell
     oldest = shell.running()[0]
@@ -108,12 +108,12 @@ def test_it_is_given_up_after_a_time_and_tried_again_later():
         shell.offer()
         idle.append(made.idle_mb() > 500)
         assert not made.runs()
-    # One of the small ones does not end: the agent was kept from 31 to 51, and again from 82.
+    # One small map never ends. The agent is held from 31 s to 51 s, and again from 82 s.
     assert idle.index(True) in range(31, 36)
     assert not any(idle[51:80])
 
 
-def test_no_agent_is_kept_for_a_job_that_has_room_and_waits_for_its_input():
+def test_no_agent_is_held_for_a_job_that_only_waits_for_locality():
     made = Beside(large_mb=2000)
     choosy = spec(OTHER, 0, mesos__locality__wait__host="3600", **needs(250))
     made.shell.submit(choosy, splits(1, [("elsewhere",)]))
@@ -122,7 +122,7 @@ def test_no_agent_is_kept_for_a_job_that_has_room_and_waits_for_its_input():
     assert max(idle) == 48
 
 
-def test_a_job_that_is_killed_keeps_nothing():
+def test_killing_a_job_releases_its_held_agent():
     made = Beside(agents=1)
     made.go_on(33)
     assert made.idle_mb() > 500
@@ -132,7 +132,7 @@ def test_a_job_that_is_killed_keeps_nothing():
     assert made.idle_mb() == 24
 
 
-def test_an_agent_that_is_lost_is_kept_no_more_and_another_one_is():
+def test_hold_moves_to_another_agent_when_the_held_one_is_lost():
     made = Beside()
     made.go_on(32)
     why = made.shell.core.view(job_id(LARGE)).waiting_for
@@ -142,19 +142,19 @@ def test_an_agent_that_is_lost_is_kept_no_more_and_another_one_is():
     assert made.go_on(20, made.runs) is not None
 
 
-def test_by_priority_no_agent_is_kept_for_a_job_that_comes_later():
+def test_priority_order_holds_no_agent_for_a_later_job_of_equal_priority():
     made = Beside(order="priority")
     made.large(OTHER, 1000, mapreduce__job__priority="high")
     after_s = made.go_on(200, lambda: made.runs(OTHER))
     assert after_s is not None
     assert after_s <= 45
-    # The other large one has the same priority as the small ones, and came after them.
+    # The other large job has the small job's priority and was submitted after it.
     made.shell.finish(*[name for name in made.shell.running() if "_0003_" in name])
     made.shell.commit()
     assert made.go_on(200, made.runs) is None
 
 
-def test_where_all_that_runs_ends_at_once_the_older_job_does_not_always_come_first():
+def test_large_task_is_not_starved_when_all_small_tasks_end_together():
     made = Beside(agents=1)
     shell = made.shell
     for _ in range(40):

@@ -1,7 +1,7 @@
-"""Delay scheduling in virtual time: what share of maps finds its input on its host.
+"""Delay scheduling in virtual time: the share of maps that run on a host with their input.
 
-40 hosts of 2 slots, blocks on 3 hosts each, many small jobs at once: those to which a strict
-order of turns does most harm (Zaharia et al., EuroSys 2010).
+The cluster has 40 hosts of 2 slots, with each block on 3 hosts. Many small jobs run at once, the
+case that strict fair ordering harms most (Zaharia et al., EuroSys 2010).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ TASK_S = 4.0
 
 
 def locality(wait_s: float) -> tuple[float, float, float]:
-    """(share on the host, share on host or rack, seconds until all jobs are done)."""
+    """Return the host-local share, the host- or rack-local share, and the makespan in seconds."""
     rng = random.Random(7)
     shell = Shell(options())
     names = [f"h{n}" for n in range(HOSTS)]
@@ -43,7 +43,7 @@ def locality(wait_s: float) -> tuple[float, float, float]:
 
 
 def _run(shell: Shell, rng: random.Random) -> None:
-    """Attempts end after their time; what is free is offered again every tenth of a second."""
+    """Finish attempts after their duration, and offer free resources every 0.1 s."""
     ends: list[tuple[float, str]] = []
     known = 0
     while known < JOBS * MAPS or ends:
@@ -61,7 +61,7 @@ def _run(shell: Shell, rng: random.Random) -> None:
 
 @pytest.mark.long
 @pytest.mark.extended
-def test_waiting_a_little_brings_nearly_all_maps_to_their_input():
+def test_short_locality_wait_makes_nearly_all_maps_data_local():
     without, near_without, took_without_s = locality(0.0)
     second, near_second, took_second_s = locality(1.0)
     five, near_five, _took_s = locality(5.0)
@@ -69,12 +69,12 @@ def test_waiting_a_little_brings_nearly_all_maps_to_their_input():
     assert second > 0.9
     assert five > 0.95
     assert near_without < near_second <= near_five
-    # And it costs no time to speak of.
+    # The wait adds negligible run time.
     assert took_second_s < 1.05 * took_without_s
 
 
 @pytest.mark.parametrize("name", ["h0.example", "h0"])
-def test_places_are_names_of_hosts_or_of_agents(name):
+def test_split_location_matches_a_hostname_or_an_agent_id(name):
     shell = Shell(options())
     shell.agent("h0")
     shell.submit(spec(reduces=0), splits(2, [("elsewhere",), (name,)]))
@@ -83,7 +83,7 @@ def test_places_are_names_of_hosts_or_of_agents(name):
     assert shell.core.tasks("job_1_0001")[1].attempts[0].locality == "host"
 
 
-def test_a_job_waits_for_the_host_then_for_the_rack():
+def test_job_waits_for_a_local_host_then_the_rack_then_runs_anywhere():
     shell = Shell(options())
     shell.agent("far", rack="r2", cpus=1.1)
     shell.agent("near", rack="r1", cpus=1.1)
@@ -91,14 +91,14 @@ def test_a_job_waits_for_the_host_then_for_the_rack():
     made = spec(reduces=0, mesos__locality__wait__host="1", mesos__locality__wait__rack="2")
     shell.submit(made, splits(4, [("here",)] * 4))
     shell.offer()
-    # One is launched where its input is; the others wait for that host.
+    # One map starts on the host with its input; the others wait for that host.
     assert set(shell.agent_of.values()) == {"here"}
     assert "a host that has the input" in shell.core.view("job_1_0001").waiting_for
     assert shell.agents["far"].refused_until_s == pytest.approx(shell.now_s + 1)
     shell.sleep(1)
     shell.offer()
     assert shell.agent_of["attempt_1_0001_m_000001_0"] == "near"
-    # From now on only two seconds for a rack.
+    # From now on, only the two-second rack wait applies.
     shell.offer_all()
     shell.sleep(1.9)
     shell.offer_all()
@@ -110,7 +110,7 @@ def test_a_job_waits_for_the_host_then_for_the_rack():
     assert (view.on_host, view.on_rack, view.elsewhere) == (1, 1, 1)
 
 
-def test_input_that_lies_nowhere_is_not_waited_for():
+def test_splits_without_locations_launch_without_a_locality_wait():
     shell = Shell(options())
     shell.agent("h0")
     shell.submit(spec(reduces=0), splits(2))

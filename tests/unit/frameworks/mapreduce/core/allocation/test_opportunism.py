@@ -25,17 +25,17 @@ def remaining(policy, requested=2, maps=100, reduces=0, map_s=1.0):
 @pytest.mark.parametrize(
     ("taken", "expected"), [(0, [50, 8, 30]), (30, [20, 8, 2]), (50, [2, 2, 2])]
 )
-def test_each_policy_on_fifty_cpus(taken, expected):
+def test_each_policy_plans_expected_slots_on_a_fifty_cpu_cluster(taken, expected):
     assert [plan_slots([remaining(policy)], cpus(50, taken))[0] for policy in POLICIES] == expected
 
 
-def test_idle_slots_go_where_they_save_most_time():
+def test_idle_slots_go_to_the_jobs_that_save_the_most_time():
     # The optimum is proportional to the square root of the work.
     jobs = [remaining(POLICIES[0], 1, map_s=9), remaining(POLICIES[0], 1)]
     assert plan_slots(jobs, cpus(20)) == [15, 5]
 
 
-def test_speed_ups_are_ordered_and_bounded():
+def test_policy_speedups_are_ordered_and_bounded():
     rng = random.Random(1)
     for _ in range(300):
         shape = rng.randint(1, 9), rng.randint(0, 60), rng.randint(1, 9)
@@ -50,7 +50,7 @@ def test_speed_ups_are_ordered_and_bounded():
         assert most == 1 or jobs[0].runnable > shape[0]
 
 
-def test_core_follows_the_capacity_without_killing():
+def test_slot_count_follows_free_capacity_without_killing_attempts():
     shell = Shell()
     shell.agent("a", cpus=8.1, mem=9000)
     shell.submit(
@@ -88,7 +88,7 @@ def test_capacity_excludes_own_tasks_and_unusable_agents():
         {"mesos.opportunistic.utilization": "0.5"},
     ],
 )
-def test_setting_without_effect_is_an_error(conf):
+def test_invalid_or_ineffective_opportunistic_setting_is_rejected(conf):
     with pytest.raises(InvalidValue) as raised:
         parse_job_options(conf, 1)
     assert [raised.value.field] == list(conf)

@@ -1,4 +1,4 @@
-"""Map outputs: what reduces are told, and what happens when they are lost."""
+"""Map outputs: notifications to reduces, and recovery from lost outputs."""
 
 from frameworks.mapreduce.core.state.effects import Failed, Lost
 from frameworks.mapreduce.model.messages import FetchFailed, GetMapOutputs, MapOutputs
@@ -11,7 +11,7 @@ def attempt(kind: str, task: int, number: int = 0) -> str:
 
 
 def copying(agents: int = 3, maps: int = 3, reduces: int = 2, **conf: str) -> Shell:
-    """All maps are done, one per agent in turn, and all reduces run."""
+    """Return a shell with all maps done, spread over the agents, and all reduces running."""
     shell = Shell(options())
     for n in range(agents):
         shell.agent(f"a{n}", cpus=4.1)
@@ -41,7 +41,7 @@ def waiting_maps(shell: Shell) -> list[int]:
     return [task.number for task in shell.core.tasks(job_id(), "map", "waiting")]
 
 
-def test_reduces_are_told_of_their_part_of_each_output():
+def test_reduce_receives_its_segment_of_each_map_output():
     shell = copying()
     [maps] = ask(shell, attempt("r", 1), since=1)
     assert (maps.attempt, maps.since) == (attempt("r", 1), 1)
@@ -53,7 +53,7 @@ def test_reduces_are_told_of_their_part_of_each_output():
     assert ask(shell, attempt("r", 1), since=3) == []
 
 
-def test_a_reduce_that_waits_for_the_last_map_is_told_when_it_is_done():
+def test_waiting_reduce_is_notified_when_the_last_map_finishes():
     shell = Shell(options())
     shell.agent("a0", cpus=4.1)
     shell.submit(spec(mapreduce__job__reduce__slowstart__completedmaps="0"), splits(2))
@@ -69,14 +69,14 @@ def test_a_reduce_that_waits_for_the_last_map_is_told_when_it_is_done():
     assert (order.agent_id, order.worker_id) == ("a0", "worker-1")
 
 
-def test_who_asks_and_is_not_known_is_killed():
+def test_unknown_attempt_that_requests_map_outputs_is_killed():
     shell = copying()
     shell.core.on_message("a0", GetMapOutputs(attempt("r", 0, 7), 0), shell.now_s)
     orders = shell.core.take_effects()
     assert [getattr(order, "attempt", None) for order in orders] == [attempt("r", 0, 7)]
 
 
-def test_outputs_of_a_lost_agent_and_no_others_are_made_again():
+def test_only_the_maps_of_a_lost_agent_are_rerun():
     shell = copying()
     maps = [name for name in shell.launched if "_m_" in name]
     gone = shell.agent_of[maps[1]]
@@ -93,7 +93,7 @@ def test_outputs_of_a_lost_agent_and_no_others_are_made_again():
     assert (view.state, view.maps.lost_outputs, view.counters["g"]["maps"]) == ("succeeded", 1, 3)
 
 
-def test_outputs_lost_after_all_reduces_are_done_are_not_made_again():
+def test_maps_are_not_rerun_for_outputs_lost_after_all_reduces_finished():
     shell = copying(reduces=1)
     shell.finish(*shell.running())
     for agent_id in list(shell.agents):
@@ -102,7 +102,7 @@ def test_outputs_lost_after_all_reduces_are_done_are_not_made_again():
     shell.offer_all()
     assert not shell.asks
     assert shell.running() == []
-    # But if the part turns out not to be there, they are.
+    # They are rerun if the reduce's part turns out to be missing.
     shell.commits.clear()
     shell.core.commit_failed(job_id(), "reduce", 0, "no such file", shell.now_s)
     shell.drain()
@@ -111,7 +111,7 @@ def test_outputs_lost_after_all_reduces_are_done_are_not_made_again():
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_outputs_that_no_reduce_needs_any_more_are_not_made_though_they_were_to_be():
+def test_pending_map_reruns_are_dropped_when_the_last_reduce_finishes():
     shell = copying(reduces=1)
     [reduce] = shell.running()
     for agent_id in list(shell.agents):
@@ -124,7 +124,7 @@ def test_outputs_that_no_reduce_needs_any_more_are_not_made_though_they_were_to_
     assert not shell.asks
 
 
-def test_maps_that_no_reduce_needs_any_more_are_stopped():
+def test_running_map_reruns_are_killed_when_the_last_reduce_finishes():
     shell = copying(reduces=1)
     maps = [name for name in shell.launched if "_m_" in name]
     [reduce] = shell.running()
@@ -136,26 +136,26 @@ def test_maps_that_no_reduce_needs_any_more_are_stopped():
     assert shell.killed == [again]
 
 
-def test_two_agents_that_cannot_fetch_an_output_are_believed():
+def test_fetch_failures_from_two_agents_rerun_the_map():
     shell = copying()
     lost = attempt("m", 0)
     report(shell, attempt("r", 0), lost)
     assert waiting_maps(shell) == []
     report(shell, attempt("r", 1), lost)
     assert waiting_maps(shell) == [0]
-    # Both go on: what replaces it comes as another entry.
+    # Both reduces keep running. The replacement output arrives as a new entry.
     assert len(shell.running()) == 2
     report(shell, attempt("r", 1), lost)
     assert shell.core.view(job_id()).maps.lost_outputs == 1
 
 
-def test_the_only_reduce_is_believed_at_once():
+def test_fetch_failure_of_the_only_reduce_reruns_the_map_at_once():
     shell = copying(reduces=1)
     report(shell, attempt("r", 0), attempt("m", 2), attempt("m", 99), "nonsense")
     assert waiting_maps(shell) == [2]
 
 
-def test_a_reduce_that_is_alone_with_its_complaints_is_done_elsewhere():
+def test_reduce_that_alone_keeps_failing_to_fetch_moves_to_another_agent():
     shell = copying()
     reduce = attempt("r", 0)
     for _ in range(2):
@@ -168,12 +168,12 @@ def test_a_reduce_that_is_alone_with_its_complaints_is_done_elsewhere():
     shell.offer_all()
     again = attempt("r", 0, 1)
     assert shell.agent_of[again] != shell.agent_of[reduce]
-    # That is no failure that counts: it was the network, as likely as not.
+    # This failure does not count, because the network is an equally likely cause.
     [task] = [task for task in shell.core.tasks(job_id(), "reduce") if task.number == 0]
     assert (task.failures, task.attempts[0].state) == (0, "failed")
 
 
-def test_the_only_reduce_is_not_believed_twice_about_the_same_map():
+def test_second_fetch_failure_for_the_same_map_moves_the_only_reduce():
     shell = copying(agents=2, reduces=1)
     reduce = attempt("r", 0)
     report(shell, reduce, attempt("m", 0))
@@ -184,13 +184,13 @@ def test_the_only_reduce_is_not_believed_twice_about_the_same_map():
     assert waiting_maps(shell) == []
     shell.end_killed()
     shell.offer_all()
-    # Another one, elsewhere, is believed.
+    # A new attempt on another agent is trusted again.
     assert shell.agent_of[attempt("r", 0, 1)] != shell.agent_of[reduce]
     report(shell, attempt("r", 0, 1), attempt("m", 0, 1))
     assert waiting_maps(shell) == [0]
 
 
-def test_an_output_that_is_never_to_be_had_fails_the_job_in_the_end():
+def test_permanently_unfetchable_map_output_fails_the_job():
     shell = copying(agents=2, reduces=1, mapreduce__map__maxattempts="2")
     for _ in range(40):
         shell.offer_all()
@@ -210,7 +210,7 @@ def test_an_output_that_is_never_to_be_had_fails_the_job_in_the_end():
     assert "too many fetch failures for the output of task_1_0001_m_000000" in view.failure.message
 
 
-def test_a_reduce_that_fails_for_lack_of_an_output_says_so():
+def test_reduce_failing_on_a_lost_output_causes_that_map_to_rerun():
     shell = copying(reduces=1)
     failure = Failure(blame="fetch", message="timed out", lost=(attempt("m", 1),))
     shell.end(attempt("r", 0), Failed(failure))
@@ -219,7 +219,7 @@ def test_a_reduce_that_fails_for_lack_of_an_output_says_so():
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_map_outputs_outlive_their_worker():
+def test_map_outputs_survive_the_loss_of_their_worker():
     shell = copying()
     agent_id = shell.agent_of[attempt("m", 0)]
     [worker_id] = shell.agents[agent_id].workers
@@ -233,7 +233,7 @@ def test_map_outputs_outlive_their_worker():
     assert (view.state, view.maps.lost_outputs) == ("succeeded", 0)
 
 
-def test_a_reduce_is_told_of_nothing_where_a_map_may_fail():
+def test_tolerated_map_failure_gives_reduces_an_empty_output():
     shell = Shell(options())
     shell.agent("a0", cpus=4.1)
     made = spec(mapreduce__map__failures__maxpercent="50", mapreduce__map__maxattempts="1")
@@ -252,7 +252,7 @@ def test_a_reduce_is_told_of_nothing_where_a_map_may_fail():
 # ---- Room ----------------------------------------------------------------------------------
 
 
-def test_a_reduce_gives_way_to_maps_that_it_waits_for_and_is_not_blamed():
+def test_reduce_is_preempted_for_a_waiting_map_without_counting_a_failure():
     shell = Shell(options())
     shell.agent("a0", cpus=1.1)
     shell.agent("a1", cpus=1.1)
@@ -278,7 +278,7 @@ def test_a_reduce_gives_way_to_maps_that_it_waits_for_and_is_not_blamed():
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_no_reduce_gives_way_while_a_map_runs():
+def test_no_reduce_is_preempted_while_a_map_is_running():
     shell = copying(agents=1, maps=3, reduces=3)
     report(shell, attempt("r", 0), attempt("m", 0), attempt("m", 1))
     shell.offer_all()
@@ -289,7 +289,7 @@ def test_no_reduce_gives_way_while_a_map_runs():
     assert shell.killed == []
 
 
-def test_as_many_reduces_give_way_as_a_large_map_needs():
+def test_enough_reduces_are_preempted_to_fit_a_large_map():
     shell = Shell(options())
     shell.agent("a0", cpus=4.1, mem=4 * 512 + 64)
     memory = {"mapreduce__map__memory__mb": "1024", "mapreduce__reduce__memory__mb": "512"}
@@ -304,7 +304,7 @@ def test_as_many_reduces_give_way_as_a_large_map_needs():
     assert len(shell.killed) == 2
 
 
-def test_no_reduce_starts_early_while_a_map_waits_for_a_better_place():
+def test_no_reduce_starts_early_while_a_map_waits_for_locality():
     shell = Shell(options())
     shell.agent("a0", cpus=4.1)
     early = {"mapreduce__job__reduce__slowstart__completedmaps": "0"}
@@ -314,11 +314,11 @@ def test_no_reduce_starts_early_while_a_map_waits_for_a_better_place():
     shell.sleep(1)
     shell.offer()
     assert attempt("m", 1) in shell.running()
-    # Now that all maps run there is room for reduces.
+    # Now that all maps are running, reduces may start.
     assert attempt("r", 0) in shell.running()
 
 
-def test_two_jobs_with_early_reduces_do_not_hold_each_other_up():
+def test_two_jobs_with_early_reduces_do_not_deadlock():
     shell = Shell(options())
     shell.agent("a0", cpus=2.1)
     early = {"mapreduce__job__reduce__slowstart__completedmaps": "0"}
@@ -328,7 +328,7 @@ def test_two_jobs_with_early_reduces_do_not_hold_each_other_up():
     assert [view.state for view in shell.core.views()] == ["succeeded", "succeeded"]
 
 
-def test_maps_of_one_job_leave_room_for_another_one_and_hold_none_for_their_outputs():
+def test_map_only_job_and_job_with_reduces_both_finish_on_one_agent():
     shell = Shell(options())
     shell.agent("a0", cpus=2.1)
     shell.submit(spec(1, 0), splits(6))
@@ -337,7 +337,7 @@ def test_maps_of_one_job_leave_room_for_another_one_and_hold_none_for_their_outp
     assert [view.state for view in shell.core.views()] == ["succeeded", "succeeded"]
 
 
-def test_an_attempt_that_was_lost_and_comes_back_is_killed():
+def test_lost_attempt_that_reappears_is_killed():
     shell = copying()
     reduce = attempt("r", 0)
     agent = shell.agents[shell.agent_of[reduce]]

@@ -1,4 +1,4 @@
-"""A program that is not there: told at once when no agent has it, and found where one has."""
+"""A missing program: reported at once if no agent has it, and tolerated if one does."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def lacks(shell: Shell, attempt: str) -> None:
     shell.end(attempt, Failed(MISSING))
 
 
-def test_on_the_only_agent_one_attempt_tells_it():
+def test_missing_program_on_the_only_agent_fails_the_job_at_once():
     shell = shell_with(1, 3)
     [name] = shell.running()
     lacks(shell, name)
@@ -35,7 +35,7 @@ def test_on_the_only_agent_one_attempt_tells_it():
     assert len(shell.launched) == 1
 
 
-def test_all_that_run_are_heard_first():
+def test_missing_program_fails_the_job_only_after_all_attempts_report():
     shell = shell_with(2, 2)
     first, second = shell.running()
     lacks(shell, first)
@@ -46,7 +46,7 @@ def test_all_that_run_are_heard_first():
     assert view.failure.message.endswith("(on a0.example, a1.example)")
 
 
-def test_where_one_has_it_the_others_are_no_matter():
+def test_job_succeeds_if_one_agent_has_the_program():
     shell = shell_with(MAX_AGENTS_MISSING + 1, MAX_AGENTS_MISSING + 1)
     *others, last = shell.running()
     for name in others:
@@ -59,7 +59,7 @@ def test_where_one_has_it_the_others_are_no_matter():
     assert view.maps.attempts_failed == MAX_AGENTS_MISSING
 
 
-def test_of_many_agents_some_are_enough_also_after_a_restart():
+def test_job_fails_once_enough_agents_lack_the_program_across_restarts():
     shell = shell_with(MAX_AGENTS_MISSING + 3, 1)
     for number in range(MAX_AGENTS_MISSING):
         [name] = shell.running()
@@ -70,7 +70,7 @@ def test_of_many_agents_some_are_enough_also_after_a_restart():
     assert len(shell.launched) == MAX_AGENTS_MISSING
 
 
-def test_after_a_restart_the_only_agent_known_may_not_be_the_only_one():
+def test_after_a_restart_one_agent_lacking_the_program_is_not_fatal():
     shell = shell_with(1, 1)
     [name] = shell.running()
     shell.sleep(1)

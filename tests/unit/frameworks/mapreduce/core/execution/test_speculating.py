@@ -1,4 +1,4 @@
-"""Twins of stragglers."""
+"""Speculative attempts for stragglers."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ def attempt(kind: str, task: int, number: int = 0) -> str:
 
 
 def straggling(maps: int = 4, reduces: int = 1, **conf: str) -> Shell:
-    """All maps but the first are done after 10 s; it has come to 10 % after 12."""
+    """Return a shell where all maps but the first finish in 10 s; the first is at 10% after 12s."""
     shell = Shell(options())
     for n in range(4):
         shell.agent(f"a{n}", cpus=1.1)
@@ -33,20 +33,20 @@ def report_progress(shell: Shell, name: str, progress: float, counted: int = 1) 
     shell.drain()
 
 
-def test_a_straggler_gets_a_twin_on_another_agent_and_the_first_is_the_one():
+def test_straggler_is_speculated_on_another_agent_and_the_first_to_finish_wins():
     shell = straggling()
     assert shell.asks
     shell.offer_all()
     first, twin = attempt("m", 0), attempt("m", 0, 1)
     assert twin in shell.running()
     assert shell.agent_of[twin] != shell.agent_of[first]
-    # One twin, however long it takes.
+    # There is only one speculative attempt, however long it takes.
     shell.tick(50)
     shell.offer_all()
     assert len(shell.running()) == 2
     shell.finish(twin)
     assert shell.killed == [first]
-    # The first ends well before its kill gets there: that changes nothing.
+    # The original succeeds before the kill reaches it, which changes nothing.
     shell.finish(first)
     [task] = [task for task in shell.core.tasks(job_id(), "map") if task.number == 0]
     assert [(one.state, one.twin, one.why) for one in task.attempts] == [
@@ -60,7 +60,7 @@ def test_a_straggler_gets_a_twin_on_another_agent_and_the_first_is_the_one():
 
 
 def all_read(counted: int = 1, **conf: Any) -> tuple[Shell, str]:
-    """Maps take 10 s; the first has read all in its first second, and then no more is heard."""
+    """Run maps of 10 s; the first reads all its input in one second and then stops reporting."""
     shell = Shell(options())
     for n in range(4):
         shell.agent(f"a{n}", cpus=1.1)
@@ -75,8 +75,10 @@ def all_read(counted: int = 1, **conf: Any) -> tuple[Shell, str]:
 
 
 def twin_after_s(shell: Shell, name: str, counts: bool = False) -> int | None:
-    """When a second attempt is launched, after the first was; nothing for a minute: None.
-    Every second the first says again what it has said, or (counts) that it has done more."""
+    """Return the seconds from the first attempt's launch to the second's, or None after a minute.
+
+    Every second the first attempt repeats its report or, with `counts`, raises its counter.
+    """
     for second in range(11, 70):
         shell.sleep(1)
         report_progress(shell, name, 0.9, second if counts else 1)
@@ -87,19 +89,19 @@ def twin_after_s(shell: Shell, name: str, counts: bool = False) -> int | None:
     return None
 
 
-def test_one_that_has_read_all_and_hangs_gets_a_twin_after_twice_the_usual_time():
+def test_attempt_hung_after_reading_input_is_speculated_at_twice_the_usual_time():
     assert twin_after_s(*all_read()) == 20
 
 
-def test_one_that_counts_on_is_not_stuck_and_judged_by_its_rate():
+def test_attempt_with_advancing_counters_is_not_speculated_as_stuck():
     assert twin_after_s(*all_read(), counts=True) is None
 
 
-def test_one_that_hangs_gets_no_twin_where_they_are_not_wanted():
+def test_hung_attempt_is_not_speculated_when_speculation_is_disabled():
     assert twin_after_s(*all_read(mapreduce__map__speculative="false")) is None
 
 
-def test_what_could_not_be_heard_is_not_stuck():
+def test_time_disconnected_does_not_count_towards_an_attempt_being_stuck():
     shell, name = all_read()
     shell.core.link(False, shell.now_s)
     shell.tick(30)
@@ -107,11 +109,11 @@ def test_what_could_not_be_heard_is_not_stuck():
     shell.tick(1)
     shell.offer_all()
     assert shell.running() == [name]
-    # Heard again, and nothing new is said for 10 s, as long as usual: 1 above, 9 here.
+    # After reconnecting, the usual task time of 10 s passes without progress: 1 s above, 9 s here.
     assert twin_after_s(shell, name) == 10 + 9
 
 
-def test_of_many_that_hang_few_get_twins_at_a_time():
+def test_speculation_is_capped_at_a_tenth_of_running_tasks():
     shell = Shell(options())
     for n in range(60):
         shell.agent(f"a{n}", cpus=1.1)
@@ -127,8 +129,8 @@ def test_of_many_that_hang_few_get_twins_at_a_time():
     assert len(twins) == 3
 
 
-def test_reduces_that_wait_for_maps_get_no_twins():
-    """Some are done when outputs are lost: the others stand still until they are made again."""
+def test_reduces_waiting_for_maps_are_not_speculated():
+    """Lose map outputs after some reduces finish, so that the rest stall until the maps rerun."""
     shell = Shell(options())
     for n in range(4):
         shell.agent(f"a{n}", cpus=2.1)
@@ -152,7 +154,7 @@ def test_reduces_that_wait_for_maps_get_no_twins():
     shell.offer_all()
     twins = [name for name in shell.launched if "_r_" in name and name.endswith("_1")]
     assert twins == []
-    # With the maps there, who stands still is slow indeed.
+    # Once the map outputs are back, a stalled reduce really is a straggler.
     shell.started(*again)
     shell.finish(*again)
     shell.tick(30)
@@ -160,7 +162,7 @@ def test_reduces_that_wait_for_maps_get_no_twins():
     assert [name for name in shell.launched if "_r_" in name and name.endswith("_1")]
 
 
-def test_one_that_has_ended_since_gets_no_twin():
+def test_straggler_that_finishes_before_the_offer_is_not_speculated():
     shell = straggling()
     shell.finish(attempt("m", 0))
     shell.offer_all()
@@ -177,7 +179,7 @@ def test_no_part_is_committed_twice():
     assert [order.attempt for order in shell.commits] == [attempt("m", 0)]
 
 
-def test_one_that_is_ended_and_says_that_it_has_failed_was_killed():
+def test_losing_attempt_that_fails_while_being_killed_counts_as_killed():
     shell = straggling()
     shell.offer_all()
     shell.finish(attempt("m", 0, 1))
@@ -187,7 +189,7 @@ def test_one_that_is_ended_and_says_that_it_has_failed_was_killed():
     assert shell.core.view(job_id()).excluded == ()
 
 
-def test_a_twin_that_fails_leaves_the_other_one_running():
+def test_failed_speculative_attempt_leaves_the_original_running():
     shell = straggling(mapreduce__map__maxattempts="2")
     shell.offer_all()
     shell.fail(attempt("m", 0, 1))
@@ -197,23 +199,23 @@ def test_a_twin_that_fails_leaves_the_other_one_running():
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_no_twins_where_they_are_not_wanted():
+def test_straggler_is_not_speculated_when_speculation_is_disabled():
     shell = straggling(mapreduce__map__speculative="false")
     shell.offer_all()
     assert shell.running() == [attempt("m", 0)]
     assert not shell.asks
 
 
-def test_no_twins_while_tasks_wait():
+def test_pending_tasks_take_precedence_over_speculative_attempts():
     shell = straggling(maps=4)
     shell.submit(spec(2, 0), splits(4))
     shell.offer_all()
-    # Three are free: the other job's maps come first.
+    # Three slots are free: the other job's maps come first.
     assert [name for name in shell.running() if "_1_0001_" in name] == [attempt("m", 0)]
     assert len(shell.running()) == 4
 
 
-def test_what_runs_is_shown():
+def test_views_report_progress_eta_and_status_of_running_tasks():
     shell = straggling()
     view = shell.core.view(job_id())
     assert view.maps.progress == 0.775
@@ -227,7 +229,7 @@ def test_what_runs_is_shown():
     assert [(task.kind, task.where, task.attempts) for task in waiting] == [("reduce", "", ())]
 
 
-def test_pages_of_tasks():
+def test_task_list_can_be_paged_and_filtered_by_kind():
     shell = Shell(options())
     shell.submit(spec(reduces=2), splits(3))
     core = shell.core
@@ -236,7 +238,7 @@ def test_pages_of_tasks():
     assert [task.number for task in core.tasks(job_id(), "reduce")] == [0, 1]
 
 
-def test_a_failed_job_shows_where_it_failed():
+def test_failed_job_view_names_the_failed_attempt_and_host():
     shell = Shell(options())
     shell.agent("a0")
     shell.submit(spec(), splits(1))

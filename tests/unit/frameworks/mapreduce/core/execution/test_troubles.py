@@ -1,4 +1,4 @@
-"""Outputs that go on failing to be written: shown, and not for ever."""
+"""Repeated failures to write job output: how they are reported and when the job gives up."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def finishing() -> Shell:
     return shell
 
 
-def test_of_several_troubles_the_oldest_is_shown_until_it_is_over():
+def test_view_shows_the_oldest_output_error_until_it_clears():
     shell = finishing()
     shell.core.set_trouble(job_id(), "other", trouble(1001.0, "other"))
     shell.core.set_trouble(job_id(), WHAT, trouble())
@@ -33,14 +33,14 @@ def test_of_several_troubles_the_oldest_is_shown_until_it_is_over():
     shell.core.set_trouble(job_id(), WHAT, None)
     assert shell.core.view(job_id()).trouble == trouble(1001.0, "other")
     shell.core.finished(job_id(), shell.now_s)
-    # What is heard late is of no job, or of one that has ended.
+    # Late reports for a finished or unknown job are ignored.
     shell.core.set_trouble(job_id(), WHAT, trouble())
     shell.core.set_trouble("job_9_0009", WHAT, trouble())
     view = shell.core.view(job_id())
     assert (view.state, view.trouble) == ("succeeded", None)
 
 
-def test_a_job_whose_output_cannot_be_completed_has_failed_also_for_who_comes_after():
+def test_output_commit_failure_fails_the_job_and_survives_restart():
     shell = finishing()
     shell.sleep(600)
     shell.core.output_failed(job_id(), trouble(shell.now_s - 600), shell.now_s)
@@ -57,7 +57,7 @@ def test_a_job_whose_output_cannot_be_completed_has_failed_also_for_who_comes_af
         assert view.failure == Failure(blame="job", message=view.why)
 
 
-def test_a_part_that_cannot_be_moved_fails_the_job_and_no_agent_is_blamed():
+def test_failed_part_move_fails_the_job_without_blaming_an_agent():
     shell = Shell(options())
     shell.agent("a")
     shell.submit(spec(reduces=0), splits(1))
@@ -72,7 +72,7 @@ def test_a_part_that_cannot_be_moved_fails_the_job_and_no_agent_is_blamed():
     assert [one.failures for one in shell.core.agents()] == [0]
     shell.tick(shell.options.stop_s)
     assert [order.outcome for order in shell.finishes] == ["failed"]
-    # Nor can what is left be removed: it has ended all the same.
+    # The job finishes even though cleanup fails too.
     shell.core.output_failed(job_id(), trouble(what="removing"), shell.now_s)
     view = shell.core.view(job_id())
     assert view.state == "failed"

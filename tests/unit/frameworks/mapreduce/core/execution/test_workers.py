@@ -1,4 +1,4 @@
-"""Workers and agents: how many, for how long, and which are left alone."""
+"""Workers and agents: limits, lifetimes and exclusion."""
 
 import pytest
 
@@ -15,7 +15,7 @@ def attempt(kind: str, task: int, number: int = 0) -> str:
     return f"attempt_1_0001_{kind}_{task:06}_{number}"
 
 
-def test_a_worker_stays_for_several_tasks_and_is_released_when_idle():
+def test_worker_is_reused_across_tasks_and_released_when_idle():
     shell = Shell(options(idle_s=10.0))
     shell.agent("a0", cpus=1.1)
     shell.submit(spec(reduces=0), splits(3))
@@ -32,7 +32,7 @@ def test_a_worker_stays_for_several_tasks_and_is_released_when_idle():
     assert shell.tick(1) is None
 
 
-def test_without_jobs_nothing_is_launched_and_no_offers_are_asked_for():
+def test_idle_scheduler_launches_nothing_and_does_not_revive_offers():
     shell = Shell(options())
     shell.agent("a0")
     for _ in range(300):
@@ -41,7 +41,7 @@ def test_without_jobs_nothing_is_launched_and_no_offers_are_asked_for():
     assert (shell.launched, shell.revived) == ([], 0)
 
 
-def test_a_worker_whose_room_is_there_twice_over_is_counted_once():
+def test_worker_overhead_is_counted_once_for_several_tasks():
     shell = Shell(options())
     shell.agent("a0", cpus=2.1)
     shell.submit(spec(reduces=0), splits(2))
@@ -50,7 +50,7 @@ def test_a_worker_whose_room_is_there_twice_over_is_counted_once():
     assert len(shell.running()) == 2
 
 
-def test_an_offer_without_room_for_a_worker_is_declined():
+def test_offer_too_small_for_worker_and_task_launches_nothing():
     shell = Shell(options())
     shell.agent("a0", cpus=1.05)
     shell.submit(spec(reduces=0), splits(1))
@@ -58,7 +58,7 @@ def test_an_offer_without_room_for_a_worker_is_declined():
     assert shell.running() == []
 
 
-def test_where_a_worker_ended_unheard_there_must_be_room_for_another_one():
+def test_launch_after_an_unnoticed_worker_exit_needs_resources_for_a_new_worker():
     shell = Shell(options())
     agent = shell.agent("a0", cpus=2.1)
     shell.submit(spec(reduces=0), splits(3))
@@ -70,7 +70,7 @@ def test_where_a_worker_ended_unheard_there_must_be_room_for_another_one():
     room = AgentOffer("o", "a0", "a0.example", "", Resources.of(cpus=1, mem=1024))
     shell.core.offers([room], shell.now_s)
     [last] = [o for o in shell.core.take_effects() if isinstance(o, Launch)]
-    # The master refuses it: there is no such worker, and no room for one.
+    # The master rejects the launch: the worker is gone and a new one does not fit.
     refused = Failure(blame="place", message="resources.cpus: 1.1 wanted, the offers have 1 left")
     shell.core.ended(last.starts[0].attempt, Failed(refused), shell.now_s)
     shell.sleep(20)
@@ -82,7 +82,7 @@ def test_where_a_worker_ended_unheard_there_must_be_room_for_another_one():
     assert shell.core.view(job_id()).state == "running"
 
 
-def test_no_more_agents_are_used_than_is_allowed():
+def test_max_workers_limits_the_number_of_agents_used():
     shell = Shell(options(max_workers=2))
     for n in range(4):
         shell.agent(f"a{n}", cpus=1.1)
@@ -95,7 +95,7 @@ def test_no_more_agents_are_used_than_is_allowed():
     assert len(set(shell.agent_of.values())) == 2
 
 
-def test_workers_are_told_to_forget_a_job_until_they_answer():
+def test_purge_job_is_resent_until_the_worker_acknowledges():
     shell = Shell(options(idle_s=5.0))
     shell.agent("a0")
     shell.submit(spec(reduces=1), splits(1))
@@ -104,14 +104,14 @@ def test_workers_are_told_to_forget_a_job_until_they_answer():
         shell.tick(1)
     reported = [message for message in shell.messages() if message == PurgeJob(job_id())]
     assert len(reported) == 4
-    # Until then it is not released.
+    # The worker is not released before it acknowledges.
     assert shell.released == []
     shell.core.on_message("a0", JobPurged(job_id()), shell.now_s)
     shell.tick(1)
     assert shell.released == ["worker-1"]
 
 
-def test_a_worker_that_never_answers_is_released_all_the_same():
+def test_worker_that_never_acknowledges_a_purge_is_still_released():
     shell = Shell(options(idle_s=5.0))
     shell.agent("a0")
     shell.submit(spec(reduces=1), splits(1))
@@ -121,13 +121,13 @@ def test_a_worker_that_never_answers_is_released_all_the_same():
     assert shell.released == ["worker-1"]
 
 
-def test_a_worker_is_not_kept_for_its_outputs_while_no_other_may_come():
+def test_idle_worker_with_map_outputs_gives_way_to_a_new_one_at_max_workers():
     shell = Shell(options(idle_s=5.0, max_workers=1))
     shell.agent("a0", cpus=1.1)
     shell.submit(spec(reduces=1), splits(1))
     shell.offer()
     shell.finish(*shell.running())
-    # Others have taken its room, and there is some elsewhere.
+    # Other frameworks have taken this agent's resources, but another agent has capacity.
     shell.agents["a0"].total = WORKER_NEEDS
     shell.agent("a1", cpus=1.1)
     for _ in range(10):
@@ -136,7 +136,7 @@ def test_a_worker_is_not_kept_for_its_outputs_while_no_other_may_come():
     assert shell.agent_of[attempt("r", 0)] == "a1"
 
 
-def test_of_a_worker_of_a_predecessor_that_is_gone_nothing_is_kept():
+def test_idle_worker_with_map_outputs_is_released_after_scheduler_restart():
     shell = Shell(options(idle_s=5.0))
     shell.agent("a0", cpus=1.1)
     shell.submit(spec(reduces=1, mapreduce__reduce__memory__mb="9000"), splits(1))
@@ -148,7 +148,7 @@ def test_of_a_worker_of_a_predecessor_that_is_gone_nothing_is_kept():
     assert shell.released == ["worker-1"]
 
 
-def test_a_worker_with_outputs_that_are_to_be_removed_is_kept_as_long():
+def test_worker_with_map_outputs_is_kept_until_the_job_ends():
     shell = Shell(options(idle_s=5.0))
     shell.agent("a0", cpus=1.1)
     shell.submit(spec(reduces=1, mapreduce__reduce__memory__mb="9000"), splits(1))
@@ -165,7 +165,7 @@ def test_a_worker_with_outputs_that_are_to_be_removed_is_kept_as_long():
     assert shell.released == ["worker-1"]
 
 
-def test_what_runs_in_a_worker_that_ends_has_failed_there():
+def test_worker_exit_fails_its_running_attempts():
     shell = Shell(options())
     shell.agent("a0")
     shell.submit(spec(reduces=0, mapreduce__map__maxattempts="2"), splits(1))
@@ -178,7 +178,7 @@ def test_what_runs_in_a_worker_that_ends_has_failed_there():
         assert worker_id == f"worker-{number + 1}"
         shell.core.worker_lost("a0", worker_id, "signal 9", shell.now_s)
         shell.drain()
-        # The status that follows says nothing new.
+        # The status update that follows adds nothing.
         shell.end(name, Failed(Failure(blame="place", message="executor terminated")))
         shell.core.worker_lost("a0", worker_id, "signal 9", shell.now_s)
     failure = shell.core.view(job_id()).failure
@@ -186,7 +186,7 @@ def test_what_runs_in_a_worker_that_ends_has_failed_there():
     assert failure.message == "the worker exited: signal 9"
 
 
-def test_a_worker_that_says_nothing_any_more_is_given_up():
+def test_worker_is_replaced_after_its_heartbeat_timeout():
     shell = Shell(options(heartbeat_timeout_s=100.0))
     shell.agent("a0")
     shell.submit(spec(reduces=0), splits(1))
@@ -195,7 +195,7 @@ def test_a_worker_that_says_nothing_any_more_is_given_up():
     shell.tick(99)
     shell.core.on_message("a0", Progress(attempts={}), shell.now_s)
     shell.tick(99)
-    # While there is no link nobody can be heard.
+    # No heartbeat can arrive while the link is down.
     shell.core.link(False, shell.now_s)
     shell.tick(1000)
     shell.core.link(True, shell.now_s)
@@ -209,7 +209,7 @@ def test_a_worker_that_says_nothing_any_more_is_given_up():
     assert shell.core.agents()[0].worker_id == "worker-2"
 
 
-def test_a_worker_that_had_nothing_to_say_is_not_taken_to_hang():
+def test_idle_time_does_not_count_towards_the_worker_heartbeat_timeout():
     shell = Shell(options(heartbeat_timeout_s=100.0, idle_s=1000.0))
     shell.agent("a0")
     shell.submit(spec(1, 0), splits(1))
@@ -227,14 +227,14 @@ def test_a_worker_that_had_nothing_to_say_is_not_taken_to_hang():
 
 
 def short(shell: Shell, seconds: float) -> bool:
-    """Whether an offer for tasks of so many seconds is used."""
+    """Return whether an offer limited to tasks of `seconds` is used."""
     agent = shell.agents["a0"]
     room = AgentOffer("short", "a0", agent.hostname, "", Resources.of(cpus=1, mem=256), seconds)
     shell.core.offers([room], shell.now_s)
     return any(isinstance(order, Launch) for order in shell.core.take_effects())
 
 
-def test_offers_for_short_tasks_are_used_once_it_is_known_that_tasks_are_short():
+def test_time_limited_offers_are_used_only_once_tasks_are_known_to_fit():
     shell = Shell(options())
     shell.agent("a0", cpus=1.1)
     shell.submit(spec(reduces=0), splits(9))
@@ -251,7 +251,7 @@ def test_offers_for_short_tasks_are_used_once_it_is_known_that_tasks_are_short()
 # ---- Agents that are left alone ------------------------------------------------------------
 
 
-def test_a_task_that_has_failed_is_tried_on_another_agent():
+def test_failed_task_is_retried_on_another_agent():
     shell = Shell(options())
     shell.agent("a0", cpus=1.1)
     shell.agent("a1", cpus=1.1)
@@ -266,7 +266,7 @@ def test_a_task_that_has_failed_is_tried_on_another_agent():
     assert shell.agent_of[attempt("m", 0, 1)] == "a1"
 
 
-def test_rather_than_wait_for_ever_it_is_tried_there_again():
+def test_failed_task_is_retried_on_the_same_agent_after_a_delay():
     shell = Shell(options())
     shell.agent("a0", cpus=1.1)
     shell.agent("a1", cpus=1.1)
@@ -278,7 +278,7 @@ def test_rather_than_wait_for_ever_it_is_tried_there_again():
     assert shell.agent_of[attempt("m", 0, 1)] == "a0"
 
 
-def test_an_agent_on_which_much_has_failed_is_not_used_for_the_job_for_a_while():
+def test_agent_with_repeated_failures_is_temporarily_excluded_for_that_job():
     shell = Shell(options(exclude_s=100.0, agent_failures=99))
     shell.agent("a0", cpus=2.1)
     shell.agent("a1", cpus=2.1)
@@ -291,7 +291,7 @@ def test_an_agent_on_which_much_has_failed_is_not_used_for_the_job_for_a_while()
     assert shell.core.view(job_id()).excluded == ("a0.example",)
     shell.offer_all()
     assert shell.agents["a0"].running == {}
-    # Other jobs use it.
+    # Other jobs still use the agent.
     shell.submit(spec(2, 0), splits(1))
     shell.offer_all()
     assert len(shell.agents["a0"].running) == 1
@@ -302,7 +302,7 @@ def test_an_agent_on_which_much_has_failed_is_not_used_for_the_job_for_a_while()
     assert len(shell.agents["a0"].running) == 2
 
 
-def test_an_agent_that_is_at_fault_is_not_used_for_any_job():
+def test_faulty_agent_is_excluded_for_all_jobs():
     shell = Shell(options(exclude_s=100.0, agent_failures=2))
     shell.agent("a0", cpus=2.1)
     shell.agent("a1", cpus=2.1)
@@ -319,7 +319,7 @@ def test_an_agent_that_is_at_fault_is_not_used_for_any_job():
     assert agent.excluded_until_s == shell.now_s + 100
 
 
-def test_what_is_wrong_with_data_is_no_fault_of_the_agent():
+def test_bad_input_data_does_not_exclude_the_agent():
     shell = Shell(options())
     shell.agent("a0", cpus=2.1)
     shell.agent("a1", cpus=2.1)
@@ -330,7 +330,7 @@ def test_what_is_wrong_with_data_is_no_fault_of_the_agent():
     assert shell.core.view(job_id()).excluded == ()
 
 
-def test_if_all_agents_are_left_alone_they_are_used_rather_than_none():
+def test_exclusion_is_ignored_when_all_agents_are_excluded():
     shell = Shell(options())
     shell.agent("a0", cpus=1.1)
     made = spec(
@@ -351,7 +351,7 @@ def test_if_all_agents_are_left_alone_they_are_used_rather_than_none():
 # ---- What is shown -------------------------------------------------------------------------
 
 
-def test_what_fits_nowhere_is_told():
+def test_view_explains_why_a_task_fits_no_offer():
     shell = Shell(options())
     shell.agent("a0", cpus=4.1, mem=4096)
     shell.submit(spec(mapreduce__map__memory__mb="8192"), splits(1))
@@ -362,11 +362,11 @@ def test_what_fits_nowhere_is_told():
     shell.tick(61)
     assert shell.core.view(job_id()).waiting_for == "no offers for a minute"
     [waiting] = shell.core.waiting()
-    # A worker comes with it.
+    # The request includes the worker's overhead.
     assert (waiting.count, waiting.resources) == (1, Resources.of(cpus=1.1, mem=8192 + 64))
 
 
-def test_options_are_checked():
+def test_invalid_order_and_max_workers_are_rejected():
     with pytest.raises(InvalidValue, match="order"):
         options(order="random")
     with pytest.raises(InvalidValue, match="max_workers"):

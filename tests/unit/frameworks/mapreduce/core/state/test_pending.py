@@ -8,7 +8,7 @@ def waiting(*hosts: tuple[str, ...]) -> PendingTasks:
     return made
 
 
-def test_the_nearest_is_found_as_far_as_is_allowed():
+def test_find_returns_the_most_local_task_within_the_allowed_level():
     made = waiting(("a",), ("b",), ("c", "a"))
     assert made.find(["a"], set(), "host") == (0, "host")
     made.take(0)
@@ -24,7 +24,7 @@ def test_the_nearest_is_found_as_far_as_is_allowed():
     assert made.count == 0
 
 
-def test_what_lies_nowhere_is_at_home_everywhere():
+def test_task_without_input_hosts_is_eligible_on_any_host():
     made = waiting((), ("b",))
     assert not made.all_prefer_locality
     assert made.find(["a"], set(), "host") == (0, "any")
@@ -32,7 +32,7 @@ def test_what_lies_nowhere_is_at_home_everywhere():
     assert made.all_prefer_locality
 
 
-def test_a_task_that_was_lost_comes_first():
+def test_task_requeued_at_the_front_is_found_first_and_counted_once():
     made = waiting((), (), ())
     made.take(2)
     made.add(2, first=True)
@@ -41,13 +41,13 @@ def test_a_task_that_was_lost_comes_first():
     assert made.count == 3
 
 
-def test_tasks_that_failed_are_found_by_whoever_may_try_them():
+def test_failed_task_is_found_only_by_find_retry_with_a_matching_filter():
     made = waiting(("a",), ("a",))
     made.take(0)
     made.add_retry(0)
     assert made.find_retry(lambda task: False) is None
     assert made.find_retry(lambda task: True) == 0
-    # They are in no queue, though they were.
+    # A task that awaits a retry is no longer in the locality queues.
     assert made.find(["a"], set(), "any") == (1, "host")
     assert not made.only_retries()
     made.take(1)
@@ -57,7 +57,7 @@ def test_tasks_that_failed_are_found_by_whoever_may_try_them():
     assert not made.only_retries()
 
 
-def test_a_failed_task_that_is_lost_later_is_found_again():
+def test_retried_task_that_is_lost_returns_to_the_locality_queue():
     made = waiting(("a",))
     made.take(0)
     made.add_retry(0)
@@ -67,7 +67,7 @@ def test_a_failed_task_that_is_lost_later_is_found_again():
     assert made.find(["a"], set(), "host") == (0, "host")
 
 
-def test_draining():
+def test_drain_returns_all_pending_tasks_and_empties_the_queue():
     made = waiting((), ("a",), ())
     made.take(0)
     assert made.drain() == [1, 2]
@@ -76,14 +76,14 @@ def test_draining():
     assert made.find(["a"], set(), "host") == (1, "host")
 
 
-def test_hosts_with_input_among_those_that_are_there():
+def test_hosts_among_returns_only_agents_that_hold_pending_input():
     made = waiting(("a", "b"), ("elsewhere",))
     assert made.hosts_among({"a": "agent 1", "x": "agent 2"}) == {"agent 1"}
     many = {f"h{n}": f"agent {n}" for n in range(9)} | {"b": "agent b"}
     assert made.hosts_among(many) == {"agent b"}
 
 
-def test_levels():
+def test_level_of_classifies_locality_as_host_rack_or_any():
     racks = {"a": "r1", "b": "r1", "c": "r2"}
     assert level_of(["a"], ["x", "a"], "r1", racks) == "host"
     assert level_of(["a"], ["b"], "r1", racks) == "rack"

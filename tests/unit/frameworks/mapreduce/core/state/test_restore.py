@@ -1,4 +1,4 @@
-"""A brain that continues from the journal of another one."""
+"""Restoring the scheduler core from its predecessor's journal."""
 
 import pytest
 
@@ -27,7 +27,7 @@ def shell_with(agents: int = 1, cpus: float = 2.1) -> Shell:
     return shell
 
 
-def test_what_was_launched_runs_on_and_what_was_done_is_done():
+def test_restart_keeps_running_attempts_and_finished_tasks():
     shell = shell_with()
     shell.submit(spec(reduces=1), splits(3))
     shell.offer()
@@ -46,7 +46,7 @@ def test_what_was_launched_runs_on_and_what_was_done_is_done():
     assert len(set(shell.launched)) == len(shell.launched)
 
 
-def test_commits_and_finishes_that_were_not_confirmed_are_ordered_again():
+def test_unconfirmed_commits_and_finishes_are_reissued_after_restart():
     shell = shell_with()
     shell.submit(spec(reduces=0), splits(1))
     shell.offer()
@@ -63,7 +63,7 @@ def test_commits_and_finishes_that_were_not_confirmed_are_ordered_again():
     assert shell.core.view(job_id()).state == "succeeded"
 
 
-def test_a_job_that_was_being_stopped_is_stopped():
+def test_stopping_job_still_kills_attempts_and_fails_after_restart():
     shell = shell_with()
     shell.submit(spec(), splits(2))
     shell.offer()
@@ -75,7 +75,7 @@ def test_a_job_that_was_being_stopped_is_stopped():
     assert (order.outcome, order.failure and order.failure.message) == ("failed", "SyntaxError")
 
 
-def test_attempts_that_outlive_their_job_are_killed():
+def test_attempts_that_outlive_their_job_are_killed_after_restart():
     shell = shell_with()
     shell.submit(spec(), splits(1))
     shell.offer()
@@ -89,7 +89,7 @@ def test_attempts_that_outlive_their_job_are_killed():
     assert shell.finishes == []
 
 
-def test_a_failure_that_was_written_down_without_its_consequence_has_it():
+def test_restore_stops_a_job_whose_journal_ends_at_a_fatal_failure():
     shell = shell_with()
     shell.submit(spec(mapreduce__map__maxattempts="1"), splits(2))
     shell.offer()
@@ -101,7 +101,7 @@ def test_a_failure_that_was_written_down_without_its_consequence_has_it():
     assert core.view(job_id()).state == "stopping"
 
 
-def test_twins_are_ended_that_were_not():
+def test_restore_kills_a_speculative_attempt_of_a_finished_task():
     shell = shell_with(agents=2)
     shell.submit(spec(), splits(1))
     shell.offer()
@@ -114,14 +114,14 @@ def test_twins_are_ended_that_were_not():
     assert attempt("m", 0, 1) in killed
 
 
-def test_a_worker_of_which_nothing_is_known_may_have_to_be_started_again():
+def test_resources_for_a_new_worker_are_held_back_until_the_restored_one_reports():
     shell = shell_with(cpus=2.1)
     shell.submit(spec(reduces=0), splits(4))
     shell.offer()
     shell.finish(*shell.running())
     shell.commit()
     shell.restart()
-    # 2 cores are free beside the worker; if it is gone, its own room must come out of these.
+    # 2 cores are free besides the worker's; if it is gone, its replacement must fit in them.
     shell.offer_all()
     assert len(shell.running()) == 1
     shell.core.on_message("a0", Progress(attempts={}), shell.now_s)
@@ -130,7 +130,7 @@ def test_a_worker_of_which_nothing_is_known_may_have_to_be_started_again():
     assert shell.agents["a0"].workers == {"worker-1"}
 
 
-def test_workers_are_released_and_files_forgotten_as_if_nothing_had_been():
+def test_job_files_are_purged_and_idle_workers_released_after_restart():
     shell = shell_with()
     shell.submit(spec(reduces=1), splits(1))
     shell.run()
@@ -145,7 +145,7 @@ def test_workers_are_released_and_files_forgotten_as_if_nothing_had_been():
     assert shell.core.agents() == []
 
 
-def test_names_of_workers_are_not_given_again():
+def test_worker_ids_are_not_reused_after_restart():
     shell = shell_with()
     shell.submit(spec(reduces=0), splits(1))
     shell.run()
@@ -157,7 +157,7 @@ def test_names_of_workers_are_not_given_again():
     assert shell.agents["a0"].workers == {"worker-2"}
 
 
-def test_journals_of_several_jobs_may_be_read_one_after_the_other():
+def test_restore_from_records_grouped_by_job_gives_the_same_views():
     shell = shell_with(agents=2)
     shell.submit(spec(1), splits(2))
     shell.offer()
@@ -179,7 +179,7 @@ def test_journals_of_several_jobs_may_be_read_one_after_the_other():
     assert core.views() == shell.core.views()
 
 
-def test_time_does_not_run_backwards():
+def test_submit_time_is_kept_when_restored_with_an_earlier_clock():
     shell = shell_with()
     shell.submit(spec(), splits(1))
     core = SchedulerCore(options())
@@ -200,12 +200,12 @@ def test_time_does_not_run_backwards():
         ([Committed("nonsense", 0.0)], "is not a valid attempt id"),
     ],
 )
-def test_records_that_contradict_each_other_are_refused(records, why):
+def test_restore_rejects_inconsistent_journal_records(records, why):
     with pytest.raises(InvalidValue, match=why):
         SchedulerCore(options()).restore(records, 0.0)
 
 
-def test_records_are_of_jobs_but_those_of_workers():
+def test_job_of_returns_the_job_id_or_none_for_worker_records():
     assert job_of(WorkerGone("a0", "worker-1", 0.0)) is None
     assert job_of(Committed(attempt("m", 0), 0.0)) == job_id()
     with pytest.raises(InvalidValue):

@@ -36,7 +36,7 @@ def lines(*pieces, **options):
 
 
 def through(reader, make=os.pipe):
-    """What `copy_to` writes into a pipe, and what it says."""
+    """Return the bytes that `copy_to` writes to a pipe and the sizes that it reports."""
     incoming, outgoing = make()
     reported: list[int] = []
     data = []
@@ -66,11 +66,11 @@ def through(reader, make=os.pipe):
         (b"\xff\0\n\x85\x1c\n", [b"\xff\0", b"\x85\x1c"]),
     ],
 )
-def test_lines_end_with_newlines_only(tmp_path, text, wanted):
+def test_only_newline_terminates_a_line(tmp_path, text, wanted):
     assert lines(piece(written(tmp_path, text))) == wanted
 
 
-def test_a_line_is_of_the_piece_in_which_it_begins(tmp_path):
+def test_line_belongs_to_the_piece_in_which_it_starts(tmp_path):
     path = written(tmp_path, b"aaaa\nbbbb\ncccc\n")
     found = [lines(piece(path, start, 5)) for start in (0, 5, 10)]
     assert found == [[b"aaaa"], [b"bbbb"], [b"cccc"]]
@@ -78,7 +78,7 @@ def test_a_line_is_of_the_piece_in_which_it_begins(tmp_path):
     assert found == [[b"aaaa", b"bbbb"], [], [b"cccc"]]
 
 
-def test_pieces_within_a_long_line_have_nothing(tmp_path):
+def test_piece_inside_a_long_line_yields_no_lines(tmp_path):
     path = written(tmp_path, b"a\n" + b"x" * 100_000 + b"\nb\n")
     assert lines(piece(path, 3, 50_000)) == []
     assert lines(piece(path, 50_003, 49_999)) == []
@@ -86,7 +86,7 @@ def test_pieces_within_a_long_line_have_nothing(tmp_path):
     assert lines(piece(path, 2, 1)) == [b"x" * 100_000]
 
 
-def test_pieces_of_several_files(tmp_path):
+def test_pieces_of_several_files_are_joined_with_final_newlines(tmp_path):
     pieces = [
         piece(written(tmp_path, text, name))
         for name, text in [("a", b"1\n2"), ("b", b""), ("c", b"3\n"), ("d", b"4")]
@@ -97,7 +97,7 @@ def test_pieces_of_several_files(tmp_path):
 
 
 @pytest.mark.parametrize("codec", ALL, ids=lambda codec: codec.name)
-def test_packed_files(tmp_path, codec):
+def test_compressed_files_are_decompressed_across_members(tmp_path, codec):
     text = b"".join(b"%d\n" % i for i in range(100_000)) + b"last"
     path = written(
         tmp_path, codec.compress(text) + codec.compress(b" of all"), f"in{codec.extension}"
@@ -110,21 +110,21 @@ def test_packed_files(tmp_path, codec):
     assert sum(reported) == len(data)
 
 
-def test_a_packed_file_that_is_cut_off(tmp_path):
+def test_truncated_compressed_file_raises_unreadable(tmp_path):
     packed = Gzip().compress(os.urandom(300_000))
     path = written(tmp_path, packed[:200_000], "in.gz")
     with pytest.raises(Unreadable, match=r"in\.gz at byte 200000: is truncated"):
         lines(piece(path, 0, -1))
 
 
-def test_a_packed_file_that_is_damaged(tmp_path):
+def test_corrupt_compressed_file_raises_unreadable(tmp_path):
     path = written(tmp_path, b"this is text", "in.gz")
     with pytest.raises(Unreadable, match=r"in\.gz at byte 0: is not valid gzip data"):
         lines(piece(path, 0, -1))
 
 
 @pytest.mark.parametrize("count", [True, False])
-def test_a_large_file_goes_to_a_pipe(tmp_path, count):
+def test_copy_to_writes_a_large_file_to_a_pipe(tmp_path, count):
     text = b"".join(b"line %d\r\n" % i for i in range(200_000)) + b"end"
     path = written(tmp_path, text)
     cut = text.index(b"\r\nline 7\r") + 3
@@ -136,7 +136,7 @@ def test_a_large_file_goes_to_a_pipe(tmp_path, count):
     assert not reader.stopped
 
 
-def test_a_large_file_goes_to_a_socket(tmp_path):
+def test_copy_to_writes_a_large_file_to_a_socket(tmp_path):
     def pair():
         one, two = socket.socketpair()
         return one.detach(), two.detach()
@@ -146,7 +146,7 @@ def test_a_large_file_goes_to_a_socket(tmp_path):
 
 
 @pytest.mark.parametrize("name", ["in.txt", "in.gz"])
-def test_who_stops_reading_gets_no_more(tmp_path, name):
+def test_copy_to_stops_early_when_the_pipe_is_closed(tmp_path, name):
     text = os.urandom(4_000_000)
     data = Gzip().compress(text) if name.endswith("gz") else text
     reader = LineReader(
@@ -162,7 +162,7 @@ def test_who_stops_reading_gets_no_more(tmp_path, name):
     assert reader.position < len(data)
 
 
-def test_a_descriptor_that_cannot_be_sent_to_is_written(tmp_path):
+def test_copy_to_falls_back_to_write_when_sendfile_is_refused(tmp_path):
     # sendfile refuses files that are opened for appending.
     text = b"0123456\n" * 100_000 + b"end"
     out = tmp_path / "out"
@@ -176,7 +176,7 @@ def test_a_descriptor_that_cannot_be_sent_to_is_written(tmp_path):
     assert (reader.position, reader.records) == (len(text), 100_001)
 
 
-def test_other_errors_of_the_pipe_are_told(tmp_path):
+def test_copy_to_propagates_write_errors_such_as_enospc(tmp_path):
     fd = os.open("/dev/full", os.O_WRONLY)
     try:
         with pytest.raises(OSError, match="No space left"):
@@ -185,7 +185,7 @@ def test_other_errors_of_the_pipe_are_told(tmp_path):
         os.close(fd)
 
 
-def test_a_store(memory):
+def test_lines_are_read_from_an_fsspec_store(memory):
     memory.pipe_file("/in/x", b"one\ntwo\nthree")
     reader = LineReader([Piece("memory:///in/x", 4, 9)], {}, chunk=2)
     assert list(reader.lines()) == [b"two", b"three"]
@@ -193,34 +193,34 @@ def test_a_store(memory):
 
 
 @pytest.mark.parametrize("url", ["file:///{}/gone", "memory:///gone"])
-def test_a_file_that_has_gone(tmp_path, url):
+def test_missing_file_raises_unreadable(tmp_path, url):
     with pytest.raises(Unreadable, match=r"gone: does not exist"):
         lines(Piece(url.format(tmp_path), 0, 5))
 
 
 @pytest.mark.parametrize("place", ["file", "memory"])
-def test_a_file_that_has_become_shorter(tmp_path, memory, place):
+def test_file_shortened_since_planning_raises_unreadable(tmp_path, memory, place):
     url = f"file://{written(tmp_path, b'abc')}" if place == "file" else "memory:///in"
     memory.pipe_file("/in", b"abc")
     with pytest.raises(Unreadable, match="has 3 bytes, but had at least 5 when the job was"):
         lines(Piece(url, 2, 3))
 
 
-def test_a_pipe_as_input_does_not_hang(tmp_path):
+def test_fifo_input_is_rejected_without_blocking(tmp_path):
     os.mkfifo(tmp_path / "in")
     with pytest.raises(Unreadable, match="is not a regular file"):
         lines(Piece(f"file://{tmp_path}/in", 0, 5))
 
 
-def test_a_file_that_grows_has_its_lines_once(tmp_path):
+def test_file_grown_since_planning_yields_only_lines_starting_in_the_piece(tmp_path):
     path = written(tmp_path, b"one\ntw")
     known = piece(path)
     path.write_bytes(b"one\ntwo\nthree\n")
     assert lines(known) == [b"one", b"two"]
 
 
-def test_reading_that_ends_early_closes_the_file(tmp_path):
-    # The leak check sees to the descriptor.
+def test_closing_the_iterator_early_closes_the_file(tmp_path):
+    # The leak check verifies that the descriptor is closed.
     found = LineReader([piece(written(tmp_path, b"a\nb\n"))], {}).lines()
     assert next(found) == b"a"
     found.close()

@@ -60,22 +60,22 @@ def names(root, *given, recursive=False, conf=None):
         ("$/sub/d*", ["sub/d.txt", "sub/deep/e.txt"]),
     ],
 )
-def test_what_names_lead_to(tree, pattern, wanted):
+def test_paths_and_globs_expand_to_the_expected_files(tree, pattern, wanted):
     assert names(tree, pattern) == wanted
 
 
-def test_names_in_their_order(tree):
+def test_inputs_are_listed_in_argument_order(tree):
     assert names(tree, "$/c.log", "$/*.txt") == ["c.log", "a.txt", "b.txt"]
 
 
-def test_directories_in_directories_are_not_passed_over(tree):
+def test_subdirectories_are_an_error_unless_listing_is_recursive(tree):
     with pytest.raises(InvalidValue, match=r"has subdirectories .*recursive=true"):
         names(tree, "$")
     wanted = ["a.txt", "b.txt", "c.log", "sub/d.txt", "sub/deep/e.txt"]
     assert names(tree, "$", recursive=True) == wanted
 
 
-def test_hidden_directories_are_passed_over(tree):
+def test_hidden_directories_are_skipped(tree):
     (tree / "sub/deep/_temporary").mkdir()
     assert names(tree, "$/sub/deep") == ["sub/deep/e.txt"]
 
@@ -92,7 +92,7 @@ def test_hidden_directories_are_passed_over(tree):
         ("$/a.txt,$/x.txt", "/x.txt': does not exist"),
     ],
 )
-def test_nothing_there(tree, pattern, text):
+def test_missing_path_or_unmatched_glob_raises_not_found(tree, pattern, text):
     with pytest.raises(NotFound, match=r"^input ") as error:
         names(tree, pattern)
     assert text in str(error.value)
@@ -111,71 +111,71 @@ def test_nothing_there(tree, pattern, text):
         ("memory://a::file:///b", "chains of file systems"),
     ],
 )
-def test_names_that_are_no_good(tree, name, text):
+def test_invalid_input_names_are_rejected(tree, name, text):
     with pytest.raises(InvalidValue, match=r"^input: ") as error:
         names(tree, name)
     assert text in str(error.value)
 
 
 @pytest.mark.parametrize("name", ["a,b.txt", "x[1].txt", "{y}", "what?*", "back\\slash"])
-def test_a_name_that_exists_means_itself(tmp_path, name):
+def test_existing_name_with_glob_characters_is_taken_literally(tmp_path, name):
     (tmp_path / name).write_text("it")
     (tmp_path / "a").write_text("another")
     assert names(tmp_path, f"$/{name}") == [name]
 
 
-def test_a_backslash_takes_the_next_letter_as_it_is(tmp_path):
+def test_backslash_escapes_the_next_character(tmp_path):
     for name in ("a,b1", "a,b2", "*1", "x1"):
         (tmp_path / name).write_text("it")
     assert names(tmp_path, r"$/a\,b*") == ["a,b1", "a,b2"]
     assert names(tmp_path, r"$/\*[1]") == ["*1"]
 
 
-def test_names_are_in_order_of_their_bytes(tmp_path):
+def test_directory_entries_are_sorted_bytewise(tmp_path):
     for name in ("é", "z", "Z", "a", "10", "9"):
         (tmp_path / name).touch()
     assert names(tmp_path, "$") == ["10", "9", "Z", "a", "z", "é"]
 
 
-def test_links_are_followed(tree):
+def test_symlinks_are_followed(tree):
     (tree / "sub/deep/link").symlink_to(tree / "a.txt")
     assert names(tree, "$/sub/deep") == ["sub/deep/e.txt", "sub/deep/link"]
     found = listing.find([f"{tree}/sub/deep/link"], {})
     assert found[0].size == 5
 
 
-def test_a_link_to_nothing(tree):
+def test_dangling_symlink_is_rejected(tree):
     (tree / "sub/deep/link").symlink_to("gone")
     with pytest.raises(InvalidValue, match=r"link': is neither a file nor a directory"):
         names(tree, "$/sub/deep")
 
 
-def test_links_in_a_circle(tmp_path):
+def test_symlink_loop_is_rejected(tmp_path):
     (tmp_path / "again").symlink_to(".")
     with pytest.raises(InvalidValue, match=r"^input: "):
         names(tmp_path, "$", recursive=True)
 
 
-def test_a_pipe_is_no_input(tmp_path):
+def test_fifo_is_rejected_as_input(tmp_path):
     os.mkfifo(tmp_path / "pipe")
     with pytest.raises(InvalidValue, match="is neither a file nor a directory"):
         names(tmp_path, "$/pipe")
 
 
-def test_a_name_that_is_no_text(tmp_path):
+def test_non_utf8_file_name_is_rejected(tmp_path):
     (tmp_path / os.fsdecode(b"\xff")).touch()
     with pytest.raises(InvalidValue, match="not valid UTF-8"):
         names(tmp_path, "$")
 
 
-def test_what_can_be_parted(tmp_path):
+def test_only_uncompressed_files_are_splittable(tmp_path):
     for name in ("a.txt", "b.gz", "c.bz2", "d.zst", "e.gz.txt"):
         (tmp_path / name).touch()
     found = listing.find([str(tmp_path)], {})
     assert [file.parted for file in found] == [True, False, False, False, True]
 
 
-def test_a_store(memory):
+def test_paths_and_globs_are_resolved_on_an_fsspec_store(memory):
     for name in ("/in/b", "/in/a", "/in/sub/c", "/in/_SUCCESS"):
         memory.pipe_file(name, b"text")
     assert [file.url for file in listing.find(["memory:///in/[ab]"], {})] == [
@@ -186,18 +186,18 @@ def test_a_store(memory):
     assert listing.find(["memory:///in/a"], {}) == [listing.InputFile("memory:///in/a", 4, True)]
 
 
-def test_a_list_of_names_on_different_file_systems(tree, memory):
+def test_comma_separated_inputs_may_span_file_systems(tree, memory):
     memory.pipe_file("/in/a", b"text")
     found = listing.find([f"memory:///in/a,file://{tree}/b.txt"], {})
     assert [file.url for file in found] == ["memory:///in/a", f"file://{tree}/b.txt"]
 
 
-def test_relative_names(tree, monkeypatch):
+def test_relative_paths_resolve_against_the_working_directory(tree, monkeypatch):
     monkeypatch.chdir(tree / "sub")
     assert names(tree, "d.txt", "../a.txt", "deep/*") == ["sub/d.txt", "a.txt", "sub/deep/e.txt"]
 
 
-def test_hdfs_without_a_host_is_beneath_the_default(tree, monkeypatch):
+def test_hdfs_url_without_a_host_resolves_under_the_default_fs(tree, monkeypatch):
     assert names(tree, "hdfs:///*.txt", conf={"fs.defaultFS": str(tree)}) == ["a.txt", "b.txt"]
     assert names(tree, "hdfs:/sub/deep", conf={"fs.defaultFS": f"file://{tree}"}) == [
         "sub/deep/e.txt"
@@ -207,7 +207,7 @@ def test_hdfs_without_a_host_is_beneath_the_default(tree, monkeypatch):
 
 
 class Counting(MemoryFileSystem):
-    """Says how often it was listed."""
+    """A file system that counts its listings."""
 
     protocol = "counting"
     listed = 0
@@ -221,7 +221,7 @@ class Counting(MemoryFileSystem):
         return super()._strip_protocol(path.removeprefix("counting://"))
 
 
-def test_a_directory_is_listed_once(memory, monkeypatch):
+def test_directory_is_listed_once_for_several_globs(memory, monkeypatch):
     fsspec.register_implementation("counting", Counting, clobber=True)
     monkeypatch.setattr(Counting, "listed", 0)
     for i in range(50):

@@ -28,7 +28,7 @@ def manifest(tmp_path):
     return write
 
 
-def test_a_manifest(manifest, tmp_path):
+def test_manifest_maps_files_and_directory_prefixes_to_hosts(manifest, tmp_path):
     blocks = [
         {"start": 0, "length": 60, "hosts": ["a"]},
         {"start": 60, "length": 40, "hosts": ["b", "c"]},
@@ -65,7 +65,7 @@ def test_a_manifest(manifest, tmp_path):
     assert found[1] == [Block(0, 60, ("a",)), Block(60, 40, ("b", "c"))]
 
 
-def test_a_manifest_by_its_kind(manifest):
+def test_manifest_prefix_selects_the_manifest_locator(manifest):
     assert isinstance(made(f"manifest:{manifest({'files': {}})}"), Manifest)
 
 
@@ -86,14 +86,14 @@ def test_a_manifest_by_its_kind(manifest):
         ({"files": {}, "version": 2}, "has unsupported version 2; expected 1"),
     ],
 )
-def test_a_manifest_that_is_no_good(manifest, given, text):
+def test_malformed_manifest_is_rejected(manifest, given, text):
     path = manifest(given)
     with pytest.raises(InvalidValue, match=rf"^mesos\.locations: '{path}': .*{re.escape(text)}"):
         made(path)
 
 
 @pytest.mark.parametrize("name", ["gone.json", "ceph"])
-def test_no_manifest(tmp_path, monkeypatch, name):
+def test_missing_manifest_file_is_rejected(tmp_path, monkeypatch, name):
     monkeypatch.chdir(tmp_path)
     with pytest.raises(
         InvalidValue, match=rf"^mesos\.locations: '{name}': cannot be read: does not"

@@ -1,4 +1,4 @@
-"""NLineInputFormat: so many lines a map."""
+"""NLineInputFormat: a fixed number of lines per map."""
 
 import gzip
 
@@ -23,35 +23,35 @@ def read(split):
 
 
 @pytest.mark.parametrize("lines", [1, 2, 3, 7, 100_000, 200_000])
-def test_each_map_has_so_many_lines_and_all_are_read(tmp_path, lines):
+def test_splits_have_the_configured_line_count_and_cover_all_lines(tmp_path, lines):
     path = tmp_path / "in.txt"
-    # More than what is read at once, with lines longer and shorter than that.
+    # The file exceeds the read buffer and has lines both longer and shorter than it.
     texts = [b"%d" % n * (n % 7) for n in range(1000)] + [b"x" * 600_000] + [b""] * 5 + [b"last"]
     path.write_bytes(b"\n".join(texts))
     got = [read(split) for split in divided(path, lines, most=10_000)]
     assert got == [texts[at : at + lines] for at in range(0, len(texts), lines)]
 
 
-def test_one_line_unless_said(tmp_path):
+def test_default_is_one_line_per_split(tmp_path):
     path = tmp_path / "in.txt"
     path.write_bytes(b"a\nb\n")
     assert [split.size for split in divided(path)] == [2, 2]
 
 
-def test_an_empty_file_has_no_map(tmp_path):
+def test_empty_file_yields_no_splits(tmp_path):
     path = tmp_path / "in.txt"
     path.write_bytes(b"")
     assert divided(path) == []
 
 
-def test_a_packed_file_is_refused(tmp_path):
+def test_compressed_file_is_rejected(tmp_path):
     path = tmp_path / "in.gz"
     path.write_bytes(gzip.compress(b"a\nb\n"))
     with pytest.raises(InvalidValue, match=r"input: .*in.gz.*NLineInputFormat cannot split it"):
         divided(path)
 
 
-def test_more_maps_than_can_be_meant(tmp_path):
+def test_exceeding_the_split_limit_is_rejected(tmp_path):
     path = tmp_path / "in.txt"
     path.write_bytes(b"\n" * 11)
     with pytest.raises(InvalidValue, match=r"linespermap: '1': would create more than 10 splits"):

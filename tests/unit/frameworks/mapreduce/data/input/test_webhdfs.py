@@ -1,4 +1,4 @@
-"""Against a namenode of a few lines, with answers as Hadoop's documentation has them."""
+"""Block lookups against a minimal fake namenode that responds as Hadoop documents."""
 
 import asyncio
 
@@ -16,7 +16,11 @@ BLOCKS = {
 
 
 class NameNode:
-    """old: knows only the older operation.  silent: answers when the test ends."""
+    """A fake namenode.
+
+    With `old` it supports only the legacy operation; with `silent` it responds only when the test
+    ends.
+    """
 
     def __init__(self, *, old=False, silent=False, garbage=False):
         self.old = old
@@ -112,7 +116,7 @@ async def located(locator, *files):
 
 
 @pytest.mark.parametrize("old", [False, True])
-async def test_blocks_of_files(serve, old):
+async def test_block_locations_are_fetched_from_current_and_legacy_namenodes(serve, old):
     namenode = NameNode(old=old)
     port = await serve(namenode)
     locator = WebHdfs(f"webhdfs://me@127.0.0.1:{port}", {})
@@ -133,7 +137,7 @@ async def test_blocks_of_files(serve, old):
     assert sorted(namenode.asked[int(old) :]) == sorted(wanted)
 
 
-async def test_nothing_to_ask(serve):
+async def test_non_hdfs_files_cause_no_namenode_request(serve):
     namenode = NameNode()
     port = await serve(namenode)
     found = await located(
@@ -143,7 +147,7 @@ async def test_nothing_to_ask(serve):
     assert namenode.asked == []
 
 
-async def test_a_file_that_is_not_there_does_not_hide_others(serve, caplog):
+async def test_missing_file_does_not_affect_locations_of_other_files(serve, caplog):
     port = await serve(NameNode())
     files = [hdfs("/data/a b.txt"), hdfs("/data/gone"), hdfs("/data/a b.txt")]
     found = await located(WebHdfs(f"webhdfs://127.0.0.1:{port}", {}), *files)
@@ -151,20 +155,20 @@ async def test_a_file_that_is_not_there_does_not_hide_others(serve, caplog):
     assert "/data/gone: 404 FileNotFoundException: File does not exist" in caplog.text
 
 
-async def test_what_nobody_answers_is_not_known(caplog):
+async def test_unreachable_namenode_is_logged_and_yields_no_locations(caplog):
     found = await located(WebHdfs("webhdfs://127.0.0.1:1", {}), hdfs("/data/a b.txt"))
     assert found == [[]]
     assert "failed to get block locations" in caplog.text
 
 
-async def test_who_is_no_namenode(serve, caplog):
+async def test_non_json_response_is_logged_and_yields_no_locations(serve, caplog):
     port = await serve(NameNode(garbage=True))
     found = await located(WebHdfs(f"webhdfs://127.0.0.1:{port}", {}), hdfs("/data/a b.txt"))
     assert found == [[]]
     assert "DecodeError" in caplog.text
 
 
-async def test_a_job_does_not_wait_for_ever(serve, caplog):
+async def test_unresponsive_namenode_times_out_and_yields_no_locations(serve, caplog):
     port = await serve(NameNode(silent=True))
     locator = WebHdfs(f"webhdfs://127.0.0.1:{port}", {}, budget_s=0.05)
     assert await located(locator, hdfs("/data/a b.txt")) == [[]]

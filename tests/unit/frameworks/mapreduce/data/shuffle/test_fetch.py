@@ -1,4 +1,4 @@
-"""The shuffle, from a real file server that does what such servers do."""
+"""The shuffle, against a real file server with injected faults."""
 
 import random
 import threading
@@ -32,7 +32,7 @@ def in_order(line: Any) -> tuple[bytes, bytes]:
 
 
 class Job:
-    """Maps that have run, and a tracker that knows of them."""
+    """A set of finished maps and a fake tracker that lists their outputs."""
 
     def __init__(self, directory: Path, server: MapServer, codec: str = "") -> None:
         self.server = server
@@ -58,7 +58,7 @@ class Job:
         self.shuffle: Any = None
 
     def map(self, number: int, lines: int = 200, attempt: int = 0) -> MapOutput:
-        """Run it, put it onto the server, tell the tracker."""
+        """Run a map, put its output on the server and register it with the tracker."""
         rng = random.Random(number)
         given = [b"%d\t%d\n" % (rng.randrange(1000), number) for _ in range(lines)]
         name = f"m{number}_{attempt}"
@@ -125,7 +125,7 @@ def job(tmp_path: Path, server: MapServer) -> Job:
 
 @pytest.mark.parametrize("memory", [SMALL, LARGE])
 @pytest.mark.parametrize("codec", ["", "gzip", "bzip2", "zstd"])
-def test_all_lines_come_in_order(tmp_path, server, memory, codec):
+def test_shuffle_returns_all_lines_sorted(tmp_path, server, memory, codec):
     job = Job(tmp_path, server, codec)
     for number in range(20):
         job.map(number)
@@ -134,21 +134,21 @@ def test_all_lines_come_in_order(tmp_path, server, memory, codec):
     assert job.shuffle.fetched_bytes == sum(output.segment.length for output in job.outputs)
 
 
-def test_many_small_ones_are_gathered_in_memory(job):
+def test_many_small_segments_exceeding_memory_are_spilled_and_merged(job):
     for number in range(60):
         job.map(number, lines=10)
     assert job.run(60, 20_000) == job.expected
     assert job.shuffle.spilled_records > 0
 
 
-def test_connections_are_kept(job, server):
+def test_connections_are_reused_across_fetches(job, server):
     for number in range(50):
         job.map(number, lines=5)
     assert job.run(50) == job.expected
     assert server.connections <= 3
 
 
-def test_no_maps_no_lines(job):
+def test_shuffle_without_maps_returns_no_lines(job):
     assert job.run(0) == b""
 
 
@@ -163,7 +163,7 @@ def test_empty_segments_are_not_fetched(job, server):
 @pytest.mark.parametrize(
     "fault", ["drop", "half", "corrupt", "short", "whole", "other", "stall", 500, 503]
 )
-def test_a_fault_now_and_then_is_got_over(job, server, memory, fault):
+def test_transient_fetch_faults_are_retried_without_reporting_a_loss(job, server, memory, fault):
     for number in range(5):
         job.map(number)
     server.faults["/m3_0"] = [fault, fault]
@@ -171,7 +171,7 @@ def test_a_fault_now_and_then_is_got_over(job, server, memory, fault):
     assert not job.lost
 
 
-def test_what_broke_off_is_gone_on_with(job, server):
+def test_interrupted_fetch_resumes_with_a_range_request(job, server):
     output = job.map(0)
     server.faults["/m0_0"] = ["half"]
     assert job.run(1, SMALL) == job.expected
@@ -183,7 +183,9 @@ def test_what_broke_off_is_gone_on_with(job, server):
 
 @pytest.mark.parametrize("memory", [SMALL, LARGE])
 @pytest.mark.parametrize("status", [404, 410])
-def test_what_is_gone_is_reported_and_replaced(job, server, memory, status):
+def test_missing_map_output_is_reported_lost_and_its_replacement_fetched(
+    job, server, memory, status
+):
     job.map(0)
     job.map(1)
     server.faults["/m1_0"] = [status] * 1000
@@ -199,7 +201,7 @@ def test_what_is_gone_is_reported_and_replaced(job, server, memory, status):
     assert set(job.lost) == {("m1_0",)}
 
 
-def test_what_stays_damaged_is_reported_and_replaced(job, server):
+def test_persistently_corrupt_output_is_reported_lost_and_replaced(job, server):
     job.map(0)
     server.faults["/m0_0"] = ["corrupt"] * 1000
 
@@ -213,7 +215,7 @@ def test_what_stays_damaged_is_reported_and_replaced(job, server):
     assert server.requests["/m0_0"] >= 4
 
 
-def test_a_report_is_repeated_and_an_output_that_comes_back_is_taken(job, server):
+def test_loss_report_repeats_until_the_output_is_available_again(job, server):
     job.map(0)
     server.faults["/m0_0"] = [404, 404, 404]
     assert job.run(1) == job.expected
@@ -239,7 +241,7 @@ def test_all_outputs_of_a_host_that_is_down_are_reported(job, server):
     assert job.lost[0] == ("m0_0", "m1_0", "m2_0", "m3_0")
 
 
-def test_a_file_in_its_place_is_read_there(job, server):
+def test_local_map_output_is_read_from_disk_without_http(job, server):
     for number in range(4):
         output = job.map(number)
         Path(output.path).write_bytes(server.files.pop(f"/m{number}_0"))
@@ -249,7 +251,7 @@ def test_a_file_in_its_place_is_read_there(job, server):
 
 
 @pytest.mark.parametrize("memory", [SMALL, LARGE])
-def test_another_file_in_its_place_is_not_taken_for_it(job, server, memory):
+def test_mismatching_local_file_falls_back_to_http_fetch(job, server, memory):
     output = job.map(0)
     Path(output.path).write_bytes(bytes(len(server.files["/m0_0"])))
     assert job.run(1, memory) == job.expected
@@ -257,7 +259,7 @@ def test_another_file_in_its_place_is_not_taken_for_it(job, server, memory):
     assert not job.lost
 
 
-def test_entries_come_in_portions_late_and_twice(job):
+def test_partial_out_of_order_and_duplicate_location_batches_are_tolerated(job):
     for number in range(9):
         job.map(number)
     answer = job.ask
@@ -273,21 +275,21 @@ def test_entries_come_in_portions_late_and_twice(job):
     assert job.asked == sorted(set(job.asked))
 
 
-def test_a_map_that_ran_twice_counts_once(job):
+def test_map_with_two_attempts_is_merged_only_once(job):
     for number in range(5):
         job.map(number)
         job.map(number, attempt=1)
     assert job.run(5) == job.expected
 
 
-def test_an_entry_of_an_unknown_map_is_refused(job):
+def test_location_of_an_unknown_map_is_rejected(job):
     job.map(0)
     job.map(7)
     with pytest.raises(InvalidValue, match="1 maps"):
         job.run(1)
 
 
-def test_no_space_is_no_fault_of_a_map(job, tmp_path):
+def test_local_spill_error_is_raised_without_reporting_a_lost_map(job, tmp_path):
     job.map(0)
     missing = tmp_path / "missing"
     shuffle = job.made(missing, SMALL, 1, lost=job.report)
@@ -296,7 +298,7 @@ def test_no_space_is_no_fault_of_a_map(job, tmp_path):
     assert not job.lost
 
 
-def test_closing_breaks_off_what_stalls(job, server, tmp_path):
+def test_close_aborts_a_stalled_fetch_and_removes_spills(job, server, tmp_path):
     job.map(0)
     server.faults["/m0_0"] = ["stall"]
     shuffle = job.made(tmp_path, SMALL, 1, lost=job.report)
@@ -318,8 +320,8 @@ def test_closing_breaks_off_what_stalls(job, server, tmp_path):
     assert not list(tmp_path.iterdir())
 
 
-def test_who_closes_second_waits_for_who_closes_first(job, server, tmp_path, monkeypatch):
-    """Else the second removes what the threads of the first are still at."""
+def test_concurrent_close_waits_for_the_first_close_to_finish(job, server, tmp_path, monkeypatch):
+    """Guard against the second close removing files that the first one's threads still use."""
     job.map(0)
     server.faults["/m0_0"] = ["stall"]
     shuffle = job.made(tmp_path, SMALL, 1, lost=job.report)
@@ -346,7 +348,7 @@ def test_who_closes_second_waits_for_who_closes_first(job, server, tmp_path, mon
     closing = threading.Thread(target=shuffle.close)
     closing.start()
     assert removing.wait(30)
-    # One of the two is removing; the other may not be, and neither may have ended.
+    # One thread is removing files; the other must wait, so neither has finished.
     monkeypatch.setattr(runs, "remove", remove)
     running.join(0.05)
     closing.join(0.05)
@@ -359,7 +361,7 @@ def test_who_closes_second_waits_for_who_closes_first(job, server, tmp_path, mon
     assert not list(tmp_path.iterdir())
 
 
-def test_a_reader_may_stop_early(job, tmp_path):
+def test_closing_the_iterator_early_removes_spills(job, tmp_path):
     for number in range(3):
         job.map(number)
     shuffle = job.made(tmp_path, SMALL, 3, lost=job.report)

@@ -1,4 +1,4 @@
-"""What a reduce knows of map outputs, and when it tries which."""
+"""A reduce's record of map outputs and its fetch and retry schedule."""
 
 import random
 
@@ -38,7 +38,7 @@ def outputs():
     return FetchScheduler(3, random.Random(1))
 
 
-def test_each_is_taken_once(outputs):
+def test_each_map_output_is_scheduled_once_despite_duplicate_locations(outputs):
     assert outputs.add_locations(maps(0, output(0), output(1)), 0.0)
     assert not outputs.add_locations(maps(0, output(0), output(1)), 0.0)
     assert (outputs.since, outputs.needs_locations) == (2, True)
@@ -51,12 +51,12 @@ def test_each_is_taken_once(outputs):
     assert outputs.complete
 
 
-def test_a_gap_is_not_skipped(outputs):
+def test_location_batch_after_a_gap_is_ignored(outputs):
     assert not outputs.add_locations(maps(1, output(1)), 0.0)
     assert outputs.since == 0
 
 
-def test_an_unknown_map_is_refused(outputs):
+def test_location_of_an_unknown_map_is_rejected(outputs):
     with pytest.raises(InvalidValue, match="3 maps"):
         outputs.add_locations(maps(0, output(0), output(3)), 0.0)
     assert outputs.since == 0
@@ -68,12 +68,12 @@ def test_an_empty_segment_needs_no_fetch(outputs):
     assert outputs.take(0.0) is None
 
 
-def test_a_later_entry_replaces_what_is_not_fetched_yet(outputs):
+def test_newer_attempt_replaces_an_output_not_yet_fetched(outputs):
     outputs.add_locations(maps(0, output(0), output(0, attempt=1)), 0.0)
     assert all_from(outputs) == ["m0_1"]
 
 
-def test_a_later_entry_is_fetched_when_the_earlier_one_fails(outputs):
+def test_newer_attempt_is_fetched_when_the_earlier_fetch_fails(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     taken = outputs.take(0.0)
     outputs.add_locations(maps(1, output(0, attempt=1, host="b")), 0.0)
@@ -82,7 +82,7 @@ def test_a_later_entry_is_fetched_when_the_earlier_one_fails(outputs):
     assert all_from(outputs) == ["m0_1"]
 
 
-def test_a_later_entry_is_nothing_when_the_earlier_one_is_fetched(outputs):
+def test_newer_attempt_is_ignored_once_the_earlier_one_is_fetched(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     taken = outputs.take(0.0)
     outputs.add_locations(maps(1, output(0, attempt=1)), 0.0)
@@ -92,7 +92,7 @@ def test_a_later_entry_is_nothing_when_the_earlier_one_is_fetched(outputs):
     assert outputs.done_count == 1
 
 
-def test_an_empty_one_that_replaces_what_is_being_fetched_waits_for_its_end(outputs):
+def test_empty_replacement_counts_only_after_the_running_fetch_ends(outputs):
     outputs.add_locations(maps(0, output(0), output(1, length=0), output(2, length=0)), 0.0)
     taken = outputs.take(0.0)
     outputs.add_locations(maps(3, output(0, attempt=1, length=0)), 0.0)
@@ -101,7 +101,7 @@ def test_an_empty_one_that_replaces_what_is_being_fetched_waits_for_its_end(outp
     assert outputs.complete
 
 
-def test_what_is_gone_is_reported_at_once_and_tried_again_later(outputs):
+def test_missing_output_is_reported_immediately_and_retried_later(outputs):
     outputs.add_locations(maps(0, *map(output, range(3))), 0.0)
     assert len(all_from(outputs)) == 3
     assert outputs.failed(output(0), FetchFault.GONE, 0.0) == ("m0_0",)
@@ -113,7 +113,7 @@ def test_what_is_gone_is_reported_at_once_and_tried_again_later(outputs):
     assert not outputs.needs_locations
 
 
-def test_what_is_damaged_is_reported_after_some_tries(outputs):
+def test_corrupt_output_is_reported_only_at_the_retry_limit(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     now_s = 0.0
     for number in range(TRIES):
@@ -123,7 +123,7 @@ def test_what_is_damaged_is_reported_after_some_tries(outputs):
         now_s += MAX_RETRY_S
 
 
-def test_pauses_grow_up_to_a_limit(outputs):
+def test_retry_backoff_grows_with_jitter_up_to_a_limit(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     now_s, pauses = 0.0, []
     for _ in range(12):
@@ -136,13 +136,13 @@ def test_pauses_grow_up_to_a_limit(outputs):
     assert len(set(pauses)) == len(pauses)
 
 
-def test_all_of_a_host_that_fails_again_and_again_is_lost(outputs):
+def test_repeatedly_failing_host_has_all_its_outputs_reported_lost(outputs):
     outputs.add_locations(maps(0, output(0), output(1), output(2, host="b")), 0.0)
     now_s = 0.0
     assert len(all_from(outputs)) == 3
     outputs.done(output(2, host="b"))
     outputs.failed(output(0), FetchFault.HOST, now_s)
-    # What breaks at the same time is the same failure of the host.
+    # Simultaneous fetch failures count as one failure of the host.
     assert outputs.failed(output(1), FetchFault.HOST, now_s) == ()
     for _ in range(TRIES - 2):
         now_s += MAX_RETRY_S * 2
@@ -153,7 +153,7 @@ def test_all_of_a_host_that_fails_again_and_again_is_lost(outputs):
     assert outputs.failed(outputs.take(now_s), FetchFault.HOST, now_s) == ("m0_0", "m1_0")
 
 
-def test_a_host_that_answers_again_is_as_good_as_any(outputs):
+def test_output_is_retried_normally_after_its_host_recovers(outputs):
     outputs.add_locations(maps(0, output(0), output(1)), 0.0)
     assert len(all_from(outputs)) == 2
     outputs.failed(output(0), FetchFault.HOST, 0.0)
@@ -161,7 +161,7 @@ def test_a_host_that_answers_again_is_as_good_as_any(outputs):
     assert outputs.take(1.5).attempt == "m0_0"
 
 
-def test_hosts_share_the_fetches():
+def test_fetches_are_balanced_across_hosts():
     outputs = FetchScheduler(20, random.Random(1))
     outputs.add_locations(
         maps(0, *(output(n, host="b" if n >= 18 else "a") for n in range(20))), 0.0
@@ -170,7 +170,7 @@ def test_hosts_share_the_fetches():
     assert sorted(taken.agent_id for taken in first if taken) == ["a", "a", "b", "b"]
 
 
-def test_the_order_is_drawn():
+def test_fetch_order_is_randomized_by_seed():
     orders = set()
     for seed in range(5):
         outputs = FetchScheduler(20, random.Random(seed))
@@ -179,7 +179,7 @@ def test_the_order_is_drawn():
     assert len(orders) == 5
 
 
-def test_all_may_be_heard_again_in_another_order(outputs):
+def test_rewind_accepts_all_locations_again_in_another_order(outputs):
     outputs.add_locations(maps(0, output(0), output(1), output(1, attempt=1)), 0.0)
     outputs.rewind()
     assert outputs.since == 0

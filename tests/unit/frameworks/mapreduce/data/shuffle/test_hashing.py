@@ -1,4 +1,4 @@
-"""The hash of keys: documented values, and blocks as single keys."""
+"""Key hashing: documented values, and agreement between block and single-key hashes."""
 
 import random
 
@@ -22,11 +22,11 @@ from frameworks.mapreduce.data.shuffle import hashing
         (bytes(range(256)), 0x48CC0128013ADDD4),
     ],
 )
-def test_the_hash_is_what_the_documentation_says(key, value):
+def test_hash_matches_documented_values(key, value):
     assert hashing.of_bytes(key) == value
 
 
-def test_a_block_of_keys_has_the_hashes_of_each():
+def test_vectorized_hashes_match_per_key_hashes():
     rng = random.Random(1)
     keys = [rng.randbytes(size) for size in range(40) for _ in range(3)]
     edges = np.cumsum([0] + [len(key) for key in keys])
@@ -34,11 +34,11 @@ def test_a_block_of_keys_has_the_hashes_of_each():
     assert hashes.tolist() == [hashing.of_bytes(key) for key in keys]
 
 
-def test_zeros_at_the_end_count():
+def test_trailing_zero_bytes_change_the_hash():
     assert len({hashing.of_bytes(bytes(size)) for size in range(20)}) == 20
 
 
-def test_several_parts_have_a_hash_of_their_own():
+def test_multi_part_hash_depends_on_part_order_and_boundaries():
     assert hashing.of_parts([b"a", b"b"]) == 15655062854795018814
     assert hashing.of_parts([b"ab"]) == hashing.of_bytes(b"ab")
     assert len({hashing.of_parts(parts) for parts in ([b"a", b"b"], [b"b", b"a"], [b"ab"])}) == 3

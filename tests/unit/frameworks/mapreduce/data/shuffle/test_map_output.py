@@ -72,7 +72,7 @@ def due(lines: list[bytes], job: JobSpec) -> list[bytes]:
 
 
 def counted(given: Iterator[bytes]) -> Iterator[bytes]:
-    """A combiner that adds up."""
+    """Sum the values of each key, as a combiner."""
     lines = itertools.chain.from_iterable(block.splitlines() for block in given)
     for key, group in itertools.groupby(lines, lambda line: line.split(b"\t")[0]):
         yield b"%b\t%d\n" % (key, sum(int(line.split(b"\t")[1]) for line in group))
@@ -80,7 +80,7 @@ def counted(given: Iterator[bytes]) -> Iterator[bytes]:
 
 @pytest.fixture
 def places(tmp_path: Path):
-    """Where the output goes, and where spills go."""
+    """Yield the output path and the spill directory."""
     spills = tmp_path / "spills"
     spills.mkdir()
     yield tmp_path / "attempt.out", spills
@@ -107,7 +107,7 @@ def test_each_partition_has_its_lines_sorted(places, memory, reduces, codec):
 @pytest.mark.parametrize("memory", [100_000, MEMORY])
 @pytest.mark.parametrize("combine", [None, counted])
 @pytest.mark.extended_except("counted")
-def test_lines_that_come_again_are_kept_once(places, monkeypatch, memory, combine):
+def test_duplicate_line_counting_preserves_the_output(places, monkeypatch, memory, combine):
     monkeypatch.setattr(MapOutput, "SAMPLE_BYTES", 10_000)
     path, spills = places
     job = spec(3)
@@ -128,7 +128,7 @@ def test_lines_that_come_again_are_kept_once(places, monkeypatch, memory, combin
 
 
 @pytest.mark.extended
-def test_ten_thousand_partitions_need_no_file_each(places):
+def test_output_with_ten_thousand_partitions_is_correct(places):
     path, spills = places
     job = spec(10_000)
     lines = [b"%d\t\n" % number for number in range(20_000)]
@@ -136,7 +136,7 @@ def test_ten_thousand_partitions_need_no_file_each(places):
     assert contents(path, job, segments) == due(lines, job)
 
 
-def test_one_partition_may_be_larger_than_memory(places):
+def test_partition_larger_than_memory_is_sorted_correctly(places):
     path, spills = places
     job = spec(3)
     lines = [*words(1000), *(b"skewed\t%d\n" % number for number in range(3000))]
@@ -144,7 +144,7 @@ def test_one_partition_may_be_larger_than_memory(places):
     assert contents(path, job, segments) == due(lines, job)
 
 
-def test_large_partitions_are_merged_alone_and_small_ones_together(places, monkeypatch):
+def test_mixed_large_and_small_partitions_are_merged_in_one_pass(places, monkeypatch):
     monkeypatch.setattr(spilling, "LARGE", 10_000)
     path, spills = places
     job = spec(7)
@@ -155,7 +155,7 @@ def test_large_partitions_are_merged_alone_and_small_ones_together(places, monke
     assert out.spilled_records == 2 * len(lines)
 
 
-def test_many_spills_are_merged_on_the_way(places, monkeypatch):
+def test_output_is_correct_when_spills_exceed_the_merge_factor(places, monkeypatch):
     monkeypatch.setattr(Spills, "MERGE_FACTOR", 3)
     path, spills = places
     job = spec(2)
@@ -165,7 +165,7 @@ def test_many_spills_are_merged_on_the_way(places, monkeypatch):
 
 
 @pytest.mark.parametrize("memory", [pytest.param(1, marks=pytest.mark.extended), 30_000, MEMORY])
-def test_combined_lines_have_the_same_sums(places, memory):
+def test_combiner_shrinks_the_output_and_preserves_sums(places, memory):
     path, spills = places
     job = spec(3)
     lines = words(2000)
@@ -179,7 +179,7 @@ def test_combined_lines_have_the_same_sums(places, memory):
         assert found == sums
 
 
-def test_three_spills_are_combined_again(places, monkeypatch):
+def test_combiner_runs_again_when_spills_are_merged(places, monkeypatch):
     monkeypatch.setattr(map_output, "COMBINED_BYTES", 1)
     path, spills = places
     job = spec(3)
@@ -191,7 +191,7 @@ def test_three_spills_are_combined_again(places, monkeypatch):
 
 
 @pytest.mark.extended
-def test_a_combiner_may_change_keys_and_break_the_order(places, monkeypatch):
+def test_combiner_output_with_changed_keys_is_repartitioned_and_sorted(places, monkeypatch):
     monkeypatch.setattr(map_output, "COMBINED_BYTES", 1)
 
     def odd(given: Iterator[bytes]) -> Iterator[bytes]:
@@ -203,14 +203,14 @@ def test_a_combiner_may_change_keys_and_break_the_order(places, monkeypatch):
     lines = words(500)
     segments = made(MapOutput(path, job, MEMORY, spills, odd), blocks(lines))
     assert contents(path, job, segments) == due([line[::-1].strip() + b"\n" for line in lines], job)
-    # Of what is combined more than once, each line still is where its key belongs.
+    # A line that is combined more than once still lands in its key's partition.
     segments = made(MapOutput(path, job, 1, spills, odd), blocks(lines))
     for number, part in enumerate(contents(path, job, segments)):
         divided = Partitioner.of(job).divide(part)
         assert divided[number] == part
 
 
-def test_a_combiner_may_make_more_than_memory_holds(places):
+def test_combiner_output_larger_than_memory_is_written_in_full(places):
     path, spills = places
     job = spec(2)
 
@@ -223,7 +223,7 @@ def test_a_combiner_may_make_more_than_memory_holds(places):
     assert contents(path, job, segments) == due(lines * 3, job)
 
 
-def test_what_a_combiner_raises_leaves_nothing(places):
+def test_combiner_exception_propagates_and_leaves_no_files(places):
     path, spills = places
 
     def broken(given: Iterator[bytes]) -> Iterator[bytes]:
@@ -235,7 +235,7 @@ def test_what_a_combiner_raises_leaves_nothing(places):
     assert not path.exists()
 
 
-def test_no_lines_make_an_empty_file(places):
+def test_map_without_lines_writes_an_empty_file(places):
     path, spills = places
     segments = made(MapOutput(path, spec(2), MEMORY, spills), iter(()))
     assert path.read_bytes() == b""
@@ -261,7 +261,7 @@ def test_spilled_records_are_counted(places):
 
 
 @pytest.mark.parametrize("change", [{"crc": 1}, {"length": 99}, {"raw": 99}])
-def test_damage_is_noticed(places, change):
+def test_wrong_segment_checksum_or_length_raises_corrupt_segment(places, change):
     path, spills = places
     job = spec()
     (segment,) = made(MapOutput(path, job, MEMORY, spills), iter([b"a\nb\n"]))

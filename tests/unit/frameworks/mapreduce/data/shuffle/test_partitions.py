@@ -1,4 +1,4 @@
-"""Which partition lines are in."""
+"""Assignment of lines to partitions."""
 
 import pytest
 
@@ -23,13 +23,13 @@ def spec(reduces=1, partitioner="hash", **conf):
     )
 
 
-def test_words_are_where_they_have_always_been():
+def test_known_keys_map_to_stable_partitions():
     partitioner = Partitioner.of(spec(7))
     words = [b"", b"a", b"the", b"12345678", b"123456789", b"\0"]
     assert [partition_of(partitioner, word) for word in words] == [6, 2, 5, 4, 5, 0]
 
 
-def test_lines_are_divided_by_key_in_the_order_in_which_they_come():
+def test_lines_are_partitioned_by_key_in_input_order():
     partitioner = Partitioner(Keys(), 3)
     lines = [b"%d\t%d\n" % (number % 10, number) for number in range(100)]
     parts = partitioner.divide(b"".join(lines))
@@ -47,7 +47,7 @@ def test_keys_are_spread_evenly():
     assert max(counts) < 1150
 
 
-def test_only_named_fields_count_with_key_field():
+def test_key_field_partitioner_uses_only_the_selected_fields():
     partitioner = Partitioner.of(
         spec(
             8,
@@ -64,7 +64,7 @@ def test_only_named_fields_count_with_key_field():
 
 
 @pytest.mark.parametrize("both", [False, True])
-def test_the_older_property_counts_fields(both):
+def test_legacy_num_key_fields_property_equals_the_k_option(both):
     newer = {"mapreduce.partition.keypartitioner.options": "-k1,2"}
     older = {"num.key.fields.for.partition": "2", **(newer if both else {})}
     found = Partitioner.of(spec(8, "key-field", **older))
@@ -72,7 +72,7 @@ def test_the_older_property_counts_fields(both):
     assert found.parts
 
 
-def test_no_block_is_too_small():
+def test_empty_and_single_newline_blocks_are_partitioned():
     assert Partitioner(Keys(), 3).divide(b"") == [b"", b"", b""]
     assert Partitioner(Keys(), 1).divide(b"\n") == [b"\n"]
 
@@ -98,6 +98,6 @@ def test_no_block_is_too_small():
         ),
     ],
 )
-def test_wrong_properties_are_named(job, named):
+def test_invalid_partitioner_property_is_named_in_the_error(job, named):
     with pytest.raises(InvalidValue, match=named):
         Partitioner.of(job)

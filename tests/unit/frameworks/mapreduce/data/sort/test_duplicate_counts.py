@@ -1,4 +1,4 @@
-"""Lines that come again: once each, and given back as often as they were there."""
+"""Duplicate lines: stored once with a count, and expanded again."""
 
 from collections import Counter
 
@@ -15,7 +15,7 @@ def block(lines) -> bytes:
     return b"".join(line + b"\n" for line in lines)
 
 
-def test_each_line_is_there_once_with_its_count():
+def test_each_distinct_line_is_stored_once_with_its_count():
     found = LineCounts()
     for part in (LINES * 3, LINES[1:3], [], [b"a"]):
         found.add(block(part))
@@ -24,7 +24,7 @@ def test_each_line_is_there_once_with_its_count():
     assert times.tolist() == [3, 5, 4, 3, 3]
 
 
-def test_only_what_is_new_takes_memory():
+def test_only_new_lines_increase_memory_cost():
     found = LineCounts()
     found.add(block(LINES))
     cost = found.cost
@@ -34,14 +34,14 @@ def test_only_what_is_new_takes_memory():
     assert found.cost > cost
 
 
-def test_lines_that_seldom_come_again_are_not_for_it():
+def test_counting_is_skipped_when_duplicates_are_rare():
     numbers = [b"%d" % number for number in range(100)]
     assert LineCounts.of([block(numbers), block(numbers * 2)]) is None
     assert LineCounts.of([block(numbers), block(numbers * 3)]) is not None
 
 
 @pytest.mark.parametrize("size", [1, 7, 100, 1 << 20])
-def test_they_come_back_as_often_as_they_were_there(monkeypatch, size):
+def test_expand_counts_repeats_each_line_by_its_count(monkeypatch, size):
     monkeypatch.setattr(duplicate_counts, "_BLOCK", size)
     found = LineCounts()
     found.add(block(line for number, line in enumerate(LINES, 1) for _ in range(number * number)))
@@ -60,7 +60,7 @@ def test_they_come_back_as_often_as_they_were_there(monkeypatch, size):
         )
 
 
-def test_no_lines():
+def test_empty_input_drains_and_expands_to_no_lines():
     found = LineCounts.of([b""])
     assert found is not None
     lines, times = found.drain()

@@ -30,7 +30,7 @@ def lines(count: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("memory", [1, 3000, 10**9])
-def test_it_is_sorted_whatever_the_memory(tmp_path: Path, memory):
+def test_output_is_sorted_at_any_memory_limit(tmp_path: Path, memory):
     given = lines(500)
     blocks = [b"".join(given[at : at + 50]) for at in range(0, 500, 50)]
     found = result(Sorter(Keys(), memory, tmp_path), blocks)
@@ -38,18 +38,18 @@ def test_it_is_sorted_whatever_the_memory(tmp_path: Path, memory):
     assert not list(tmp_path.iterdir())
 
 
-def test_what_was_spilled_is_counted(tmp_path: Path):
+def test_spilled_records_and_bytes_are_counted(tmp_path: Path):
     sorter = Sorter(Keys(), 1, tmp_path)
     result(sorter, [b"b\t1\na\n", b"c\n"])
     assert (sorter.spilled_records, sorter.spilled_bytes) == (3, 8)
 
 
-def test_nothing_is_nothing(tmp_path: Path):
+def test_empty_input_gives_empty_output(tmp_path: Path):
     assert result(Sorter(Keys(), 1, tmp_path), []) == b""
     assert result(Sorter(Keys(), 1, tmp_path), [b""]) == b""
 
 
-def test_a_reader_may_stop_early(tmp_path: Path):
+def test_closing_the_result_early_removes_spills(tmp_path: Path):
     sorter = Sorter(Keys(), 1, tmp_path)
     for block in lines(200):
         sorter.add(block)
@@ -60,7 +60,7 @@ def test_a_reader_may_stop_early(tmp_path: Path):
     assert not list(tmp_path.iterdir())
 
 
-def test_a_missing_run_is_said(tmp_path: Path):
+def test_missing_run_file_raises_an_error_naming_it(tmp_path: Path):
     sorter = Sorter(Keys(), 1, tmp_path)
     sorter.add_run(tmp_path / "gone")
     with pytest.raises(OSError, match="gone"):

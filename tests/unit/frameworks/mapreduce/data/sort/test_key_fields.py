@@ -1,4 +1,4 @@
-"""Options as `sort -k` has them: read, and refused."""
+"""Parsing and validation of `sort -k` style options."""
 
 import numpy as np
 import pytest
@@ -22,12 +22,12 @@ from mesos_py.errors import InvalidValue
         ("-n -k1,1 -k2,2r", (KeyPart(end_field=1, numeric=True), KeyPart(2, 1, 2, reverse=True))),
     ],
 )
-def test_options_are_read(text, parts):
+def test_sort_key_options_are_parsed_into_key_parts(text, parts):
     assert parse("options", text) == parts
 
 
 @pytest.mark.parametrize("text", ["-k", "-k0", "-k1.0", "-k1,0", "-k1,2,3", "-k1b", "-x", "1,2"])
-def test_what_is_wrong_is_named(text):
+def test_invalid_key_option_error_names_the_property(text):
     with pytest.raises(InvalidValue, match=r"keycomparator\.options"):
         parse("keycomparator.options", text)
 
@@ -47,7 +47,7 @@ def test_what_is_wrong_is_named(text):
         ("-k1,1.4", b"11.1"),
     ],
 )
-def test_a_part_of_a_key_is_the_same_alone_and_in_a_block(text, part):
+def test_scalar_and_vectorized_key_part_extraction_agree(text, part):
     key = b"11.12.1.2"
     (found,) = parse("options", text)
     assert found.of(key, b".") == part

@@ -1,4 +1,4 @@
-"""Keys of lines, and the form that lines have for sorting."""
+"""Line keys and the sortable encoding of lines."""
 
 import pytest
 
@@ -24,7 +24,7 @@ def test_the_key_is_the_first_fields(fields, separator, line, key):
     assert Keys(separator, fields).key(line) == key
 
 
-def test_they_come_from_the_properties_of_the_job():
+def test_key_settings_are_read_from_job_properties():
     keys = Keys.of(
         {
             "stream.map.output.field.separator": ".",
@@ -40,7 +40,7 @@ def test_they_come_from_the_properties_of_the_job():
     assert [part.field for part in keys.parts] == [2]
 
 
-def test_options_count_only_with_the_comparator():
+def test_comparator_options_are_ignored_without_the_comparator_class():
     assert Keys.of({"mapreduce.partition.keycomparator.options": "-k2,2nr"}) == Keys()
 
 
@@ -53,18 +53,18 @@ def test_options_count_only_with_the_comparator():
         ("mapreduce.job.output.key.comparator.class", "org.example.Mine"),
     ],
 )
-def test_wrong_properties_are_named(name, value):
+def test_invalid_key_property_is_named_in_the_error(name, value):
     with pytest.raises(InvalidValue, match=name):
         Keys.of({name: value})
 
 
-def test_lines_without_rare_bytes_keep_their_length():
+def test_sortable_form_round_trips_and_keeps_the_length_of_plain_lines():
     block = b"b\t1\nno separator\na\tx\ty\n\n\t\n"
     assert Keys().sortable(block) == b"b\x001\nno separator\na\x00x\ty\n\n\x00\n"
     assert Keys().plain(Keys().sortable(block)) == block
 
 
-def test_rare_bytes_in_a_key_are_written_as_two():
+def test_sortable_form_escapes_bytes_0_and_1_in_keys():
     form = Keys().sortable(b"\x00\x01\t\x00\x01\n")
     assert form == b"\x01\x01\x01\x02\x00\x00\x01\n"
     assert Keys().plain(form) == b"\x00\x01\t\x00\x01\n"

@@ -1,4 +1,4 @@
-"""The order of more lines than property tests have, and of lines that are alike."""
+"""Sort order on inputs larger than the property tests use, and on similar lines."""
 
 import random
 
@@ -12,7 +12,9 @@ BYTES = (0, 1, 9, 32, 97, 98, 255)
 
 
 def made(count: int, seed: int) -> list[bytes]:
-    """Often the same, or one the beginning of the other; some only after 100 bytes not so."""
+    """Return lines that are often equal or prefixes of each other; some differ only after 100
+    bytes.
+    """
     rng = random.Random(seed)
     sizes = (0, 0, 6, 7, 8, 14, 15, 41, 42, 99)
     beginnings = [bytes(rng.choices(BYTES, k=size)) for size in sizes]
@@ -28,14 +30,14 @@ def in_order(lines: list[bytes]) -> bytes:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_many_lines_are_in_the_order_that_python_has(seed):
+def test_order_of_many_similar_lines_matches_python_sorted(seed):
     lines = made(5000, seed)
     found = Lines.of(b"".join(lines))
     assert b"".join(gather(found, order(found))) == in_order(lines)
 
 
 @pytest.mark.parametrize("most", [1, 2, 300, 2**32 - 1])
-def test_groups_come_first(most):
+def test_lines_are_ordered_by_group_and_then_by_content(most):
     lines = made(3000, 7)
     groups = np.random.default_rng(7).integers(0, most, len(lines), np.uint32, endpoint=True)
     found = Lines.of(b"".join(lines))
@@ -48,6 +50,6 @@ def test_groups_come_first(most):
 
 
 @pytest.mark.parametrize("lines", [[], [b"\n"], [b"a\n"], [b"\n"] * 3, [b"x" * 500 + b"\n"] * 2])
-def test_few_lines(lines):
+def test_empty_single_and_identical_inputs_sort_unchanged(lines):
     found = Lines.of(b"".join(lines))
     assert b"".join(gather(found, order(found))) == b"".join(lines)

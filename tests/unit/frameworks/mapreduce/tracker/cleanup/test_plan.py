@@ -1,4 +1,4 @@
-"""Who must still remove an ended job's files, and how it is got to do so."""
+"""Cleanup planning: which workers still hold a finished job's files, and how these are removed."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ class World:
         self.cleaning.begin(JOB, {spot: f"host-{spot[0]}" for spot in spots}, 0.0)
 
 
-def test_a_worker_is_told_until_it_has_answered():
+def test_purge_is_resent_until_the_worker_acknowledges():
     world = World(HERE)
     world.begin(HERE)
-    # The brain has it told at first.
+    # The scheduler core sends the first purge.
     assert world.cleaning.due(0.0) == []
     assert world.cleaning.next_s() == RESEND_S
     assert world.cleaning.due(RESEND_S) == [SendPurge(*HERE, JOB)]
@@ -38,18 +38,18 @@ def test_a_worker_is_told_until_it_has_answered():
     world.cleaning.purged(HERE, JOB)
     assert world.cleaning.due(5.0) == [CleanupResult(JOB, 1, {})]
     assert not world.cleaning.busy
-    # An answer that comes twice, or of a job of before, is nothing.
+    # A duplicate acknowledgement, or one for an earlier job, is ignored.
     world.cleaning.purged(HERE, JOB)
     assert world.cleaning.due(6.0) == []
 
 
-def test_a_job_that_left_nothing_is_done_at_once():
+def test_cleanup_of_a_job_without_workers_completes_immediately():
     world = World()
     world.begin()
     assert world.cleaning.due(0.0) == [CleanupResult(JOB, 0, {})]
 
 
-def test_where_the_worker_is_gone_a_command_does_it():
+def test_cleanup_task_removes_the_files_of_a_dead_worker():
     world = World(THERE)
     world.begin(HERE, THERE)
     assert world.cleaning.due(RESEND_S) == [SendPurge(*THERE, JOB)]
@@ -58,7 +58,7 @@ def test_where_the_worker_is_gone_a_command_does_it():
     assert world.cleaning.commands("a1", 0) == []
     [command] = world.cleaning.commands("a1", 5)
     assert command == CleanupTask(f"clean_{JOB}_7_1", "w1", JOB)
-    # It runs: no other one is wanted.
+    # No second cleanup task is needed while this one runs.
     assert world.cleaning.agents_needing_tasks() == set()
     assert world.cleaning.commands("a1", 5) == []
     world.cleaning.task_ended(command.task_id, "")
@@ -66,7 +66,7 @@ def test_where_the_worker_is_gone_a_command_does_it():
     assert world.cleaning.due(RESEND_S) == [CleanupResult(JOB, 2, {})]
 
 
-def test_a_command_that_failed_is_tried_again_and_named_in_the_end():
+def test_failed_cleanup_task_is_retried_and_reported_at_the_deadline():
     world = World()
     world.begin(HERE)
     for number in (1, 2):
@@ -78,7 +78,7 @@ def test_a_command_that_failed_is_tried_again_and_named_in_the_end():
     assert world.cleaning.due(LIMIT_S) == [CleanupResult(JOB, 0, {"host-a1": "exit code 1"})]
 
 
-def test_a_worker_that_dies_without_an_answer_is_followed_by_a_command():
+def test_worker_that_dies_before_acknowledging_needs_a_cleanup_task():
     world = World(HERE)
     world.begin(HERE)
     world.cleaning.due(0.0)
@@ -87,7 +87,7 @@ def test_a_worker_that_dies_without_an_answer_is_followed_by_a_command():
     assert world.cleaning.agents_needing_tasks() == {"a1"}
 
 
-def test_what_cannot_be_done_is_left_and_said():
+def test_unfinished_cleanup_is_reported_per_host_with_the_reason():
     world = World(THERE)
     world.begin(HERE, THERE, ("a3", "w3"))
     world.cleaning.agent_lost("a3")
@@ -101,7 +101,7 @@ def test_what_cannot_be_done_is_left_and_said():
     }
 
 
-def test_two_workers_of_one_agent_are_two_places():
+def test_two_workers_on_one_agent_are_cleaned_separately():
     world = World(("a1", "w2"))
     world.begin(("a1", "w1"), ("a1", "w2"))
     assert world.cleaning.due(RESEND_S) == [SendPurge("a1", "w2", JOB)]

@@ -1,4 +1,4 @@
-"""What the command removes that follows a dead worker, and what it never touches."""
+"""The cleanup command for a dead worker: what it removes and what it never touches."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def swept(executors, here=f"{TASK}/runs/own"):
     return subprocess.run(words, cwd=executors / here, capture_output=True, text=True, check=False)
 
 
-def test_what_has_the_jobs_name_in_all_sandboxes_of_the_worker_goes_and_nothing_else(executors):
+def test_sweep_removes_only_the_jobs_files_from_all_worker_sandboxes(executors):
     mine = [sandbox(executors), sandbox(executors, run="2")]
     (executors / WORKER / "runs" / "latest").symlink_to("2")
     other = sandbox(executors, "worker-1-11")
@@ -57,15 +57,15 @@ def test_what_has_the_jobs_name_in_all_sandboxes_of_the_worker_goes_and_nothing_
         assert not (each / "work" / "attempt_1_0001_m_000000_0").exists()
         assert all((each / name).exists() for name in OTHERS)
     assert all((other / name).exists() for name in (*NAMES, *OTHERS))
-    # A command whose end was not told is run again.
+    # The command is rerun if its exit was never reported.
     assert swept(executors).returncode == 0
 
 
-def test_a_worker_that_never_ran_there_has_left_nothing(executors):
+def test_sweep_succeeds_when_the_worker_has_no_sandbox(executors):
     assert swept(executors).returncode == 0
 
 
-def test_links_of_programs_are_not_followed(executors, tmp_path):
+def test_sweep_does_not_follow_symlinks_in_the_sandbox(executors, tmp_path):
     mine = sandbox(executors)
     theirs = tmp_path / "theirs"
     (theirs / JOB).mkdir(parents=True)
@@ -80,7 +80,7 @@ def test_links_of_programs_are_not_followed(executors, tmp_path):
     assert not (mine / "published" / JOB).is_symlink()
 
 
-def test_where_the_worker_is_a_link_nothing_is_removed(executors, tmp_path):
+def test_sweep_refuses_a_symlinked_worker_directory(executors, tmp_path):
     elsewhere = sandbox(tmp_path / "elsewhere")
     (executors / WORKER).symlink_to(elsewhere.parents[1])
     found = swept(executors)
@@ -89,7 +89,7 @@ def test_where_the_worker_is_a_link_nothing_is_removed(executors, tmp_path):
     assert all((elsewhere / name).exists() for name in NAMES)
 
 
-def test_where_sandboxes_lie_otherwise_nothing_is_removed_and_it_is_said(executors):
+def test_sweep_fails_and_removes_nothing_on_an_unexpected_sandbox_layout(executors):
     mine = sandbox(executors)
     (executors / "other" / "runs" / "own").mkdir(parents=True)
     found = swept(executors, "other/runs/own")

@@ -1,4 +1,4 @@
-"""Workers that were told to end, until it is known that they have."""
+"""Worker shutdown requests, tracked until the worker is known to have exited."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def departures() -> WorkerShutdowns:
     return WorkerShutdowns()
 
 
-def test_one_that_does_not_end_is_told_again(departures):
+def test_shutdown_is_resent_until_the_worker_exits(departures):
     departures.request(HERE, 0.0, sent=True)
     assert departures.next_s() == RETRY_S
     assert departures.due(RETRY_S - 1) == []
@@ -32,12 +32,12 @@ def test_one_that_does_not_end_is_told_again(departures):
     assert departures.next_s() is None
 
 
-def test_one_of_a_predecessor_is_told_at_once(departures):
+def test_unsent_shutdown_is_due_immediately(departures):
     departures.request(HERE, 0.0, sent=False)
     assert departures.due(0.0) == [HERE]
 
 
-def test_one_that_is_heard_of_again_is_told_once_in_a_while(departures):
+def test_shutdown_of_a_reappearing_worker_is_rate_limited(departures):
     departures.seen(HERE, 0.0)
     assert departures.due(0.0) == [HERE]
     departures.seen(HERE, 1.0)
@@ -45,20 +45,20 @@ def test_one_that_is_heard_of_again_is_told_once_in_a_while(departures):
     assert departures.due(RETRY_S) == [HERE]
 
 
-def test_after_a_lost_link_all_are_told_again(departures):
+def test_all_shutdowns_are_resent_after_reconnecting(departures):
     departures.request(HERE, 0.0, sent=True)
     departures.unreachable([THERE], 0.0)
     departures.connected(1.0)
     assert departures.due(1.0) == [HERE, THERE]
 
 
-def test_one_that_was_gone_before_is_not_told_for_ever(departures):
+def test_shutdown_retries_stop_at_the_give_up_timeout(departures):
     departures.request(HERE, 0.0, sent=True)
     assert departures.due(GIVE_UP_S) == []
     assert departures.next_s() is None
 
 
-def test_one_that_is_cut_off_is_told_for_as_long_as_its_agent_may_come_back(departures):
+def test_shutdown_of_an_unreachable_worker_is_retried_until_its_own_timeout(departures):
     departures.unreachable([HERE], 0.0)
     assert departures.due(0.0) == []
     assert departures.due(RETRY_S) == [HERE]

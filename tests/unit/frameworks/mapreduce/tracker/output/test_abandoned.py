@@ -1,4 +1,4 @@
-"""Whether a job that has made an output directory was begun, or may yet be."""
+"""Detection of output directories whose job never started and never will."""
 
 from __future__ import annotations
 
@@ -29,32 +29,32 @@ def journal(place: StateDirectory, *owners: str) -> Journal:
 
 @pytest.fixture
 def place(tmp_path: Path) -> StateDirectory:
-    """Of a tracker of one job."""
+    """Return the state directory of a single-job tracker."""
     return StateDirectory(temporary_state_url(str(tmp_path / "out"), JOB))
 
 
 @pytest.mark.parametrize("ours", [True, False])
-def test_of_our_own_jobs_we_know(tmp_path, ours):
+def test_job_in_our_own_state_is_abandoned_only_if_unknown_to_us(tmp_path, ours):
     state = f"file://{tmp_path}"
     assert is_abandoned(Owner(JOB, state), state, lambda job_id: ours, "x") == (not ours)
 
 
-def test_in_a_state_of_others_the_job_may_yet_be_begun(tmp_path):
+def test_job_in_another_trackers_shared_state_is_not_abandoned(tmp_path):
     place = StateDirectory(str(tmp_path / "shared"))
     writer = journal(place)
     assert not asked(place.url)
-    # And they are left alone.
+    # The other tracker is not fenced.
     writer.append([Entry(JOB, b"{}")])
     assert not asked("")
 
 
-def test_a_job_that_was_begun_is_not_abandoned_and_its_tracker_left_alone(place):
+def test_started_job_is_not_abandoned_and_its_tracker_is_not_fenced(place):
     writer = journal(place, JOB)
     assert not asked(place.url)
     writer.append([Entry(JOB, b"{}")])
 
 
-def test_a_job_that_was_not_begun_cannot_be_any_more(place):
+def test_unstarted_job_is_abandoned_and_its_tracker_is_fenced(place):
     writer = journal(place, "-")
     assert asked(place.url)
     with pytest.raises(Superseded):
@@ -62,5 +62,5 @@ def test_a_job_that_was_not_begun_cannot_be_any_more(place):
     assert asked(place.url)
 
 
-def test_with_its_state_a_job_is_gone(place):
+def test_job_without_a_state_directory_is_abandoned(place):
     assert asked(place.url)

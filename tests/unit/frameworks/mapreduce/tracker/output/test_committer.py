@@ -1,4 +1,4 @@
-"""The output directory of a job, also when the tracker dies at any step."""
+"""The output directory of a job, including tracker crashes at any step."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def content(there: Path) -> dict[str, str]:
     return {str(one.relative_to(there)): one.read_text() for one in files}
 
 
-def test_a_job_from_beginning_to_end(output, there):
+def test_successful_job_leaves_committed_parts_and_a_success_marker(output, there):
     output.prepare()
     output.commit(write(there, "a0", "one\n"))
     output.commit(write(there, "a1", "two\n", "part-00001.gz"))
@@ -67,7 +67,7 @@ def test_an_output_that_exists_is_refused_and_left_alone(
     assert there.exists()
 
 
-def test_of_two_jobs_with_the_same_output_one_is_refused_by_name(output, there):
+def test_second_job_with_the_same_output_is_refused_naming_the_owner(output, there):
     output.prepare()
     with pytest.raises(AlreadyExists, match=f"{JOB} is writing it"):
         OutputCommitter(spec(str(there), OTHER)).prepare(again=True)
@@ -75,7 +75,7 @@ def test_of_two_jobs_with_the_same_output_one_is_refused_by_name(output, there):
     assert content(there) == {"_temporary/_job": f"{JOB}\n"}
 
 
-def test_preparing_goes_on_where_it_ended(output, there):
+def test_prepare_resumes_from_any_partial_state(output, there):
     output.prepare()
     output.prepare(again=True)
     output.undo()
@@ -88,7 +88,7 @@ def test_preparing_goes_on_where_it_ended(output, there):
     assert content(there) == {"_temporary/_job": f"{JOB}\n"}
 
 
-def test_the_output_of_a_job_that_was_never_begun_is_used(output, there):
+def test_output_of_an_abandoned_job_is_taken_over(output, there):
     output.prepare(state="file:///s")
     asked: list[Owner] = []
 
@@ -99,12 +99,12 @@ def test_the_output_of_a_job_that_was_never_begun_is_used(output, there):
     after = OutputCommitter(spec(str(there), OTHER))
     after.prepare(state="file:///t", is_abandoned=is_abandoned)
     assert asked == [Owner(JOB, "file:///s")]
-    # It is told again after a crash, and only one can have it.
+    # The takeover can be repeated after a crash, and only one job can own the output.
     after.prepare(again=True)
     third = OutputCommitter(spec(str(there), OTHER[:-1] + "3"))
     with pytest.raises(AlreadyExists, match=rf"{OTHER} is writing it \(.* file:///t\)"):
         third.prepare(is_abandoned=lambda owner: owner.job_id == JOB)
-    # Nor does the first one get it back, or remove it.
+    # The first job can neither reclaim nor remove the output.
     with pytest.raises(AlreadyExists, match=OTHER):
         output.prepare(again=True)
     output.undo()
@@ -114,7 +114,7 @@ def test_the_output_of_a_job_that_was_never_begun_is_used(output, there):
     assert content(there) == {"part-00000": "one\n", "_SUCCESS": ""}
 
 
-def test_a_job_may_have_its_output_back_from_one_that_was_never_begun_either(output, there):
+def test_job_can_reclaim_its_output_from_an_abandoned_successor(output, there):
     after = OutputCommitter(spec(str(there), OTHER))
     output.prepare()
     after.prepare(is_abandoned=lambda owner: owner.job_id == JOB)
@@ -125,7 +125,7 @@ def test_a_job_may_have_its_output_back_from_one_that_was_never_begun_either(out
     assert not there.exists()
 
 
-def test_what_is_left_of_owners_when_their_removal_was_cut_off_is_removed(output, there):
+def test_fail_removes_owner_files_left_by_an_interrupted_cleanup(output, there):
     after = OutputCommitter(spec(str(there), OTHER))
     output.prepare()
     after.prepare(is_abandoned=lambda _: True)
@@ -135,7 +135,7 @@ def test_what_is_left_of_owners_when_their_removal_was_cut_off_is_removed(output
 
 
 @pytest.mark.parametrize("name", ["part-00000", "_temporary/attempt_x/part-00000", "notes.txt"])
-def test_an_output_in_which_anything_was_written_is_nobody_elses(output, there, name):
+def test_output_containing_data_is_never_taken_over(output, there, name):
     output.prepare()
     (there / name).parent.mkdir(exist_ok=True)
     (there / name).write_text("mine")
@@ -145,13 +145,13 @@ def test_an_output_in_which_anything_was_written_is_nobody_elses(output, there, 
     assert content(there) == before
 
 
-def test_an_empty_output_is_refused_as_such(output, there):
+def test_existing_empty_output_directory_is_refused_with_a_hint(output, there):
     there.mkdir(parents=True)
     with pytest.raises(AlreadyExists, match="is empty: remove it first"):
         output.prepare()
 
 
-def test_what_another_has_written_is_never_adopted(output, there):
+def test_repeated_prepare_never_adopts_foreign_files(output, there):
     there.mkdir(parents=True)
     (there / "part-00000").write_text("old")
     with pytest.raises(AlreadyExists):
@@ -159,7 +159,7 @@ def test_what_another_has_written_is_never_adopted(output, there):
     assert content(there) == {"part-00000": "old"}
 
 
-def test_committing_again_changes_nothing(output, there):
+def test_commit_is_idempotent(output, there):
     output.prepare()
     part = write(there, "a0", "one\n")
     for _ in range(2):
@@ -169,7 +169,7 @@ def test_committing_again_changes_nothing(output, there):
         output.commit(str(there / "_temporary" / "a9" / "part-00009"))
 
 
-def test_a_copy_that_was_cut_off_is_done_again(output, there):
+def test_commit_replaces_a_partially_copied_part(output, there):
     output.prepare()
     part = write(there, "a0", "whole\n")
     (there / "part-00000").write_text("who")
@@ -180,16 +180,16 @@ def test_a_copy_that_was_cut_off_is_done_again(output, there):
 @pytest.mark.parametrize(
     "end", [OutputCommitter.succeed, OutputCommitter.fail], ids=["succeed", "fail"]
 )
-def test_an_end_that_was_cut_off_is_gone_through_again(
+def test_interrupted_succeed_or_fail_completes_on_retry(
     output, there, end: Callable[[OutputCommitter], None], monkeypatch: pytest.MonkeyPatch
 ):
-    """Stopped before each call that changes something, then once more."""
+    """Crash before each mutating call in turn, and retry after each crash."""
 
     class Died(BaseException):
         pass
 
     def steps_before_death(number: int) -> bool:
-        """Whether it came to its end."""
+        """Return whether the operation ran to completion."""
         left = number
 
         def counted(real: Callable[..., object]) -> Callable[..., object]:
@@ -234,7 +234,7 @@ def test_a_job_that_failed_before_any_part_can_be_run_again(output, there):
     OutputCommitter(spec(str(there), OTHER)).prepare()
 
 
-def test_what_a_late_attempt_leaves_is_removed_later(output, there):
+def test_tidy_removes_files_written_by_a_late_attempt(output, there):
     output.prepare()
     output.commit(write(there, "a0", "one\n"))
     output.succeed()
@@ -246,10 +246,10 @@ def test_what_a_late_attempt_leaves_is_removed_later(output, there):
 @pytest.mark.parametrize(
     "end", [OutputCommitter.succeed, OutputCommitter.fail, OutputCommitter.tidy]
 )
-def test_the_next_job_with_the_same_output_loses_nothing(
+def test_late_cleanup_does_not_harm_the_next_job_with_the_same_output(
     output, there, end: Callable[[OutputCommitter], None]
 ):
-    """Its user removed what this one had made, and ran another one at once."""
+    """Simulate a user who deletes a job's output and immediately runs another job into it."""
     output.prepare()
     output.succeed()
     (there / "_SUCCESS").unlink()
@@ -267,7 +267,7 @@ def test_the_next_job_with_the_same_output_loses_nothing(
     assert content(there) == {"part-00000": "theirs\n", "_SUCCESS": ""}
 
 
-def test_also_where_directories_are_nothing():
+def test_output_ownership_is_enforced_on_a_store_without_directories():
     output = OutputCommitter(spec("memory://committing/out"))
     output.prepare()
     with pytest.raises(AlreadyExists):

@@ -1,4 +1,4 @@
-"""What the shell keeps of attempts and workers, read off the records."""
+"""The shell's index of attempts and workers, built from journal records."""
 
 from __future__ import annotations
 
@@ -42,18 +42,18 @@ def roster() -> JobIndex:
     return build_index([Submitted(spec, (), 0.0), *(launched(number) for number in range(4))])
 
 
-def test_attempts_live_from_their_launch_to_their_end(roster):
+def test_attempts_are_indexed_as_live_from_launch_until_they_end(roster):
     assert sorted(roster.live) == [attempt(number) for number in range(4)]
     roster.note(AttemptEnded(attempt(1), "failed", "", None, 2.0))
     roster.note(MapOutputKept(attempt(2), MapDone(), 2.0))
     assert roster.on_worker(("a", "w")) == [attempt(0), attempt(3)]
-    # Files of it may be there, however they have ended.
+    # The worker may hold files of the job, however the attempts ended.
     assert roster.workers_of(JOB) == {("a", "w"): "host-a"}
     roster.drop(JOB)
     assert (roster.live, roster.workers_of(JOB), roster.specs) == ({}, {}, {})
 
 
-def test_workers_are_there_until_they_are_gone(roster):
+def test_workers_are_indexed_until_they_exit_or_their_agent_is_lost(roster):
     roster.note(launched(5, "b", "w2"))
     roster.note(WorkerKept("c", "w3"))
     assert roster.workers == {("a", "w"), ("b", "w2"), ("c", "w3")}

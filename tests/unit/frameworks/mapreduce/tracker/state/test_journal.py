@@ -1,4 +1,4 @@
-"""The tracker's journal: what is written is there for the next one, and for no former one."""
+"""The tracker's journal: handover to successors and fencing of predecessors."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ def place(tmp_path: Path) -> StateDirectory:
 
 
 class Failing(StateDirectory):
-    """Fails to create as often as it is told, before or after the file is there."""
+    """A state directory whose `create` fails a set number of times, before or after writing the
+    file.
+    """
 
     def __init__(self, url: str) -> None:
         super().__init__(url)
@@ -49,7 +51,7 @@ class Failing(StateDirectory):
             raise OSError(110, "Connection timed out")
 
 
-def test_the_next_tracker_reads_what_was_written_in_order(place):
+def test_successor_reads_all_entries_in_order(place):
     first, found = begun(place, "one")
     assert found == []
     first.append([entry("a", 1), entry("b", 2)])
@@ -70,14 +72,14 @@ def test_a_tracker_that_was_replaced_cannot_write_any_more(place):
     with pytest.raises(Superseded) as refused:
         first.append([entry("a", 2)])
     assert (refused.value.epoch, refused.value.newer) == (1, 2)
-    # It is not let in by the removal of what it had written, either.
+    # It stays fenced after compaction removes its files.
     second.compact(lambda _: True)
     with pytest.raises(Superseded):
         first.append([entry("a", 2)])
     assert begun(place, "three")[1] == [entry("a", 1)]
 
 
-def test_what_a_late_writer_wrote_before_the_seal_counts(place):
+def test_append_after_the_seal_is_rejected_and_not_recovered(place):
     first, _ = begun(place, "one")
     second, found = Journal.take_over(place, "two")
     with pytest.raises(Superseded):
@@ -86,7 +88,7 @@ def test_what_a_late_writer_wrote_before_the_seal_counts(place):
     assert begun(place, "three")[1] == []
 
 
-def test_of_two_that_take_over_at_once_the_later_one_has_it(place):
+def test_later_of_two_concurrent_takeovers_wins(place):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     second, found_by_second = Journal.take_over(place, "two")
@@ -99,7 +101,7 @@ def test_of_two_that_take_over_at_once_the_later_one_has_it(place):
     assert begun(place, "four")[1] == [entry("a", 1), entry("a", 2)]
 
 
-def test_one_that_died_before_its_snapshot_takes_nothing_with_it(place):
+def test_crash_before_the_takeover_snapshot_loses_no_entries(place):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     for dead in ("two", "three"):
@@ -107,19 +109,19 @@ def test_one_that_died_before_its_snapshot_takes_nothing_with_it(place):
     assert begun(place, "four")[1] == [entry("a", 1)]
 
 
-def test_one_that_died_while_it_made_its_directory_keeps_nobody_out(place, tmp_path):
+def test_empty_epoch_directory_from_a_crash_does_not_block_takeover(place, tmp_path):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     (tmp_path / "state" / "journal" / "000002").mkdir()
     third, found = begun(place, "three")
     assert (third.epoch, found) == (3, [entry("a", 1)])
-    # If it is not dead: it claims another epoch, and the one with less is over.
+    # If that tracker is still alive, it must claim a new epoch, which supersedes the lower one.
     with pytest.raises(AlreadyExists):
         place.create("journal/000002/00000000", b"")
     third.append([entry("a", 2)])
 
 
-def test_a_torn_last_file_is_left_out(place, tmp_path):
+def test_torn_trailing_files_are_ignored(place, tmp_path):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     first.append([entry("a", 2)])
@@ -131,7 +133,7 @@ def test_a_torn_last_file_is_left_out(place, tmp_path):
     assert begun(place, "two")[1] == [entry("a", 1)]
 
 
-def test_a_write_that_fails_is_tried_again(tmp_path):
+def test_failed_write_is_retried_up_to_a_limit(tmp_path):
     place = Failing(str(tmp_path))
     journal, _ = begun(place, "one")
     place.before = len(module.PAUSES)
@@ -141,7 +143,7 @@ def test_a_write_that_fails_is_tried_again(tmp_path):
         journal.append([entry("a", 2)])
 
 
-def test_a_write_whose_answer_was_lost_is_not_written_twice(tmp_path):
+def test_write_that_succeeds_but_reports_an_error_is_not_duplicated(tmp_path):
     place = Failing(str(tmp_path))
     journal, _ = begun(place, "one")
     place.after = 1
@@ -150,7 +152,7 @@ def test_a_write_whose_answer_was_lost_is_not_written_twice(tmp_path):
     assert begun(place, "two")[1] == [entry("a", 1), entry("a", 2)]
 
 
-def test_compaction_keeps_what_it_is_told_and_few_files(place, tmp_path, monkeypatch):
+def test_compaction_keeps_the_selected_entries_in_one_file(place, tmp_path, monkeypatch):
     monkeypatch.setattr(module, "FILES", 5)
     journal, _ = begun(place, "one")
     for number in range(5):
@@ -164,19 +166,19 @@ def test_compaction_keeps_what_it_is_told_and_few_files(place, tmp_path, monkeyp
     assert begun(place, "two")[1] == [entry("a", 1), entry("a", 3), entry("a", 9)]
 
 
-def test_a_tracker_dying_in_a_compaction_loses_nothing(place, tmp_path):
+def test_crash_during_compaction_loses_no_entries(place, tmp_path):
     journal, _ = begun(place, "one")
     journal.append([entry("a", 1)])
     before = {one.name: one.read_bytes() for one in (tmp_path / "state/journal/000001").iterdir()}
     journal.compact(lambda _: True)
     journal.append([entry("a", 2)])
-    # The snapshot is there, and what it replaces as well.
+    # Both the snapshot and the files that it replaces exist.
     for name, data in before.items():
         (tmp_path / "state/journal/000001" / name).write_bytes(data)
     assert begun(place, "two")[1] == [entry("a", 1), entry("a", 2)]
 
 
-def test_of_former_epochs_only_seals_are_kept(place, tmp_path):
+def test_previous_epochs_keep_only_their_seal(place, tmp_path):
     first, _ = begun(place, "one")
     for number in range(10):
         first.append([entry("a", number)])
@@ -184,7 +186,7 @@ def test_of_former_epochs_only_seals_are_kept(place, tmp_path):
     assert len(list((tmp_path / "state/journal/000001").iterdir())) == 1
 
 
-def test_also_where_files_are_made_otherwise():
+def test_takeover_and_fencing_work_on_an_fsspec_store():
     place = StateDirectory("memory://journal-test")
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])

@@ -1,4 +1,4 @@
-"""What trackers keep beneath their state."""
+"""The files that trackers keep in their state directory."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def launched(job_id: str, worker: str) -> Launched:
     return Launched(f"attempt_{job_id[4:]}_m_000000_0", "a", "h", worker, "any", False, 1.0)
 
 
-def test_the_framework_has_one_id_until_it_is_forgotten(store):
+def test_framework_id_is_stable_until_forgotten(store):
     found = store.framework_id()
     assert store.framework_id() == found
     store.forget_framework()
@@ -85,7 +85,7 @@ def test_the_framework_has_one_id_until_it_is_forgotten(store):
     assert store.framework_id() != found
 
 
-def test_a_job_is_kept_once(store, tmp_path):
+def test_put_job_is_idempotent_and_rejects_a_conflicting_spec(store, tmp_path):
     assert store.put_job(spec()) is False
     assert store.put_job(spec()) is True
     with pytest.raises(AlreadyExists, match=JOB):
@@ -98,13 +98,13 @@ def test_a_job_is_kept_once(store, tmp_path):
 
 
 @pytest.mark.parametrize("name", ["..", "job_1_0001/../..", "", "job1"])
-def test_only_names_of_jobs_are_names_of_files(store, name):
+def test_invalid_job_ids_are_rejected_as_file_names(store, name):
     for call in (store.staging, store.summary, store.tasks):
         with pytest.raises(InvalidValue):
             call(name)
 
 
-def test_history_is_read_as_it_was_written(store, tmp_path):
+def test_job_history_round_trips_and_skips_corrupt_summaries(store, tmp_path):
     with pytest.raises(NotFound):
         store.summary(JOB)
     for job_id in (OTHER, JOB):
@@ -115,12 +115,12 @@ def test_history_is_read_as_it_was_written(store, tmp_path):
     assert store.summaries(0) == []
     assert store.summary(JOB).agents_left == {"h": "gone"}
     assert store.tasks(JOB) == [task(1), task(2)]
-    # One that cannot be read does not hide the others.
+    # An unreadable summary does not hide the others.
     (tmp_path / "state/history" / f"{JOB}.json").write_text("{")
     assert [each.view.job_id for each in store.summaries(10)] == [OTHER]
 
 
-def test_a_tracker_says_how_it_starts_its_workers(store):
+def test_tracker_record_stores_the_worker_config(store):
     start = WorkerConfig(("python", "-m", "w"), {"A": "b"}, 0.1, 64.0)
     store.add_tracker(TrackerRecord(3, "w", "h", 1.0, start))
     found = store.tracker(3)
@@ -129,7 +129,7 @@ def test_a_tracker_says_how_it_starts_its_workers(store):
     assert store.tracker(4) is None
 
 
-def test_records_are_read_as_they_were_written():
+def test_journal_records_round_trip():
     lines: list[JournalRecord] = [
         Submitted(spec(), (Split((Piece("u", 0, 1),), 1),), 1.0),
         launched(JOB, "w1"),
@@ -145,7 +145,7 @@ def test_records_are_read_as_they_were_written():
         decode_entries([Entry(JOB, b'{"type":"Unheard"}')])
 
 
-def test_of_jobs_that_are_over_only_their_workers_are_kept():
+def test_live_records_keep_only_surviving_workers_of_cleaned_jobs():
     lines: list[JournalRecord] = [
         Submitted(spec(), (), 1.0),
         launched(JOB, "w1"),

@@ -34,19 +34,19 @@ def same(one, other) -> bool:
 
 @pytest.mark.parametrize("dtype", ["f8", "f4", "i8", "?", "c16", "u1"])
 @pytest.mark.parametrize("shape", [(3,), (2, 2), (1,)])
-def test_arrays_of_one_kind_are_one(dtype, shape):
+def test_arrays_of_the_same_dtype_and_shape_are_packed_together(dtype, shape):
     values = [numpy.full(shape, n).astype(dtype) for n in range(10)]
     assert type(array_packing.pack(values)) is Rows
     assert all(map(same, values, back(values)))
 
 
-def test_arrays_in_tuples_are_one_in_each_column():
+def test_arrays_in_tuples_are_packed_by_column():
     values = [(n, numpy.full(3, n), "x", numpy.full(2, float(n))) for n in range(10)]
     assert type(array_packing.pack(values)) is Columns
     assert all(map(same, values, back(values)))
 
 
-def test_each_reader_has_its_own():
+def test_unpickled_arrays_are_independent_copies():
     values = [numpy.full(3, n) for n in range(10)]
     data = pickle.dumps(array_packing.pack(values), 5)
     first, second = pickle.loads(data), pickle.loads(data)
@@ -82,10 +82,10 @@ def test_each_reader_has_its_own():
         [()] * 5,
     ],
 )
-def test_all_others_are_left_as_they_are(values):
+def test_mixed_or_unsupported_values_are_not_packed(values):
     assert array_packing.pack(values) is values
 
 
-def test_big_arrays_are_left_for_their_own_buffers():
+def test_large_arrays_are_not_packed():
     values = [numpy.zeros(array_packing.MAX_BYTES // 8) for _ in range(5)]
     assert array_packing.pack(values) is values

@@ -10,7 +10,7 @@ from frameworks.rdd.executor.blocks import frames
 
 
 class File:
-    """In memory, written by a sink."""
+    """An in-memory file, written through a sink."""
 
     def __init__(self):
         self.fd = packets.memory_file("test")
@@ -33,7 +33,7 @@ def written(file, *batches) -> list:
     return list(frames.read(file.mapped()))
 
 
-def test_batches_come_back_as_they_were(file):
+def test_batches_round_trip_through_a_frame_file(file):
     batches = [[1, "a", None], [], [(1.5, {"k": [b"x"]})]]
     assert written(file, *batches) == batches
     assert file.sink.elements == 4
@@ -44,7 +44,7 @@ def test_arrays_are_copy_on_write_views_of_the_file(file):
     first, second = (next(iter(frames.read(file.mapped())))[0] for _ in range(2))
     assert not first.flags.owndata
     assert first.ctypes.data % frames.ALIGNMENT == 0
-    # Written to the file, it is seen in what was read from it before: no copy was made.
+    # A write to the file shows in arrays read earlier, so no copy was made.
     place = bytes(file.mapped()).index(numpy.arange(10_000).tobytes())
     packets.write_all(file.fd, numpy.int64(42).tobytes(), place)
     assert first[0] == second[0] == 42
@@ -52,7 +52,7 @@ def test_arrays_are_copy_on_write_views_of_the_file(file):
     assert second[0] == next(frames.read(file.mapped()))[0][0] == 42
 
 
-def test_views_outlive_the_file_and_its_mapping():
+def test_array_views_stay_valid_after_the_file_is_closed():
     file = File()
     file.sink.add([numpy.arange(10_000)])
     ((array,),) = frames.read(file.mapped())
@@ -70,24 +70,24 @@ def test_views_outlive_the_file_and_its_mapping():
         numpy.zeros(3),
     ],
 )
-def test_arrays_of_any_kind(file, array):
+def test_strided_fortran_empty_and_object_arrays_round_trip(file, array):
     ((found,),) = written(file, [array])
     numpy.testing.assert_array_equal(found, array)
 
 
-def test_what_pickle_cannot_do_cloudpickle_does(file):
+def test_lambdas_are_serialized_with_the_cloudpickle_fallback(file):
     ((array, function),) = written(file, [numpy.ones(9000), lambda x: x + 1])
     assert (array.sum(), function(1)) == (9000, 2)
 
 
-def test_of_a_file_that_was_not_finished_the_first_batches_can_be_read(file):
+def test_read_returns_only_the_batches_before_the_given_end(file):
     file.sink.add([1])
     end = file.sink.size
     file.sink.add([2])
     assert list(frames.read(file.mapped(), end)) == [[1]]
 
 
-def test_a_batch_that_was_not_written_whole_is_written_again(file):
+def test_failed_write_does_not_advance_the_sink(file):
     def full(_data, _position):
         raise OSError("full")
 
@@ -98,31 +98,31 @@ def test_a_batch_that_was_not_written_whole_is_written_again(file):
 
 
 @pytest.mark.parametrize("cut", [1, 8, 20, 70_000])
-def test_a_file_that_was_cut_off_is_no_data(file, cut):
+def test_truncated_file_raises_eof_error(file, cut):
     file.sink.add([numpy.arange(10_000)])
     os.ftruncate(file.fd, file.sink.size - cut)
     with pytest.raises(EOFError):
         list(frames.read(file.mapped()))
 
 
-def test_one_value():
+def test_single_value_round_trips_through_encode_value():
     value = {"a": numpy.arange(2000)}
     found = frames.read_value(memoryview(frames.encode_value(value)))
     assert found["a"].sum() == value["a"].sum()
 
 
 def lengths(count: int, record_bytes: int) -> list[int]:
-    """Of the batches of so many elements whose pickles take so much."""
+    """Return the batch lengths for `count` elements that pickle to `record_bytes` each."""
     found: list[int] = []
     for batch in frames.batches(range(count), lambda: record_bytes * sum(found)):
         found.append(len(batch))
     return found
 
 
-def test_batches_grow_with_what_their_pickles_take():
+def test_batch_length_doubles_up_to_a_pickled_size_limit():
     found = lengths(10_000, 100)
     assert found[:6] == [1, 2, 4, 8, 16, 32]
-    # Of some 256 kB.
+    # About 256 kB.
     assert max(found) == 2621
     assert sum(found) == 10_000
 

@@ -1,4 +1,4 @@
-"""What happens while blocks move: nothing is closed that is another's."""
+"""Races while blocks move: no operation closes another block's descriptor."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ BLOCK = ("rdd", 1, 0)
 
 
 class Driver:
-    """As an Uplink: knows two executors that have everything."""
+    """A fake Uplink that reports two executors holding every block."""
 
     def __init__(self) -> None:
         self.messages: list = []
@@ -36,13 +36,13 @@ class Driver:
 
 
 class Peers:
-    """As Peers: of `content`."""
+    """Fake peers that serve `content`."""
 
     def __init__(self, content: bytes) -> None:
         self.content = content
 
     async def fetch_from_any(self, addresses, block, on_data) -> int:
-        # The first has broken off.
+        # The first peer's transfer breaks off.
         on_data(b"longer than that of the second", 0)
         on_data(self.content, 0)
         return len(self.content)
@@ -61,13 +61,13 @@ def in_memory(data: bytes, **how) -> Block:
     return Block(BLOCK, len(data), fd, **how)
 
 
-def test_a_block_that_is_made_again_while_its_predecessor_goes_to_disk_is_left_alone(tmp_path):
+def test_block_recreated_while_its_predecessor_spills_stays_in_memory(tmp_path):
     async def scenario() -> None:
         keeper = keeper_in(tmp_path)
         old = in_memory(b"o" * 90, spill=True)
         keeper.store.put(old)
         making = asyncio.create_task(keeper.reserve(1, Reserve(("rdd", 2, 0), 50)))
-        # It begins with this; what the thread has done is only seen after the next wait.
+        # This starts the spill; the thread's result is seen only after the next await.
         await asyncio.sleep(0)
         assert old.moving
         keeper.forget(Forget(rdds=(1,)))
@@ -84,7 +84,7 @@ def test_a_block_that_is_made_again_while_its_predecessor_goes_to_disk_is_left_a
     asyncio.run(scenario())
 
 
-def test_a_block_ends_where_the_one_that_gave_all_of_it_ends(tmp_path):
+def test_fetched_block_is_truncated_to_the_successful_peers_length(tmp_path):
     async def scenario() -> None:
         fd = await keeper_in(tmp_path, b"short").get(BLOCK)
         assert os.fstat(fd).st_size == 5
@@ -93,14 +93,14 @@ def test_a_block_ends_where_the_one_that_gave_all_of_it_ends(tmp_path):
     asyncio.run(scenario())
 
 
-def test_a_broadcast_that_is_destroyed_as_it_comes_is_not_given(tmp_path):
+def test_broadcast_destroyed_during_its_fetch_raises_unavailable(tmp_path):
     async def scenario() -> None:
         uplink: Any = Driver()
         peers: Any = Peers(pickle.dumps(BroadcastHeader(0, 0)))
         broadcasts = broadcast.Broadcasts("d:1", uplink, peers)
         getting = asyncio.create_task(broadcasts.get(1))
         await asyncio.sleep(0)
-        # Called after what wakes the one who waits, and before it runs.
+        # This runs after the callback that wakes the waiter, but before the waiter resumes.
         broadcasts._tasks[1].add_done_callback(lambda _: broadcasts.forget(1))
         with pytest.raises(Unavailable, match="destroyed"):
             await getting

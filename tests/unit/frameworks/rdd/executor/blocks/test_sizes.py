@@ -8,18 +8,18 @@ import pytest
 from frameworks.rdd.executor.blocks.sizes import DictMeter, ListMeter, size_of
 
 
-def test_a_list_of_equals_takes_what_they_take():
+def test_size_of_a_uniform_list_is_the_list_plus_its_elements():
     texts = [f"{number:020}" for number in range(1000)]
     assert size_of(texts) == sys.getsizeof(texts) + 1000 * sys.getsizeof(texts[0])
 
 
 @pytest.mark.parametrize("value", [numpy.zeros(100_000), numpy.zeros(200_000)[:100_000]])
-def test_arrays_take_what_they_show(value):
+def test_size_of_an_array_or_view_counts_its_visible_bytes(value):
     assert 800_000 <= size_of(value) <= 801_000
     assert 8_000_000 <= size_of([value] * 10) <= 8_010_000
 
 
-def test_objects_take_what_is_in_them():
+def test_size_of_an_object_includes_its_attributes():
     class Held:
         def __init__(self):
             self.text = "x" * 10_000
@@ -27,14 +27,14 @@ def test_objects_take_what_is_in_them():
     assert 10_000 < size_of({1: Held()}) < 12_000
 
 
-def test_what_holds_itself_is_measured_all_the_same():
+def test_size_of_a_self_referencing_list_terminates():
     entries: list = []
     entries.append(entries)
     assert size_of(entries) > 0
 
 
 def grown(meter: DictMeter, pairs) -> dict:
-    """As a combiner grows it, of (key, value) that are collected in lists."""
+    """Grow a dict as a combiner does, collecting the values of each key in a list."""
     entries: dict = {}
     pairs = list(pairs)
     while pairs:
@@ -54,7 +54,7 @@ def grown(meter: DictMeter, pairs) -> dict:
         lambda number: number if number > 19_000 else "hot",
     ],
 )
-def test_a_dict_is_measured_within_a_third(key):
+def test_dict_size_estimate_is_accurate_to_within_a_third(key):
     meter = DictMeter(1 << 40)
     entries = grown(meter, ((key(number), f"value {number:08}") for number in range(20_000)))
     meter._measure(entries)
@@ -65,7 +65,7 @@ def test_a_dict_is_measured_within_a_third(key):
     assert true * 2 / 3 < meter.size_bytes < true * 4 / 3
 
 
-def test_a_dict_of_big_values_is_over_soon_after_it_is_too_big():
+def test_dict_meter_detects_the_limit_promptly_with_large_values():
     meter, entries = DictMeter(10_000_000), {}
     for number in range(1000):
         entries[number] = bytes(1_000_000)
@@ -74,7 +74,7 @@ def test_a_dict_of_big_values_is_over_soon_after_it_is_too_big():
     assert 10 <= len(entries) <= 13
 
 
-def test_a_list_of_big_values_is_over_as_it_is_too_big():
+def test_list_meter_detects_the_limit_promptly_with_large_values():
     meter = ListMeter(10_000_000)
     count = 0
     while not meter.exceeds_limit(bytes(1_000_000), meter.step):

@@ -23,7 +23,7 @@ def names(blocks) -> list:
     return [each.id for each in blocks]
 
 
-def test_what_was_used_last_stays_longest(store):
+def test_least_recently_used_blocks_are_evicted_first(store):
     for split in range(3):
         store.put(block(1, split, 30))
     store.get(("rdd", 1, 0))
@@ -33,19 +33,19 @@ def test_what_was_used_last_stays_longest(store):
     assert store.victims(("rdd", 2, 0), 101) is None
 
 
-def test_a_data_set_does_not_push_out_itself(store):
+def test_rdd_never_evicts_its_own_blocks(store):
     store.put(block(1, 0, 60))
     assert store.victims(("rdd", 1, 1), 50) is None
     store.put(block(2, 0, 30))
     assert names(store.victims(("rdd", 1, 1), 30)) == [("rdd", 2, 0)]
 
 
-def test_results_that_wait_to_be_fetched_are_not_pushed_out(store):
+def test_pinned_result_blocks_are_not_evicted(store):
     store.put(Block(("result", 7, 0), 90, packets.memory_file("test"), pinned=True))
     assert store.victims(("rdd", 1, 0), 50) is None
 
 
-def test_what_is_being_made_counts(store):
+def test_reservations_count_as_used_memory(store):
     store.reserve(1, ("rdd", 1, 0), 60)
     assert store.used_bytes == 60
     assert store.victims(("rdd", 2, 0), 50) is None
@@ -53,21 +53,21 @@ def test_what_is_being_made_counts(store):
     assert store.victims(("rdd", 2, 0), 50) == []
 
 
-def test_a_worker_that_has_died_has_nothing_reserved(store):
+def test_release_frees_only_that_workers_reservations(store):
     store.reserve(1, ("rdd", 1, 0), 60)
     store.reserve(2, ("rdd", 1, 1), 10)
     store.release(1)
     assert store.used_bytes == 10
 
 
-def test_the_most_that_it_has_held_is_known(store):
+def test_peak_bytes_tracks_the_maximum_including_reservations(store):
     store.reserve(1, ("rdd", 1, 0), 80)
     store.reserve(1, ("rdd", 1, 0), 0)
     store.put(block(1, 0, 20))
     assert (store.memory_bytes, store.peak_bytes) == (20, 80)
 
 
-def test_of_two_of_one_name_the_first_stays(store):
+def test_put_of_a_duplicate_block_id_keeps_the_first_block(store):
     first, second = block(1, 0, 20), block(1, 0, 30)
     assert store.put(first)
     assert not store.put(second)
@@ -75,7 +75,7 @@ def test_of_two_of_one_name_the_first_stays(store):
     os.close(second.fd)
 
 
-def test_a_block_on_disk_takes_no_memory_and_is_no_victim(store, tmp_path):
+def test_block_on_disk_uses_no_memory_and_is_not_evicted(store, tmp_path):
     made = block(1, 0, 60)
     store.put(made)
     path = tmp_path / "block"
@@ -87,13 +87,13 @@ def test_a_block_on_disk_takes_no_memory_and_is_no_victim(store, tmp_path):
     assert (store.disk_bytes, path.exists()) == (0, False)
 
 
-def test_what_is_on_its_way_to_disk_is_not_chosen_again(store):
+def test_block_being_spilled_is_not_chosen_for_eviction_again(store):
     made = block(1, 0, 60, spill=True)
     store.put(made)
     made.moving = True
     assert store.victims(("rdd", 2, 0), 60) is None
 
 
-def test_what_is_not_there_cannot_be_removed(store):
+def test_removing_a_missing_block_returns_none(store):
     assert store.remove(("rdd", 1, 0)) is None
     assert ("rdd", 1, 0) not in store

@@ -1,4 +1,4 @@
-"""`mesos-py top`: what it shows, and in how many characters."""
+"""`mesos-py top`: its output and number formatting."""
 
 import io
 import itertools
@@ -22,7 +22,7 @@ Container = AgentResponse.GetContainers.Container
 
 @pytest.fixture
 def used(master):
-    """A master whose one container uses half a core more with each look."""
+    """Return a master with one container that uses half a CPU second more at each poll."""
     seconds = itertools.count(1)
     missing: list[Usage.Missing] = []
 
@@ -51,7 +51,7 @@ def used(master):
     return master
 
 
-def test_in_a_pipe_it_looks_twice_and_shows_what_there_is(used, cli):
+def test_piped_output_is_one_table_with_cpu_rate_and_memory(used, cli):
     ended = cli("top", "--interval", "100ms")
     assert ended.code == 0
     header, row = ended.table
@@ -59,25 +59,25 @@ def test_in_a_pipe_it_looks_twice_and_shows_what_there_is(used, cli):
     assert row == ["task-of-c1", "one", "host0", "0.50", "1", "3.0M", "64M", "4"]
 
 
-def test_json_has_all_numbers(used, cli):
+def test_json_output_has_raw_metrics_and_null_for_missing_ones(used, cli):
     (row,) = cli("top", "--json", "--interval", "100ms").json
     assert (row["cpu"], row["memory"], row["io_read"], row["disk"]) == (0.5, 3 * 2**20, None, None)
     assert row["framework"] == "one"
 
 
-def test_sums_say_how_many_they_are_of(used, cli):
+def test_grouping_by_agent_adds_a_container_count_column(used, cli):
     header, row = cli("top", "--by", "agent", "--interval", "100ms").table
     assert (header[:2], row[:2]) == (["AGENT", "COUNT"], ["host0", "1"])
 
 
-def test_only_what_was_asked_for_is_asked_for(used, cli):
+def test_framework_and_agent_filters_are_sent_to_the_master(used, cli):
     assert cli("top", "--framework", "one", "--agent", "host0", "--interval", "100ms").code == 0
     asked = [call.get_usage for call in used.calls if call.HasField("get_usage")]
     assert {each.framework_id.value for each in asked} == {f"{fake.CLUSTER}-0000"}
     assert {each.agent_id.value for each in asked} == {f"{fake.CLUSTER}-S0"}
 
 
-def test_what_is_missing_is_said_on_stderr(used, cli):
+def test_missing_agents_and_omitted_containers_are_reported_on_stderr(used, cli):
     used.missing.append(Usage.Missing(reason="agent host1 (S1) did not answer within 2 s"))
     ended = cli("top", "--interval", "100ms")
     assert ended.code == 0
@@ -87,14 +87,14 @@ def test_what_is_missing_is_said_on_stderr(used, cli):
     ]
 
 
-def test_nothing_runs(master, cli):
+def test_no_containers_prints_a_notice_or_an_empty_json_array(master, cli):
     master._get_usage = lambda call: Response(get_usage=Usage())
     ended = cli("top", "--interval", "100ms")
     assert (ended.code, ended.out, ended.err) == (0, "", "no containers\n")
     assert cli("top", "--json", "--interval", "100ms").json == []
 
 
-def test_live_it_goes_on_when_the_master_is_away_and_ends_with_ctrl_c(used):
+def test_live_view_survives_a_master_outage_and_exits_on_ctrl_c(used):
     console = Console(file=io.StringIO(), force_terminal=True, width=100, height=20)
     pauses = iter(range(3))
     with OperatorClient(f"127.0.0.1:{used.port}") as client:
@@ -122,7 +122,7 @@ def fake_failure():
     return Unavailable("the leader is away")
 
 
-def test_a_small_screen_shows_the_first_rows_and_says_so(used):
+def test_small_screen_shows_the_first_rows_and_a_truncation_note(used):
     console = Console(file=io.StringIO(), force_terminal=True, width=100, height=5)
     with OperatorClient(f"127.0.0.1:{used.port}") as client:
         looks = Looks(client, None, None, "container", "cpu")
@@ -155,9 +155,9 @@ def test_a_small_screen_shows_the_first_rows_and_says_so(used):
         (5000 * 2**40, "5000T"),
     ],
 )
-def test_sizes_are_short(value, text):
+def test_sizes_are_abbreviated_with_a_unit_suffix(value, text):
     assert size(value) == text
 
 
-def test_shares():
+def test_percent_formats_fractions_as_whole_percentages():
     assert [percent(None), percent(0), percent(0.256), percent(1)] == ["", "0%", "26%", "100%"]

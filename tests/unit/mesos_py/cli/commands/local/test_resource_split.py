@@ -1,4 +1,4 @@
-"""How `local` divides a machine."""
+"""How `mesos-py local` splits a machine's resources among its agents."""
 
 import pytest
 
@@ -16,7 +16,7 @@ def divided(machine: Machine, agents: int, text: str = "") -> list[Resources]:
 
 
 @pytest.mark.parametrize("agents", [1, 2, 3, 100])
-def test_ports_of_agents_never_overlap_and_stay_clear_of_the_kernels(agents):
+def test_agent_ports_do_not_overlap_and_avoid_the_ephemeral_range(agents):
     parts = divided(MACHINE, agents)
     assert len(parts) == agents
     together = [span for part in parts for span in part.ranges["ports"]]
@@ -24,7 +24,7 @@ def test_ports_of_agents_never_overlap_and_stay_clear_of_the_kernels(agents):
     assert all(20_000 <= begin <= end < 32_768 for begin, end in together)
 
 
-def test_memory_and_disk_are_divided_and_cpus_at_least_two():
+def test_resources_are_split_evenly_with_at_least_two_cpus_each():
     for agents, cpus in ((1, 8), (2, 4), (3, 2), (50, 2)):
         part = divided(MACHINE, agents)[0]
         assert part.scalar("cpus") == cpus
@@ -32,12 +32,12 @@ def test_memory_and_disk_are_divided_and_cpus_at_least_two():
         assert part.scalar("disk") == 30_000 // agents
 
 
-def test_a_tiny_machine_still_makes_usable_agents():
+def test_agents_on_a_tiny_machine_get_the_minimum_resources():
     part = divided(Machine(1, 100, 10), 5)[0]
     assert (part.scalar("cpus"), part.scalar("mem"), part.scalar("disk")) == (2, 64, 64)
 
 
-def test_given_ports_are_divided_and_the_rest_is_for_each():
+def test_given_ports_are_split_and_other_resources_are_copied_to_each_agent():
     given = Resources.parse("cpus:1;mem:64;ports:[10-19];bag:{a,b}")
     parts = with_own_ports(given, 3)
     assert [str(part) for part in parts] == [
@@ -47,13 +47,13 @@ def test_given_ports_are_divided_and_the_rest_is_for_each():
     ]
 
 
-def test_without_ports_given_the_default_ones_are_divided():
+def test_default_port_range_is_split_if_no_ports_are_given():
     first, second = divided(MACHINE, 2, "cpus:1")
     assert first.ranges["ports"] == ((20_000, 20_999),)
     assert second.ranges["ports"] == ((21_000, 21_999),)
 
 
-def test_scattered_ports_are_divided_too():
+def test_non_contiguous_port_ranges_are_split_evenly():
     parts = with_own_ports(Resources.parse("cpus:1;ports:[1-2,5-5,9-9]"), 2)
     assert [part.ranges["ports"] for part in parts] == [((1, 2),), ((5, 5), (9, 9))]
 
@@ -63,12 +63,12 @@ def test_fewer_ports_than_agents_is_an_error():
         with_own_ports(Resources.parse("cpus:1;ports:[1-2]"), 3)
 
 
-def test_what_is_not_named_is_still_divided():
+def test_unspecified_resources_default_to_an_equal_share_of_the_machine():
     part = divided(MACHINE, 3, "cpus:9;gpus:1")[0]
     assert str(part) == "mem:3000;disk:10000;cpus:9;gpus:1;ports:[20000-20999]"
 
 
-def test_an_amount_of_zero_is_none_of_it():
+def test_explicit_zero_or_empty_resource_overrides_the_default_share():
     assert (
         shares(MACHINE, 2, " disk:0; ports:[] ;cpus:1") == ["mem:4500;cpus:1;disk:0;ports:[]"] * 2
     )
@@ -81,7 +81,7 @@ def test_an_amount_of_zero_is_none_of_it():
         *("cpus():1", "cpus(a//b):1", "cpus(web):-1", "cpus(web)"),
     ],
 )
-def test_a_text_that_cannot_be_is_refused_here(text):
+def test_invalid_resource_string_is_rejected(text):
     with pytest.raises(InvalidValue):
         shares(MACHINE, 2, text)
 
@@ -93,7 +93,7 @@ def test_json_gives_the_same_shares_as_text():
     assert list(map(parse, shares(MACHINE, 2, given))) == list(map(parse, expected))
 
 
-def test_what_is_reserved_is_so_on_each_agent():
+def test_reserved_resources_are_copied_to_each_agent():
     parts = shares(MACHINE, 2, "cpus:3;cpus(web):1;bag(web):{a,b}")
     assert parts == [
         "mem:4500;disk:15000;cpus:3;cpus(web):1;ports:[20000-20999];bag(web):{a,b}",
@@ -101,13 +101,13 @@ def test_what_is_reserved_is_so_on_each_agent():
     ]
 
 
-def test_where_all_that_is_named_is_reserved_there_is_no_more_of_it():
-    """As with the flag of an agent: what is not named at all is the machine's part."""
+def test_resource_given_only_as_reserved_gets_no_unreserved_default():
+    """Default only the resources that are not named at all, as the agent's flag does."""
     part = divided(MACHINE, 1, "cpus(web):1;ports(web):[5-9]")[0]
     assert str(part) == "mem:9000;disk:30000;cpus(web):1;ports(web):[5-9]"
 
 
-def test_ports_of_each_reservation_are_divided_by_themselves():
+def test_ports_of_each_reservation_are_split_separately():
     parts = divided(MACHINE, 2, "ports:[1-4];ports(web):[11-12];ports(x/y):[20-21]")
     assert [dict(part.ranges) for part in parts] == [
         {"ports": ((1, 2),), "ports(web)": ((11, 11),), "ports(x/y)": ((20, 20),)},
@@ -120,16 +120,16 @@ def test_fewer_ports_of_a_role_than_agents_is_an_error():
         shares(MACHINE, 3, "ports:[1-9];ports(web):[11-12]")
 
 
-def test_none_for_a_role_is_said_on():
+def test_zero_or_empty_reserved_resources_are_passed_through():
     (part,) = shares(MACHINE, 1, "cpus:1;ports(web):[]; cpus(web) : 0;bag:{ }")
     assert part == "mem:9000;disk:30000;cpus:1;ports(web):[];cpus(web) : 0;bag:{ }"
 
 
-def test_no_agents_get_nothing():
+def test_zero_agents_yield_no_shares():
     assert divided(MACHINE, 0) == []
 
 
-def test_this_machine_has_something(tmp_path):
+def test_this_machine_detects_positive_cpus_memory_and_disk(tmp_path):
     machine = this_machine(tmp_path)
     assert machine.cpus >= 1
     assert machine.mem_mb > 0

@@ -1,4 +1,4 @@
-"""maintenance: schedules as options and as files, down and up, and what is shown."""
+"""`mesos-py maintenance`: schedules from options and files, machine down and up, status."""
 
 import json
 
@@ -16,7 +16,9 @@ pytestmark = pytest.mark.long
 
 @pytest.fixture
 def planned(master):
-    """web1 (by name), db1 (by both), and another db1."""
+    """Return a master whose schedule has web1 (by hostname) and two db1 entries (by hostname and
+    IP).
+    """
     both = machine("db1", "10.0.0.1")
     master.schedule = Schedule(
         windows=[window("web1", start_s=100), window(both, machine("db1", "10.0.0.2"), start_s=200)]
@@ -52,13 +54,13 @@ def test_a_machine_is_added_to_the_schedule(planned, cli):
     assert added.unavailability.duration.nanoseconds == 7200 * 10**9
 
 
-def test_a_machine_that_is_planned_gets_the_new_window(planned, cli):
+def test_rescheduling_a_machine_moves_it_to_the_new_window(planned, cli):
     assert cli("maintenance", "schedule", "--machine", "WEB1").code == 0
     assert entries(planned.schedule) == [["db1,10.0.0.1", "db1,10.0.0.2"], ["WEB1"]]
     assert not planned.schedule.windows[1].unavailability.HasField("duration")
 
 
-def test_without_anything_it_is_printed_and_can_be_given_back(planned, cli, tmp_path):
+def test_schedule_without_arguments_prints_json_that_can_be_reloaded(planned, cli, tmp_path):
     before = Schedule.FromString(planned.schedule.SerializeToString())
     printed = cli("maintenance", "schedule").out
     first = json.loads(printed)["windows"][0]
@@ -71,7 +73,7 @@ def test_without_anything_it_is_printed_and_can_be_given_back(planned, cli, tmp_
     assert planned.schedule == before
 
 
-def test_a_file_in_the_form_of_mesos_is_read(master, cli, tmp_path):
+def test_schedule_file_in_mesos_format_is_accepted(master, cli, tmp_path):
     file = tmp_path / "schedule.json"
     file.write_text(
         '{"windows": [{"machine_ids": [{"hostname": "m1", "ip": "10.0.0.1"}],'
@@ -84,7 +86,7 @@ def test_a_file_in_the_form_of_mesos_is_read(master, cli, tmp_path):
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"windows": 3}', '{"window": []}', "\xff"])
-def test_a_file_that_is_none_is_refused_and_nothing_changed(planned, cli, tmp_path, text):
+def test_invalid_schedule_file_is_rejected_and_changes_nothing(planned, cli, tmp_path, text):
     file = tmp_path / "schedule.json"
     file.write_bytes(text.encode("latin-1"))
     ended = cli("maintenance", "schedule", str(file))
@@ -103,7 +105,7 @@ def test_a_file_that_is_none_is_refused_and_nothing_changed(planned, cli, tmp_pa
         (["-", "--machine", "a"], "machine: 'a': cannot be given together with a file"),
     ],
 )
-def test_what_cannot_be_is_refused(planned, cli, args, error):
+def test_invalid_schedule_options_exit_with_a_usage_error(planned, cli, args, error):
     ended = cli("maintenance", "schedule", *args)
     assert ended.code == 2
     assert error in ended.err
@@ -113,11 +115,11 @@ def test_what_cannot_be_is_refused(planned, cli, args, error):
     ("text", "moment"),
     [(None, 1000), ("now", 1000), ("+90s", 1090), ("+1h30m", 6400), ("1970-01-01T00:00Z", 0)],
 )
-def test_when_it_begins(text, moment):
+def test_start_time_accepts_now_offsets_and_iso_timestamps(text, moment):
     assert windows.when(text, 1000.0) == moment
 
 
-def test_a_time_without_a_zone_is_local():
+def test_start_time_without_a_zone_parses_and_a_bad_offset_is_rejected():
     assert windows.when("2026-03-01T22:00", 0.0) > 0
     with pytest.raises(InvalidValue):
         windows.when("+soon", 0.0)
@@ -126,14 +128,14 @@ def test_a_time_without_a_zone_is_local():
 # ---- cancel, start, stop ---------------------------------------------------------------------
 
 
-def test_cancel_takes_a_machine_out(planned, cli):
+def test_cancel_removes_machines_from_the_schedule(planned, cli):
     ended = cli("maintenance", "cancel", "web1", "10.0.0.2")
     assert (ended.code, ended.out) == (0, "cancelled web1, 10.0.0.2\n")
     assert entries(planned.schedule) == [["db1,10.0.0.1"]]
 
 
 @pytest.mark.parametrize(("word", "expected"), [("start", "down"), ("stop", "up")])
-def test_the_machine_is_named_as_it_is_in_the_schedule(planned, cli, word, expected):
+def test_start_and_stop_send_the_machine_ids_from_the_schedule(planned, cli, word, expected):
     ended = cli("maintenance", word, "WEB1", "10.0.0.1")
     assert (ended.code, ended.out) == (0, f"{expected}: WEB1, 10.0.0.1\n")
     order = planned.calls[-1]
@@ -150,7 +152,7 @@ def test_the_machine_is_named_as_it_is_in_the_schedule(planned, cli, word, expec
         ("web1,10.0.0.1", "is not in the maintenance schedule"),
     ],
 )
-def test_what_does_not_mean_one_machine_is_refused(planned, cli, text, error):
+def test_ambiguous_or_unscheduled_machine_is_rejected(planned, cli, text, error):
     ended = cli("maintenance", "start", text)
     assert ended.code == 1
     assert error in ended.err
@@ -160,7 +162,7 @@ def test_what_does_not_mean_one_machine_is_refused(planned, cli, text, error):
 # ---- status ----------------------------------------------------------------------------------
 
 
-def test_the_status_shows_windows_and_answers(planned, cli):
+def test_status_shows_windows_and_inverse_offer_responses(planned, cli):
     planned.schedule.windows[0].unavailability.duration.nanoseconds = 7200 * 10**9
     answers = [
         InverseOfferStatus(
@@ -196,7 +198,7 @@ def test_the_status_shows_windows_and_answers(planned, cli):
     assert "2h" in shown[1]
 
 
-def test_nothing_scheduled_is_said(master, cli):
+def test_status_reports_an_empty_schedule_on_stderr(master, cli):
     ended = cli("maintenance", "status")
     assert (ended.code, ended.out, ended.err) == (0, "", "nothing is scheduled\n")
 

@@ -1,4 +1,4 @@
-"""reserve, unreserve, reservations and volume."""
+"""The reserve, unreserve, reservations and volume commands."""
 
 import sys
 
@@ -27,7 +27,7 @@ ORDERS = volume(ALICE, 64, "orders", "data", principal="carol")
 
 @pytest.fixture
 def has(master):
-    """Let there be an agent on host0 that has this, and of which that is used and offered."""
+    """Return a function that sets the total, used and offered resources of the agent on host0."""
 
     def put(total: Resources, used=None, offered=None) -> None:
         parts = {"total": total, "allocated": used, "offered": offered}
@@ -39,7 +39,7 @@ def has(master):
 
 
 def asked(master):
-    """The last order: its kind, and what it is about, if it is one of an agent."""
+    """Return the type and payload of the last call, which must target the agent."""
     order = master.calls[-1]
     kind = pb.Call.Type.Name(order.type)
     fields = getattr(order, kind.lower())
@@ -48,7 +48,7 @@ def asked(master):
 
 
 def orders(master) -> list[str]:
-    """All that was asked and is no question."""
+    """Return the types of all calls other than GET calls."""
     kinds = [pb.Call.Type.Name(each.type) for each in master.calls]
     return [kind for kind in kinds if not kind.startswith("GET_")]
 
@@ -58,14 +58,16 @@ def resources(messages) -> Resources:
 
 
 def ordered(what: str) -> str:
-    """What is said of it: the master's word is not yet the agent's."""
+    """Return the expected confirmation, which notes that the agent may not have applied the change
+    yet.
+    """
     return f"requested: {what}; check the agent log if it does not take effect\n"
 
 
 # ---- reserve ---------------------------------------------------------------------------------
 
 
-def test_reserve_says_what_of_which_agent_for_whom(master, has, cli):
+def test_reserve_sends_the_agent_resources_and_role_and_confirms(master, has, cli):
     ended = cli("reserve", "host0", "cpus:2;ports:[1000-1001]", "--role", "ads")
     expected = ordered(f"reserve cpus:2;ports:[1000-1001] on {NODE} for ads")
     assert (ended.code, ended.out, ended.err) == (0, expected, "")
@@ -75,7 +77,7 @@ def test_reserve_says_what_of_which_agent_for_whom(master, has, cli):
     assert not fields.source
 
 
-def test_reserve_keeps_who_and_labels(master, has, cli):
+def test_reserve_sends_the_principal_and_labels(master, has, cli):
     given = ("--principal", "alice", "--label", "for=db", "--label", "x", "--label", "y=a=b")
     assert cli("reserve", "S0", "cpus:2", "--role", "ads", *given).code == 0
     labels = (("for", "db"), ("x", None), ("y", "a=b"))
@@ -83,7 +85,7 @@ def test_reserve_keeps_who_and_labels(master, has, cli):
     assert resources(asked(master)[1].resources) == expected
 
 
-def test_reserve_refines_what_the_agent_reserves_itself(master, has, cli):
+def test_reserve_refines_a_static_reservation(master, has, cli):
     assert cli("reserve", "host0", "cpus(web):1", "--role", "web/a").code == 0
     (made,) = asked(master)[1].resources
     assert [each.role for each in made.reservations] == ["web", "web/a"]
@@ -106,14 +108,14 @@ def test_reserve_refines_what_the_agent_reserves_itself(master, has, cli):
         (["host9", "cpus:1", "--role", "ads"], 1, "agent 'host9': no agent has this id"),
     ],
 )
-def test_what_reserve_cannot_take_is_said(master, has, cli, args, code, error):
+def test_reserve_reports_invalid_arguments_and_sends_nothing(master, has, cli, args, code, error):
     ended = cli("reserve", *args)
     assert (ended.code, ended.out) == (code, "")
     assert error in ended.err
     assert orders(master) == []
 
 
-def test_what_the_master_refuses_is_a_negative_answer(master, has, cli):
+def test_reserve_refused_by_the_master_prints_its_error_and_exits_with_1(master, has, cli):
     def refuse(call):
         if call.type == pb.Call.RESERVE_RESOURCES:
             master.failure = Conflict("cpus: 9 wanted, 4 there that nobody uses")
@@ -127,7 +129,7 @@ def test_what_the_master_refuses_is_a_negative_answer(master, has, cli):
 # ---- unreserve -------------------------------------------------------------------------------
 
 
-def test_unreserve_finds_who_has_reserved_it_and_with_which_labels(master, has, cli):
+def test_unreserve_looks_up_the_principal_and_labels(master, has, cli):
     has(PLAIN + STATIC + amount(ALICE, cpus=2, disk=9) + ORDERS + amount(by("web"), cpus=2))
     ended = cli("unreserve", "host0", "cpus:1;disk:9", "--role", "ads")
     assert (ended.code, ended.out) == (0, ordered(f"unreserve cpus:1;disk:9 on {NODE}"))
@@ -139,7 +141,7 @@ def test_unreserve_finds_who_has_reserved_it_and_with_which_labels(master, has, 
 @pytest.mark.parametrize(
     "given", [["--principal", "alice"], ["--label", "for=db"], ["--label=for=db", "--label=b"]]
 )
-def test_unreserve_is_told_which_of_several_it_may_be(master, has, cli, given):
+def test_ambiguous_unreserve_is_resolved_by_principal_or_label(master, has, cli, given):
     mine = (Reservation("ads", "dynamic", "alice", (("b", None), ("for", "db"))),)
     has(PLAIN + amount(mine, cpus=2) + amount(BOB, cpus=2))
     ended = cli("unreserve", "host0", "cpus:1", "--role", "ads")
@@ -152,13 +154,13 @@ def test_unreserve_is_told_which_of_several_it_may_be(master, has, cli, given):
     assert resources(asked(master)[1].resources) == amount(mine, cpus=1)
 
 
-def test_of_several_reservations_the_one_that_has_as_much_is_meant(master, has, cli):
+def test_unreserve_picks_the_only_reservation_that_is_large_enough(master, has, cli):
     has(PLAIN + amount(ALICE, cpus=2) + amount(BOB, cpus=1))
     assert cli("unreserve", "host0", "cpus:2", "--role", "ads").code == 0
     assert resources(asked(master)[1].resources) == amount(ALICE, cpus=2)
 
 
-def test_all_that_is_reserved_so_is_given_back_but_volumes(master, has, cli):
+def test_unreserve_all_releases_matching_reservations_except_volumes(master, has, cli):
     has(PLAIN + amount(ALICE, cpus=2, ports=(2000, 2001)) + amount(BOB, cpus=1) + ORDERS)
     assert cli("unreserve", "host0", "--all", "--role", "ads").code == 0
     both = amount(ALICE, cpus=2, ports=(2000, 2001)) + amount(BOB, cpus=1)
@@ -178,7 +180,7 @@ def test_all_that_is_reserved_so_is_given_back_but_volumes(master, has, cli):
         (["cpus(ads):1"], 2, "resources"),
     ],
 )
-def test_what_unreserve_cannot_take_is_said(master, has, cli, args, code, error):
+def test_unreserve_reports_invalid_arguments_and_sends_nothing(master, has, cli, args, code, error):
     has(PLAIN + Resources.parse_reserved("cpus(ads):2"))
     ended = cli("unreserve", "host0", "--role", "ads", *args)
     assert (ended.code, ended.out) == (code, "")
@@ -186,14 +188,14 @@ def test_what_unreserve_cannot_take_is_said(master, has, cli, args, code, error)
     assert orders(master) == []
 
 
-def test_what_is_not_reserved_as_much_is_said_by_name(has, cli):
+def test_unreserving_more_than_is_reserved_names_the_resource(has, cli):
     has(PLAIN + amount(ALICE, cpus=2, mem=64) + amount(BOB, mem=64))
     ended = cli("unreserve", "host0", "cpus:3;mem:64", "--role", "ads")
     assert ended.code == 1
     assert ended.err == f"mesos-py: error: cpus: 3 requested, 2 reserved on {NODE}\n"
 
 
-def test_volumes_have_to_be_destroyed_first(has, cli):
+def test_unreserve_refuses_disk_that_holds_a_volume(has, cli):
     has(PLAIN + ORDERS)
     ended = cli("unreserve", "host0", "disk:64", "--role", "ads")
     assert ended.code == 1
@@ -203,7 +205,7 @@ def test_volumes_have_to_be_destroyed_first(has, cli):
 # ---- reservations ----------------------------------------------------------------------------
 
 
-def test_reservations_say_for_whom_by_whom_and_how_much_is_unused(has, cli):
+def test_reservations_lists_role_principal_and_usage(has, cli):
     offered = amount(ALICE, cpus=0.5)
     has(PLAIN + STATIC + amount(ALICE, cpus=2) + ORDERS, amount(ALICE, cpus=1) + ORDERS, offered)
     ended = cli("reservations", "--json")
@@ -244,7 +246,7 @@ def test_reservations_say_for_whom_by_whom_and_how_much_is_unused(has, cli):
     ]
 
 
-def test_a_reservation_within_another_says_within_which(has, cli):
+def test_refined_reservation_lists_its_parent_reservation(has, cli):
     refined = amount((*ALICE, *by("ads/x", "bob")), cpus=1)
     has(PLAIN + refined)
     (row,) = cli("reservations", "--json").json
@@ -254,7 +256,7 @@ def test_a_reservation_within_another_says_within_which(has, cli):
     ]
 
 
-def test_reservations_of_one_role_or_agent_only(master, has, cli):
+def test_reservations_can_be_filtered_by_role_or_agent(master, has, cli):
     has(PLAIN + STATIC + amount(ALICE, cpus=2))
     other = fake.agent(1, total_resources=amount(BOB, cpus=1).to_proto())
     gone = fake.agent(2, total_resources=amount(BOB, cpus=1).to_proto(), state="gone")
@@ -270,7 +272,7 @@ def test_reservations_of_one_role_or_agent_only(master, has, cli):
     assert (ended.code, ended.out, ended.err) == (0, "", "nothing is reserved\n")
 
 
-def test_an_agent_that_came_back_smaller_is_listed_too(has, cli):
+def test_reservation_with_more_used_than_reserved_is_still_listed(has, cli):
     has(amount(ALICE, cpus=1), used=amount(ALICE, cpus=2))
     (row,) = cli("reservations", "--json").json
     assert (row["used"], row["unused"]) == ({"cpus": 2.0}, {})
@@ -282,7 +284,7 @@ def test_an_agent_that_came_back_smaller_is_listed_too(has, cli):
 MAKE = ("volume", "create", "host0", "--role", "ads", "--id", "v1", "--path", "data")
 
 
-def test_a_volume_is_made_of_the_disk_that_is_reserved(master, has, cli):
+def test_volume_create_uses_the_matching_disk_reservation(master, has, cli):
     has(PLAIN + STATIC + amount(ALICE, cpus=2, disk=128))
     ended = cli(*MAKE, "--disk", 64, "--principal", "carol")
     assert (ended.code, ended.err) == (0, "")
@@ -292,7 +294,7 @@ def test_a_volume_is_made_of_the_disk_that_is_reserved(master, has, cli):
     assert resources(fields.volumes) == volume(ALICE, 64, principal="carol")
 
 
-def test_a_volume_may_be_made_of_disk_that_the_agent_reserves_itself(master, has, cli):
+def test_volume_create_can_use_statically_reserved_disk(master, has, cli):
     has(PLAIN + Resources.parse_reserved("disk(ads):64"))
     assert cli(*MAKE, "--disk", 64).code == 0
     (made,) = asked(master)[1].volumes
@@ -300,7 +302,7 @@ def test_a_volume_may_be_made_of_disk_that_the_agent_reserves_itself(master, has
 
 
 @pytest.mark.parametrize("given", [["--label", "for=db"], ["--reserved-by", "alice"]])
-def test_of_several_reservations_one_is_named(master, has, cli, given):
+def test_ambiguous_volume_create_is_resolved_by_label_or_reserved_by(master, has, cli, given):
     has(PLAIN + amount(ALICE, disk=128) + amount(BOB, disk=128))
     ended = cli(*MAKE, "--disk", 64)
     assert ended.code == 1
@@ -330,7 +332,9 @@ def test_of_several_reservations_one_is_named(master, has, cli, given):
         (amount(ALICE, disk=9), [], 2, "Missing option '--disk'"),
     ],
 )
-def test_what_create_cannot_take_is_said(master, has, cli, total, args, code, error):
+def test_volume_create_reports_invalid_arguments_and_sends_nothing(
+    master, has, cli, total, args, code, error
+):
     has(total)
     ended = cli(*MAKE, *args)
     assert (ended.code, ended.out) == (code, "")
@@ -341,7 +345,7 @@ def test_what_create_cannot_take_is_said(master, has, cli, total, args, code, er
 # ---- volume destroy, grow, shrink --------------------------------------------------------------
 
 
-def test_a_volume_is_destroyed_as_the_agent_has_it(master, has, cli):
+def test_volume_destroy_sends_the_volume_as_the_agent_reports_it(master, has, cli):
     has(PLAIN + ORDERS)
     ended = cli("volume", "destroy", "host0", "orders", "--yes")
     assert (ended.code, ended.out) == (0, ordered(f"destroy volume orders on {NODE}"))
@@ -350,7 +354,7 @@ def test_a_volume_is_destroyed_as_the_agent_has_it(master, has, cli):
     assert resources(fields.volumes) == ORDERS
 
 
-def test_nothing_is_erased_unasked(master, has, cli):
+def test_volume_destroy_requires_yes_without_a_terminal(master, has, cli):
     has(PLAIN + ORDERS)
     ended = cli("volume", "destroy", "host0", "orders")
     assert ended.code == 2
@@ -360,7 +364,7 @@ def test_nothing_is_erased_unasked(master, has, cli):
     assert orders(master) == []
 
 
-def test_nothing_is_erased_or_given_up_where_stdin_is_closed(master, has, cli, monkeypatch):
+def test_volume_destroy_and_gone_require_yes_when_stdin_is_closed(master, has, cli, monkeypatch):
     has(PLAIN + ORDERS)
     for words in (("volume", "destroy", "host0", "orders"), ("gone", "host0")):
         monkeypatch.setattr("sys.stdin", None)
@@ -371,7 +375,7 @@ def test_nothing_is_erased_or_given_up_where_stdin_is_closed(master, has, cli, m
     assert orders(master) == []
 
 
-def test_a_volume_grows_by_disk_that_is_reserved_as_it_is(master, has, cli):
+def test_volume_grow_adds_disk_with_the_same_reservation(master, has, cli):
     has(PLAIN + ORDERS + amount(ALICE, disk=9))
     ended = cli("volume", "grow", "host0", "orders", "--by", 8)
     assert (ended.code, ended.out) == (0, ordered(f"72 MB for volume orders on {NODE}"))
@@ -381,7 +385,7 @@ def test_a_volume_grows_by_disk_that_is_reserved_as_it_is(master, has, cli):
     assert resources([fields.addition]) == amount(ALICE, disk=8)
 
 
-def test_a_volume_shrinks(master, has, cli):
+def test_volume_shrink_sends_the_volume_and_the_amount(master, has, cli):
     has(PLAIN + ORDERS)
     ended = cli("volume", "shrink", "host0", "orders", "--by", 0.5)
     assert (ended.code, ended.out) == (0, ordered(f"63.5 MB for volume orders on {NODE}"))
@@ -410,7 +414,7 @@ def test_a_volume_shrinks(master, has, cli):
         (["shrink", "host9", "orders", "--by", 1], 1, "agent 'host9'"),
     ],
 )
-def test_a_volume_that_is_not_there_and_sizes_that_cannot_be(master, has, cli, args, code, error):
+def test_unknown_volume_or_invalid_size_is_rejected(master, has, cli, args, code, error):
     has(PLAIN + ORDERS)
     ended = cli("volume", *args)
     assert (ended.code, ended.out) == (code, "")
@@ -421,7 +425,7 @@ def test_a_volume_that_is_not_there_and_sizes_that_cannot_be(master, has, cli, a
 @pytest.mark.parametrize(
     "args", [["destroy", "--yes"], ["grow", "--by", 1], ["shrink", "--by", 1]], ids=lambda a: a[0]
 )
-def test_a_volume_that_is_used_is_left_alone_and_by_whom_is_said(master, has, cli, args):
+def test_changing_a_volume_in_use_is_refused_naming_its_users(master, has, cli, args):
     other = volume(by("web"), 9, "orders")
     has(PLAIN + ORDERS + other, used=ORDERS)
     verb, *options = args
@@ -435,7 +439,7 @@ def test_a_volume_that_is_used_is_left_alone_and_by_whom_is_said(master, has, cl
     assert orders(master) == []
 
 
-def test_an_id_that_two_roles_have_is_told_by_the_role(master, has, cli):
+def test_volume_id_shared_by_two_roles_requires_the_role_option(master, has, cli):
     other = volume(by("web"), 9, "orders")
     has(PLAIN + ORDERS + other)
     ended = cli("volume", "destroy", "host0", "orders", "--yes")
@@ -450,7 +454,7 @@ def test_an_id_that_two_roles_have_is_told_by_the_role(master, has, cli):
 # ---- volume list -----------------------------------------------------------------------------
 
 
-def test_volumes_are_listed_with_who_uses_them(master, has, cli):
+def test_volume_list_shows_the_tasks_using_each_volume(master, has, cli):
     second, third = volume(BOB, 9, "v2"), volume(BOB, 7, "v3")
     has(PLAIN + ORDERS + second + third, used=ORDERS + third, offered=second)
     seen = volume_at(ORDERS, "elsewhere") + Resources.of(cpus=1)
@@ -489,7 +493,7 @@ def test_volumes_are_listed_with_who_uses_them(master, has, cli):
     assert [line.split()[-1] for line in lines[2:]] == ["-", "executor"]
 
 
-def test_volumes_of_one_role_or_agent_only(master, has, cli):
+def test_volume_list_can_be_filtered_by_role_or_agent(master, has, cli):
     has(PLAIN + ORDERS)
     ended = cli("volume", "list", "--role", "web")
     assert (ended.code, ended.out, ended.err) == (0, "", "no volumes\n")

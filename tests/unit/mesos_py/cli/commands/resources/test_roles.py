@@ -1,4 +1,4 @@
-"""`mesos-py roles`: the list, and what may be said of a role."""
+"""`mesos-py roles`: listing roles and setting their policies."""
 
 import pytest
 from click.shell_completion import ShellComplete
@@ -36,7 +36,7 @@ def dev() -> types_pb2.Role:
 
 
 def sent_update(master):
-    """The only change that was asked for."""
+    """Return the only UPDATE_ROLES request."""
     (call,) = [each for each in master.calls if each.type == pb.Call.UPDATE_ROLES]
     return call.update_roles
 
@@ -44,7 +44,7 @@ def sent_update(master):
 # --- the list -----------------------------------------------------------------
 
 
-def test_roles_are_listed_with_what_was_said_of_them(master, cli):
+def test_roles_are_listed_with_their_policies(master, cli):
     master.roles += [dev(), types_pb2.Role(name="idle", weight=1)]
     assert cli("roles", "--json").json == [
         {
@@ -80,7 +80,7 @@ def test_roles_are_listed_with_what_was_said_of_them(master, cli):
     ]
 
 
-def test_no_roles(master, cli):
+def test_empty_role_list_prints_a_notice_on_stderr(master, cli):
     ended = cli("roles")
     assert (ended.code, ended.out, ended.err) == (0, "", "no roles\n")
 
@@ -93,7 +93,7 @@ def test_no_roles(master, cli):
         (("--timeout", "1s"), "--timeout"),
     ],
 )
-def test_options_of_the_list_are_not_those_of_a_sub_command(cli, args, option):
+def test_options_before_a_subcommand_are_rejected(cli, args, option):
     ended = cli("roles", *args, "show", "dev")
     assert ended.code == 2
     assert f"{option} must come after 'show'" in ended.err
@@ -102,7 +102,7 @@ def test_options_of_the_list_are_not_those_of_a_sub_command(cli, args, option):
 # --- show ---------------------------------------------------------------------
 
 
-def test_one_role_is_shown_whole(master, cli):
+def test_show_prints_all_fields_of_a_role(master, cli):
     master.roles.append(dev())
     master.agents.append(fake.agent(0))
     assert cli("roles", "show", "dev").out.splitlines() == [
@@ -121,7 +121,7 @@ def test_one_role_is_shown_whole(master, cli):
     assert row["agents"] == ["host0", "host9"]
 
 
-def test_a_role_that_nobody_knows(master, cli):
+def test_show_of_an_unknown_role_exits_with_1(master, cli):
     ended = cli("roles", "show", "nobody")
     assert ended.code == 1
     assert ended.err == ("mesos-py: error: role 'nobody': has no frameworks and no policy\n")
@@ -130,7 +130,7 @@ def test_a_role_that_nobody_knows(master, cli):
 # --- set ----------------------------------------------------------------------
 
 
-def test_only_what_is_named_is_said(master, cli):
+def test_set_sends_only_the_given_fields(master, cli):
     ended = cli("roles", "set", "web", "--weight", "2", "--limit", "cpus:0;mem:2048")
     assert (ended.code, ended.err) == (0, "")
     assert ended.out == "web: weight 2, limit cpus:0;mem:2048\n"
@@ -140,7 +140,7 @@ def test_only_what_is_named_is_said(master, cli):
     assert not sent_update(master).force
 
 
-def test_everything_can_be_said_at_once(master, cli):
+def test_set_accepts_all_policy_options_at_once(master, cli):
     options = {
         "weight": "0.5",
         "priority": "-7",
@@ -181,13 +181,13 @@ def test_everything_can_be_said_at_once(master, cli):
         ("--no-agents", "agents"),
     ],
 )
-def test_each_can_be_taken_back(master, cli, option, field):
+def test_each_no_option_clears_its_policy_field(master, cli, option, field):
     assert cli("roles", "set", "web", option).code == 0
     (change,) = sent_update(master).changes
     assert (list(change.fields), change.policy) == ([field], types_pb2.RolePolicy())
 
 
-def test_agents_that_are_not_known_are_said(master, cli):
+def test_set_notes_unknown_agents_on_stderr(master, cli):
     master.agents.append(fake.agent(0))
     agent_id = f"{fake.CLUSTER}-S0"
     ended = cli("roles", "set", "web", "--agents", f"host0,typo,{agent_id}")
@@ -214,14 +214,14 @@ def test_agents_that_are_not_known_are_said(master, cli):
         (("--weight", "heavy"), "--weight"),
     ],
 )
-def test_what_cannot_be_said_is_refused_here(master, cli, args, message):
+def test_invalid_set_options_are_rejected_without_calling_the_master(master, cli, args, message):
     ended = cli("roles", "set", "web", *args)
     assert ended.code == 2
     assert message in ended.err
     assert master.calls == []
 
 
-def test_what_the_master_refuses_is_said_in_its_words(master, cli):
+def test_set_refused_by_the_master_prints_its_error(master, cli):
     master.failure = InsufficientResources(
         "changes[web].policy.guarantees.cpus: 9: all guarantees come to 9 cpus, the cluster has 4"
     )
@@ -233,7 +233,7 @@ def test_what_the_master_refuses_is_said_in_its_words(master, cli):
 # --- unset --------------------------------------------------------------------
 
 
-def test_all_of_it_is_taken_back(master, cli):
+def test_unset_clears_the_whole_policy(master, cli):
     master.roles.append(dev())
     ended = cli("roles", "unset", "dev")
     assert (ended.code, ended.out) == (0, "dev: no policy\n")
@@ -245,7 +245,7 @@ def test_all_of_it_is_taken_back(master, cli):
 
 
 @pytest.mark.parametrize("sub", ["set", "show", "unset"])
-def test_the_shell_knows_the_roles(master, sub):
+def test_shell_completion_offers_role_names(master, sub):
     master.roles += [dev(), types_pb2.Role(name="web", weight=1)]
     found = ShellComplete(group, {}, "mesos-py", "_X").get_completions(["roles", sub], "d")
     assert [item.value for item in found] == ["dev"]

@@ -1,4 +1,4 @@
-"""exec: which container at which agent, which command, which exit code."""
+"""`mesos-py exec`: container and agent lookup, command construction and exit codes."""
 
 import asyncio
 import os
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.long
 
 @pytest.fixture
 async def agent(master) -> AsyncIterator[FakeAgent]:
-    """That of the task `web`."""
+    """Yield the agent that runs the task `web`."""
     async with FakeAgent().serving() as made:
         master.agents.append(fake.agent(0))
         master.agents[0].agent_info.http_port = made.port
@@ -47,7 +47,7 @@ def in_container(name: str) -> TaskStatus:
 
 
 @pytest.mark.parametrize(("status", "code"), [(0, 0), (3 << 8, 3), (9, 137)])
-async def test_it_shows_what_the_command_writes_and_ends_as_it(agent, cli, status, code):
+async def test_exec_forwards_the_commands_output_and_exit_code(agent, cli, status, code):
     agent.write(Data.STDOUT, b"out\n")
     agent.write(Data.STDERR, b"err\n")
     agent.end()
@@ -60,7 +60,7 @@ async def test_it_shows_what_the_command_writes_and_ends_as_it(agent, cli, statu
     assert not asked.HasField("container")
 
 
-async def test_input_is_ours_if_that_is_wanted(agent, cli, no_terminal):
+async def test_interactive_exec_forwards_the_end_of_stdin(agent, cli, no_terminal):
     running = asyncio.create_task(asyncio.to_thread(cli, "exec", "-i", "web", "cat"))
     await agent.until(1)
     agent.end()
@@ -68,7 +68,7 @@ async def test_input_is_ours_if_that_is_wanted(agent, cli, no_terminal):
     assert agent.typed[-1].data.data == b""
 
 
-async def test_what_the_agent_refuses_is_a_negative_answer(agent, cli):
+async def test_agent_refusal_is_printed_and_exits_with_1(agent, cli):
     agent.refusals[Call.LAUNCH_NESTED_CONTAINER_SESSION] = (403, "off")
     ended = await asyncio.to_thread(cli, "exec", "--user", "root", "web", "id")
     assert ended.code == 1
@@ -76,7 +76,7 @@ async def test_what_the_agent_refuses_is_a_negative_answer(agent, cli):
     assert agent.calls[0].launch_nested_container_session.command.user == "root"
 
 
-async def test_an_end_that_nobody_knows_is_no_success(agent, cli):
+async def test_unknown_exit_status_exits_with_1(agent, cli):
     agent.end()
     agent.status = None
     ended = await asyncio.to_thread(cli, "exec", "web", "id")
@@ -84,7 +84,7 @@ async def test_an_end_that_nobody_knows_is_no_success(agent, cli):
     assert "command in task 'web-1' is unknown" in ended.err
 
 
-def test_one_word_is_a_line_for_a_shell_and_a_terminal_has_a_kind():
+def test_single_argument_runs_in_a_shell_and_term_is_set():
     made = subject.command_of(["date; id"], user=None, term="xterm")
     assert (made.shell, made.value, made.HasField("user")) == (True, "date; id", False)
     assert [(v.name, v.value) for v in made.environment.variables] == [("TERM", "xterm")]
@@ -94,7 +94,7 @@ def variables_of(command):
     return [(each.name, each.value) for each in command.environment.variables]
 
 
-def test_variables_are_given_or_ours_and_theirs_is_the_last_word(monkeypatch):
+def test_env_options_set_or_inherit_variables_and_come_after_term(monkeypatch):
     monkeypatch.setenv("MINE", "from here")
     made = subject.command_of(["id"], term="xterm", env=["A=1=2", "B=", "MINE", "TERM=vt100"])
     assert variables_of(made) == [
@@ -110,14 +110,14 @@ def test_variables_are_given_or_ours_and_theirs_is_the_last_word(monkeypatch):
 @pytest.mark.parametrize(
     ("words", "line"), [(["pwd; id"], ["/bin/sh", "-c", "pwd; id"]), (["ls", "-l"], ["ls", "-l"])]
 )
-def test_in_a_directory_a_shell_goes_there_first(directory, path, words, line):
+def test_workdir_wraps_the_command_in_a_shell_with_the_directory(directory, path, words, line):
     made = subject.command_of(words, directory=directory)
     assert (made.shell, made.value) == (False, "/bin/sh")
     assert list(made.arguments)[:2] == ["sh", "-c"]
     assert list(made.arguments)[3:] == ["sh", path, *line]
 
 
-async def test_what_is_asked_for_reaches_the_agent(agent, cli):
+async def test_env_and_workdir_options_are_sent_to_the_agent(agent, cli):
     agent.end()
     ended = await asyncio.to_thread(
         cli, "exec", "-e", "A=1", "--env", "B=2", "-w", "x", "web", "id"
@@ -143,13 +143,13 @@ async def test_what_is_asked_for_reaches_the_agent(agent, cli):
         (["-w", ""], "--workdir: '': must not be empty"),
     ],
 )
-def test_options_that_cannot_be_are_named_before_anybody_is_asked(master, cli, options, text):
+def test_invalid_options_are_reported_before_the_task_lookup(master, cli, options, text):
     ended = cli("exec", *options, "no-such-task", "id")
     assert ended.code == 2
     assert text in ended.err
 
 
-def test_a_variable_of_ours_that_is_no_text_is_named(master, cli, monkeypatch):
+def test_inherited_variable_that_is_not_utf_8_is_rejected(master, cli, monkeypatch):
     monkeypatch.setenv("MINE", "\udcff")
     ended = cli("exec", "-e", "MINE", "no-such-task", "id")
     assert (ended.code, ended.err) == (
@@ -160,7 +160,7 @@ def test_a_variable_of_ours_that_is_no_text_is_named(master, cli, monkeypatch):
 
 @pytest.mark.parametrize("words", [["\udcff"], ["ls", "\udcff"]])
 @pytest.mark.parametrize("command", [["exec", "no-such-task"], ["run", "--"]])
-def test_words_that_are_no_text_are_named(master, cli, command, words):
+def test_command_arguments_that_are_not_utf_8_are_rejected(master, cli, command, words):
     ended = cli(*command, *words)
     assert ended.code == 2
     assert r"COMMAND: '\udcff': must be UTF-8" in ended.err
@@ -177,25 +177,25 @@ def test_words_that_are_no_text_are_named(master, cli, command, words):
         (TASK_UNREACHABLE, f"cannot be reached: its agent '{fake.CLUSTER}-S0' is unreachable"),
     ],
 )
-def test_a_task_that_does_not_run_has_no_container(master, cli, state, text):
+def test_exec_into_a_task_that_is_not_running_fails_with_its_state(master, cli, state, text):
     master.tasks.append(fake.task("web-1", state=state))
     ended = cli("exec", "web-1", "id")
     assert ended.code == 1
     assert text in ended.err
 
 
-def test_a_container_that_nobody_has_told_is_said_to_be_so(master, cli):
+def test_exec_fails_if_the_task_has_no_container_id(master, cli):
     master.tasks.append(fake.task("web-1"))
     assert "has not reported a container id" in cli("exec", "web-1", "id").err
 
 
-def test_the_container_is_that_of_the_last_status_that_has_one():
+def test_container_id_comes_from_the_latest_status_that_has_one():
     task = fake.task("t", statuses=[in_container("a"), in_container("b"), TaskStatus()])
     assert subject.container_of(task).value == "b"
 
 
 @pytest.mark.parametrize("state", ["disconnected", "unreachable", "expected", "gone"])
-def test_an_agent_that_is_away_is_said_to_be_so(master, cli, state):
+def test_exec_on_an_unavailable_agent_fails_with_its_state(master, cli, state):
     master.agents.append(fake.agent(0, state=state))
     master.tasks.append(fake.task("web-1", statuses=[in_container("c")]))
     ended = cli("exec", "web-1", "id")
@@ -203,14 +203,14 @@ def test_an_agent_that_is_away_is_said_to_be_so(master, cli, state):
     assert ended.err.endswith(f"-S0' of task 'web-1' is unavailable: {state}\n")
 
 
-def test_an_agent_that_nobody_knows_or_that_has_no_http_is_told(master, cli):
+def test_exec_reports_an_unknown_agent_or_a_missing_http_port(master, cli):
     master.tasks.append(fake.task("web-1", statuses=[in_container("c")]))
     assert "is unavailable: unknown" in cli("exec", "web-1", "id").err
     master.agents.append(fake.agent(0))
     assert "has not reported an HTTP port" in cli("exec", "web-1", "id").err
 
 
-def test_tasks_are_found_as_by_the_other_commands(master, cli):
+def test_exec_reports_an_unknown_or_ambiguous_task(master, cli):
     assert "no task has this id" in cli("exec", "nope", "id").err
     master.tasks += [fake.task("a-1", name="a"), fake.task("a-2", name="a")]
     assert "task 'a' has 2 matches: a-1" in cli("exec", "a", "id").err
@@ -224,6 +224,6 @@ def test_tasks_are_found_as_by_the_other_commands(master, cli):
         (["-it", "web", "sh"], "--tty: True: cannot be used with -i: stdin is not a terminal"),
     ],
 )
-def test_wrong_usage_is_told(master, no_terminal, cli, args, text):
+def test_wrong_usage_prints_an_error_and_exits_with_2(master, no_terminal, cli, args, text):
     ended = cli("exec", *args)
     assert (ended.code, ended.err) == (2, f"mesos-py: error: {text}\n")

@@ -1,4 +1,4 @@
-"""The terminal is as it was afterwards, whatever happens."""
+"""Restoration of the terminal settings after raw mode, however it ends."""
 
 import os
 import signal
@@ -22,7 +22,7 @@ def tty() -> Iterator[int]:
 
 @pytest.fixture(autouse=True)
 def usual() -> Iterator[None]:
-    """What a process has that was started by a shell."""
+    """Set the default SIGTERM disposition, as in a process started by a shell."""
     before = signal.signal(signal.SIGTERM, signal.SIG_DFL)
     yield
     signal.signal(signal.SIGTERM, before)
@@ -32,7 +32,7 @@ def is_raw(fd: int) -> bool:
     return not termios.tcgetattr(fd)[3] & (termios.ICANON | termios.ISIG | termios.ECHO)
 
 
-def test_keys_are_passed_on_while_it_lasts(tty):
+def test_raw_mode_applies_inside_the_block_and_is_restored_after(tty):
     before = termios.tcgetattr(tty)
     with terminal.raw(tty):
         assert is_raw(tty)
@@ -41,14 +41,14 @@ def test_keys_are_passed_on_while_it_lasts(tty):
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 
 
-def test_it_is_restored_after_an_error(tty):
+def test_terminal_is_restored_after_an_exception(tty):
     before = termios.tcgetattr(tty)
     with pytest.raises(KeyboardInterrupt), terminal.raw(tty):
         raise KeyboardInterrupt
     assert termios.tcgetattr(tty) == before
 
 
-def test_it_is_restored_before_a_signal_ends_the_process(tty, monkeypatch):
+def test_terminal_is_restored_before_a_signal_ends_the_process(tty, monkeypatch):
     before = termios.tcgetattr(tty)
     raised = []
     monkeypatch.setattr(signal, "raise_signal", lambda n: raised.append((n, is_raw(tty))))
@@ -61,14 +61,14 @@ def test_it_is_restored_before_a_signal_ends_the_process(tty, monkeypatch):
     assert termios.tcgetattr(tty) == before
 
 
-def test_a_signal_that_is_ignored_stays_so(tty):
+def test_ignored_signal_stays_ignored_in_raw_mode(tty):
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     with terminal.raw(tty):
         assert signal.getsignal(signal.SIGTERM) is signal.SIG_IGN
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_IGN
 
 
-def test_a_terminal_has_a_size_and_nothing_else_has(tty, tmp_path):
+def test_size_returns_the_terminal_size_or_none_for_other_files(tty, tmp_path):
     ioctl(tty, termios.TIOCSWINSZ, struct.pack("HHHH", 33, 99, 0, 0))
     with (tmp_path / "file").open("w") as file:
         assert terminal.size(file.fileno(), tty) == os.terminal_size((99, 33))
