@@ -3,6 +3,7 @@
 # tools pinned in constraints.txt. Does nothing when .venv is up to date.
 #
 #   tools/setup.sh                        what `make setup` runs
+#   tools/setup.sh --for-demo             only what `make demo` runs, without the development tools
 #   tools/setup.sh --with-test-packages   also the Debian packages that the tests use
 #   tools/setup.sh --with-vm-packages     also those that build and run the Debian 13 image
 #
@@ -19,7 +20,7 @@ TEST_PACKAGES=(
 VM_PACKAGES=(debian-archive-keyring debootstrap e2fsprogs git iproute2 qemu-system-x86)
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
-readonly VENV=.venv STAMP=.venv/.setup-stamp
+readonly VENV=.venv STAMP=.venv/.setup-stamp DEMO_STAMP=.venv/.demo-stamp
 # The tests run unmodified Apache Mesos clients such as pymesos against the HTTP API. They use Debian's
 # Python, because pymesos needs http-parser, whose PyPI release does not build on current Python.
 readonly DEBIAN_PYTHON=/usr/bin/python3 PYMESOS=.cache/pymesos PYMESOS_PINS=tests/kit/pymesos/requirements.txt
@@ -137,11 +138,11 @@ fingerprint() {
     {
         pwd
         awk '/^\[/ { keep = /^\[(build-system|project|tool\.setuptools)/ } keep' pyproject.toml
-        cat constraints.txt tools/setup.sh
+        cat constraints.txt tools/setup.sh mesos_py/version.py
     } | sha256sum
 }
 
-up_to_date() { [ -x "$VENV/bin/python" ] && [ "$(cat "$STAMP" 2>/dev/null)" = "$(fingerprint)" ]; }
+up_to_date() { [ -x "$VENV/bin/python" ] && [ "$(cat "$1" 2>/dev/null)" = "$(fingerprint)" ]; }
 
 make_venv() {
     local python
@@ -163,12 +164,12 @@ uv_install() {
 }
 
 install_package() {
-    say "installing mesos-py and its development tools into $VENV"
+    say "installing mesos-py[$1] into $VENV"
     # The build back end is pinned like the rest, hence no isolated build with the newest one.
     pip_install --constraint constraints.txt setuptools
     # compat: a plain path entry. The default, an import hook, costs every Python start 10-20 ms.
     local args=(--constraint constraints.txt --no-build-isolation --config-settings editable_mode=compat
-                --editable '.[dev]')
+                --editable ".[$1]")
     uv_install "${args[@]}" || pip_install "${args[@]}"
     # The installers would compile on one core. Some packages ship files that are not valid Python.
     "$VENV/bin/python" -m compileall -q -j 0 -x '/tests?/' "$VENV/lib" >/dev/null || true
@@ -181,21 +182,22 @@ compile_sources() {
 }
 
 main() {
-    local packages=() started=$SECONDS
+    local packages=() extra=dev stamp=$STAMP started=$SECONDS
     case "${1:-}" in
         '') ;;
+        --for-demo) extra=mapreduce stamp=$DEMO_STAMP ;;
         --with-test-packages) packages=("${TEST_PACKAGES[@]}") ;;
         --with-vm-packages) packages=("${VM_PACKAGES[@]}") ;;
-        *) die "unknown argument: $1 (known: --with-test-packages, --with-vm-packages)" ;;
+        *) die "unknown argument: $1 (known: --for-demo, --with-test-packages, --with-vm-packages)" ;;
     esac
     # One set-up at a time in one working copy; the lock goes with the process.
     exec 9<"tools/setup.sh"
     flock 9
-    if ! up_to_date; then
+    if ! up_to_date "$STAMP" && ! up_to_date "$stamp"; then
         make_venv
-        rm -f "$STAMP"
-        install_package
-        fingerprint >"$STAMP"
+        rm -f "$STAMP" "$DEMO_STAMP"
+        install_package "$extra"
+        fingerprint >"$stamp"
         say "ready after $((SECONDS - started)) s"
     fi
     compile_sources
