@@ -19,7 +19,7 @@ SEED ?=
 # make fuzz FUZZ_SECONDS=300
 FUZZ_SECONDS ?= 300
 
-.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-all test-current test-vm test-fast chaos fuzz bench clean distclean
+.PHONY: help setup demo console proto proto-check docs docs-check format lint types test test-all test-current test-vm test-fast coverage chaos fuzz bench clean distclean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -27,7 +27,7 @@ help: ## list the targets
 setup: ## create .venv with the development tools
 	@tools/setup.sh
 
-demo: setup ## run an example framework and a MapReduce job on a local cluster
+demo: setup-for-demo ## run an example framework and a MapReduce job on a local cluster
 	@$(BIN)/mesos-py local --agents 3 -- sh -ec \
 	    '$(BIN)/python -m examples.stdlib_census && $(BIN)/python -m examples.mapreduce_demo'
 
@@ -75,6 +75,9 @@ test-vm: setup-for-vm ## run only the virtual machine's part: cgroup v2 and syst
 test-fast: setup ## run lint, types and the quick unit and compatibility tests
 	@tools/test.sh fast $(PYTEST_ARGS)
 
+coverage: setup ## measure which code the in-process tests run; writes htmlcov/
+	@tools/test.sh coverage $(PYTEST_ARGS)
+
 chaos: setup-for-tests ## inject random faults into a cluster of network namespaces; MINUTES=30 SEED=7
 	@$(BIN)/python -m tests.kit.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED))
 
@@ -92,7 +95,10 @@ clean: ## remove caches and build products
 distclean: clean ## clean, and remove .venv
 	@rm -rf .venv
 
-.PHONY: setup-for-tests setup-for-vm
+.PHONY: setup-for-demo setup-for-tests setup-for-vm
+setup-for-demo:
+	@tools/setup.sh --for-demo
+
 setup-for-tests:
 	@tools/setup.sh --with-test-packages
 

@@ -1,17 +1,19 @@
 #!/usr/bin/env bash
 # Run the checks and test suites concurrently. See docs/internals/testing.md.
 #
-#   tools/test.sh fast|default|all [PYTEST ARGUMENT]...
+#   tools/test.sh fast|default|all|coverage [PYTEST ARGUMENT]...
 set -uo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
+python=(.venv/bin/python)
 case "${1:-}" in
     fast) profile=fast selection=(-m 'not long and not extended') ;;
     default) profile=ci selection=(-m 'not extended') ;;
     all) profile=full selection=(--exec-daemons) ;;
-    *) echo "usage: $0 fast|default|all [PYTEST ARGUMENT]..." >&2; exit 2 ;;
+    coverage) profile=fast selection=(-m 'not extended') python+=(-m coverage run) ;;
+    *) echo "usage: $0 fast|default|all|coverage [PYTEST ARGUMENT]..." >&2; exit 2 ;;
 esac
-readonly mode=$1 NO_TESTS_SELECTED=5 MAX_CORES=8
+readonly mode=$1 NO_TESTS=5 MAX_CORES=8
 selection+=("${@:2}")
 export HYPOTHESIS_PROFILE=${HYPOTHESIS_PROFILE:-$profile}
 # The tests start thousands of interpreters, which must not each compile their imports.
@@ -31,6 +33,9 @@ readonly HTTP_TESTS=(
     tests/integration/agent/test_{custom_executors,health_reporting}.py
 )
 
+# These start several JVMs each, so they run one at a time, after everything else.
+readonly HEAVY_TESTS=tests/integration/spark
+
 # Short, because Unix socket paths are limited, and searchable by tasks that run as other users.
 scratch=$(mktemp -d -t mp.XXXX) && chmod 711 "$scratch" || exit 1
 
@@ -44,12 +49,13 @@ step() {
 }
 
 suite() {
-    step "$1" .venv/bin/python -m pytest -q --no-fold-skipped --basetemp "$scratch/$1" \
+    step "$1" "${python[@]}" -m pytest -q --no-fold-skipped --basetemp "$scratch/$1" \
         "${selection[@]}" "${@:2}"
 }
 
+# process_suite NAME WORKERS [PYTEST ARGUMENT]...
 process_suite() {
-    local parallel=()
+    local workers=$2 parallel=()
     if tools/isolated.sh true; then
         # A file stays on one worker, so that its tests can share a cluster.
         parallel=(--dist loadfile --no-loadscope-reorder --max-worker-restart 0
@@ -57,7 +63,7 @@ process_suite() {
     else
         echo "test: network namespaces are unavailable, so real-process tests run serially"
     fi
-    suite "$1" "${parallel[@]}" "${@:2}" | tee "$scratch/$1.out"
+    suite "$1" "${parallel[@]}" "${@:3}" | tee "$scratch/$1.out"
 }
 
 checks() {
@@ -67,24 +73,38 @@ checks() {
     [ "$mode" != all ] || step versions tools/check_versions.sh
 }
 
+report_coverage() {
+    local coverage=.venv/bin/coverage
+    $coverage combine --quiet && $coverage html --quiet && $coverage report
+}
+
 in_process=(tests/unit tests/compat)
 [ "$mode" = fast ] || in_process+=(tests/property)
 
-checks >"$scratch/checks.log" &
+if [ "$mode" = coverage ]; then
+    .venv/bin/coverage erase
+else
+    checks >"$scratch/checks.log" &
+fi
 for part in $(seq "$cores"); do
     suite "unit$part" --part "$part/$cores" "${in_process[@]}" >"$scratch/unit$part.log" &
 done
-[ "$mode" = fast ] || process_suite process tests/system tests/integration
-[ "$mode" != all ] || process_suite http --transport http "${HTTP_TESTS[@]}"
+case $mode in default | all)
+    process_suite process "$workers" tests/system tests/integration --ignore "$HEAVY_TESTS"
+    [ "$mode" != all ] || process_suite http "$workers" --transport http "${HTTP_TESTS[@]}"
+    wait
+    process_suite heavy 1 "$HEAVY_TESTS"
+esac
 wait
 cat "$scratch"/*.log
+[ "$mode" != coverage ] || step coverage report_coverage
 
 failed=() tested=false
 for file in "$scratch"/*.status; do
     name=$(basename "$file" .status)
     case "$name:$(<"$file")" in
-        unit*:0 | process:0 | http:0) tested=true ;;
-        *:0 | unit*:$NO_TESTS_SELECTED | process:$NO_TESTS_SELECTED | http:$NO_TESTS_SELECTED) ;;
+        unit*:0 | process:0 | http:0 | heavy:0) tested=true ;;
+        *:0 | unit*:$NO_TESTS | process:$NO_TESTS | http:$NO_TESTS | heavy:$NO_TESTS) ;;
         *) failed+=("$name") ;;
     esac
 done
@@ -96,5 +116,5 @@ if [ "${#failed[@]}" -gt 0 ]; then
 fi
 # Some tests leave read-only directories.
 rm -rf "$scratch" 2>/dev/null || { chmod -R u+rwx "$scratch" && rm -rf "$scratch"; }
-$tested || { echo "test: no tests were selected" >&2; exit $NO_TESTS_SELECTED; }
+$tested || { echo "test: no tests were selected" >&2; exit $NO_TESTS; }
 echo "test: passed in $SECONDS s"

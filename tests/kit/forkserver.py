@@ -20,6 +20,8 @@ from multiprocessing import forkserver
 from pathlib import Path
 from typing import Final, cast
 
+from tests.kit.waiting import Deadline
+
 MESOS_PY: Final = (sys.executable, "-m", "mesos_py.cli")
 LIMIT_S: Final = 60.0
 
@@ -131,9 +133,9 @@ class _Forked:
         return self.returncode
 
     def wait(self, timeout: float = LIMIT_S) -> int:
-        deadline = time.monotonic() + timeout
+        deadline = Deadline(timeout)
         while (code := self.poll()) is None:
-            if time.monotonic() > deadline:
+            if deadline.expired():
                 raise subprocess.TimeoutExpired(self.args, timeout)
             time.sleep(0.005)
         return code

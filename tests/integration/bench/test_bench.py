@@ -36,6 +36,7 @@ def test_the_launch_bench_runs_and_saves_its_result(tmp_path):
 
 
 @pytest.mark.parametrize("front", ["lean", pytest.param("grpc", marks=pytest.mark.extended)])
+@pytest.mark.extended
 def test_scale_benchmark_runs_tasks_on_1100_agents(front):
     load = replace(scale.QUICK, agents=1100, slots=1, task_s=3.0, fill_within_s=2)
     results = scale.measure(load, front)

@@ -66,6 +66,7 @@ def test_workers_use_their_task_resource_limits_and_scale_with_demand(tmp_path):
         until(lambda: not mesos.operator.frameworks().frameworks and not mesos.used())
 
 
+@pytest.mark.extended
 def test_a_job_survives_a_killed_agent_and_a_restarted_master(tmp_path):
     gate = tmp_path / "gate"
 

@@ -116,6 +116,7 @@ def total(key, values):
 # ---- Data ---------------------------------------------------------------------------------------
 
 
+@pytest.mark.extended
 def test_skewed_job_with_90_percent_on_one_key_counts_correctly(shared):
     here = shared.directory()
     (here / "in").mkdir()

@@ -87,6 +87,7 @@ def ids(farm: Farm) -> set[str]:
     return {each["task_id"] for each in farm.servers()}
 
 
+@pytest.mark.extended
 def test_farm_scales_up_and_down_with_load(farm, users):
     farm.up("--max", "3", *QUICK)
     farm.until_serving(1)

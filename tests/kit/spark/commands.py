@@ -10,7 +10,7 @@ from tests.kit.waiting import until
 
 JOB = Path(__file__).with_name("job.py")
 SUMS = [[digit, sum(range(digit, 100_000, 10))] for digit in range(10)]
-# Several JVMs start at once, beside other tests.
+# Several JVMs start at once.
 LIMIT_S = 240.0
 # Halves the CPU time of short-lived JVMs.
 _QUICK_JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xshare:auto"
@@ -32,7 +32,8 @@ class Command:
         assert done(), self.output[-4000:]
 
     def wait(self):
-        return self.process.wait(LIMIT_S)
+        until(lambda: self.process.poll() is not None, LIMIT_S)
+        return self.process.returncode
 
 
 @contextlib.contextmanager

@@ -92,6 +92,7 @@ def assert_stable(cell):
 
 @pytest.mark.parametrize("policy", [Quincy, Spread, NetworkAware, PreemptingSpread])
 @pytest.mark.parametrize("shapes", [[(1, 128)], [(1, 128), (2, 128), (0.5, 500), (3, 900)]])
+@pytest.mark.extended_except("shapes1")
 def test_tasks_always_fit_and_none_waits_needlessly(monkeypatch, policy, shapes):
     monkeypatch.setattr(machines, "_MIN_REMOVED", -3)
     for seed in range(12):

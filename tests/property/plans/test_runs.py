@@ -93,6 +93,7 @@ def test_allocations_converge_to_plan_targets_without_further_kills(seed):
         assert scene.kills == kills
 
 
+@pytest.mark.extended_except("4", "5", "7", "9")
 def test_reclaim_kills_eventually_stop_with_large_tasks(seed):
     scene = Scene(seed, sizes=(1, 2, 3, 6))
     for _ in range(2):

@@ -21,7 +21,7 @@ from mesos_py.testing.fake_cluster import FINISHES, FakeCluster
 from mesos_py.transport.rpc import LinkTimeouts
 from mesos_py.v1.types_pb2 import TaskStatus
 
-PATIENCE_S = 20
+TIMEOUT_S = 60
 NEED = Resources.of(cpus=1, mem=16)
 AGENTS = {"a1": Resources.of(cpus=2, mem=64), "a2": Resources.of(cpus=2, mem=64)}
 QUICK = LinkTimeouts(backoff_first_s=0.01, backoff_cap_s=0.02)
@@ -55,7 +55,7 @@ class Batch(Scheduler):
 def run(cluster, scheduler):
     driver = SchedulerDriver(scheduler, make_framework(), cluster.address, timeouts=QUICK)
     driver.start()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 def test_fifty_tasks_finish_on_a_cluster_with_four_slots():

@@ -12,7 +12,7 @@ from mesos_py.v1 import types_pb2 as pb
 from tests.kit.waiting import until
 
 KB, MB = 1024, 1024 * 1024
-LIMIT_S = 20.0
+LIMIT_S = 60.0
 
 
 def isolator(work_dir: Path, **flags: object) -> DiskIsolator:

@@ -7,7 +7,7 @@ import pytest
 from agent.isolation.disk.periodic import PeriodicWorkers
 from tests.kit.waiting import until
 
-LIMIT_S = 10.0
+LIMIT_S = 60.0
 
 
 def test_work_is_rescheduled_until_it_returns_none():

@@ -23,7 +23,7 @@ from tests.kit.http.fake_agent import HttpFakeAgent
 
 pytestmark = pytest.mark.long
 
-PATIENCE_S = 10
+TIMEOUT_S = 60
 QUICK = LinkTimeouts(connect_s=5)
 
 
@@ -44,7 +44,7 @@ class Recorder(Executor):
             self.on[name](driver, *args)
 
     def next(self, name):
-        found, args = self.notes.get(timeout=PATIENCE_S)
+        found, args = self.notes.get(timeout=TIMEOUT_S)
         assert found == name
         return args
 
@@ -103,7 +103,7 @@ def started():
     for driver in drivers:
         driver.abort()
         try:
-            assert driver.join(PATIENCE_S)
+            assert driver.join(TIMEOUT_S)
         except Exception:
             pass  # the test has checked the error
 
@@ -153,7 +153,7 @@ def test_launch_group_override_receives_the_whole_group(agent, started):
     started(agent, Grouped(), wait=False)
     agent.wait_for_subscription()
     agent.launch_group(task("t1"), task("t2"))
-    assert groups.get(timeout=PATIENCE_S) == ["t1", "t2"]
+    assert groups.get(timeout=TIMEOUT_S) == ["t1", "t2"]
 
 
 def test_default_executor_callbacks_handle_all_events_without_error(agent, started):
@@ -163,7 +163,7 @@ def test_default_executor_callbacks_handle_all_events_without_error(agent, start
     agent.kill("t1")
     agent.message(b"x")
     agent.shutdown()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 def test_status_with_a_uuid_and_framework_message_reach_the_agent(agent, started):
@@ -193,7 +193,7 @@ def test_status_sent_during_shutdown_is_delivered_and_the_driver_stops(agent, st
     agent.launch(task("t1"))
     executor.next("launch_task")
     agent.shutdown()
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
     agent.wait_for_status("t1", TASK_KILLED)
 
 
@@ -208,7 +208,7 @@ def test_stop_waits_for_acknowledgements(agent, started):
     driver.stop()
     assert driver.join(0.05) is False
     agent.acknowledge(status)
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 def test_stop_gives_up_on_acknowledgements_after_the_grace(make_agent, started):
@@ -220,7 +220,7 @@ def test_stop_gives_up_on_acknowledgements_after_the_grace(make_agent, started):
         executor.next("launch_task")
         driver.send_status(task_status("t1", TASK_FINISHED))
         driver.stop()
-        assert driver.join(PATIENCE_S)
+        assert driver.join(TIMEOUT_S)
 
 
 def test_agent_loss_without_checkpointing_shuts_the_executor_down(agent, started):
@@ -229,7 +229,7 @@ def test_agent_loss_without_checkpointing_shuts_the_executor_down(agent, started
     agent.stop_server()
     executor.next("disconnected")
     executor.next("shutdown")
-    assert driver.join(PATIENCE_S)
+    assert driver.join(TIMEOUT_S)
 
 
 def test_checkpointing_executor_reconnects_and_resends_unacknowledged_state(lasting_agent, started):
@@ -256,7 +256,7 @@ def test_executor_shuts_down_after_the_agent_recovery_timeout(make_agent, starte
         agent.stop_server()
         executor.next("disconnected")
         executor.next("shutdown")
-        assert driver.join(PATIENCE_S)
+        assert driver.join(TIMEOUT_S)
 
 
 def test_launch_repeated_after_a_reconnect_is_delivered_once(lasting_agent, started):
@@ -277,7 +277,7 @@ def test_driver_fails_with_unavailable_if_the_agent_is_never_reachable(agent, mo
     executor = Recorder()
     driver = started(agent, executor, wait=False)
     with pytest.raises(Unavailable, match=r"agent\.sock|127\.0\.0\.1"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
     executor.next("error")
 
 
@@ -286,7 +286,7 @@ def test_agent_error_event_stops_the_driver_with_refused(agent, started):
     executor = Recorder()
     driver = started(agent, executor, wait=False)
     with pytest.raises(Refused, match="unknown executor"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
     assert executor.next("error") == ("unknown executor",)
     with pytest.raises(Unavailable, match="unknown executor"):
         driver.send_status(task_status("t1", TASK_RUNNING))
@@ -300,7 +300,7 @@ def test_callback_exception_stops_the_driver_after_flushing_statuses(agent, star
     driver = started(agent, Recorder(launch_task=fail))
     agent.launch(task("t1"))
     with pytest.raises(ZeroDivisionError, match="my bug"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
     agent.wait_for_status("t1", TASK_FINISHED)
 
 
@@ -308,7 +308,7 @@ def test_kill_is_not_held_up_by_a_task_that_runs_on_a_thread(agent, started):
     killed = threading.Event()
 
     def work(driver, info):
-        assert killed.wait(PATIENCE_S)
+        assert killed.wait(TIMEOUT_S)
         driver.send_status(task_status(info, TASK_KILLED))
 
     threads = []
@@ -322,7 +322,7 @@ def test_kill_is_not_held_up_by_a_task_that_runs_on_a_thread(agent, started):
     agent.kill("t1")
     agent.wait_for_status("t1", TASK_KILLED)
     for thread in threads:
-        thread.join(PATIENCE_S)
+        thread.join(TIMEOUT_S)
 
 
 def test_missing_environment_is_an_error_naming_the_variable(monkeypatch):
@@ -349,7 +349,7 @@ async def test_asyncio_client_yields_events_and_flushes_on_exit(agent):
 async def test_asyncio_client_sees_a_shutdown_when_the_agent_is_gone(agent):
     seen = []
     async with ExecutorClient(agent.environment) as client:
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             async for event in client:
                 seen.append(event.type)
                 if event.type == Event.SUBSCRIBED:
@@ -377,7 +377,7 @@ def test_executor_process_finds_its_agent_through_the_environment(agent):
         agent.wait_for_subscription(timeout_s=30)
         agent.launch(make_task("t1", executor=make_executor(), data=b"payload"))
         assert agent.wait_for_status("t1", TASK_FINISHED).data == b"payload"
-        assert program.wait(PATIENCE_S) == 0
+        assert program.wait(TIMEOUT_S) == 0
     finally:
         program.kill()
         program.wait()

@@ -19,7 +19,7 @@ from mesos_py.testing.builders import make_executor, make_task
 from mesos_py.v1.executor_pb2 import Call
 from tests.kit.http.fake_agent import HttpFakeAgent
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 def environment(endpoint: str, token: str = "") -> ExecutorEnvironment:
@@ -66,7 +66,7 @@ class Working(Executor):
         driver.send_status(task_status(task, TASK_RUNNING))
 
     def next(self) -> str:
-        return self.notes.get(timeout=PATIENCE_S)
+        return self.notes.get(timeout=TIMEOUT_S)
 
 
 @pytest.fixture
@@ -85,7 +85,7 @@ def working(agent: HttpFakeAgent) -> Iterator[tuple[Working, ExecutorDriver]]:
     yield executor, driver
     driver.abort()
     try:
-        assert driver.join(PATIENCE_S)
+        assert driver.join(TIMEOUT_S)
     except MesosPyError:
         pass  # the test has checked it
 
@@ -145,7 +145,7 @@ def test_refused_update_stops_the_driver_with_the_agents_message(agent, working)
     agent.answers.append(web.Response(status=400, text="no such thing"))
     agent.launch(task("t1"))
     with pytest.raises(Refused, match="400: no such thing"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)
 
 
 def test_refused_subscription_stops_the_driver_with_the_agents_message(agent, working):
@@ -154,4 +154,4 @@ def test_refused_subscription_stops_the_driver_with_the_agents_message(agent, wo
     agent.cut()
     assert executor.next() == "disconnected"
     with pytest.raises(Refused, match="400: Executor cannot be found"):
-        driver.join(PATIENCE_S)
+        driver.join(TIMEOUT_S)

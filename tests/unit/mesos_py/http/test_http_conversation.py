@@ -28,7 +28,7 @@ from mesos_py.v1 import scheduler_pb2 as pb
 Call, Event = pb.Call, pb.Event
 FORM = "application/x-protobuf"
 HEARTBEAT = Event(type=Event.HEARTBEAT)
-PATIENCE_S = 60.0
+TIMEOUT_S = 60.0
 
 
 class Peer:
@@ -83,7 +83,7 @@ class Peer:
 
     async def kinds(self, count: int) -> list[str]:
         """Wait for the first `count` calls and return their types."""
-        async with asyncio.timeout(PATIENCE_S), self.got:
+        async with asyncio.timeout(TIMEOUT_S), self.got:
             await self.got.wait_for(lambda: len(self.calls) >= count)
         return [Call.Type.Name(call.type) for call in self.calls[:count]]
 
@@ -113,7 +113,7 @@ class Client:
 
     async def hears(self) -> pb.Event:
         """Wait for events and return the newest one."""
-        async with asyncio.timeout(PATIENCE_S):
+        async with asyncio.timeout(TIMEOUT_S):
             await self.news.wait()
         self.news.clear()
         return self.received[-1]
@@ -124,7 +124,7 @@ class Client:
 
     async def ended(self) -> MesosPyError | None:
         try:
-            async with asyncio.timeout(PATIENCE_S):
+            async with asyncio.timeout(TIMEOUT_S):
                 return await self.conversation.run()
         finally:
             await self.line.close()
@@ -312,7 +312,7 @@ async def test_call_failure_is_not_reported_if_the_stream_ends_right_after(
     peer: Peer, status: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Simulate a master that has just started and does not know the framework yet."""
-    monkeypatch.setattr(exchange, "MOMENT_S", PATIENCE_S)
+    monkeypatch.setattr(exchange, "MOMENT_S", TIMEOUT_S)
     async with talking(peer) as (client, running):
         peer.answers = [web.Response(status=status, text="who?")]
         client.write(kill())
@@ -367,7 +367,7 @@ async def test_exception_in_the_call_source_ends_the_stream_as_internal_error(pe
 async def test_finish_sends_the_remaining_calls_and_closes(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.write(kill("one"), kill("two"))
-        client.conversation.finish(PATIENCE_S)
+        client.conversation.finish(TIMEOUT_S)
         assert await running is None
         assert await peer.kinds(3) == ["SUBSCRIBE", "KILL", "KILL"]
 
@@ -375,7 +375,7 @@ async def test_finish_sends_the_remaining_calls_and_closes(peer: Peer) -> None:
 async def test_finish_after_teardown_waits_for_the_peer_to_end_the_stream(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.write(teardown())
-        client.conversation.finish(PATIENCE_S)
+        client.conversation.finish(TIMEOUT_S)
         await peer.kinds(2)
         assert not running.done()
         peer.says.put_nowait(None)
