@@ -135,14 +135,14 @@ async def test_registry_with_plans_and_owners(stored):
 
 
 @since("0.2.0")
-def test_plan_file(fixtures):
+def test_plan_file_of_the_release_is_readable(fixtures):
     plan = load_plan((fixtures / "plans/departments.toml").read_text())
     assert plan.name == "departments"
     assert {"web", "research/training", "research/reports"} < set(plan.consumers)
 
 
 @since("0.2.0")
-def test_security_directory(stored):
+def test_security_directory_of_the_release_is_readable(stored):
     authority = Authority(stored / "security")
     assert [(each.principal, each.kind, each.revoked) for each in authority.issued()] == [
         ("a1", "certificate", False),
@@ -250,7 +250,7 @@ def test_released_mapreduce_state_files_are_read_in_full(fixtures, stored):
 
 
 @since("0.2.0")
-def test_mapreduce_shuffle_token(stored):
+def test_mapreduce_shuffle_token_of_the_release_is_readable(stored):
     token = Store(str(stored / "mapreduce/state")).shuffle_token()
     assert token == (stored / "mapreduce/shuffle-token.txt").read_text()
 
@@ -360,7 +360,7 @@ def test_error_pickled_by_the_release_keeps_its_type_and_fields(fixtures):
 
 
 @since("0.2.0")
-def test_flow_queue(stored):
+def test_flow_queue_of_the_release_is_readable(stored):
     with contextlib.closing(FlowStore(stored / "flow")) as queue:
         framework_id, jobs = queue.framework_id(), list(queue.jobs())
     rows = [
@@ -372,7 +372,7 @@ def test_flow_queue(stored):
 
 
 @since("0.2.0")
-def test_spark_status(stored, capsys):
+def test_spark_status_of_the_release_is_readable(stored, capsys):
     # The status counts only while `spark up` holds the lock.
     lock = DirectoryLock(stored / "spark")
     try:

@@ -9,7 +9,7 @@ from typing import Final
 import psutil
 
 LIMIT_S: Final = 90.0
-# After its timeout, a wait continues for periods of this length while the test's processes are busy.
+# After its timeout, a wait continues for such periods while the test's processes are busy.
 PERIOD_S: Final = 5.0
 # Busy means running or waiting for a CPU for this part of a period, in all threads together.
 _BUSY_FRACTION: Final = 0.5

@@ -14,7 +14,7 @@ class ActionsContract:
         assert sc.parallelize(range(100), 7).collect() == list(range(100))
         assert sc.parallelize(range(3), 3).collectWithJobGroup("g", "why") == [0, 1, 2]
 
-    def test_to_local_iterator(self, sc):
+    def test_to_local_iterator_yields_elements_in_order(self, sc):
         for ahead in (False, True):
             elements = sc.parallelize(range(10), 3).toLocalIterator(prefetchPartitions=ahead)
             assert next(elements) == 0
@@ -26,7 +26,7 @@ class ActionsContract:
 
     # ---- Partial results -------------------------------------------------------------------
 
-    def test_take(self, sc):
+    def test_take_returns_at_most_the_first_n_elements(self, sc):
         numbers = sc.parallelize([2, 3, 4, 5, 6])
         assert numbers.take(2) == [2, 3]
         assert numbers.take(10) == [2, 3, 4, 5, 6]
@@ -43,14 +43,14 @@ class ActionsContract:
         assert sc.parallelize(range(1000), 10).map(seen).take(5) == [0, 1, 2, 3, 4]
         assert computed.value == 5
 
-    def test_first(self, sc):
+    def test_first_returns_the_first_element_or_raises_if_empty(self, sc):
         assert sc.parallelize([2, 3, 4]).first() == 2
         assert sc.parallelize([None, 3]).first() is None
         for empty in (sc.parallelize([]), sc.emptyRDD()):
             with pytest.raises(ValueError, match="RDD is empty"):
                 empty.first()
 
-    def test_is_empty(self, sc):
+    def test_is_empty_is_true_only_without_elements(self, sc):
         assert sc.parallelize([]).isEmpty()
         assert not sc.parallelize([None]).isEmpty()
         assert sc.parallelize([1, 2], 2).filter(lambda x: x > 2).isEmpty()
@@ -69,7 +69,7 @@ class ActionsContract:
 
     # ---- Aggregation -----------------------------------------------------------------------
 
-    def test_reduce(self, sc):
+    def test_reduce_combines_elements_in_order(self, sc):
         assert sc.parallelize([1, 2, 3, 4, 5]).reduce(add) == 15
         assert sc.parallelize([5], 4).reduce(add) == 5
         assert sc.parallelize("abcd", 3).reduce(add) == "abcd"
@@ -100,7 +100,7 @@ class ActionsContract:
         assert sc.parallelize([1, 2], 4).fold(10, add) == 3 + 5 * 10
         assert sc.emptyRDD().fold(7, add) == 7
 
-    def test_aggregate(self, sc):
+    def test_aggregate_combines_the_results_of_all_partitions(self, sc):
         def seq(acc, x):
             return acc[0] + x, acc[1] + 1
 
@@ -128,7 +128,7 @@ class ActionsContract:
         ]  # fmt: skip
         assert zero == []
 
-    def test_for_each(self, sc):
+    def test_for_each_visits_every_element_and_partition(self, sc):
         total = sc.accumulator(0)
         parts = sc.accumulator(0)
 
@@ -169,7 +169,7 @@ class ActionsContract:
 
     # ---- Jobs ------------------------------------------------------------------------------
 
-    def test_run_job(self, sc):
+    def test_run_job_applies_a_function_to_partitions(self, sc):
         numbers = sc.parallelize(range(6), 3)
 
         def squares(part):

@@ -114,7 +114,7 @@ class ElementsContract:
 
         assert sc.parallelize([0], 1).flatMap(endless).map(lambda x: x * x).take(3) == [0, 1, 4]
 
-    def test_keys_and_values(self, sc):
+    def test_keys_and_values_select_the_parts_of_pairs(self, sc):
         pairs = sc.parallelize([(1, 2), (3, 4)])
         assert pairs.keys().collect() == [1, 3]
         assert pairs.values().collect() == [2, 4]
@@ -139,7 +139,7 @@ class ElementsContract:
         three = sc.union([sc.parallelize([each], 2) for each in "abc"])
         assert (three.getNumPartitions(), three.collect()) == (6, ["a", "b", "c"])
 
-    def test_cartesian(self, sc):
+    def test_cartesian_yields_every_pair(self, sc):
         numbers = sc.parallelize([1, 2])
         assert numbers.cartesian(numbers).collect() == [(1, 1), (1, 2), (2, 1), (2, 2)]
         many, few = sc.range(1010, numSlices=1), sc.range(3, numSlices=1)
@@ -150,7 +150,7 @@ class ElementsContract:
         assert numbers.cartesian(sc.parallelize([], 3)).getNumPartitions() == 6
         assert numbers.cartesian(sc.parallelize([], 3)).collect() == []
 
-    def test_zip(self, sc):
+    def test_zip_pairs_elements_and_requires_equal_partitions(self, sc):
         left, right = sc.parallelize(range(5)), sc.parallelize(range(1000, 1005))
         assert left.zip(right).collect() == [(i, 1000 + i) for i in range(5)]
         assert left.zip(left.map(str)).count() == 5
@@ -171,7 +171,7 @@ class ElementsContract:
 
     # ---- Pipes -----------------------------------------------------------------------------
 
-    def test_pipe(self, sc):
+    def test_pipe_passes_elements_through_a_command(self, sc):
         assert sc.parallelize(["1", "2", "", "3"]).pipe("cat").collect() == ["1", "2", "", "3"]
         assert sc.parallelize([1, None], 1).pipe("cat").collect() == ["1", "None"]
         assert sc.parallelize([], 2).pipe("wc -l").map(int).collect() == [0, 0]

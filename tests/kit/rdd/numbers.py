@@ -11,7 +11,7 @@ from mesos_py.errors import InvalidValue
 
 
 class SortingContract:
-    def test_sort_by_key(self, sc):
+    def test_sort_by_key_orders_pairs_by_key(self, sc):
         pairs = [("a", 1), ("b", 2), ("1", 3), ("d", 4), ("2", 5)]
         ordered = [("1", 3), ("2", 5), ("a", 1), ("b", 2), ("d", 4)]
         rdd = sc.parallelize(pairs)
@@ -32,7 +32,7 @@ class SortingContract:
         few = sc.parallelize([(x, x) for x in (4, 3, 2, 1)], 2)
         assert few.sortByKey(numPartitions=2).keys().glom().collect() == [[1, 2, 3], [4]]
 
-    def test_sort_by(self, sc):
+    def test_sort_by_orders_by_the_key_function(self, sc):
         pairs = sc.parallelize([("a", 1), ("b", 2), ("1", 3), ("d", 4), ("2", 5)])
         assert pairs.sortBy(lambda x: x[1]).values().collect() == [1, 2, 3, 4, 5]
         assert pairs.sortBy(lambda x: x[1], ascending=False).first() == ("2", 5)
@@ -58,7 +58,7 @@ class SortingContract:
 
 
 class SamplingContract:
-    def test_sample(self, sc):
+    def test_sample_returns_about_the_given_fraction(self, sc):
         numbers = sc.parallelize(range(100), 4)
         assert 6 <= numbers.sample(False, 0.1, 81).count() <= 14
         assert numbers.sample(False, 1.0).collect() == list(range(100))
@@ -74,7 +74,7 @@ class SamplingContract:
         numbers = sc.parallelize(range(1000), 4)
         assert numbers.sample(False, 0.1, 3).collect() == numbers.sample(False, 0.1, 3).collect()
 
-    def test_random_split(self, sc):
+    def test_random_split_divides_all_elements_by_weight(self, sc):
         numbers = sc.parallelize(range(500), 1)
         first, second = numbers.randomSplit([2, 3], 17)
         assert sorted(first.collect() + second.collect()) == list(range(500))
@@ -86,7 +86,7 @@ class SamplingContract:
         with pytest.raises(ValueError, match="Sum of weights must be positive"):
             numbers.randomSplit([0, 0])
 
-    def test_take_sample(self, sc):
+    def test_take_sample_returns_the_requested_number(self, sc):
         numbers = sc.parallelize(range(10))
         assert len(numbers.takeSample(True, 20, 1)) == 20
         found = numbers.takeSample(False, 5, 2)
@@ -99,7 +99,7 @@ class SamplingContract:
         with pytest.raises(ValueError, match="Sample size cannot be greater than"):
             numbers.takeSample(False, 2**63 - 1)
 
-    def test_sample_by_key(self, sc):
+    def test_sample_by_key_uses_the_fraction_of_each_key(self, sc):
         fractions = {"a": 0.2, "b": 0.1}
         pairs = sc.parallelize(fractions.keys()).cartesian(sc.parallelize(range(1000)))
         counts = pairs.sampleByKey(False, fractions, 2).countByKey()
@@ -132,7 +132,7 @@ class StatisticsContract:
         assert math.isnan(sc.parallelize([]).variance())
         assert math.isnan(sc.parallelize([1]).sampleStdev())
 
-    def test_stats(self, sc):
+    def test_stats_match_the_results_of_pyspark(self, sc):
         stats = sc.parallelize([1, 2, 3, 4], 3).stats()
         assert isinstance(stats, StatCounter)
         assert (stats.count(), stats.sum(), stats.min(), stats.max()) == (4, 10, 1, 4)
@@ -152,7 +152,7 @@ class StatisticsContract:
             ((60, 70, 80), (60, 70, 80), [0, 0]),
         ],
     )
-    def test_histograms(self, sc, buckets, bounds, counts):
+    def test_histograms_return_bounds_and_counts(self, sc, buckets, bounds, counts):
         found = sc.parallelize(range(51)).histogram(buckets)
         assert found == (bounds, counts)
         assert type(found[0]) is type(bounds)

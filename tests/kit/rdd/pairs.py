@@ -29,7 +29,7 @@ def lists(grouped):
 class PairsContract:
     # ---- Partitioning ----------------------------------------------------------------------
 
-    def test_partition_by(self, sc):
+    def test_partition_by_puts_equal_keys_in_one_partition(self, sc):
         pairs = sc.parallelize([1, 2, 3, 4, 2, 4, 1]).map(lambda x: (x, x))
         first, second = pairs.partitionBy(2).glom().collect()
         assert {key for key, _ in first} == {2, 4}
@@ -133,7 +133,7 @@ class PairsContract:
         assert sorted(pairs.foldByKey(0, add).collect()) == [("a", 2), ("b", 1)]
         assert sc.parallelize([], 2).reduceByKey(add).collect() == []
 
-    def test_combine_by_key(self, sc):
+    def test_combine_by_key_merges_the_values_of_each_key(self, sc):
         pairs = sc.parallelize([("a", 1), ("b", 1), ("a", 2)], 3)
         rdd = pairs.combineByKey(lambda v: [v], lambda c, v: [*c, v], add)
         assert lists(rdd) == [("a", [1, 2]), ("b", [1])]
@@ -157,7 +157,7 @@ class PairsContract:
         even = sc.parallelize([1, 1, 2, 3, 5, 8]).groupBy(lambda x: x % 2)
         assert lists(even) == [(0, [2, 8]), (1, [1, 1, 3, 5])]
 
-    def test_lookup(self, sc):
+    def test_lookup_returns_the_values_of_a_key(self, sc):
         pairs = sc.parallelize(zip(range(100), range(100), strict=True), 10)
         assert pairs.lookup(42) == [42]
         placed = pairs.sortByKey()
@@ -169,7 +169,7 @@ class PairsContract:
 
     # ---- Joins -----------------------------------------------------------------------------
 
-    def test_joins(self, sc):
+    def test_joins_pair_the_values_of_matching_keys(self, sc):
         left = sc.parallelize([("a", 1), ("b", 4)])
         right = sc.parallelize([("a", 2), ("a", 3), ("c", 8)])
         both = [("a", (1, 2)), ("a", (1, 3))]
@@ -190,7 +190,7 @@ class PairsContract:
             (0, 0), (0, None), (None, 0), (None, None),
         ]  # fmt: skip
 
-    def test_cogroup(self, sc):
+    def test_cogroup_groups_the_values_of_each_input_by_key(self, sc):
         left = sc.parallelize([("a", 1), ("b", 4)])
         right = sc.parallelize([("a", 2)])
         found = [(k, tuple(map(list, v))) for k, v in sorted(left.cogroup(right).collect())]

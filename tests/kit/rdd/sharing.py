@@ -34,7 +34,7 @@ class Sets(AccumulatorParam[set[int]]):
 class SharingContract:
     # ---- Broadcasts ------------------------------------------------------------------------
 
-    def test_broadcasts(self, sc):
+    def test_broadcasts_are_readable_in_the_driver_and_in_tasks(self, sc):
         shared = sc.broadcast([1, 2, 3])
         assert shared.value == [1, 2, 3]
         assert sc.parallelize([0, 0]).flatMap(lambda x: shared.value).collect() == [1, 2, 3] * 2
@@ -50,7 +50,7 @@ class SharingContract:
 
     # ---- Accumulators ----------------------------------------------------------------------
 
-    def test_accumulators(self, sc):
+    def test_accumulators_sum_the_updates_of_tasks(self, sc):
         count, total = sc.accumulator(1), sc.accumulator(0.5)
 
         def add(x):
