@@ -66,6 +66,7 @@ def test_master_metrics_match_the_reference():
 def test_agent_metrics_match_the_reference():
     metrics = Metrics()
     AgentHttp.count(Mock(), metrics)
+    metrics.report_version()
     names = exported(metrics.registry.collect())
     for node in nodes("agent", "metrics."):
         match node:

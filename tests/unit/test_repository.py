@@ -140,7 +140,7 @@ def test_import_scanner_finds_nested_dotted_and_from_imports():
 def test_import_linter_contract_matches_the_core_import_rule():
     contracts = tomllib.loads(_text("pyproject.toml"))["tool"]["importlinter"]["contracts"]
     (cores,) = [c for c in contracts if "master.core" in c.get("source_modules", [])]
-    assert set(cores["forbidden_modules"]) == FORBIDDEN_IN_CORES
+    assert set(cores["forbidden_modules"]) == FORBIDDEN_IN_CORES | {"mesos_py.cli"}
     assert {name.replace(".", "/") + "/" for name in cores["source_modules"]} == set(CORES)
 
 
