@@ -55,9 +55,11 @@ def run_tasks(s: AgentState, event: agent_pb2.Event.RunTasks, now: Now) -> None:
                 state=refused.state,
             )
     for executor_id in event.new_executors:
-        if (framework.framework_id, executor_id.value) not in s.executors:
+        executor_key = (framework.framework_id, executor_id.value)
+        # A command task can have the id of an executor that it prevented from starting.
+        if executor_key not in s.executors or not s.executors[executor_key].custom:
             # Otherwise the master would never release the executor's resources.
-            executors.exited(s, (framework.framework_id, executor_id.value), Exit(None))
+            executors.exited(s, executor_key, Exit(None))
 
 
 def _run(s: AgentState, framework: Framework, key: TaskKey, info: pb.TaskInfo, now: Now) -> None:

@@ -341,6 +341,19 @@ def test_conflicting_executor_info_under_the_same_id_is_a_task_error():
     assert "differs" in world.last("b").message
 
 
+def test_executor_whose_id_a_command_task_uses_is_reported_as_exited():
+    world = AgentWorld()
+    launch = agent_pb2.Event.RunTasks(
+        framework_info=world.framework,
+        tasks=[command("ex"), for_executor("b")],
+        new_executors=[pb.ExecutorID(value="ex")],
+    )
+    world.master(agent_pb2.Event(type=agent_pb2.Event.RUN_TASKS, run_tasks=launch))
+    assert world.last("b").reason == REASON.REASON_TASK_INVALID
+    [call] = world.calls(agent_pb2.Call.EXECUTOR_EXITED)
+    assert call.executor_exited.executor_id.value == "ex"
+
+
 def test_framework_messages_are_relayed_and_dropped_if_the_peer_is_away():
     world = subscribed("a")
     world.core.on_executor_message(("F1", "ex"), b"up")
