@@ -28,6 +28,7 @@ _STAMP: Final = len("2000-01-01T00:00:00.000000000Z ")
 _MAX_FRAME: Final = 1 << 24
 # Number of timestamps to remember. Exceeds dockerd's read-ahead even for tiny entries.
 RECENT: Final = 512
+_CLOCK_SAMPLES: Final = 64
 # stdout and stderr entries can be stored out of timestamp order.
 _SKEW_S: Final = 1
 # Version 1 is a bare JSON array, the only form that older agents can read after a rollback.
@@ -123,6 +124,10 @@ class Position:
     # distinguish a replay from a clock that was set back.
     recent: OrderedDict[str, None] = field(default_factory=OrderedDict)
     replaying: bool = False
+    # The latest entry, if it is a complete line.
+    last_line: bytes = b""
+    # Whether two lines have had the same timestamp.
+    coarse_clock: bool = False
 
     def resume(self) -> None:
         """Prepare for a new stream that starts before the current position."""
@@ -139,6 +144,11 @@ class Position:
             if self.resuming or time in self.recent:
                 return b""
         self.resuming = False
+        if time == self.time and self.since and self.last_line:
+            if data == self.last_line and self._has_precise_clock():
+                return b""  # dockerd has resent only the latest entry.
+            self.coarse_clock = True
+        self.last_line = data if data.endswith(b"\n") else b""
         if time != self.time:
             self.time, self.since, self.skip_same_time, self.replaying = time, 0, 0, False
             self._remember(time)
@@ -148,6 +158,10 @@ class Position:
         grown = min(self.skip_later, len(data) - resume)
         self.skip_later -= grown
         return data[resume + grown :]
+
+    def _has_precise_clock(self) -> bool:
+        """Return whether lines have had distinct timestamps for long enough to rely on that."""
+        return not self.coarse_clock and len(self.recent) >= _CLOCK_SAMPLES
 
     def _remember(self, time: str) -> None:
         self.recent[time] = None

@@ -140,12 +140,26 @@ def test_entries_resent_by_dockerd_are_written_once(drawn, at, back):
     entries = entries_of(drawn)
     times = [entry.time for entry in entries]
     resume = entries[max(0, at - back) : at]
-    # A single repeated entry is indistinguishable from a new one with the same timestamp.
+    # In a short log, a single repeated entry looks like a new one with the same timestamp.
     assume(all(times.count(each.time) == 1 for each in resume) and len(resume) != 1)
     by_itself = {0: [e for e in resume if not e.stream], 1: [e for e in resume if e.stream]}
     assume(all(len(each) != 1 for each in by_itself.values()))
     positions = Positions()
     assert positions.take([*entries[:at], *resume, *entries[at:]]) == by_stream(entries)
+
+
+def test_single_resent_line_is_written_once():
+    entries = [Entry(0, time(number), b"y\n") for number in range(100)]
+    assert Positions().take([*entries[:90], *entries[89:]]) == [b"y\n" * 100, b""]
+
+
+@pytest.mark.parametrize("piece", [b"y\n", b"part of a long line"])
+def test_equal_entries_with_one_timestamp_are_kept_if_they_may_be_new(piece):
+    # Either the clock is coarse from the start, or dockerd splits a line.
+    first = [Entry(0, time(0), piece)] * 2
+    lines = [Entry(0, time(number), b"x\n") for number in range(1, 100)]
+    entries = [*first, *lines, *[Entry(0, time(100), piece)] * 2]
+    assert Positions().take(entries) == by_stream(entries)
 
 
 def test_backward_clock_step_loses_no_output():
