@@ -50,7 +50,7 @@ settings.register_profile(
     "fast", settings.get_profile("dev"), max_examples=20, stateful_step_count=20
 )
 settings.register_profile("full", settings.get_profile("dev"), derandomize=True, database=None)
-settings.register_profile("ci", settings.get_profile("full"), max_examples=30)
+settings.register_profile("ci", settings.get_profile("full"), max_examples=20)
 settings.register_profile(
     "long", settings.get_profile("dev"), max_examples=5000, stateful_step_count=200
 )

@@ -10,6 +10,9 @@
 # PYTHON=/path/to/python chooses the interpreter.
 set -euo pipefail
 
+# Large packages of which only a small part is ever imported. Python compiles that part on first use.
+UNCOMPILED='/tests?/|/(fontTools|matplotlib|mpl_toolkits|mypyc?|networkx|pandas|pip|playwright|pygments|pyspark|setuptools|uv)/'
+
 # Debian packages that the tests need.
 TEST_PACKAGES=(
     apache2-bin busybox-static chromium default-jre-headless docker-compose docker.io e2fsprogs haproxy
@@ -172,7 +175,7 @@ install_package() {
                 --editable ".[$1]")
     uv_install "${args[@]}" || pip_install "${args[@]}"
     # The installers would compile on one core. Some packages ship files that are not valid Python.
-    "$VENV/bin/python" -m compileall -q -j 0 -x '/tests?/' "$VENV/lib" >/dev/null || true
+    "$VENV/bin/python" -m compileall -q -j 0 -x "$UNCOMPILED" "$VENV/lib" >/dev/null || true
 }
 
 # Many container images set PYTHONDONTWRITEBYTECODE, which makes every process recompile its imports:

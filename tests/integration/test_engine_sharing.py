@@ -45,6 +45,7 @@ def test_each_engine_gets_its_share_of_a_cluster_filled_by_another_role(tmp_path
             run(cluster, tmp_path)
 
 
+@pytest.mark.extended
 def test_engines_run_on_resources_that_are_reserved_for_their_role(tmp_path):
     with Cluster(tmp_path) as cluster:
         cluster.start_agent("a", "cpus(late):0.5;cpus:0.5;mem(late):8192;disk:0")

@@ -87,6 +87,7 @@ def settled(rows: list[dict[str, Any]]) -> bool:
     return by_host["a"]["memory"] > 60e6 and by_host["b"]["pids"] == 2 and not by_host["b"]["cpu"]
 
 
+@pytest.mark.extended
 def test_top_lists_container_usage_with_the_busiest_first(cluster, framework):
     busy = framework.run(BUSY, host="a", cpus=1, mem=100)
     idle = framework.run(IDLE, host="b")

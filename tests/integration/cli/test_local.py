@@ -334,6 +334,7 @@ def test_agent_flag_managed_by_the_local_command_is_rejected(tmp_path):
     assert "use --agent-http-port" in ended.err
 
 
+@pytest.mark.extended
 def test_user_modules_do_not_shadow_the_daemons_imports(tmp_path):
     library = tmp_path / "library"
     library.mkdir()

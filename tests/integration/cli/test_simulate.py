@@ -2,10 +2,13 @@
 
 import json
 
+import pytest
+
 from tests.kit.forkserver import MESOS_PY, run_command
 from tests.kit.local import environment
 
 
+@pytest.mark.extended
 def test_simulate_figures_writes_plots_and_a_comparison_report(tmp_path):
     argv = [*MESOS_PY, "simulate", "figures", "shared", "--days", "0.01", "--jobs", "1"]
     done = run_command(argv, tmp_path, {**environment(), "MPLCONFIGDIR": str(tmp_path / "mpl")})

@@ -112,6 +112,7 @@ def test_framework_list_updates_live_and_shows_pending_requests(tab, cluster):
         tab.shows("cpus:64")
 
 
+@pytest.mark.extended
 def test_keyboard_shortcuts_navigate_and_search_with_a_linkable_url(tab):
     tab.open().shows("Overview")
     tab.page.keyboard.type("ga")
@@ -126,6 +127,7 @@ def test_keyboard_shortcuts_navigate_and_search_with_a_linkable_url(tab):
     expect(tab.dialog).to_contain_text("Keyboard shortcuts")
 
 
+@pytest.mark.extended
 def test_theme_follows_the_system_until_the_user_picks_one(connect, cluster):
     tab = connect(cluster.http_port, color_scheme="dark").open()
     expect(tab.page.locator("html")).to_have_css("color-scheme", "dark")

@@ -42,6 +42,7 @@ def unrepeatable(client, name):
     return future, future.result(LIMIT_S)
 
 
+@pytest.mark.extended
 def test_workers_use_their_task_resource_limits_and_scale_with_demand(tmp_path):
     with Cluster(tmp_path) as mesos, dask.config.set({"distributed.worker.memory.spill": 0.55}):
         mesos.start_agent()

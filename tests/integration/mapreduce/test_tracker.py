@@ -92,6 +92,7 @@ def test_restarted_tracker_cleans_up_the_files_of_a_finished_job(cluster):
     assert output(spec) == COUNTS
 
 
+@pytest.mark.extended
 def test_min_slots_revoke_resources_from_a_framework_that_fills_the_cluster(tmp_path):
     with MapReduce(tmp_path, revocation_grace="1s") as cluster:
         cluster.start_agent("a", "cpus:2;mem:2048")
@@ -144,6 +145,7 @@ def test_superseded_tracker_exits_without_changes_after_sigcont(cluster):
     assert second.client.view(JOB).state == "succeeded"
 
 
+@pytest.mark.extended
 def test_losing_an_agent_reruns_only_the_maps_that_ran_on_it(tmp_path):
     with MapReduce(
         tmp_path,
@@ -270,6 +272,7 @@ def test_three_hundred_jobs_from_ten_clients_all_succeed(tmp_path):
     assert list((tmp_path / "state" / "jobs").iterdir()) == []
 
 
+@pytest.mark.extended
 def test_an_opportunistic_job_exceeds_its_slots_up_to_its_factor(cluster):
     policy = {"mesos.opportunistic.policy": "relative-job-size", "mesos.opportunistic.factor": "3"}
     spec = cluster.wordcount(

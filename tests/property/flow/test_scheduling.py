@@ -162,6 +162,7 @@ def test_dropping_expensive_slots_keeps_the_optimum():
     assert dropped > 500
 
 
+@pytest.mark.extended
 def test_leaving_out_long_running_tasks_keeps_the_optimum():
     smaller = moves = 0
     for seed in range(25):

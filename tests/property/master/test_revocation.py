@@ -298,6 +298,7 @@ def test_revocations_respect_guarantees_and_are_necessary_and_sufficient(seed, v
 
 
 @pytest.mark.long
+@pytest.mark.extended
 def test_long_random_run_keeps_the_revocation_invariants():
     steps = 1000 * settings().max_examples  # 100,000 in the full profile
     kills = alone = 0

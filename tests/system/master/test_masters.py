@@ -146,6 +146,7 @@ def test_tasks_survive_a_rolling_master_restart(masters):
         end(framework, running)
 
 
+@pytest.mark.extended
 def test_acknowledged_weight_update_survives_leader_failovers(masters):
     call = op.Call(type=op.Call.UPDATE_WEIGHTS)
     call.update_weights.weight_infos.add(role="web", weight=2.5)

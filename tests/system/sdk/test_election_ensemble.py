@@ -60,6 +60,7 @@ async def test_leader_steps_down_during_an_ensemble_pause_and_elections_resume(z
             await second.wait_for(LEADING)
 
 
+@pytest.mark.extended
 async def test_resign_returns_in_bounded_time_while_all_servers_are_paused(zk, path) -> None:
     async with contending(zk.url(path), SESSION_S) as leader:
         await leader.wait_for(LEADING)
