@@ -58,7 +58,7 @@ class WorkerPool(ExecutorPool):
         return self._wanted
 
     def scale(self, count: int, needed: int | None = None) -> None:
-        """Set the target. `schedule` retires starting workers first, then idle ones.
+        """Set the target. `schedule` retires lost workers first, then starting, then idle ones.
 
         `needed` is the number to declare as needs. By default, that is the target while it is
         being reached or the engine has work, and otherwise the number of busy workers.
@@ -110,9 +110,16 @@ class WorkerPool(ExecutorPool):
         return super().status(status, now_s)
 
     def schedule(self, now_s: float) -> PoolCommands:
-        surplus = self.retire((m.task_id for m in self._pool.surplus(self._wanted)), now_s)
+        # The engine leaves lost workers out of its target, so they must not displace live ones.
+        lost = [
+            m.task_id
+            for m in self._pool
+            if m.phase == Phase.SERVING and m.task_id in self._absent_since_s
+        ]
+        kills = self.retire(lost[: len(self._pool.surplus(self._wanted))], now_s).kills
+        kills += self.retire((m.task_id for m in self._pool.surplus(self._wanted)), now_s).kills
         commands = super().schedule(now_s)
-        commands.kills += surplus.kills
+        commands.kills += kills
         return commands
 
     def wake_s(self, now_s: float) -> float | None:

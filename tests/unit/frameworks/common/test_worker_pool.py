@@ -73,6 +73,17 @@ def test_scaling_down_removes_starting_then_idle_then_busy_workers():
     assert set(scene.states().values()) == {"retiring"}
 
 
+@pytest.mark.parametrize(("lost", "live"), [("w-1", "w-2"), ("w-2", "w-1")])
+def test_scaling_down_removes_a_lost_worker_before_a_live_one(lost, live):
+    scene = Scene(2)
+    scene.offer()
+    scene.observe({lost: True, live: True})
+    scene.observe({live: True}, 1)
+    assert scene.offer() == ([], [])
+    scene.pool.scale(1)
+    assert scene.offer() == ([], [lost])
+
+
 def test_a_worker_that_the_engine_lost_is_replaced_unless_it_returns():
     scene = Scene(2)
     scene.offer()
