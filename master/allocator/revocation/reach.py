@@ -13,6 +13,7 @@ from master.allocator.revocation.needs import Bundle
 from master.allocator.revocation.quantities import Quantities, add, count_fitting, covers
 from master.allocator.roles import Contender, Roster
 from mesos_py.allocation import AgentRow
+from mesos_py.policy import ancestors
 
 # A set of agents, with one bit per position in the index.
 Mask: TypeAlias = int
@@ -20,6 +21,9 @@ Mask: TypeAlias = int
 # A framework with more kinds of bundles counts as able to use all agents that it is offered.
 MAX_KINDS: Final = 16
 _MAX_CACHED: Final = 2000
+_NO_RESERVATIONS: Final = Reservations({})
+# Stands for the owner of agents that are not dedicated to a role.
+_SHARED: Final = ""
 # With more agents, the index may lag by _LAG_S for each, which bounds the time spent rebuilding it.
 _MAX_EXACT_AGENTS: Final = 500
 _LAG_S: Final = 0.0002
@@ -35,6 +39,7 @@ class Reach:
         self._masks: dict[Hashable, Mask] = {}
         self._capacities: dict[Mask, Quantities] = {}
         self._dedicated: dict[str, dict[str, int]] | None = None
+        self._by_owner: dict[str, Mask] | None = None
         totals = {id(agent.total): agent.total for agent in self._agents}.values()
         self._has_reserved = any(total.has_reserved for total in totals)
         self._smallest = {
@@ -44,9 +49,9 @@ class Reach:
 
     def of_contender(self, contender: Contender) -> Mask:
         """Return the agents that the framework may use in its role."""
-        role = contender.role if self.reservations else ""
-        key = role, contender.gpu_capable, contender.constraint
-        return self._mask(key, lambda agent: not exclusion(contender, agent, self.reservations))
+        key = "framework", contender.gpu_capable, contender.constraint
+        mask = self._mask(key, lambda agent: not exclusion(contender, agent, _NO_RESERVATIONS))
+        return mask & self._of_role(contender.role) if self.reservations else mask
 
     def of_bundle(self, contender: Contender, bundle: Bundle) -> Mask:
         """Return the agents that pass `placement.can_host`."""
@@ -104,6 +109,19 @@ class Reach:
                 if len(owners := self.reservations.owners(agent)) == 1:
                     add(self._dedicated.setdefault(min(owners), {}), agent.total.unreserved.scalars)
         return self._dedicated
+
+    def _of_role(self, role: str) -> Mask:
+        """Return the shared agents and those dedicated to the role or to an ancestor."""
+        if self._by_owner is None:
+            # One pass for all roles: a pass for each would be quadratic.
+            self._by_owner = {}
+            for position, agent in enumerate(self._agents):
+                for owner in self.reservations.owners(agent) or (_SHARED,):
+                    self._by_owner[owner] = self._by_owner.get(owner, 0) | 1 << position
+        mask = 0
+        for owner in (_SHARED, *ancestors(role)):
+            mask |= self._by_owner.get(owner, 0)
+        return mask
 
     def _mask(self, key: Hashable, test: Callable[[AgentRow], bool]) -> Mask:
         mask = self._masks.get(key)
