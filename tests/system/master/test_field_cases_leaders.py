@@ -53,9 +53,12 @@ def has_given_up(master: HostDaemon, before: int) -> bool:
 
 
 def untouched(cluster: ChaosCluster) -> bool:
-    """Return whether all long tasks are still running in their first attempt."""
-    running = {run.task_id for run in cluster.runs() if run.ended is None}
-    return {f"long{number}.1" for number in range(BUSY.long)} <= running
+    """Return whether all long tasks are still in their first run."""
+    # Attempt numbers say nothing: a launch is dropped if a transaction takes its offer.
+    runs = [run for run in cluster.runs() if run.task_id.startswith("long")]
+    running = {run.task_id.partition(".")[0] for run in runs if run.ended is None}
+    attempts = {run.task_id for run in runs}
+    return len(attempts) == len(running) == BUSY.long
 
 
 @pytest.mark.extended

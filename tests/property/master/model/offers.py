@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from master.allocator.drf import DrfAllocator
+from master.allocator.engine import Engine
 from master.core.state.cluster import Cluster
 from master.core.state.records import Framework, Offer
 from mesos_py.allocation import AllocatorOptions, fits_any
@@ -165,7 +166,7 @@ class OfferRules:
             return  # other rules may reserve free resources for other roles
         for agent in c.agents.values():
             free = c.ledger.free(agent.agent_id)
-            if agent.why_inactive or not free:
+            if agent.why_inactive or not free or self._is_held(agent.agent_id):
                 continue
             for framework in c.frameworks.values():
                 if not framework.connected or self._is_left_alone(framework, now):
@@ -180,6 +181,12 @@ class OfferRules:
                             f"{free} of {agent.agent_id} is offered to nobody: "
                             f"{framework.framework_id} wants it in role {role}"
                         )
+
+    def _is_held(self, agent_id: str) -> bool:
+        """Return whether the agent's free resources are accumulating for a large task or gang."""
+        allocator = self._c.allocator
+        holds = allocator.revoker.progress.holds.all() if isinstance(allocator, Engine) else ()
+        return any(hold.unit is not None and hold.agent_id == agent_id for hold in holds)
 
     def _follow_expired(self, now: Now) -> None:
         """Treat an expired offer as declined if its framework has answered other offers since."""

@@ -104,7 +104,9 @@ def test_link_volume_rejects_an_existing_path_and_leaves_it_unchanged(opened, pl
     before = there.lstat()
     with pytest.raises(InvalidValue, match="container_path: 'data': already exists"):
         volume_links.link_volume(opened, "data", "/volumes/1", *ME)
-    assert there.lstat() == before
+    # Reading a link updates its access time.
+    after = there.lstat()
+    assert (after.st_ino, after.st_ctime_ns) == (before.st_ino, before.st_ctime_ns)
     assert not list(outside.iterdir())
 
 
@@ -137,7 +139,8 @@ def test_make_source_leaves_an_existing_file_or_symlink_unchanged(opened, place,
         there.symlink_to(outside if kind == "link" else outside / "nothing")
     before = there.lstat()
     volume_links.make_source(opened, "data", *ME)
-    assert there.lstat() == before
+    after = there.lstat()
+    assert (after.st_ino, after.st_ctime_ns) == (before.st_ino, before.st_ctime_ns)
     assert not list(outside.iterdir())
 
 

@@ -15,7 +15,7 @@ def test_view_round_trips_and_reports_its_wrapper_as_running(tmp_path):
     assert view.wrapper_running
 
 
-def test_reused_pid_is_not_mistaken_for_the_wrapper(tmp_path):
+def test_reused_pid_is_not_mistaken_for_the_torque_wrapper(tmp_path):
     path = tmp_path / "status.json"
     View().write(path)
     view = read(path)

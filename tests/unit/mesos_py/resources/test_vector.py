@@ -388,7 +388,7 @@ def test_invalid_proto_is_rejected_each_time_with_the_callers_field():
         assert caught.value.field == f"{field}.cpus"
 
 
-def test_proto_entries_with_the_same_name_are_summed():
+def test_protobuf_resources_with_the_same_name_are_summed():
     assert of_wire(scalar("cpus", 0.1), scalar("cpus", 0.2)) == Resources.of(cpus=0.3)
     assert of_wire(spans("ports", (1, 2)), spans("ports", (3, 4))) == Resources.parse("ports:[1-4]")
     assert of_wire(items("racks", "a"), items("racks", "b")) == Resources.parse("racks:{a,b}")

@@ -161,7 +161,7 @@ async def test_relaunch_is_a_no_op_while_running_and_works_after_exit(scene):
     assert scene.list_running() == ["a"]
 
 
-async def test_launch_requires_an_existing_started_non_docker_parent(scene):
+async def test_nested_container_requires_a_started_non_docker_parent(scene):
     with pytest.raises(InvalidValue, match=r"c1.m': does not exist"):
         await scene.launch("m", "z")
     unknown = pb.ContainerID(value="a", parent=pb.ContainerID(value="c9"))

@@ -70,7 +70,7 @@ def test_group_starts_one_executor_sized_for_all_tasks_with_one_event():
     assert world.limits() == ["cpus:2.5", "cpus:3.5", "cpus:4.5"]
 
 
-def test_queued_groups_are_delivered_as_separate_events():
+def test_queued_task_groups_reach_the_executor_as_separate_events():
     world = AgentWorld()
     world.run_group(*group("a", "b"))
     world.run_group(*group("c", "d"), new=())

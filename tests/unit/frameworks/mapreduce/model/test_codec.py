@@ -27,7 +27,7 @@ SPEC = JobSpec(
 SPLIT = Split((Piece("file:///a", 0, -1), Piece("s3://b/c", 2**40, 5)), 7, ("h",))
 
 
-def test_records_round_trip_through_json():
+def test_mapreduce_records_round_trip_through_json():
     for record in (SPEC, Work(attempt="a", job_url="u", split=SPLIT)):
         assert decode(type(record), encode(record), "it") == record
 

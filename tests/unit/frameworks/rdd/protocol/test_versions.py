@@ -49,7 +49,7 @@ def test_executor_rejects_another_protocol_before_parsing_settings(version):
 
 
 @pytest.mark.parametrize("pyspark", [False, True])
-def test_settings_round_trip(pyspark):
+def test_executor_settings_round_trip_through_the_environment(pyspark):
     sent = settings.Settings("e", "127.0.0.1:1", "/data", 1, 1, "h", "127.0.0.1", pyspark=pyspark)
     assert settings.from_environment(sent.variables("secret")) == (sent, "secret")
 

@@ -474,7 +474,7 @@ def test_rounds_rotate_through_a_large_cluster_until_they_find_a_victim():
 
 
 @pytest.mark.long
-def test_many_claimants_are_all_served_over_successive_rounds():
+def test_successive_revocation_rounds_meet_the_needs_of_many_frameworks():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(60):

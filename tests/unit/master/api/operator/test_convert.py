@@ -95,7 +95,7 @@ def test_task_from_agent_reregistration_lists_its_resources_once(world):
 # ---- Agents ----------------------------------------------------------------------------
 
 
-def test_agent_message_reports_allocated_and_offered_resources(world):
+def test_operator_api_agent_lists_allocated_and_offered_resources(world):
     agent, framework = world.agent(), world.framework()
     framework.start("t1", "t2", text="cpus:1;mem:32")
     agent.report("t2", pb.TASK_FINISHED, framework)
