@@ -44,7 +44,7 @@ daemon with exit code 2.
 - A misspelling of the daemon's table (`[MASTER]`, `[mesos-master]`, `[slave]`) is an error. Other unknown tables, a
   missing table, unknown variables and resource names such as `cpu` produce a warning, at any log level.
 - In resource lists, `mem` and `disk` are in MB or have a unit: `mem:8GB`.
-- `--credentials` protects only the HTTP scheduler API. The gRPC port and the operator API stay open.
+- On its own, `--credentials` protects only the HTTP scheduler API. The gRPC port and the operator API stay open.
 """
 
 
