@@ -1,4 +1,4 @@
-"""Detection of misspelled callbacks, which a driver would never call."""
+"""Detection of callbacks that are misspelled, or that a driver cannot call."""
 
 from __future__ import annotations
 
@@ -12,6 +12,12 @@ from mesos_py.telemetry import logs
 log = logs.get("driver")
 
 _MIN_SIMILARITY: Final = 0.8
+
+
+def check_callbacks(receiver: object, interface: type) -> None:
+    """Warn about mistakes in `receiver`'s implementation of `interface`."""
+    warn_of_misspelled_callbacks(receiver, interface)
+    warn_of_unusable_callbacks(receiver, interface)
 
 
 def warn_of_misspelled_callbacks(receiver: object, interface: type) -> None:
@@ -37,6 +43,25 @@ def warn_of_misspelled_callbacks(receiver: object, interface: type) -> None:
                     method=f"{kind.__name__}.{name}",
                     did_you_mean=inherited[match],
                 )
+
+
+def warn_of_unusable_callbacks(receiver: object, interface: type) -> None:
+    """Log a warning for each callback that is a coroutine or takes the wrong arguments."""
+    kind = type(receiver)
+    for name, callback in vars(interface).items():
+        method = inspect.getattr_static(kind, name, None)
+        if name.startswith("_") or not (
+            inspect.isfunction(callback) and inspect.isfunction(method)
+        ):
+            continue
+        label, wanted = f"{kind.__name__}.{name}", inspect.signature(callback).parameters
+        if inspect.iscoroutinefunction(method):
+            log.warning("the driver does not await callbacks, so remove `async`", method=label)
+        try:
+            inspect.signature(method, follow_wrapped=False).bind(*wanted)
+        except TypeError:
+            expected = ", ".join(wanted)
+            log.warning("this callback takes the wrong arguments", method=label, expected=expected)
 
 
 def _normalized(name: str) -> str:

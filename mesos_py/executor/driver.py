@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from mesos_py.base.callback_names import warn_of_misspelled_callbacks
+from mesos_py.base.callback_names import check_callbacks
 from mesos_py.base.clock import Clock
 from mesos_py.errors import MesosPyError
 from mesos_py.executor.aio import ExecutorClient
@@ -121,7 +121,7 @@ class ExecutorDriver(CallbackDriver[Item]):
         """
         self._client = ExecutorClient(environment, timeouts=timeouts, clock=clock)
         super().__init__(f"executor {self._client.environment.executor_id}")
-        warn_of_misspelled_callbacks(executor, Executor)
+        check_callbacks(executor, Executor)
         self._executor = executor
         self._registered = False
 

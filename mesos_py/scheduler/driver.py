@@ -5,7 +5,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Sequence
 
-from mesos_py.base.callback_names import warn_of_misspelled_callbacks
+from mesos_py.base.callback_names import check_callbacks
 from mesos_py.base.clock import Clock
 from mesos_py.cell.view import CellView
 from mesos_py.election import Detector
@@ -301,7 +301,7 @@ class SchedulerDriver(SchedulerCalls, CallbackDriver[Item]):
         )
         SchedulerCalls.__init__(self, self._client._shared, implicit_acknowledgements)
         CallbackDriver.__init__(self, f"scheduler {framework.name}")
-        warn_of_misspelled_callbacks(scheduler, Scheduler)
+        check_callbacks(scheduler, Scheduler)
         self._scheduler = scheduler
         self._registered = False
         self._acks = Acknowledgements(self._client._acknowledge)

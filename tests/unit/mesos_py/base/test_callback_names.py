@@ -60,3 +60,21 @@ def test_driver_checks_methods_from_a_mixin(warnings):
     mixin = type("Mixin", (), {"statusUpdate": callback})
     SchedulerDriver(type("Mine", (mixin, Scheduler), {})(), FrameworkInfo(name="n"), "127.0.0.1:1")
     assert [each["did_you_mean"] for each in warnings] == ["status_update"]
+
+
+def test_driver_reports_a_coroutine_callback_and_a_missing_parameter(warnings):
+    class Mine(Scheduler):
+        async def status_update(self, driver, status):
+            pass
+
+        def reregistered(self, driver):
+            pass
+
+        def registered(self, *arguments):
+            pass
+
+    SchedulerDriver(Mine(), FrameworkInfo(name="n"), "127.0.0.1:1")
+    assert warnings == [
+        {"method": "Mine.reregistered", "expected": "self, driver, master_info"},
+        {"method": "Mine.status_update"},
+    ]
