@@ -18,6 +18,7 @@ from mesos_py.cell.view import CellView
 from mesos_py.errors import MesosPyError, TooLarge
 from mesos_py.scheduler.driver import Scheduler, SchedulerDriver
 from mesos_py.scheduler.needs import MAX_BYTES, MAX_NEEDS, Need
+from mesos_py.scheduler.outcomes import has_ended
 from mesos_py.v1.cell_pb2 import CommitResult, Rejection
 from mesos_py.v1.scheduler_pb2 import Call
 from mesos_py.v1.types_pb2 import MasterInfo, Offer, Request, TaskInfo, TaskStatus
@@ -30,8 +31,8 @@ class SharedStateScheduler(Scheduler, ABC):
     """A scheduler that places jobs on the whole cluster instead of waiting for offers.
 
     Implement `place` and call `submit`. Rejected tasks are placed again, and launched tasks are
-    reported through `status_update`. An override of another callback of this class must call the
-    inherited one.
+    reported through `status_update` and reconciled after a reconnection. An override of another
+    callback of this class must call the inherited one.
 
     Waiting and running tasks are declared as needs, unless the scheduler calls `request_resources`
     itself. If `place` does not use every agent, override `need_for`.
@@ -49,6 +50,8 @@ class SharedStateScheduler(Scheduler, ABC):
         self.loop.demand = Demand(self.need_for)
         self.__declared: list[Request] = []
         self.__restate_s = -math.inf
+        # Task ID -> agent ID and transaction ID, until the task is rejected or ends.
+        self.__claimed: dict[str, tuple[str, str]] = {}
         # Subclasses override `status_update` without calling the inherited method.
         self.__status_update = self.status_update
         self.status_update = self.__on_status  # type: ignore[method-assign]
@@ -101,6 +104,18 @@ class SharedStateScheduler(Scheduler, ABC):
         driver.set_needs_offers(False)
         driver.watch_cell(tasks=self._watch_tasks)
 
+    def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
+        """Reconcile the launched tasks, whose agents may have died during a failover."""
+        with self._lock:
+            # The driver resolves the commits that have no result yet.
+            waiting = {task.task_id.value for job in self.loop.jobs for task in job.tasks}
+            launched = [
+                (task_id, agent_id)
+                for task_id, (agent_id, _) in self.__claimed.items()
+                if task_id not in waiting
+            ]
+        driver.reconcile_tasks(launched, until_answered=True)
+
     def resource_offers(self, driver: SchedulerDriver, offers: Sequence[Offer]) -> None:
         """Decline the offers that were made before the master saw the suppression."""
         driver.decline_offers(offers)
@@ -115,6 +130,9 @@ class SharedStateScheduler(Scheduler, ABC):
                 if (next_s := self.loop.next_s(now_s)) is not None:
                     driver.recheck_cell(next_s - now_s)
                 return
+            for claim in transaction.message.claims:
+                origin = claim.task.agent_id.value, transaction.message.transaction_id
+                self.__claimed.setdefault(claim.task.task_id.value, origin)
             try:
                 driver.commit(transaction)
             except TooLarge as error:
@@ -129,11 +147,18 @@ class SharedStateScheduler(Scheduler, ABC):
     def commit_result(self, driver: SchedulerDriver, result: CommitResult) -> None:
         """Requeue the rejected tasks."""
         with self._lock:
+            for rejection in result.rejections:
+                # The rejected claim may have repeated the ID of a running task.
+                origin = self.__claimed.get(rejection.task_id)
+                if origin is not None and origin[1] == result.transaction_id:
+                    del self.__claimed[rejection.task_id]
             self.loop.on_result(result, time.monotonic())
         driver.recheck_cell()
 
     def __on_status(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         with self._lock:
+            if has_ended(status):
+                self.__claimed.pop(status.task_id.value, None)
             if (demand := self.loop.demand) is not None:
                 demand.on_status(status)
         if demand is not None and demand.changed and self._driver is not None:

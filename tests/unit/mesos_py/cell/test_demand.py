@@ -1,4 +1,4 @@
-"""The needs that `SharedStateScheduler` declares, on a driver that is never started."""
+"""The needs and reconciliation of `SharedStateScheduler`, on a driver that is never started."""
 
 from dataclasses import replace
 
@@ -9,6 +9,7 @@ from mesos_py import (
     CommitResult,
     FrameworkInfo,
     Job,
+    MasterInfo,
     Need,
     Rejection,
     Resources,
@@ -168,3 +169,30 @@ def test_total_needs_stay_within_the_limits_of_the_master(hosts):
     assert needs[:2] == [Need("running", CPU, 2000), waiting]
     assert len(needs) <= MAX_NEEDS
     assert Call.Request(requests=requests_of(needs)).ByteSize() <= MAX_BYTES
+
+
+def reconciled(scheduler):
+    asked = []
+    scheduler.driver.reconcile_tasks = lambda tasks, until_answered: asked.extend(tasks)
+    scheduler.reregistered(scheduler.driver, MasterInfo())
+    return asked
+
+
+def test_shared_state_scheduler_reconciles_tasks_from_launch_until_they_end():
+    scheduler = FirstFit(job("xyz"))
+    scheduler.declared(view(agent("a", "cpus:2")))
+    assert reconciled(scheduler) == []
+    scheduler.answer()
+    assert reconciled(scheduler) == [("x", "a"), ("y", "a")]
+    scheduler.finish("x")
+    assert reconciled(scheduler) == [("y", "a")]
+
+
+def test_rejected_commit_does_not_change_which_tasks_are_reconciled():
+    scheduler = FirstFit(job("x"), repeated := job("xy"))
+    scheduler.declared(view(agent("a", "cpus:1")))
+    scheduler.answer()
+    scheduler.declared(view(agent("b", "cpus:2"), revision=2))
+    scheduler.cancel(repeated)
+    scheduler.answer(Rejection.INVALID)
+    assert reconciled(scheduler) == [("x", "a")]
