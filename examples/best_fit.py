@@ -5,7 +5,7 @@ mesos-py local --agents 3 -- python -m examples.best_fit
 
 from __future__ import annotations
 
-import os
+import sys
 from collections.abc import Sequence
 
 import mesos_py
@@ -26,6 +26,7 @@ class BestFit(mesos_py.SharedStateScheduler):
     def __init__(self, tasks: Sequence[TaskInfo]) -> None:
         super().__init__()
         self.unfinished = {task.task_id.value for task in tasks}
+        self.failed = False
         self.submit(Job("hello", tasks))
 
     def place(self, transaction: Transaction, tasks: Sequence[TaskInfo]) -> None:
@@ -37,10 +38,11 @@ class BestFit(mesos_py.SharedStateScheduler):
                 transaction.launch(task, best)
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        if mesos_py.is_terminal(status.state):
+        if mesos_py.has_ended(status):
             name, state = status.task_id.value, mesos_py.short_name(status.state)
             print(f"{name}: {state} on {status.agent_id.value}")
             self.unfinished.discard(name)
+            self.failed |= status.state != mesos_py.TASK_FINISHED
             if not self.unfinished:
                 driver.stop()
 
@@ -49,6 +51,7 @@ if __name__ == "__main__":
     need = Resources.of(cpus=0.1, mem=32)
     names = [f"hello-{number}" for number in range(10)]
     tasks = [mesos_py.command_task(name, name, None, "echo hi", resources=need) for name in names]
-    master = os.environ.get("MESOS_PY_MASTER", "127.0.0.1:5060")
+    scheduler = BestFit(tasks)
     framework = FrameworkInfo(name="best-fit")
-    SchedulerDriver(BestFit(tasks), framework, master, connect_timeout_s=10).run()
+    SchedulerDriver(scheduler, framework, connect_timeout_s=10).run()
+    sys.exit(1 if scheduler.failed else 0)

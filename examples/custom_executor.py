@@ -17,6 +17,7 @@ import os
 import sys
 import threading
 from collections.abc import Sequence
+from uuid import uuid4
 
 import mesos_py
 from mesos_py import (
@@ -35,6 +36,7 @@ from mesos_py import (
 NUMBERS = [20_000, 40_000, 60_000, 80_000, 100_000, 120_000]
 TASK_NEEDS = Resources.of(cpus=0.2, mem=32)
 EXECUTOR_NEEDS = Resources.of(cpus=0.1, mem=64)
+POLICY = mesos_py.RetryPolicy(retries=2, restartable=True)
 
 
 # --- Executor ------------------------------------------------------------------------------------
@@ -102,7 +104,9 @@ class PrimeScheduler(Scheduler):
 
     def __init__(self, numbers: Sequence[int]) -> None:
         self.waiting = list(numbers)
-        self.running: dict[str, int] = {}
+        # The number and agent ID of each task.
+        self.running: dict[str, tuple[int, str]] = {}
+        self.failures = dict.fromkeys(numbers, 0)
         self.answers: dict[int, int] = {}
         # Executor IDs by agent, and the agents that have not yet reported their task count.
         self.executors: dict[str, str] = {}
@@ -125,8 +129,8 @@ class PrimeScheduler(Scheduler):
         return tasks
 
     def task(self, number: int, offer: Offer) -> TaskInfo:
-        task_id = f"primes-{number}-{len(self.running)}"
-        self.running[task_id] = number
+        task_id = f"primes-{number}-{uuid4().hex[:8]}"
+        self.running[task_id] = number, offer.agent_id.value
         self.executors[offer.agent_id.value] = f"primes-on-{offer.agent_id.value}"
         executor = mesos_py.custom_executor(
             self.executors[offer.agent_id.value],
@@ -142,20 +146,31 @@ class PrimeScheduler(Scheduler):
         )
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
-        number = self.running.get(status.task_id.value)
-        if number is None or not mesos_py.is_terminal(status.state):
+        if status.task_id.value not in self.running or not mesos_py.has_ended(status):
             return
-        del self.running[status.task_id.value]
+        number, agent_id = self.running.pop(status.task_id.value)
         if status.state == mesos_py.TASK_FINISHED:
             self.answers[number] = json.loads(status.data)["primes"]
         else:
             print(f"{status.task_id.value}: {mesos_py.short_name(status.state)}: {status.message}")
-            self.waiting.append(number)
-            driver.set_needs_offers(True)
-        if not self.waiting and not self.running:
+            if retry := POLICY.after(status, self.failures[number]):
+                self.failures[number] = retry.failures
+                driver.call_later(retry.delay_s, self.requeue, driver, number)
+            else:
+                driver.stop()
+            if not mesos_py.is_fault(status):
+                # The executor may be gone with its agent, so do not wait for its reply.
+                self.executors.pop(agent_id, None)
+        if len(self.answers) == len(self.failures):
             self.unanswered = set(self.executors)
             for agent_id, executor_id in self.executors.items():
                 driver.send_framework_message(executor_id, agent_id, b"how many?")
+            if not self.unanswered:
+                driver.stop()
+
+    def requeue(self, driver: SchedulerDriver, number: int) -> None:
+        self.waiting.append(number)
+        driver.set_needs_offers(True)
 
     def framework_message(
         self, driver: SchedulerDriver, agent_id: str, executor_id: str, data: bytes
@@ -167,6 +182,7 @@ class PrimeScheduler(Scheduler):
                 driver.stop()
 
     def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
+        driver.reconcile_tasks(self.running, until_answered=True)
         # Framework messages are not delivered reliably, so ask again.
         for agent_id in self.unanswered:
             driver.send_framework_message(self.executors[agent_id], agent_id, b"how many?")
@@ -189,13 +205,12 @@ def main() -> None:
         ExecutorDriver(PrimeExecutor()).run()
         return
     scheduler = PrimeScheduler(NUMBERS)
-    master = os.environ.get("MESOS_PY_MASTER", "127.0.0.1:5060")
     framework = FrameworkInfo(name="primes")
-    SchedulerDriver(
-        scheduler, framework, master, connect_timeout_s=10, election_timeout_s=120
-    ).run()
+    SchedulerDriver(scheduler, framework, connect_timeout_s=10, election_timeout_s=120).run()
     for number, count in sorted(scheduler.answers.items()):
         print(f"{count:,} primes below {number:,}")
+    if len(scheduler.answers) < len(NUMBERS):
+        sys.exit(f"only {len(scheduler.answers)} of {len(NUMBERS)} tasks finished")
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ import sys
 from collections.abc import Sequence
 
 import mesos_py
-from mesos_py import FrameworkInfo, Offer, Resources, SchedulerDriver, TaskStatus
+from mesos_py import FrameworkInfo, MasterInfo, Offer, Resources, SchedulerDriver, TaskStatus
 
 NEED = Resources.of(cpus=0.1, mem=32)
 
@@ -38,11 +38,14 @@ class Hello(mesos_py.Scheduler):
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         name, state = status.task_id.value, mesos_py.short_name(status.state)
         print(f"{name}: {state} on {status.agent_id.value} {status.message}".rstrip())
-        if mesos_py.is_terminal(status.state):
+        if mesos_py.has_ended(status):
             self.running.discard(name)
             self.failed |= status.state != mesos_py.TASK_FINISHED
             if not self.waiting and not self.running:
                 driver.stop()
+
+    def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
+        driver.reconcile_tasks(self.running, until_answered=True)
 
 
 if __name__ == "__main__":

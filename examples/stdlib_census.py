@@ -28,6 +28,7 @@ from examples import census_count
 from mesos_py import (
     TASK_FINISHED,
     FrameworkInfo,
+    MasterInfo,
     MesosPyError,
     Offer,
     Resources,
@@ -66,7 +67,7 @@ class Census(mesos_py.Scheduler):
 
     def status_update(self, driver: SchedulerDriver, status: TaskStatus) -> None:
         task_id = status.task_id.value
-        if not mesos_py.is_terminal(status.state) or task_id not in self.launched:
+        if not mesos_py.has_ended(status) or task_id not in self.launched:
             return
         files = self.launched.pop(task_id)
         if mesos_py.RetryPolicy(restartable=True).after(status, failures=0):
@@ -75,6 +76,9 @@ class Census(mesos_py.Scheduler):
             driver.set_needs_offers(True)
         else:
             self.ends.put(status)
+
+    def reregistered(self, driver: SchedulerDriver, master_info: MasterInfo) -> None:
+        driver.reconcile_tasks(self.launched, until_answered=True)
 
     def error(self, driver: SchedulerDriver, message: str) -> None:
         self.ends.put(message)
