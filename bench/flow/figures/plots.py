@@ -86,7 +86,6 @@ def _loads(axes: Axes, details: Details) -> None:
     for percent in (99, 50):
         values = [percentile(cell["total_s"], percent) for cell in cells]
         axes.plot(loads, values, "o-", label=f"whole round, p{percent}")
-    axes.axhline(1, color="black", linestyle=":", label="criterion")
     axes.axvline(93, color=RED, linestyle="--", label="published: relaxation crosses cost scaling")
     axes.hlines(400, 100, 105, RED, label="published: oversubscribed relaxation, over 400 s")
     _log(axes, "y")
@@ -99,7 +98,6 @@ def _large_jobs(axes: Axes, details: Details) -> None:
     for key, label in (("total_s", "whole round"), ("solve_s", "solver alone")):
         values = [1e3 * statistics.median(job[key]) for job in jobs]
         axes.plot([job["tasks"] for job in jobs], values, "o-", label=label)
-    axes.plot([3000, 20_000], [50, 250], "kx", markersize=8, label="criteria")
     axes.axvline(
         3000, color=RED, linestyle="--", label="published: relaxation crosses cost scaling"
     )
@@ -113,7 +111,6 @@ def _speedup(axes: Axes, details: Details) -> None:
     excess = [sum(each["excess_cost"] for each in cell["cold"]) for cell in cells]
     labels = [f"{x:.0f}x\ncost {cost:+}" for x, cost in zip(speedups, excess, strict=True)]
     axes.bar_label(bars, labels, fontsize=8)
-    axes.axhline(10, color="black", linestyle=":", label="criterion")
     axes.axhline(2, color=RED, label="published: incremental, 2x")
     axes.axhline(4, color=RED, linestyle="--", label="published: price refine, 4x")
     _log(axes, "y")
@@ -139,7 +136,6 @@ def _overload(axes: Axes, details: Details) -> None:
         [x["at_s"] for x in rounds], [x["total_s"] for x in rounds], ".-", label="whole round"
     )
     axes.axvspan(start_s, end_s, color=GREY, alpha=0.2, label="105% load")
-    axes.axhline(3, color="black", linestyle=":", label="criterion")
     axes.axhspan(10, 15, color=RED, alpha=0.2, label="published: 10-15 s per run")
     _log(axes, "y")
     title = "Figure 16: transient overload at 97% load"
@@ -209,7 +205,6 @@ def _gains(axes: Axes, details: Details) -> None:
     gains, loads = [p99_gains(run) for run in runs], [run["utilization"] for run in runs]
     for name, color in zip(gains[0], COLORS[1:], strict=True):
         axes.plot(loads, [each[name] for each in gains], "o-", color=color, label=name)
-    axes.axhline(3, color="black", linestyle=":", label="criterion")
     axes.axhline(3.4, color=RED, label="published: SwarmKit and Kubernetes, 3.4x")
     axes.axhline(6.2, color=RED, linestyle="--", label="published: Sparrow, 6.2x")
     _log(axes, "y")
