@@ -31,11 +31,17 @@ def framework(client: OperatorClient, text: str, *, ended: bool = True) -> Frame
         return resolve("framework", text, available, _framework_name)
     if sum(each.name == text for each in available) == 1:
         return resolve("framework", text, available, _framework_name)
-    return resolve("framework", text, frameworks_of(answer), _framework_name)
+    completed = {each.framework_info.id.value for each in answer.completed_frameworks}
+    return resolve(
+        "framework",
+        text,
+        frameworks_of(answer),
+        lambda info: _framework_name(info, completed=info.id.value in completed),
+    )
 
 
-def _framework_name(info: FrameworkInfo) -> Named:
-    return Named(info.id.value, info.name, info.name)
+def _framework_name(info: FrameworkInfo, *, completed: bool = False) -> Named:
+    return Named(info.id.value, info.name, f"{info.name}, completed" if completed else info.name)
 
 
 def task(

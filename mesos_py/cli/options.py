@@ -13,7 +13,7 @@ from click.core import ParameterSource
 
 from mesos_py.base import master_address
 from mesos_py.config import textfiles
-from mesos_py.config.types import Kind, duration_s, megabytes, size_bytes
+from mesos_py.config.types import Kind, duration_s, resource_size, size_bytes
 from mesos_py.errors import InvalidValue, MasterUnreachable
 
 if TYPE_CHECKING:
@@ -50,7 +50,7 @@ class KindType(_ParamType):
 
 
 DURATION: Final = KindType(duration_s)
-MEGABYTES: Final = KindType(megabytes)
+MEGABYTES: Final = KindType(resource_size)
 SIZE: Final = KindType(size_bytes)
 
 

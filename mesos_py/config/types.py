@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import Decimal
 from fractions import Fraction
 from pathlib import Path
@@ -244,6 +244,17 @@ megabytes: Final = Kind(
     lambda v: f"{Decimal(repr(v)).normalize():f}",
     (int, float),
 )
+
+
+def _parse_resource_size(given: str) -> float:
+    size_mb = parse_megabytes(given)
+    # Resources are rounded to thousandths. Check here, so that the error shows what was typed.
+    if 0 < size_mb < 0.0005:
+        raise ValueError("is below 0.001 MB, the smallest amount")
+    return size_mb
+
+
+resource_size: Final = replace(megabytes, parse=_parse_resource_size)
 
 
 @dataclass(frozen=True)

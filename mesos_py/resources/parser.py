@@ -6,7 +6,7 @@ import re
 from decimal import Decimal
 from typing import TypeAlias
 
-from mesos_py.config.types import megabytes
+from mesos_py.config.types import resource_size
 from mesos_py.errors import InvalidResources, InvalidValue
 from mesos_py.resources.ranges import Ranges
 from mesos_py.resources.reservation_keys import key_from
@@ -68,7 +68,7 @@ def _split_item(field: str, item: str, reservable: bool) -> tuple[str, str, str]
 def _parse_scalar(field: str, name: str, value: str) -> int:
     if name in ("mem", "disk") and not _NUMBER.fullmatch(value):
         try:
-            value = repr(megabytes.read_field(name, value))
+            value = repr(resource_size.read_field(name, value))
         except InvalidValue as error:
             raise InvalidResources(f"{field}.{name}", value, error.reason) from None
     if not _NUMBER.fullmatch(value):

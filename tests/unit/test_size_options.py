@@ -157,3 +157,12 @@ def test_sizes_inside_other_values_use_the_same_syntax(read):
     assert {text: read(text) for text in SPELLINGS_MB} == SPELLINGS_MB
     with pytest.raises(InvalidValue, match=r"12XB.*is not a size"):
         read("12XB")
+
+
+@pytest.mark.parametrize(
+    "name", ["run --mem", "mpi run --mem", "flow submit --disk", "volume create --disk"]
+)
+def test_error_for_a_tiny_resource_size_shows_the_typed_value(name):
+    with pytest.raises((InvalidValue, click.BadParameter), match=r"512B.*below 0\.001 MB"):
+        read_mb(name, "512B")
+    assert read_mb(name, "1K") == pytest.approx(0.001, abs=1e-4)

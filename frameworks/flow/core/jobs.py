@@ -10,7 +10,7 @@ from difflib import get_close_matches
 from typing import Any, Final, NamedTuple, TypeVar
 
 from mesos_py.base.local_hosts import agent_name
-from mesos_py.config.types import duration_s, megabytes
+from mesos_py.config.types import duration_s, megabytes, resource_size
 from mesos_py.errors import InvalidValue
 from mesos_py.resources import Resources
 from mesos_py.resources.scalars import NAME, to_milli
@@ -199,7 +199,7 @@ def _needs(job: Mapping[str, Any]) -> Resources:
     for name, default in _AMOUNTS.items():
         value = job.get(name, default)
         if name in ("mem", "disk"):
-            value = megabytes.read_field(name, value)
+            value = resource_size.read_field(name, value)
         if value != 0 or isinstance(value, bool):
             scalars[name] = to_milli(name, value)
     for name, value in _table("resources", job.get("resources", {})).items():

@@ -16,7 +16,7 @@ from mesos_py.cli.env_option import HELP as VARIABLES_HELP
 from mesos_py.cli.env_option import require_text, variables_of
 from mesos_py.cli.options import DURATION, master_option, naming_the_default, role_option
 from mesos_py.cli.summaries import SUMMARIES
-from mesos_py.config.types import megabytes
+from mesos_py.config.types import resource_size
 from mesos_py.errors import InvalidValue
 from mesos_py.model.task_output import needs_pipes
 
@@ -276,7 +276,7 @@ def spec_of(options: dict[str, Any]) -> Spec:
         raise InvalidValue("--name", name, f"must have 1 to {MAX_NAME} characters")
     amounts = {key: options[key] for key in ("cpus", "mem", "disk", "gpus")}
     for key in ("mem", "disk"):
-        amounts[key] = megabytes.read_field(f"--{key}", options[key])
+        amounts[key] = resource_size.read_field(f"--{key}", options[key])
     try:
         each = Resources.of(**{key: value for key, value in amounts.items() if value != 0})
     except InvalidValue as error:

@@ -367,3 +367,9 @@ def test_completion_is_empty_and_silent_if_the_master_is_unreachable(completed, 
 def test_completion_is_empty_and_silent_for_an_invalid_master_address(completed, monkeypatch):
     monkeypatch.setenv("MESOS_PY_MASTER", "nonsense")
     assert completed("kill", "t") == []
+
+
+def test_ambiguous_framework_error_marks_completed_frameworks(master, cli):
+    master.completed += [fake.framework(0, "one"), fake.framework(1, "one")]
+    ended = cli("tasks", "--framework", "one")
+    assert f"2 matches: {F0} (one, completed), {F1} (one, completed)" in ended.err
