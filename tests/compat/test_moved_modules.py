@@ -50,7 +50,7 @@ def test_patching_an_old_path_patches_the_current_module():
         r"import pickle; pickle.loads(b'cmesos_py.address\nAddress\n.')",
     ],
 )
-def test_old_import_paths_work_on_first_use_in_a_new_interpreter(program):
+def test_old_module_paths_import_on_first_use_in_a_new_interpreter(program):
     subprocess.run([sys.executable, "-W", "error", "-c", program], cwd=ROOT, check=True)
 
 

@@ -123,7 +123,7 @@ async def test_released_registry_records_are_read_unchanged(fixtures, stored, ba
 
 
 @since("0.2.0")
-async def test_registry_with_plans_and_owners(stored):
+async def test_released_registry_with_plans_and_owners_is_read_unchanged(stored):
     storage = SqliteStorage(stored / "plans")
     try:
         records = (await storage.claim()).records
@@ -463,7 +463,7 @@ def test_worker_message_in_a_newer_format_is_refused(name):
 
 
 @pytest.mark.parametrize("version", [0, "1", 1.0, True, None])
-def test_invalid_format_version_is_refused(version):
+def test_invalid_stored_format_version_is_refused(version):
     with pytest.raises(UnsupportedFormat, match="not a valid format version"):
         pop_format("state.json", {"format": version})
 

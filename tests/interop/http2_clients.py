@@ -150,7 +150,7 @@ def test_grpcurl_registers_an_agent_over_a_stream(master):
 
 
 @pytest.mark.needs("grpcurl", "nghttp")
-def test_client_certificates_are_verified(tmp_path):
+def test_http2_server_with_tls_requires_a_client_certificate(tmp_path):
     with SecureCluster(tmp_path) as cluster:
         ca, cert, key = (cluster.identity_dir("admin") / f"{x}.pem" for x in ("ca", "cert", "key"))
         trust, call = ["-cacert", ca, "-connect-timeout", "2"], {"type": "GET_AGENTS"}

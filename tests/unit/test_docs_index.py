@@ -14,7 +14,7 @@ def linked_pages(name: str) -> set[Path]:
     return {(page.parent / target).resolve() for target in targets}
 
 
-def test_index_links_every_page():
+def test_docs_index_links_every_page():
     linked = linked_pages("index.md")
     assert {DOCS / name for name in SECTION_INDEXES} <= linked
     linked = linked.union(*map(linked_pages, SECTION_INDEXES))

@@ -170,7 +170,7 @@ def test_counter_gives_up_after_repeated_volume_creation_failures(notes, driver)
         )
 
 
-def test_remove_kills_the_task_and_releases_the_volume_and_reservations(notes, driver):
+def test_counter_remove_kills_the_task_and_releases_the_volume_and_reservations(notes, driver):
     notes.write(agent_id="a", attempt=1, made=True)
     made = counter(notes, driver, remove=True)
     made.status_update(driver, make_status("counter-1", mesos_py.TASK_RUNNING))
@@ -188,14 +188,14 @@ def test_remove_kills_the_task_and_releases_the_volume_and_reservations(notes, d
     assert not notes.file.exists()
 
 
-def test_remove_stops_at_once_if_nothing_was_created(notes, driver):
+def test_counter_remove_stops_at_once_if_nothing_was_created(notes, driver):
     notes.write()
     counter(notes, driver, remove=True)
     assert driver.made("stop")
     assert not notes.file.exists()
 
 
-def test_failed_remove_operation_is_retried_on_the_next_offer(notes, driver):
+def test_counter_retries_a_failed_remove_operation_on_the_next_offer(notes, driver):
     made = at_home(notes, driver, remove=True)
     made.resource_offers(driver, [offer("a", ROOMY + PLACE + VOLUME)])
     made.operation_update(driver, operation_status("remove-0", types_pb2.OPERATION_ERROR))

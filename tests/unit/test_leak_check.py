@@ -75,7 +75,7 @@ def _outcomes(output: str, kind: str) -> set[str]:
 
 
 @pytest.mark.long
-def test_each_kind_of_leak_is_reported(folder):
+def test_leak_check_reports_leaked_tasks_files_processes_and_threads(folder):
     output = _run(folder, ci="")
     assert _outcomes(output, "ERROR") == {
         "test_task",
@@ -99,7 +99,7 @@ def test_each_kind_of_leak_is_reported(folder):
 
 
 @pytest.mark.long
-def test_a_missing_tool_is_a_failure_under_ci(folder):
+def test_missing_required_tool_fails_the_test_under_ci(folder):
     output = _run(folder, ci="true")
     assert "test_tool" in _outcomes(output, "ERROR")
     assert "test_lacking" in _outcomes(output, "FAILED")

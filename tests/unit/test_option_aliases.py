@@ -30,7 +30,7 @@ def test_an_alias_sets_the_original_option(command, alias, name, rest):
         assert context.params[name] == "7"
 
 
-def test_an_alias_works_in_files_and_the_environment():
+def test_option_alias_is_read_from_config_files_and_the_environment():
     environ = {"MESOS_PY_TORQUE_JOB_MEM": "2g"}
     text = '[torque]\nstate-dir = "s"\nmax-workers = 3\njob-mem-mb = 1'
     loaded = flags.load(UpFlags, "MESOS_PY_TORQUE_", environ=environ, config_text=text)
@@ -45,6 +45,6 @@ def test_an_alias_works_in_files_and_the_environment():
         {"environ": {f"{ENV_PREFIX}MAX": "3", f"{ENV_PREFIX}MAX_WORKERS": "4"}},
     ],
 )
-def test_two_names_with_different_values_are_refused(source):
+def test_option_and_its_alias_with_different_values_are_refused(source):
     with pytest.raises(InvalidValue, match="names: max, max-workers"):
         flags.load(FarmFlags, ENV_PREFIX, **source)

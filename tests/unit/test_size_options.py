@@ -100,7 +100,7 @@ def read_mb(name: str, text: str) -> float:
         return spec_of(options).each.scalar(flag_name)
 
 
-def test_the_walk_finds_options_of_every_kind():
+def test_size_option_discovery_finds_options_of_every_kind():
     assert size_options().keys() >= {
         "agent --max-log-size",
         "flow submit --input",
@@ -119,7 +119,7 @@ def test_every_size_option_accepts_every_spelling(text, size_mb):
     assert found == dict.fromkeys(found, size_mb)
 
 
-def test_every_size_option_names_itself_and_a_bad_value():
+def test_invalid_size_error_names_the_option_and_value_for_every_size_option():
     for name in size_options():
         with pytest.raises((InvalidValue, click.BadParameter)) as caught:
             read_mb(name, "12XB")

@@ -219,12 +219,12 @@ def test_master_accepts_only_valid_credentials_with_a_matching_principal(
             assert [each.framework_info.principal for each in frameworks(cluster)] == ["alice"]
 
 
-def test_driver_with_credentials_works_on_a_master_without_authentication(cluster, master):
+def test_driver_with_credentials_gets_offers_from_a_master_without_authentication(cluster, master):
     with Driver(master, credential=ALICE) as driver:
         assert driver.offer()
 
 
-def test_a_secure_cluster_refuses_plain_text(tmp_path, port, master):
+def test_secure_cluster_refuses_a_plaintext_v0_driver(tmp_path, port, master):
     with SecureCluster(tmp_path, http_port=port) as cluster, Driver(master):
         cluster.wait_until(lambda: "v0 schedulers need --tls-allow-plaintext" in cluster.master.log)
         assert not frameworks(cluster)
@@ -236,7 +236,7 @@ def test_secure_master_without_a_credentials_file_refuses_the_login(tmp_path, po
         assert "has no --credentials file" in driver.wait("error")[0]
 
 
-def test_a_secure_cluster_applies_acls(tmp_path, port, master, secrets):
+def test_secure_cluster_applies_acls_to_a_v0_driver(tmp_path, port, master, secrets):
     flags = {"http_port": port, "tls_allow_plaintext": "loopback", "credentials": secrets}
     with SecureCluster(tmp_path, **flags) as cluster:
         cluster.start_agent("a")

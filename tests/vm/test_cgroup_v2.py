@@ -64,7 +64,7 @@ os._exit(0)
 @pytest.mark.parametrize(
     ("user", "state"), [("root", "fresh"), ("root", "leftover"), ("nobody", "fresh")]
 )
-def test_the_isolator_works_in_a_group_that_systemd_delegates(user, state):
+def test_isolator_creates_a_limited_container_cgroup_under_systemd_delegation(user, state):
     unit = f"delegated_{user}_{state}.service"
     command = ["systemd-run", "--quiet", "--wait", "--pipe", "--collect", f"--unit={unit}"]
     command += [f"--uid={user}", "--property=Delegate=yes"]
@@ -92,7 +92,7 @@ def test_agent_level_oom_is_not_attributed_to_the_tasks_own_limit(h, isolator):
     assert isolator.end("c1").message.startswith("Out of memory on the agent")
 
 
-def test_allocated_memory_is_reclaimed_last(h, isolator):
+def test_memory_low_protects_a_containers_page_cache_from_host_reclaim(h, isolator):
     running = h.start(isolator, h.container(), f"{CACHE.format(mb=16)}; sleep 1000")
     assert running.note("done") == "0"
     # Host-wide reclaim by the multi-gen LRU honours memory.low only approximately.

@@ -127,7 +127,9 @@ async def test_mac_address_is_sent_in_the_field_that_the_api_version_expects(con
     ],
     ids=["errorDetail", "credential helper", "image name"],
 )
-async def test_a_permanent_pull_error_is_reported_without_retries(connect, image, config, cause):
+async def test_permanent_docker_pull_error_is_reported_without_retries(
+    connect, image, config, cause
+):
     engine = await connect(SUPPORTED["29.0"], config=config)
     with pytest.raises(Unavailable, match=f"cannot pull image .*{cause}"):
         await ensure_image(engine, DockerSettings(pull_timeout_s=20), image, force=True)

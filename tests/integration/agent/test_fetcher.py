@@ -293,7 +293,7 @@ async def test_cached_file_with_a_wrong_checksum_is_downloaded_again(master, age
     assert web.requests == ["/f"] * 3
 
 
-async def test_file_larger_than_the_cache_is_fetched_without_caching(master, web, tmp_path):
+async def test_file_larger_than_the_fetcher_cache_is_fetched_without_caching(master, web, tmp_path):
     web.files["/big"] = b"x" * 5000
     web.files["/unsized"] = b"x" * 5000
     web.chunked.add("/unsized")

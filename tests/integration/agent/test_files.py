@@ -79,7 +79,7 @@ async def finished(master: FakeMaster, task_id: str, script: str) -> None:
     await master.status(task_id, pb.TASK_FINISHED)
 
 
-async def test_read_returns_the_whole_file_a_range_or_the_tail(master, reader):
+async def test_sandbox_read_returns_the_whole_file_a_range_or_the_tail(master, reader):
     await finished(master, "t", "printf 0123456789; mkdir out; echo deep > out/part-0")
     assert await reader.read("t") == b"0123456789"
     assert await reader.read("t", offset=3, length=4) == b"3456"
@@ -90,14 +90,14 @@ async def test_read_returns_the_whole_file_a_range_or_the_tail(master, reader):
     assert await reader.read("t", "out/part-0") == b"deep\n"
 
 
-async def test_large_file_is_streamed_in_chunks(master, reader):
+async def test_large_sandbox_file_is_streamed_in_chunks(master, reader):
     await finished(master, "t", "head -c 3000000 /dev/zero")
     pieces = [data async for data in reader.chunks("t")]
     assert len(pieces) > 1
     assert sum(map(len, pieces)) == 3_000_000
 
 
-async def test_follow_streams_new_output_until_the_task_ends(master, agent, reader):
+async def test_log_follow_streams_new_output_until_the_task_ends(master, agent, reader):
     script = "echo one; while [ ! -e go ]; do sleep 0.02; done; echo two"
     master.run(command("t", script))
     chunks = reader.chunks("t", follow=True)
@@ -107,7 +107,7 @@ async def test_follow_streams_new_output_until_the_task_ends(master, agent, read
     await master.status("t", pb.TASK_FINISHED)
 
 
-async def test_follow_can_start_before_the_task_and_file_exist(master, agent, reader):
+async def test_log_follow_can_start_before_the_task_and_file_exist(master, agent, reader):
     following = asyncio.create_task(reader.read("t", "late", follow=True))
     # The wait for a task that never appears is short.
     never = asyncio.create_task(reader.error("never", follow=True))
@@ -119,18 +119,18 @@ async def test_follow_can_start_before_the_task_and_file_exist(master, agent, re
     assert isinstance(await never, NotFound)
 
 
-async def test_following_a_finished_task_returns_immediately(master, reader):
+async def test_following_the_log_of_a_finished_task_returns_immediately(master, reader):
     await finished(master, "t", "echo x")
     assert await reader.read("t", follow=True) == b"x\n"
     assert isinstance(await reader.error("t", "nothing", follow=True), NotFound)
 
 
-async def test_follow_stops_after_the_requested_length(master, reader):
+async def test_log_follow_stops_after_the_requested_length(master, reader):
     master.run(command("t", "printf 12; sleep 0.1; printf 34; sleep 1000"))
     assert await reader.read("t", follow=True, length=3) == b"123"
 
 
-async def test_follow_restarts_at_the_beginning_of_a_truncated_file(master, agent, reader):
+async def test_log_follow_restarts_at_the_beginning_of_a_truncated_file(master, agent, reader):
     script = (
         "exec >>log; echo the first; while [ ! -e go ]; do sleep 0.02; done; echo again; sleep 1000"
     )
@@ -156,7 +156,7 @@ async def test_sandbox_of_a_task_evicted_from_agent_history_is_still_readable(ma
         await reader.close()
 
 
-async def test_read_errors_distinguish_missing_file_unknown_task_and_unstarted_task(
+async def test_sandbox_read_errors_distinguish_missing_file_unknown_task_and_unstarted_task(
     master, agent, reader
 ):
     await finished(master, "t", "echo x")

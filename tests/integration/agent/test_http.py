@@ -84,7 +84,7 @@ async def finished(master: FakeMaster, task_id: str, script: str) -> None:
     await master.status(task_id, pb.TASK_FINISHED)
 
 
-async def test_files_are_served_whole_by_offset_and_by_range(master, client):
+async def test_sandbox_files_are_served_whole_by_offset_and_by_range(master, client):
     await finished(master, "t", "printf 0123456789; mkdir out; head -c 3000000 /dev/zero > out/big")
     assert await client.get("t/latest/stdout") == (200, b"0123456789")
     assert await client.get("t/latest/stdout?offset=7") == (200, b"789")
@@ -117,7 +117,7 @@ async def test_file_responses_support_etag_if_range_head_and_download(master, cl
     assert download.headers["Content-Disposition"] == 'attachment; filename="stdout"'
 
 
-async def test_directory_request_returns_a_json_listing(master, client):
+async def test_sandbox_directory_request_returns_a_json_listing(master, client):
     await finished(master, "t", "mkdir d; ln -s /etc link; mkfifo pipe; printf xyz > d/file")
     listed = await client.json("t/latest")
     kinds = {each["name"]: each["kind"] for each in listed["entries"]}
@@ -162,7 +162,7 @@ async def test_agent_fails_to_start_when_its_http_port_is_in_use(master, tmp_pat
     assert f"http-port: 127.0.0.1:{port} cannot be bound" in agent.log.read_text()
 
 
-async def test_follow_streams_new_output_until_the_task_ends(master, agent, client):
+async def test_http_log_follow_streams_new_output_until_the_task_ends(master, agent, client):
     master.run(command("t", "echo one; while [ ! -e go ]; do sleep 0.02; done; echo two"))
     await master.status("t", pb.TASK_RUNNING)
     await eventually(lambda: agent.output("t"))

@@ -95,7 +95,7 @@ async def test_agent_reregisters_when_the_master_stops_pinging(tmp_path):
         assert attempts == sorted(set(attempts))
 
 
-async def test_commands_from_an_older_epoch_are_refused(master, tmp_path):
+async def test_agent_refuses_commands_from_an_older_master_epoch(master, tmp_path):
     master.epoch = 5
     async with running_agent(master, tmp_path / "agent"):
         master.epoch = 4
@@ -177,7 +177,7 @@ class Waiting(StandaloneDetector):
         await super().news(left)
 
 
-async def test_redirect_is_followed_after_a_long_period_without_a_leader(master):
+async def test_agent_follows_a_redirect_after_a_long_period_without_a_leader(master):
     async with FakeMaster() as standby:
         # The standby knows no live leader until the dead leader's session expires.
         standby.error = NotLeader(None)
@@ -232,7 +232,7 @@ async def test_permanently_refused_agent_exits_and_logs_the_reason(master, tmp_p
     assert not agent.port_file.exists()
 
 
-async def test_registration_is_retried_after_a_temporary_refusal(master, tmp_path):
+async def test_agent_registration_is_retried_after_a_temporary_refusal(master, tmp_path):
     master.refusal = Event.Refused(code="busy", message="not now")
     agent = AgentProcess(master.address, tmp_path / "agent")
     try:

@@ -229,7 +229,7 @@ async def test_tasks_are_reported_lost_after_a_host_reboot(master, host):
     assert master.registrations[-1].agent_info.id.value == "A1"
 
 
-async def test_restart_with_too_few_resources_is_refused_and_tasks_survive(master, host):
+async def test_agent_restart_with_too_few_resources_is_refused_and_tasks_survive(master, host):
     await host.start()
     master.run(command("t", "exec sleep 600", cpus=4))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
@@ -243,7 +243,7 @@ async def test_restart_with_too_few_resources_is_refused_and_tasks_survive(maste
 
 
 @pytest.mark.parametrize("damaged", [False, True], ids=["whole", "unreadable"])
-async def test_cleanup_kills_all_tasks_and_discards_the_agent_id(master, host, damaged):
+async def test_agent_cleanup_kills_all_tasks_and_discards_the_agent_id(master, host, damaged):
     agent = await host.start()
     master.run(command("t", "trap '' TERM; sleep 600 & wait"))
     await master.status("t", pb.TASK_RUNNING)
@@ -266,7 +266,7 @@ async def test_cleanup_kills_all_tasks_and_discards_the_agent_id(master, host, d
     assert not master.registrations[-1].tasks
 
 
-async def test_cleanup_is_refused_while_the_agent_is_running(master, host):
+async def test_agent_cleanup_is_refused_while_the_agent_is_running(master, host):
     await host.start()
     master.run(command("t", "exec sleep 600"))
     pid = (await master.status("t", pb.TASK_RUNNING)).container_status.executor_pid
@@ -367,7 +367,7 @@ async def test_orphaned_probe_is_killed_on_recovery_and_its_task_keeps_running(m
 # ---- Leaderships -----------------------------------------------------------------------------
 
 
-async def test_commands_from_an_older_epoch_are_refused_after_a_restart(master, host):
+async def test_restarted_agent_refuses_commands_from_an_older_master_epoch(master, host):
     master.epoch = 5
     await host.start()
     master.run(command("t"))

@@ -134,7 +134,9 @@ STAY = "echo $$; exec sleep 1000"
 DEAF = "trap '' TERM; echo $$; while :; do sleep 1000; done"
 
 
-def test_each_task_gets_its_own_sandbox_and_the_executor_exits_after_the_last(cluster, framework):
+def test_each_group_task_gets_its_own_sandbox_and_the_executor_exits_after_the_last(
+    cluster, framework
+):
     text = "echo out; echo err >&2; pwd >where; env >environment"
     launch(framework, {"one": text, "latest": text})
     for name in ("one", "latest"):
@@ -220,7 +222,7 @@ def test_task_with_a_missing_program_fails_and_kills_its_group(framework):
     framework.status("other", TASK_KILLED)
 
 
-def test_uris_are_fetched_into_the_tasks_own_directory(cluster, framework, tmp_path):
+def test_uris_are_fetched_into_the_group_tasks_own_directory(cluster, framework, tmp_path):
     (tmp_path / "file").write_text("content")
     uris = {"reads": [str(tmp_path / "file")], "lacks": [str(tmp_path / "missing")]}
     launch(framework, {"reads": "cat file"}, uris=uris)
@@ -254,7 +256,7 @@ def volume(container_path: str, kind: SandboxPath.Type.ValueType, path: str) -> 
     return ContainerInfo(type=ContainerInfo.MESOS, volumes=[shown])
 
 
-def test_tasks_share_a_directory_of_their_executors_sandbox(cluster, framework):
+def test_group_tasks_share_a_directory_of_their_executors_sandbox(cluster, framework):
     offer = framework.offer()
     says = "echo hello >ours/new; mv ours/new ours/said"
     reads = "until test -e a/theirs/said; do sleep 0.02; done; cat a/theirs/said"

@@ -193,7 +193,7 @@ def test_sandbox_path_with_an_invalid_component_is_refused(warden, part):
     assert "cannot create the sandbox" in warden.receive("failed", "t")
 
 
-def test_malformed_start_request_fails_without_affecting_others(warden):
+def test_malformed_warden_start_request_fails_without_affecting_others(warden):
     warden.send(["start", {"id": "t"}], ["start", make("u")])
     assert "KeyError" in warden.receive("failed", "t")
     warden.receive("ended", "u")
@@ -262,7 +262,7 @@ def test_sigkill_terminates_a_process_group_that_ignores_sigterm(warden):
     assert not processes_of("t")
 
 
-def test_signal_before_launch_cancels_the_start_request(warden):
+def test_signal_before_launch_cancels_the_container_start_request(warden):
     # While busy with the first start, the warden reads both messages about the second together.
     warden.send(["start", make("a")], ["start", make("b")], ["signal", "b", 15])
     assert warden.receive("failed", "b") == "stopped before it was started"

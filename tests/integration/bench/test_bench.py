@@ -31,7 +31,7 @@ APART = (
 )
 
 
-def test_the_launch_bench_runs_and_saves_its_result(tmp_path):
+def test_launch_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["launch"])
 
 
@@ -82,7 +82,7 @@ def test_torque_benchmark_runs_and_saves_its_result(tmp_path):
 
 @pytest.mark.needs("slurmctld", "slurmd", "munged", "qsub", "mpicc.openmpi", "unshare", "root")
 @pytest.mark.extended
-def test_the_sharing_bench_runs(tmp_path):
+def test_sharing_benchmark_runs_and_saves_its_plots(tmp_path):
     run_and_check(tmp_path, ["sharing"])
     for part in ("real", "simulated"):
         assert (tmp_path / f"sharing-{part}.png").read_bytes().startswith(b"\x89PNG")
@@ -90,7 +90,7 @@ def test_the_sharing_bench_runs(tmp_path):
 
 @pytest.mark.needs("chromium")
 @pytest.mark.extended
-def test_the_console_bench_runs(tmp_path):
+def test_console_benchmark_runs_and_saves_its_result(tmp_path):
     run_and_check(tmp_path, ["console"])
 
 

@@ -86,14 +86,14 @@ def test_signal_stops_all_children_and_returns_the_supervisors_exit_code(start, 
     kept.all_gone()
 
 
-def test_a_child_that_ignores_sigterm_is_killed_after_the_grace(start):
+def test_supervised_child_that_ignores_sigterm_is_killed_after_the_grace_period(start):
     kept = start(STUBBORN, POLITE)
     kept.front.terminate()
     assert kept.front.wait() == 40
     kept.all_gone()
 
 
-def test_daemonized_grandchild_is_killed_on_shutdown(start):
+def test_daemonized_grandchild_is_killed_on_supervisor_shutdown(start):
     kept = start(DAEMON)
     kept.front.terminate()
     assert kept.front.wait() == 40
@@ -116,7 +116,7 @@ def test_sigkill_of_the_supervisor_terminates_its_children(start):
     kept.all_gone()
 
 
-def test_signalling_an_exited_child_records_its_exit_code():
+def test_signalling_an_exited_supervised_child_records_its_exit_code():
     process = subprocess.Popen(["true"])
     os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
     child = Child("true", process)

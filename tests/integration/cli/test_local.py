@@ -53,11 +53,11 @@ def pids_below(pid: int) -> list[int]:
     ("script", "code"), [("exit 0", 0), ("exit 7", 7), ("kill -9 $$", 137), ("kill $$", 143)]
 )
 @pytest.mark.extended_except("exit 7")
-def test_local_exits_with_the_exit_code_of_its_command(tmp_path, script, code):
+def test_local_cluster_exits_with_the_exit_code_of_its_command(tmp_path, script, code):
     assert local(tmp_path, "--agents", "1", "--", "sh", "-c", script).code == code
 
 
-def test_wrapped_command_sees_all_agents_and_has_exclusive_stdout(tmp_path):
+def test_local_cluster_command_sees_all_agents_and_has_exclusive_stdout(tmp_path):
     command = [*MESOS_PY, "agents", "--json"]
     ended = local(tmp_path, "--agents", "3", "--attributes", "rack:a", "--", *command)
     assert ended.code == 0
@@ -68,7 +68,7 @@ def test_wrapped_command_sees_all_agents_and_has_exclusive_stdout(tmp_path):
     assert re.fullmatch(r"web console: http://127\.0\.0\.1:\d+/ui/", ended.err.splitlines()[1])
 
 
-def test_wrapped_command_gets_the_master_http_address_in_its_environment(tmp_path):
+def test_local_cluster_command_gets_the_master_http_address_in_its_environment(tmp_path):
     script = (
         "import os, urllib.request;"
         "url = 'http://' + os.environ['MESOS_PY_MASTER_HTTP'] + '/health';"
@@ -78,7 +78,7 @@ def test_wrapped_command_gets_the_master_http_address_in_its_environment(tmp_pat
     assert (ended.code, ended.out) == (0, b"200\n")
 
 
-def test_wrapped_command_inherits_stdin(tmp_path):
+def test_local_cluster_command_inherits_stdin(tmp_path):
     argv = [*MESOS_PY, "local", "--agents", "0", "--", "cat"]
     process = subprocess.run(
         argv, input=b"typed", capture_output=True, cwd=tmp_path, env=environment(), timeout=LIMIT_S
@@ -86,25 +86,25 @@ def test_wrapped_command_inherits_stdin(tmp_path):
     assert (process.returncode, process.stdout) == (0, b"typed")
 
 
-def test_temporary_directory_is_removed_on_exit(tmp_path):
+def test_local_cluster_removes_its_temporary_directory_on_exit(tmp_path):
     local(tmp_path, "--agents", "1", "--", "true")
     assert list(tmp_path.iterdir()) == []
 
 
-def test_background_processes_of_the_command_are_killed_on_exit(tmp_path):
+def test_local_cluster_kills_background_processes_of_its_command_on_exit(tmp_path):
     script = f"setsid sleep 600 & echo $! > {tmp_path}/pid"
     assert local(tmp_path, "--agents", "0", "--", "sh", "-c", script).code == 0
     assert gone(int((tmp_path / "pid").read_text()))
 
 
-def test_missing_command_is_rejected_before_the_cluster_starts(tmp_path):
+def test_missing_command_is_rejected_before_the_local_cluster_starts(tmp_path):
     ended = local(tmp_path, "--", "no-such-program")
     assert ended.code == 2
     assert ended.err == "mesos-py: error: COMMAND: 'no-such-program': no such program\n"
 
 
 @pytest.mark.extended
-def test_sigterm_to_local_kills_the_tasks_of_its_command(tmp_path):
+def test_sigterm_to_local_cluster_kills_the_tasks_of_its_command(tmp_path):
     command = [*MESOS_PY, "run", f"echo $$ > {tmp_path}/pid; sleep 600"]
     argv = [*MESOS_PY, "local", "--agents", "1", "--", *command]
     process = subprocess.Popen(argv, cwd=tmp_path, env=environment(), stderr=subprocess.DEVNULL)
@@ -114,7 +114,7 @@ def test_sigterm_to_local_kills_the_tasks_of_its_command(tmp_path):
     assert gone(int((tmp_path / "pid").read_text()))
 
 
-def test_ctrl_c_in_a_terminal_is_handled_by_the_wrapped_command(tmp_path):
+def test_local_cluster_keeps_running_when_its_command_traps_ctrl_c(tmp_path):
     """Check that the cluster survives Ctrl-C when the shell traps it."""
     script = (
         "trap 'echo caught; got=1' INT; echo waiting;"
@@ -173,7 +173,7 @@ def read_until(terminal: int, wanted: bytes) -> bytes:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
 @pytest.mark.extended_except("15")
-def test_signal_stops_the_cluster_and_its_running_tasks_with_exit_code_0(tmp_path, number):
+def test_signal_stops_the_local_cluster_and_its_running_tasks_with_exit_code_0(tmp_path, number):
     with Local(tmp_path, "--agents", "2") as cluster:
         file = tmp_path / "pid"
         run = cluster.start("run", ESCAPING.format(file=file), stderr=subprocess.DEVNULL)
@@ -187,7 +187,7 @@ def test_signal_stops_the_cluster_and_its_running_tasks_with_exit_code_0(tmp_pat
             assert gone(pid)
 
 
-def test_sigkill_of_local_leaves_no_processes_or_temporary_directory(tmp_path):
+def test_sigkill_of_local_cluster_leaves_no_processes_or_temporary_directory(tmp_path):
     env = {**environment(), "TMPDIR": str(tmp_path)}
     argv = [*MESOS_PY, "local", "--agents", "2"]
     process = subprocess.Popen(
@@ -215,7 +215,7 @@ def test_sigkill_of_local_leaves_no_processes_or_temporary_directory(tmp_path):
 
 @pytest.mark.parametrize("name", ["master", "agent-2"])
 @pytest.mark.extended_except("agent")
-def test_daemon_crash_stops_local_and_prints_the_daemons_log_tail(tmp_path, name):
+def test_daemon_crash_stops_local_cluster_and_prints_the_daemons_log_tail(tmp_path, name):
     with Local(tmp_path, "--agents", "2") as cluster:
         (keeper,) = map(int, _children(cluster.process.pid))
         (victim,) = (
@@ -236,7 +236,7 @@ def _children(pid: int) -> list[str]:
 
 
 @pytest.mark.extended
-def test_explicit_work_dir_keeps_sandboxes_and_logs_after_exit(tmp_path):
+def test_local_cluster_with_a_work_dir_keeps_sandboxes_and_logs_after_exit(tmp_path):
     with Local(tmp_path, "--agents", "1") as cluster:
         cluster.cli("run", "echo kept")
     logs = {path.name for path in cluster.work_dir.glob("*.log")}
@@ -246,7 +246,7 @@ def test_explicit_work_dir_keeps_sandboxes_and_logs_after_exit(tmp_path):
 
 
 @pytest.mark.extended
-def test_a_work_directory_can_be_used_again(tmp_path):
+def test_local_cluster_can_reuse_a_work_directory(tmp_path):
     for _ in range(2):
         with Local(tmp_path, "--agents", "1") as cluster:
             assert cluster.cli("run", "echo x").out == b"x\n"
@@ -297,7 +297,7 @@ def test_second_cluster_on_a_work_dir_fails_without_harming_the_first(tmp_path):
 
 
 @pytest.mark.parametrize("args", [["--agents", "-1"], ["--agents", "x"], ["--port", "70000"]])
-def test_invalid_agent_count_or_port_exits_2(tmp_path, args):
+def test_local_cluster_with_an_invalid_agent_count_or_port_exits_2(tmp_path, args):
     assert local(tmp_path, *args, "--", "true").code == 2
 
 
@@ -319,7 +319,7 @@ def test_agent_is_reachable_by_hostname_and_selectable_by_alias(tmp_path):
 
 
 @pytest.mark.extended
-def test_warnings_about_flags_reach_the_terminal(tmp_path):
+def test_local_cluster_prints_daemon_flag_warnings_to_stderr(tmp_path):
     flags = ["--master-flag=--quorum=2", "--master-flag=log-level=error"]
     flags += ["--agent-flag=quiet", "--agent-flag=log-format=json"]
     ended = local(tmp_path, *flags, "--", "true")

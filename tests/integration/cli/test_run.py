@@ -39,12 +39,12 @@ def pid_in(file: Path) -> int:
 # --- output -------------------------------------------------------------------
 
 
-def test_stdout_and_stderr_are_kept_apart_and_nothing_is_added(cluster):
+def test_run_forwards_stdout_and_stderr_separately_and_unchanged(cluster):
     ended = cluster.cli("run", "printf out; printf err >&2")
     assert (ended.code, ended.out, ended.err) == (0, b"out", "err")
 
 
-def test_large_binary_output_is_forwarded_intact(cluster):
+def test_run_forwards_large_binary_output_intact(cluster):
     code = (
         "import hashlib, sys; data = bytes(range(256)) * 20000;"
         "sys.stdout.buffer.write(data); sys.stderr.buffer.write(data[::-1])"
@@ -56,7 +56,7 @@ def test_large_binary_output_is_forwarded_intact(cluster):
     assert hashlib.sha256(err).digest() == hashlib.sha256(data[::-1]).digest()
 
 
-def test_output_is_streamed_while_the_task_runs(cluster, tmp_path):
+def test_run_streams_output_while_the_task_runs(cluster, tmp_path):
     process = cluster.start("run", f"echo early; while ! [ -e {tmp_path}/go ]; do sleep 0.05; done")
     assert process.stdout is not None
     assert process.stdout.readline() == b"early\n"
@@ -102,32 +102,32 @@ def test_run_exits_with_the_exit_code_of_its_command(cluster, command, code):
     assert cluster.cli("run", command).code == code
 
 
-def test_missing_program_exits_127(cluster):
+def test_run_exits_127_for_a_missing_program(cluster):
     ended = cluster.cli("run", "--", "/no/such/program")
     assert ended.code == 127
     assert "/no/such/program" in ended.err
 
 
-def test_exit_code_comes_from_the_lowest_numbered_failed_instance(cluster):
+def test_run_exit_code_comes_from_the_lowest_numbered_failed_instance(cluster):
     command = "sleep 0.$((3 - MESOS_PY_INSTANCE)); exit $((MESOS_PY_INSTANCE * 3))"
     ended = cluster.cli("run", "-n", "3", "--cpus", "0.1", "--name", "it", command)
     assert ended.code == 3
     assert "mesos-py run: it.2: FAILED: Command exited with status 6" in ended.err
 
 
-def test_unknown_user_exits_4_with_an_error_message(cluster):
+def test_run_as_an_unknown_user_exits_4_with_an_error_message(cluster):
     ended = cluster.cli("run", "--user", "no-such-user", "true")
     assert ended.code == 4
     assert "no-such-user" in ended.err
     assert ended.err.startswith("mesos-py run: true: ")
 
 
-def test_quiet_flag_suppresses_status_messages(cluster):
+def test_run_quiet_flag_suppresses_status_messages(cluster):
     assert cluster.cli("run", "-q", "kill -9 $$").err == ""
 
 
 @pytest.mark.parametrize("option", [["--role", "-x"], ["--cpus", "-1"], ["--mem", "nan"]])
-def test_invalid_option_exits_2_without_registering_a_framework(cluster, option):
+def test_invalid_run_option_exits_2_without_registering_a_framework(cluster, option):
     before = len(cluster.json("frameworks", "--all"))
     ended = cluster.cli("run", *option, "true")
     assert ended.code == 2
@@ -138,12 +138,12 @@ def test_invalid_option_exits_2_without_registering_a_framework(cluster, option)
 # --- what the command is given ------------------------------------------------
 
 
-def test_environment_variables_are_passed_to_the_command(cluster):
+def test_run_passes_environment_variables_to_the_command(cluster):
     ended = cluster.cli("run", "-e", "A=x y", "--env", "B", "echo $A-$B", env={"B": "from here"})
     assert ended.out == b"x y-from here\n"
 
 
-def test_instances_get_distinct_ports_from_the_agents_range(cluster):
+def test_run_instances_get_distinct_ports_from_the_agents_range(cluster):
     command = "echo $PORT $PORT0 $PORT1 $PORTS"
     ended = cluster.cli("run", "-n", "2", "--ports", "2", "--cpus", "0.1", "--no-prefix", command)
     lines = [line.split() for line in ended.out.decode().splitlines()]
@@ -155,11 +155,11 @@ def test_instances_get_distinct_ports_from_the_agents_range(cluster):
 
 
 @pytest.mark.needs("root")
-def test_command_runs_as_the_requested_user(cluster):
+def test_run_executes_the_command_as_the_requested_user(cluster):
     assert cluster.cli("run", "--user", "nobody", "id -un").out == b"nobody\n"
 
 
-def test_failed_command_is_retried_until_it_succeeds(cluster):
+def test_run_retries_a_failed_command_until_it_succeeds(cluster):
     command = "echo attempt $MESOS_PY_ATTEMPT; [ $MESOS_PY_ATTEMPT = 2 ]"
     ended = cluster.cli("run", "--name", "it", "--retry", "5", command)
     assert ended.code == 0
@@ -189,7 +189,7 @@ def test_oversized_request_is_explained_while_run_waits(cluster):
 
 
 @pytest.mark.extended
-def test_unknown_host_prints_a_waiting_message_and_times_out(cluster):
+def test_run_on_an_unknown_host_prints_a_waiting_message_and_times_out(cluster):
     ended = cluster.cli("run", "--host", "no-such-host", "--timeout", "8s", "true")
     assert ended.code == 124
     assert "mesos-py run: waiting: " in ended.err
@@ -235,7 +235,7 @@ def test_interrupted_run_kills_its_tasks_before_exiting(cluster, tmp_path, numbe
     assert b"interrupted; killing 1 task" in err
 
 
-def test_second_interrupt_exits_without_waiting_for_the_tasks(cluster, tmp_path):
+def test_run_exits_on_a_second_interrupt_without_waiting_for_its_tasks(cluster, tmp_path):
     command = f"trap '' TERM; echo $$ > {tmp_path}/pid; sleep 600"
     process = cluster.start("run", command)
     pid = pid_in(tmp_path / "pid")
@@ -251,7 +251,7 @@ def test_second_interrupt_exits_without_waiting_for_the_tasks(cluster, tmp_path)
     until(lambda: gone(pid))
 
 
-def test_timeout_kills_the_task_and_exits_124(cluster, tmp_path):
+def test_run_timeout_kills_the_task_and_exits_124(cluster, tmp_path):
     process, pid = running(cluster, tmp_path, "--timeout", "6s")
     _, err = process.communicate(timeout=LIMIT_S)
     assert process.returncode == 124
@@ -285,7 +285,7 @@ def test_tasks_are_killed_after_run_gets_sigkill(cluster, tmp_path):
     until(lambda: gone(pid))
 
 
-def test_the_last_output_of_a_killed_task_is_shown(cluster, tmp_path):
+def test_run_prints_the_last_output_of_a_killed_task(cluster, tmp_path):
     command = (
         f"trap 'echo last words; exit 0' TERM; echo $$ > {tmp_path}/pid;"
         " while :; do sleep 0.05; done"

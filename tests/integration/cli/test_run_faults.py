@@ -50,13 +50,13 @@ def numbers(last):
     return b"".join(b"%d\n" % number for number in range(1, last + 1))
 
 
-def test_output_arrives_for_tasks_evicted_from_daemon_history(cluster):
+def test_run_output_arrives_for_tasks_evicted_from_daemon_history(cluster):
     ended = cluster.cli("run", "-n", "300", "--cpus", "0.02", "--mem", "8MB", "echo hi")
     assert ended.code == 0
     assert sorted(ended.out.splitlines()) == sorted(b"echo.%d | hi" % n for n in range(300))
 
 
-def test_rotation_keeps_output_for_a_slow_reader(cluster, tmp_path):
+def test_log_rotation_loses_no_run_output_for_a_slow_reader(cluster, tmp_path):
     with run(cluster, f"seq 900000; sleep 0.3; touch {tmp_path}/done; sleep 0.3") as process:
         until((tmp_path / "done").exists)
         out, _ = process.communicate(timeout=LIMIT_S)
@@ -77,13 +77,13 @@ def test_output_lost_to_log_rotation_is_reported_even_when_quiet(cluster, tmp_pa
     assert (tail.code, tail.out) == (0, b"end\n")
 
 
-def test_redirecting_to_dev_stdout_truncates_nothing(cluster):
+def test_task_redirecting_to_dev_stdout_does_not_truncate_its_output(cluster):
     ended = cluster.cli("run", "seq 50000; echo a >&2; echo b > /dev/stdout; echo c > /dev/stderr")
     assert (ended.code, ended.err) == (0, "a\nc\n")
     assert ended.out == numbers(50_000) + b"b\n"
 
 
-def test_full_disk_on_stdout_exits_5_with_an_error_message(cluster):
+def test_run_with_a_full_disk_on_stdout_exits_5_with_an_error_message(cluster):
     with Path("/dev/full").open("wb") as full, run(cluster, "echo hi", stdout=full) as process:
         _, err = process.communicate(timeout=LIMIT_S)
     assert process.returncode == 5
@@ -107,7 +107,7 @@ def test_guaranteed_resources_are_reclaimed_from_another_role(cluster, tmp_path)
     assert cluster.cli("roles", "unset", "prod").code == 0
 
 
-def test_output_survives_restarts_of_master_and_agent(tmp_path):
+def test_run_output_survives_restarts_of_master_and_agent(tmp_path):
     with Cluster(tmp_path) as cluster:
         agent = cluster.start_agent(tasks_on_exit="keep", max_log_size="64KB")
         command = f"seq 50000; {wait_for(tmp_path / 'go')}; seq 50001 200000; exit 3"
@@ -122,7 +122,7 @@ def test_output_survives_restarts_of_master_and_agent(tmp_path):
     assert first + rest == numbers(200_000)
 
 
-def test_a_task_lost_during_a_failover_is_retried(tmp_path):
+def test_run_retries_a_task_lost_during_a_failover(tmp_path):
     with Cluster(tmp_path, agent_reregister_timeout="1s") as cluster:
         agent = cluster.start_agent()
         command = "echo $MESOS_PY_ATTEMPT; [ $MESOS_PY_ATTEMPT = 1 ] || exec sleep 600"

@@ -26,7 +26,7 @@ class MastersWithPortFiles(Masters):
         return made
 
 
-def test_actions_take_effect_only_after_confirmation(connect, tmp_path):
+def test_console_actions_take_effect_only_after_confirmation(connect, tmp_path):
     with Cluster(tmp_path, http_port_file=str(tmp_path / "http")) as cluster:
         cluster.start_agent("north")
         tab = connect(http_port(tmp_path / "http"))
@@ -60,7 +60,7 @@ def test_actions_take_effect_only_after_confirmation(connect, tmp_path):
             assert "removed" in str(framework.failure())
 
 
-def test_plan_can_be_edited_dry_run_applied_and_rolled_back(connect, tmp_path):
+def test_console_can_edit_dry_run_apply_and_roll_back_a_plan(connect, tmp_path):
     text = (
         plan_text({"web": "", "batch": 'reclaim_grace = "1h"'}, 'switch = "rebalance"')
         + "# A note.\n"

@@ -51,7 +51,7 @@ def task_route(framework, **more):
     return "task?" + urlencode({"framework": framework.id, "id": "server", **more})
 
 
-def test_root_url_shows_the_overview_without_external_requests(tab):
+def test_console_root_url_shows_the_overview_without_external_requests(tab):
     requested = []
     tab.page.on("request", lambda each: requested.append(each.url))
     tab.page.goto(tab.origin)
@@ -61,7 +61,7 @@ def test_root_url_shows_the_overview_without_external_requests(tab):
     assert [url for url in requested if not url.startswith(f"{tab.origin}/")] == []
 
 
-def test_every_page_shows_its_data_or_its_empty_state(tab, cluster, framework):
+def test_every_console_page_shows_its_data_or_its_empty_state(tab, cluster, framework):
     pages = {
         "agents": ["north", "south"],
         f"agent?id={cluster.north_id}": ["north", MARKUP],
@@ -104,7 +104,7 @@ def test_sandbox_files_render_as_plain_text_and_logs_update_live(tab, cluster, f
     expect(tab.main.get_by_role("table")).to_have_count(0)
 
 
-def test_framework_list_updates_live_and_shows_pending_requests(tab, cluster):
+def test_console_framework_list_updates_live_and_shows_pending_requests(tab, cluster):
     tab.open("frameworks").shows("shop")
     with Framework(cluster.address, "latecomer", roles=["batch"]) as late:
         late.driver.request_resources([("large", Resources.of(cpus=64), 1)])
@@ -113,7 +113,7 @@ def test_framework_list_updates_live_and_shows_pending_requests(tab, cluster):
 
 
 @pytest.mark.extended
-def test_keyboard_shortcuts_navigate_and_search_with_a_linkable_url(tab):
+def test_console_keyboard_shortcuts_navigate_and_search_with_a_linkable_url(tab):
     tab.open().shows("Overview")
     tab.page.keyboard.type("ga")
     tab.shows("north")
@@ -128,7 +128,7 @@ def test_keyboard_shortcuts_navigate_and_search_with_a_linkable_url(tab):
 
 
 @pytest.mark.extended
-def test_theme_follows_the_system_until_the_user_picks_one(connect, cluster):
+def test_console_theme_follows_the_system_until_the_user_picks_one(connect, cluster):
     tab = connect(cluster.http_port, color_scheme="dark").open()
     expect(tab.page.locator("html")).to_have_css("color-scheme", "dark")
     tab.page.get_by_role("button", name="Light theme").click()
@@ -136,7 +136,7 @@ def test_theme_follows_the_system_until_the_user_picks_one(connect, cluster):
     expect(tab.page.locator("html")).to_have_css("color-scheme", "light")
 
 
-def test_cross_site_requests_are_refused_even_with_authentication_off(cluster, framework):
+def test_cross_site_console_requests_are_refused_even_with_authentication_off(cluster, framework):
     call = {"type": "TEARDOWN", "teardown": {"framework_id": {"value": framework.id}}}
 
     def status(path, body, headers):

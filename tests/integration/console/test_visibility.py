@@ -14,7 +14,7 @@ from tests.kit.waiting import until
 UNRELATED = {"agents", "agent", "heat-map", "maintenance", "session", "overview"}
 
 
-def test_acls_hide_framework_and_role_data_from_a_guest_on_every_page(tmp_path):
+def test_acls_hide_framework_and_role_data_from_a_guest_on_every_console_page(tmp_path):
     with SecureCluster(tmp_path, allocator="plan", offer_timeout="0s") as cluster:
         cluster.start_agent("north", "cpus:3;mem:512")
         consumers = {"hidden": 'reclaim_grace = "1h"'}

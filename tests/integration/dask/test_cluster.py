@@ -43,7 +43,7 @@ def unrepeatable(client, name):
 
 
 @pytest.mark.extended
-def test_workers_use_their_task_resource_limits_and_scale_with_demand(tmp_path):
+def test_dask_workers_use_their_task_resource_limits_and_scale_with_demand(tmp_path):
     with Cluster(tmp_path) as mesos, dask.config.set({"distributed.worker.memory.spill": 0.55}):
         mesos.start_agent()
         options = {"env": {"GREETING": "a b;c"}, "worker_options": {"resources": {"licence": 1}}}
@@ -68,7 +68,7 @@ def test_workers_use_their_task_resource_limits_and_scale_with_demand(tmp_path):
 
 
 @pytest.mark.extended
-def test_a_job_survives_a_killed_agent_and_a_restarted_master(tmp_path):
+def test_dask_job_survives_a_killed_agent_and_a_restarted_master(tmp_path):
     gate = tmp_path / "gate"
 
     def named_semaphores():
@@ -103,7 +103,7 @@ def test_a_job_survives_a_killed_agent_and_a_restarted_master(tmp_path):
             assert names(cluster) == survivors
 
 
-def test_worker_data_survives_drain_maintenance_and_scale_down(tmp_path):
+def test_dask_worker_data_survives_drain_maintenance_and_scale_down(tmp_path):
     with Cluster(tmp_path) as mesos:
         mesos.start_agent("a", ONE_CPU)
         with dask_cluster(mesos, n_workers=1) as cluster, Client(cluster) as client:
@@ -133,7 +133,7 @@ def test_worker_data_survives_drain_maintenance_and_scale_down(tmp_path):
             assert client.gather([future, other]) == [value, other_value]
 
 
-def test_a_secure_cluster_turns_on_tls_and_hides_the_keys(tmp_path):
+def test_secure_dask_cluster_turns_on_tls_and_hides_the_keys(tmp_path):
     async def use(mesos):
         identity = mesos.identity("admin")
         async with (
@@ -164,7 +164,7 @@ def test_a_secure_cluster_turns_on_tls_and_hides_the_keys(tmp_path):
             MesosCluster(mesos.address, identity=mesos.identity("guest"))
 
 
-def test_closing_drops_connections_that_are_still_in_their_tls_handshake(tmp_path):
+def test_closing_a_dask_cluster_drops_connections_still_in_their_tls_handshake(tmp_path):
     with Cluster(tmp_path) as mesos, socket.socket() as stalled:
         with dask_cluster(mesos, security=True) as cluster:
             stalled.connect(("127.0.0.1", cluster.scheduler.port))
@@ -174,7 +174,7 @@ def test_closing_drops_connections_that_are_still_in_their_tls_handshake(tmp_pat
         assert stalled.recv(1) == b""
 
 
-def test_a_missing_package_on_the_agents_fails_with_advice(tmp_path):
+def test_dask_missing_on_the_agents_fails_with_an_install_hint(tmp_path):
     python = tmp_path / "python"
     block = "import sys; sys.modules['distributed'] = None"
     python.write_text(

@@ -88,13 +88,13 @@ def test_flow_run_supports_the_options_and_exit_codes_of_plain_run(cluster):
         ("submit", "give a COMMAND or --file"),
     ],
 )
-def test_invalid_option_exits_2_with_an_error_naming_it(cluster, args, message):
+def test_invalid_flow_option_exits_2_with_an_error_naming_it(cluster, args, message):
     ended = cluster.cli("flow", *args.split())
     assert ended.code == 2
     assert message in ended.err
 
 
-def test_example_policy_from_the_manual_loads_by_entry_point(cluster, tmp_path):
+def test_example_flow_policy_from_the_manual_loads_by_entry_point(cluster, tmp_path):
     (tmp_path / "packing.py").write_text(example("python"))
     (info := tmp_path / "packing-1.dist-info").mkdir()
     (info / "METADATA").write_text("Name: packing\nVersion: 1\n")
@@ -111,7 +111,7 @@ def test_missing_ortools_fails_with_an_install_hint():
     assert b"needs ortools; run `pip install '.[flow]'`" in ended.stderr
 
 
-def test_queue_preempts_explains_waiting_tasks_and_rejects_invalid_jobs(cluster, tmp_path):
+def test_flow_queue_preempts_explains_waiting_tasks_and_rejects_invalid_jobs(cluster, tmp_path):
     with Service(cluster, tmp_path) as service:
         low = service.submit("-n", "6", "--restartable", "--name", "low", "sleep 1000")
         service.wait_for(low, *["running"] * 6)
@@ -149,7 +149,7 @@ def test_queue_preempts_explains_waiting_tasks_and_rejects_invalid_jobs(cluster,
     assert not cluster.operator.frameworks().frameworks
 
 
-def test_jobs_survive_crashes_of_the_scheduler_solver_and_master(own_cluster, tmp_path):
+def test_flow_jobs_survive_crashes_of_the_scheduler_solver_and_master(own_cluster, tmp_path):
     cluster, started = own_cluster, tmp_path / "started"
 
     def submit(name, count, then="true"):
@@ -180,7 +180,7 @@ def test_jobs_survive_crashes_of_the_scheduler_solver_and_master(own_cluster, tm
     assert sorted(started.read_text().split()) == expected
 
 
-def test_queue_resumes_its_jobs_after_a_framework_teardown(cluster, tmp_path):
+def test_flow_queue_resumes_its_jobs_after_a_framework_teardown(cluster, tmp_path):
     with Service(cluster, tmp_path, "--solver", "ortools") as service:
         job = service.submit("--restartable", gate(tmp_path / "go"))
         service.wait_for(job, "running")

@@ -54,7 +54,9 @@ async def client(master: FakeMaster, agent: AgentProcess) -> AsyncIterator[Clien
         yield Client(session, master.registrations[-1].agent_info.http_port)
 
 
-async def test_sandbox_paths_from_state_work_with_the_files_endpoints(master, agent, client):
+async def test_sandbox_paths_from_agent_state_are_readable_through_the_files_endpoints(
+    master, agent, client
+):
     master.run(command("t1", "echo hello; exec sleep 1000"), command("t2", "echo bye; exit 3"))
     await master.status("t1", pb.TASK_RUNNING)
     await master.status("t2", pb.TASK_FAILED)

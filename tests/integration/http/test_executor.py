@@ -53,7 +53,7 @@ async def run(master: FakeMaster, agent: AgentProcess, *task_ids: str, **more: A
     await eventually(lambda: agent.output("ex"))
 
 
-async def test_full_executor_lifecycle_works_over_json(master, agent, executor):
+async def test_http_executor_completes_its_lifecycle_over_json(master, agent, executor):
     await run(master, agent, "a", data=b"\x00\xff")
     head = await executor.subscribe()
     # The response is chunked even though the request asks to close the connection.
@@ -128,7 +128,9 @@ async def test_task_group_is_delivered_in_one_launch_group_event(master, agent, 
     assert task["task_id"] == {"value": "a"}
 
 
-async def test_subscribe_launch_and_update_work_over_protobuf(master, agent, executor):
+async def test_http_executor_subscribes_gets_a_task_and_sends_an_update_over_protobuf(
+    master, agent, executor
+):
     await run(master, agent, "a", agent_id=pb.AgentID(value="A1"))
     call, event = executor_pb2.Call, executor_pb2.Event
     ids = {"framework_id": master.framework.id, "executor_id": pb.ExecutorID(value="ex")}
@@ -213,7 +215,9 @@ def refusals(executor: HttpExecutor) -> list[tuple[str, dict[str, Any], int, str
     ]
 
 
-async def test_invalid_requests_get_an_error_status_and_message(master, agent, executor):
+async def test_invalid_executor_api_requests_get_an_error_status_and_message(
+    master, agent, executor
+):
     await run(master, agent, "a")
     master.run(command("c", "exec sleep 1000"))
     await master.status("c", pb.TASK_RUNNING)
@@ -248,7 +252,9 @@ async def test_unsubscribed_executor_gets_403_except_for_heartbeats(master, agen
     assert master.updates("a") == []
 
 
-async def test_path_and_json_variants_tolerated_by_mesos_are_accepted(master, agent, executor):
+async def test_executor_api_accepts_the_path_and_json_variants_that_mesos_tolerates(
+    master, agent, executor
+):
     await run(master, agent, "a")
     await executor.subscribe(accept=f"{PROTOBUF}, {JSON};q=0.1")
     await executor.event("SUBSCRIBED")
@@ -273,7 +279,7 @@ async def test_path_and_json_variants_tolerated_by_mesos_are_accepted(master, ag
     assert not running.HasField("reason")
 
 
-async def test_large_chunked_request_body_is_accepted(master, agent, executor):
+async def test_executor_api_accepts_a_large_chunked_request_body(master, agent, executor):
     await run(master, agent, "a")
     await executor.subscribe()
     await executor.event("SUBSCRIBED")
@@ -291,7 +297,7 @@ async def test_large_chunked_request_body_is_accepted(master, agent, executor):
     assert message.executor_message.data == b"x" * 600_000
 
 
-async def test_duplicate_and_late_updates_are_acknowledged_but_not_forwarded(
+async def test_duplicate_and_late_executor_updates_are_acknowledged_but_not_forwarded(
     master, agent, executor
 ):
     await run(master, agent, "a")
@@ -308,7 +314,7 @@ async def test_duplicate_and_late_updates_are_acknowledged_but_not_forwarded(
     assert master.updates("never") == []
 
 
-async def test_resubscribing_replaces_the_stream_and_calls_work_without_one(
+async def test_executor_resubscription_replaces_the_stream_and_calls_need_no_open_stream(
     master, agent, executor
 ):
     await run(master, agent, "a")
@@ -344,7 +350,9 @@ async def test_resubscribing_replaces_the_stream_and_calls_work_without_one(
     assert master.states("a") == ["STARTING", "RUNNING"]
 
 
-async def test_undelivered_tasks_are_launched_after_resubscribing(master, agent, executor):
+async def test_undelivered_tasks_are_launched_after_the_executor_resubscribes(
+    master, agent, executor
+):
     await run(master, agent, "a", "b")
     await executor.subscribe()
     await executor.event("SUBSCRIBED")

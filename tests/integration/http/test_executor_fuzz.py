@@ -87,7 +87,9 @@ def bodies(rng: random.Random) -> Iterator[tuple[Media, bytes]]:
 
 
 @pytest.mark.parametrize("seed", [1, 2])
-async def test_fuzzed_calls_get_a_valid_status_and_the_agent_keeps_working(master, agent, seed):
+async def test_fuzzed_executor_calls_get_a_valid_status_and_the_agent_keeps_working(
+    master, agent, seed
+):
     silent = executor_info(command=pb.CommandInfo(value="echo here; exec sleep 1000"))
     master.run(for_executor("a", silent), for_executor("b", silent))
     await eventually(lambda: agent.output("ex"))

@@ -106,7 +106,9 @@ async def test_executor_resubscribes_after_an_agent_restart(master, host, how):
     await master.status("a", pb.TASK_KILLED)
 
 
-async def test_updates_get_403_after_an_agent_restart_until_resubscription(master, host, tmp_path):
+async def test_executor_updates_get_403_after_an_agent_restart_until_resubscription(
+    master, host, tmp_path
+):
     """Use a placeholder executor process, so that only the test can resubscribe."""
     agent = await host.start()
     silent = executor_info(command=pb.CommandInfo(value="echo here; exec sleep 1000"))

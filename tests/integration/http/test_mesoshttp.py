@@ -51,7 +51,7 @@ def test_mesoshttp_launches_reconciles_and_kills_command_tasks(
     cluster.wait_until(lambda: not cluster.operator.frameworks().frameworks)
 
 
-def test_restarted_scheduler_resubscribes_and_keeps_its_tasks(
+def test_restarted_mesoshttp_scheduler_resubscribes_and_keeps_its_tasks(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     cluster.start_agent("a")

@@ -59,7 +59,7 @@ def test_failed_task_kills_the_rest_of_its_task_group(cluster: Cluster, tmp_path
         assert scheduler.process.wait(60) == 0
 
 
-def test_restarted_scheduler_reregisters_and_keeps_its_tasks(
+def test_restarted_pymesos_scheduler_reregisters_and_keeps_its_tasks(
     cluster: Cluster, tmp_path: Path
 ) -> None:
     cluster.start_agent("a")

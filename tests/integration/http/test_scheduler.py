@@ -28,7 +28,9 @@ UUID = base64.b64encode(bytes(range(16))).decode()
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE", "PATCH", "OPTIONS"])
 @pytest.mark.parametrize("path", [PATH, PATH + "/", "/master" + PATH, PATH + "/more"])
-async def test_methods_other_than_post_get_405(method: str, path: str) -> None:
+async def test_scheduler_api_returns_405_for_methods_other_than_post(
+    method: str, path: str
+) -> None:
     async with serving() as master, connected(master.port) as connection:
         head, _ = await connection.ask(method, path, {"Content-Type": "text/plain"}, b"{")
     assert (head.status, head.headers["allow"]) == (405, "POST")
@@ -59,7 +61,7 @@ async def test_methods_other_than_post_get_405(method: str, path: str) -> None:
         ),
     ],
 )
-async def test_invalid_request_is_rejected_with_the_first_error_found(
+async def test_invalid_scheduler_api_request_is_rejected_with_the_first_error_found(
     headers: dict[str, str], body: bytes, status: int, says: str
 ) -> None:
     async with serving() as master, connected(master.port) as connection:
@@ -89,7 +91,7 @@ async def test_subscribe_with_bad_headers_or_a_mismatched_id_gets_a_4xx_status(
 
 
 @FORMS
-async def test_calls_without_a_valid_subscription_are_rejected(media: Media) -> None:
+async def test_scheduler_calls_without_a_valid_subscription_are_rejected(media: Media) -> None:
     async with serving() as master, master.client(media) as client:
         head, body = await client.ask({"type": "TEARDOWN", "framework_id": F})
         assert (head.status, b"is not a known framework" in body) == (400, True)
@@ -144,7 +146,7 @@ async def test_calls_without_a_valid_subscription_are_rejected(media: Media) -> 
         ("TEARDOWN", {}),
     ],
 )
-async def test_valid_calls_return_202_with_an_empty_body(
+async def test_valid_scheduler_calls_return_202_with_an_empty_body(
     media: Media, kind: str, parts: dict[str, Any]
 ) -> None:
     async with serving() as master, master.client(media) as client, client.subscribed() as stream:
@@ -195,7 +197,7 @@ async def test_native_client_gets_a_refused_event_for_a_bad_update_framework() -
 # ---- What clients were seen to send ------------------------------------------------------
 
 
-async def test_large_chunked_request_body_is_accepted() -> None:
+async def test_scheduler_api_accepts_a_large_chunked_request_body() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         call = {
@@ -218,13 +220,13 @@ async def test_large_chunked_request_body_is_accepted() -> None:
         assert (await client.connection.head()).status == 202
 
 
-async def test_body_over_the_size_limit_gets_413() -> None:
+async def test_scheduler_api_body_over_the_size_limit_gets_413() -> None:
     async with serving(http_max_body=2000) as master, master.client() as client:
         head, body = await client.ask({**SUBSCRIBE, "padding": "x" * 2000})
     assert (head.status, body) == (413, b"body: exceeds the limit of 2000 bytes\n")
 
 
-async def test_response_media_type_defaults_to_json() -> None:
+async def test_scheduler_api_response_media_type_defaults_to_json() -> None:
     async with serving() as master, master.client(Media.PROTOBUF) as client:
         async with client.subscribed({"Accept": None}) as stream:
             assert stream.head.headers["content-type"] == "application/json"
@@ -241,7 +243,7 @@ async def test_json_subscribe_can_request_a_protobuf_event_stream() -> None:
             assert (await client.call(stream, "REVIVE"))[0] == 202
 
 
-async def test_json_nulls_and_quoted_numbers_and_booleans_are_accepted() -> None:
+async def test_scheduler_api_accepts_json_nulls_and_quoted_numbers_and_booleans() -> None:
     async with serving() as master, master.client() as client:
         info = {"id": None, "failover_timeout": "1e3", "checkpoint": "true", "roles": None}
         async with client.subscribed_by(
@@ -259,7 +261,7 @@ async def test_json_nulls_and_quoted_numbers_and_booleans_are_accepted() -> None
             assert (framework.info.failover_timeout, framework.info.checkpoint) == (1000.0, True)
 
 
-async def test_calls_are_accepted_on_any_connection() -> None:
+async def test_scheduler_calls_are_accepted_on_any_connection() -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
         await welcomed(stream)
         for _ in range(3):
@@ -270,7 +272,7 @@ async def test_calls_are_accepted_on_any_connection() -> None:
         assert await stream.next() is None
 
 
-async def test_call_waits_in_the_fair_queue_when_the_master_is_busy(
+async def test_scheduler_call_waits_in_the_fair_queue_when_the_master_is_busy(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async with serving() as master, master.client() as client, client.subscribed() as stream:
@@ -313,7 +315,9 @@ def credentials(tmp_path: Path) -> Path:
     return path
 
 
-async def test_missing_or_wrong_credentials_get_401(credentials: Path) -> None:
+async def test_scheduler_api_returns_401_for_missing_or_wrong_credentials(
+    credentials: Path,
+) -> None:
     async with serving(credentials=credentials) as master, master.client() as client:
         for header in (None, basic("anna:b"), basic("carl:c"), "Bearer x"):
             head, _ = await client.ask(SUBSCRIBE, Authorization=header)

@@ -21,7 +21,7 @@ MULTI = [{"type": "MULTI_ROLE"}]
 
 
 @FORMS
-async def test_a_subscription_begins_with_subscribed_and_a_heartbeat(media: Media) -> None:
+async def test_scheduler_subscription_begins_with_subscribed_and_a_heartbeat(media: Media) -> None:
     async with serving(heartbeat_s=7.0) as master, master.client(media) as client:
         async with client.subscribed() as stream:
             head = stream.head.headers
@@ -39,7 +39,7 @@ async def test_a_subscription_begins_with_subscribed_and_a_heartbeat(media: Medi
             assert await stream.next() == {"type": "HEARTBEAT"}
 
 
-async def test_event_stream_is_chunked_even_with_connection_close() -> None:
+async def test_scheduler_event_stream_is_chunked_even_with_connection_close() -> None:
     async with serving() as master, master.client(Connection="close") as client:
         async with client.subscribed() as stream:
             assert stream.head.headers["transfer-encoding"] == "chunked"
@@ -84,7 +84,7 @@ async def test_client_with_a_protocol_version_receives_extension_fields_and_even
 
 
 @FORMS
-async def test_heartbeats_are_sent_periodically(media: Media) -> None:
+async def test_scheduler_stream_sends_heartbeats_periodically(media: Media) -> None:
     async with serving(heartbeat_s=0.05) as master, master.client(media) as client:
         async with client.subscribed() as stream:
             await welcomed(stream)
@@ -260,7 +260,7 @@ async def test_teardown_closes_the_stream_and_removes_the_framework() -> None:
         assert (status, b"is not a known framework" in body) == (400, True)
 
 
-async def test_slow_client_is_disconnected_when_its_queue_overflows() -> None:
+async def test_slow_http_scheduler_is_disconnected_when_its_queue_overflows() -> None:
     async with serving(max_peer_queue_bytes=20_000) as master, master.client() as client:
         async with client.subscribed(failover_timeout=1000) as stream:
             await welcomed(stream)

@@ -151,7 +151,7 @@ async def test_master_generated_task_error_has_a_reason_and_no_uuid() -> None:
     ],
     ids=["not-aware", "partition-aware"],
 )
-async def test_task_lost_replaces_partition_aware_states_for_other_frameworks(
+async def test_task_lost_replaces_newer_states_for_frameworks_that_are_not_partition_aware(
     capabilities: list[dict[str, str]], states: list[str]
 ) -> None:
     async with serving() as master, master.client() as client:

@@ -118,7 +118,7 @@ def test_finished_map_keeps_only_its_output_and_log(attempts):
     attempts.host.forget(JOB)
 
 
-def test_a_killed_attempt_leaves_no_process_and_no_file(attempts):
+def test_killed_mapreduce_attempt_leaves_no_process_and_no_file(attempts):
     attempts.start(STUBBORN)
     attempts.until_log("started")
     until(lambda: len(attempts.programs()) >= 3)
@@ -171,7 +171,7 @@ def test_externally_killed_attempt_is_blamed_on_the_host(attempts):
     assert attempts.programs() == []
 
 
-def test_hung_attempt_is_killed_after_the_hang_timeout(tmp_path):
+def test_hung_mapreduce_attempt_is_killed_after_the_hang_timeout(tmp_path):
     (tmp_path / "patience").mkdir()
     impatient = Attempts(tmp_path / "patience", hang_timeout_s=5)
     try:
@@ -202,7 +202,7 @@ def zygote() -> psutil.Process:
     return found
 
 
-def test_supervisor_raises_unavailable_after_its_zygote_dies(tmp_path):
+def test_mapreduce_supervisor_raises_unavailable_after_its_zygote_dies(tmp_path):
     (tmp_path / "orphaned").mkdir()
     orphaned = Attempts(tmp_path / "orphaned")
     try:
@@ -241,7 +241,7 @@ def test_closing_the_supervisor_kills_and_cleans_up_attempts(attempts):
     assert not attempts.place.attempt(ATTEMPT).root.exists()
 
 
-def test_running_attempt_reports_its_phase_and_progress(attempts):
+def test_running_mapreduce_attempt_reports_its_phase_and_progress(attempts):
     go = attempts.directory / "go"
     wait = f"cat; while [ ! -e {go} ]; do sleep 0.05; done"
     attempts.start(f"sh -c 'echo reporter:status:waiting >&2; {wait}'", text="a\n" * 10)
@@ -270,7 +270,7 @@ def test_progress_tracks_input_read_by_the_program_up_to_90_percent(attempts, co
     assert reported.progress == progress
 
 
-def test_zygote_is_single_threaded_after_preloading_modules(attempts):
+def test_mapreduce_zygote_is_single_threaded_after_preloading_modules(attempts):
     """Guard against forked children deadlocking on a lock held by another thread."""
     attempts.start("true")
     attempts.until(Finished)
@@ -278,7 +278,7 @@ def test_zygote_is_single_threaded_after_preloading_modules(attempts):
     assert any("numpy" in one.path for one in zygote().memory_maps())
 
 
-def test_duplicate_start_runs_the_attempt_once(attempts):
+def test_duplicate_start_runs_the_mapreduce_attempt_once(attempts):
     attempts.start("sh -c 'echo started >&2; cat'")
     attempts.start("sh -c 'echo started >&2; cat'")
     attempts.until(Finished)

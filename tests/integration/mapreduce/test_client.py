@@ -102,7 +102,7 @@ def hidden(directory):
 # ---- A tracker of one's own ----------------------------------------------------------------
 
 
-def test_job_writes_its_output_and_leaves_no_temporary_files(cluster, tmp_path):
+def test_mapreduce_job_writes_its_output_and_leaves_no_temporary_files(cluster, tmp_path):
     done = run(cluster, "-input", "in", "-output", tmp_path / "out", *WORDS, "-numReduceTasks", 2)
     assert done.code == 0, done.err
     assert counted(tmp_path / "out") == COUNTS
@@ -116,7 +116,7 @@ def test_job_writes_its_output_and_leaves_no_temporary_files(cluster, tmp_path):
     assert hidden(tmp_path) == []
 
 
-def test_failed_job_prints_the_traceback_first_and_removes_its_output(cluster, tmp_path):
+def test_failed_mapreduce_job_prints_the_traceback_first_and_removes_its_output(cluster, tmp_path):
     (tmp_path / "m.py").write_text(
         "import sys\nfor line in sys.stdin:\n    raise KeyError('spam')\n"
     )
@@ -170,7 +170,7 @@ time.sleep(600)
 
 
 @pytest.mark.extended
-def test_syntax_error_fails_the_job_without_retries(cluster, tmp_path):
+def test_syntax_error_fails_the_mapreduce_job_without_retries(cluster, tmp_path):
     (tmp_path / "m.py").write_text("def broken(:\n")
     words = ["-mapper", "python3 m.py", "-file", tmp_path / "m.py"]
     done = run(cluster, "-input", "in", "-output", tmp_path / "out", *words)
@@ -188,7 +188,9 @@ def test_syntax_error_fails_the_job_without_retries(cluster, tmp_path):
     ],
 )
 @pytest.mark.extended
-def test_invalid_job_is_rejected_in_one_line_and_leaves_no_files(cluster, tmp_path, words, text):
+def test_invalid_mapreduce_job_is_rejected_in_one_line_and_leaves_no_files(
+    cluster, tmp_path, words, text
+):
     done = run(cluster, *words, "-output", tmp_path / "out")
     assert done.code in (1, 2)
     assert text in done.err
@@ -196,7 +198,7 @@ def test_invalid_job_is_rejected_in_one_line_and_leaves_no_files(cluster, tmp_pa
     assert list(tmp_path.iterdir()) == []
 
 
-def test_unreachable_master_exits_3_and_creates_no_files(tmp_path):
+def test_mapreduce_with_an_unreachable_master_exits_3_and_creates_no_files(tmp_path):
     (tmp_path / "in").write_text(TEXT)
     argv = [*MESOS_PY, "mapreduce", "run", "--master", "127.0.0.1:1"]
     argv += ["-input", "in", "-output", "out", "-mapper", "cat"]
@@ -208,7 +210,7 @@ def test_unreachable_master_exits_3_and_creates_no_files(tmp_path):
 
 
 @pytest.mark.extended
-def test_existing_output_directory_is_refused(cluster, tmp_path):
+def test_mapreduce_refuses_an_existing_output_directory(cluster, tmp_path):
     (tmp_path / "out").mkdir()
     done = run(cluster, "-input", "in", "-output", tmp_path / "out", "-mapper", "cat")
     assert done.code == 1
@@ -216,7 +218,7 @@ def test_existing_output_directory_is_refused(cluster, tmp_path):
     assert hidden(tmp_path) == []
 
 
-def test_ctrl_c_kills_the_job_and_removes_its_output(cluster, tmp_path):
+def test_ctrl_c_kills_the_mapreduce_job_and_removes_its_output(cluster, tmp_path):
     mark = tmp_path / "mark"
     words = ["-mapper", f"sh -c 'touch {mark}; sleep 600'", "-numReduceTasks", "0"]
     child = cluster.start(
@@ -234,7 +236,7 @@ def test_ctrl_c_kills_the_job_and_removes_its_output(cluster, tmp_path):
 
 
 @pytest.mark.extended
-def test_job_can_be_resumed_after_its_tracker_is_killed(cluster, tmp_path):
+def test_mapreduce_job_can_be_resumed_after_its_tracker_is_killed(cluster, tmp_path):
     go, begun = tmp_path / "go", tmp_path / "begun"
     mapper = f"sh -c 'touch {begun}; while [ ! -e {go} ]; do sleep 0.1; done; cat'"
     state = ["--state", str(tmp_path / "state")]
@@ -282,7 +284,7 @@ def test_job_on_a_standalone_tracker_appears_in_status_and_history(cluster, serv
 
 
 @pytest.mark.extended
-def test_background_job_can_be_listed_and_killed(cluster, served, tmp_path):
+def test_background_mapreduce_job_can_be_listed_and_killed(cluster, served, tmp_path):
     env = {"MESOS_PY_MAPREDUCE_TRACKER": served.url}
     words = ["-input", "in", "-output", tmp_path / "out", "-mapper", "sleep 600", "-background"]
     done = run(cluster, *words, env=env)
@@ -300,7 +302,7 @@ def test_background_job_can_be_listed_and_killed(cluster, served, tmp_path):
     assert cluster.cli("mapreduce", "jobs", env=env).err == "no jobs\n"
 
 
-def test_status_of_an_unknown_job_fails_with_an_error(cluster, served):
+def test_status_of_an_unknown_mapreduce_job_fails_with_an_error(cluster, served):
     done = cluster.cli("mapreduce", "status", "--tracker", served.url, "job_1_0001")
     assert done.code == 1
     assert done.err == "mesos-py: error: job 'job_1_0001': unknown\n"
@@ -373,7 +375,7 @@ def test_python_function_job_succeeds_on_a_cluster(cluster, here):
     assert hidden(here) == []
 
 
-def test_job_handle_reports_status_and_can_kill_the_job(served, here):
+def test_mapreduce_job_handle_reports_status_and_can_kill_the_job(served, here):
     mapper = f"sh -c 'touch {here}/mark; sleep 600'"
     with mapreduce.submit(**asked(here, mapper=mapper), tracker=served.url) as job:
         until((here / "mark").exists)
@@ -402,7 +404,7 @@ def test_missing_input_or_existing_output_raises_before_the_job_runs(here):
 
 
 @pytest.mark.parametrize("where", ["local", "cluster"])
-def test_keyboard_interrupt_kills_the_job_and_removes_its_output(cluster, here, where):
+def test_keyboard_interrupt_kills_the_mapreduce_job_and_removes_its_output(cluster, here, where):
     mark = here / "mark"
     place = {"local": 1} if where == "local" else {"master": cluster.master}
 

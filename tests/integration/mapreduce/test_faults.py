@@ -107,7 +107,7 @@ def test_attempts_are_retried_after_a_worker_process_is_killed(cluster, role):
 
 @pytest.mark.parametrize("who", ["agent", "master"])
 @pytest.mark.extended
-def test_agent_or_master_restart_fails_no_attempts(patient_cluster, who):
+def test_agent_or_master_restart_fails_no_mapreduce_attempts(patient_cluster, who):
     """Restart once in each phase. Attempts that finish meanwhile are reported later."""
     cluster = patient_cluster
     spec = cluster.wordcount(*TEXTS, gated="map reduce", conf=NO_TWINS)

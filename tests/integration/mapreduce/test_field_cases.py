@@ -140,7 +140,7 @@ def test_job_succeeds_when_the_reducer_never_reads_its_input(shared):
 
 
 @pytest.mark.parametrize("reduces", [0, 3])
-def test_empty_input_produces_empty_part_files(shared, reduces):
+def test_empty_mapreduce_input_produces_empty_part_files(shared, reduces):
     here = shared.directory()
     (here / "in").write_text("")
     asked = {"reducer": "cat", "reduces": reduces} if reduces else {"reducer": None, "reduces": 0}
@@ -277,7 +277,7 @@ def test_failure_report_starts_with_the_traceback_of_the_failing_map(shared):
     assert not (here / "out").exists()
 
 
-def test_syntax_error_is_reported_once_and_not_retried(shared):
+def test_mapreduce_syntax_error_is_reported_once_and_not_retried(shared):
     here = shared.directory()
     (here / "in").write_text("a\n")
     script = here / "broken.py"

@@ -135,7 +135,7 @@ print("".join(sorted(jobs.text.splitlines(keepends=True))), end="")
     }
 
 
-def test_lines_with_arbitrary_bytes_pass_through_unchanged(jobs):
+def test_lines_with_arbitrary_bytes_pass_through_a_function_job_unchanged(jobs):
     lines = [b"\xff\xfe\t\x00\\n", b"", b"\r", "é".encode(), b"a\tb\\"]
 
     def mapper(line):
@@ -168,7 +168,7 @@ def test_reducer_may_leave_values_unconsumed(jobs):
     assert jobs.text == ""
 
 
-def test_function_can_update_counters_and_print_without_corrupting_output(jobs):
+def test_mapreduce_function_can_update_counters_and_print_without_corrupting_output(jobs):
     def mapper(line):
         functions.count("my", "lines")
         functions.set_status(f"at {line}")
@@ -181,7 +181,7 @@ def test_function_can_update_counters_and_print_without_corrupting_output(jobs):
     assert jobs.text == "a\nb\n"
 
 
-def test_a_function_keeps_its_state_within_an_attempt(jobs):
+def test_mapper_function_keeps_its_state_within_an_attempt(jobs):
     seen = []
 
     def mapper(line):
@@ -259,7 +259,7 @@ def test_function_exit_code_or_signal_appears_in_the_failure_message(jobs):
     assert "SIGABRT" in jobs.run("x\n", here(crash), conf=ONCE).failure.message
 
 
-def test_missing_module_is_named_in_the_failure_message(jobs):
+def test_missing_module_is_named_in_the_job_failure_message(jobs):
     def mapper(line):
         import no_such_module  # type: ignore[import-not-found]
 
@@ -270,7 +270,7 @@ def test_missing_module_is_named_in_the_failure_message(jobs):
 
 
 @pytest.mark.parametrize("role", ["mapper", "combiner", "reducer"])
-def test_function_calling_os_exit_0_fails_the_attempt(jobs, role):
+def test_mapreduce_function_calling_os_exit_0_fails_the_attempt(jobs, role):
     """Exit with code 0, which suggests success, before the yielded records are written."""
 
     def leave(key, values):

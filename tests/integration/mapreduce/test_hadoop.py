@@ -72,7 +72,7 @@ def test_job_stored_without_a_record_format_passes_bytes_through_unchanged(tmp_p
     assert jobs.parts == [data]
 
 
-def test_programs_get_user_variables_but_not_the_internal_pythonpath(monkeypatch):
+def test_streaming_programs_get_user_variables_but_not_the_internal_pythonpath(monkeypatch):
     monkeypatch.setenv("PYTHONPATH", f"{ROOT}:/users/own")
     words = "-D mapred.child.env=A=1,B=$A:2,C=3 -cmdenv C=4 -mapper 'printenv PYTHONPATH B C'"
     no_marker = "-D mapreduce.fileoutputcommitter.marksuccessfuljobs=false"

@@ -75,7 +75,7 @@ def test_first_task_failure_fails_the_job_and_kills_other_attempts(jobs):
     assert [path.name for path in root.iterdir()] == ["logs"]
 
 
-def test_job_tolerates_map_failures_up_to_maxpercent(jobs):
+def test_mapreduce_job_tolerates_map_failures_up_to_maxpercent(jobs):
     """Let one of four maps fail, so that its input is missing from the output."""
     mapper = "sh -c 'cat; case $mapreduce_task_partition in 1) exit 1;; esac'"
     text = "a\nb\nc\nd\n"
@@ -89,7 +89,7 @@ def test_job_tolerates_map_failures_up_to_maxpercent(jobs):
     assert jobs.run(text, mapper, conf=refused).failure is not None
 
 
-def test_interrupted_job_leaves_no_output_threads_or_temporary_files(jobs):
+def test_interrupted_mapreduce_job_leaves_no_output_threads_or_temporary_files(jobs):
     def interrupt(event):
         if isinstance(event, Progressed):
             raise KeyboardInterrupt

@@ -77,7 +77,7 @@ def test_mrjob_prints_user_and_built_in_counters(home, here):
 
 
 @pytest.mark.extended
-def test_files_variables_and_setup_reach_the_tasks(home, here):
+def test_mrjob_files_variables_and_setup_reach_the_tasks(home, here):
     (here / "wanted").write_text("The the\n")
     (here / "helper.sh").write_text("export GREETING=$BASE-from-setup\n")
     args = ["--wanted", "wanted", "--setup", ". helper.sh#", "--cmdenv", "BASE=hello", "b.txt"]
@@ -118,7 +118,7 @@ def test_mrjob_shows_the_traceback_of_a_failing_program(home, here):
     assert done.stderr.count("Status : FAILED") == 4
 
 
-def test_sighup_kills_the_job_and_removes_its_output(home, here):
+def test_sighup_kills_the_mapreduce_job_and_removes_its_output(home, here):
     mark = here / "mark"
     child = subprocess.Popen(
         [
@@ -138,7 +138,7 @@ def test_sighup_kills_the_job_and_removes_its_output(home, here):
 
 
 @pytest.mark.extended
-def test_existing_output_directory_is_refused(home, here):
+def test_mrjob_run_with_an_existing_output_directory_is_refused(home, here):
     (home / "fs" / "counted").mkdir()
     args = ["--output-dir", "hdfs:///counted", "b.txt"]
     done = run("word_count", "hadoop", *args, directory=here, home=home)

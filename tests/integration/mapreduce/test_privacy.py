@@ -76,7 +76,7 @@ def write_old_state(state):
 
 
 @pytest.mark.parametrize("jobs_mode", [0o755, 0o1777], ids=oct)
-def test_state_from_an_earlier_release_is_hidden_from_other_users(shared, jobs_mode):
+def test_tracker_state_from_an_earlier_release_is_hidden_from_other_users(shared, jobs_mode):
     write_old_state(shared)
     (shared / "jobs").chmod(jobs_mode)
     assert leaks(shared) == {"journal", "history", "trackers", "jobs"}
@@ -91,7 +91,7 @@ def test_jobs_stay_readable_with_a_warning_if_the_workers_user_is_unknown(shared
     assert "cannot hide a directory" in caplog.text
 
 
-def test_the_output_of_another_users_job_is_not_taken_over(shared):
+def test_output_of_another_users_mapreduce_job_is_not_treated_as_abandoned(shared):
     state = temporary_state_url(str(shared / "out"), "job_1_0001")
     Store(state).protect()
     os.seteuid(STRANGER)

@@ -82,11 +82,11 @@ def test_piped_data_is_returned_intact_in_blocks_of_whole_lines(programs):
     assert programs.watch.moves > len(blocks)
 
 
-def test_empty_input_gives_empty_output(programs):
+def test_piped_program_with_empty_input_gives_empty_output(programs):
     assert programs.run("cat", []) == (b"", 0)
 
 
-def test_line_longer_than_a_chunk_is_not_split(programs):
+def test_piped_line_longer_than_a_chunk_is_not_split(programs):
     line = b"y" * (3 * pump.CHUNK) + b"\n"
     made = programs.start("cat")
     written = made.run(iter([line, b"z\n"]))
@@ -113,7 +113,7 @@ def test_output_is_still_read_after_the_program_closes_stdin(programs):
     assert (out, code) == (b"late\n", 0)
 
 
-def test_a_program_that_closes_its_stdout_is_waited_for(programs):
+def test_exit_code_of_a_piped_program_is_awaited_after_it_closes_stdout(programs):
     assert programs.run("sh -c 'exec >&- 2>&-; sleep 0.3; exit 5'", [b"x\n"]) == (b"", 5)
 
 
@@ -144,7 +144,7 @@ def test_exception_in_the_input_iterator_propagates_and_kills_the_program(progra
         programs.run("sh -c 'cat; sleep 1000'", broken())
 
 
-def test_python_function_is_pumped_like_an_external_program(programs):
+def test_python_mapper_is_fed_through_pipes_like_an_external_program(programs):
     def mapper(line):
         yield line.upper(), None
 
@@ -152,7 +152,7 @@ def test_python_function_is_pumped_like_an_external_program(programs):
     assert programs.run(packed(mapper), [b"a\nb\n"]) == (b"A\nB\n", 0)
 
 
-def test_extra_descriptors_are_read_while_the_program_runs(programs):
+def test_extra_descriptors_are_read_while_the_piped_program_runs(programs):
     read, write = os.pipe()
     os.write(write, b"told")
     os.close(write)

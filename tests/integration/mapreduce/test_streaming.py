@@ -120,7 +120,7 @@ def test_job_with_one_hot_key_produces_complete_sorted_output(jobs):
 
 
 @pytest.mark.parametrize("reduces", [0, 2])
-def test_empty_input_produces_empty_part_files(jobs, reduces):
+def test_empty_streaming_input_produces_empty_part_files(jobs, reduces):
     outcome = jobs.run("", "cat", "cat" if reduces else None, reduces=reduces)
     assert outcome.failure is None
     assert jobs.parts == [b""] * max(reduces, 1)
@@ -170,14 +170,14 @@ def test_key_field_count_and_separators_follow_the_job_configuration(jobs):
     assert jobs.text == "a.1=x\na.1=y\nalone\nb.2=x\n"
 
 
-def test_existing_output_directory_is_refused_and_left_unchanged(jobs):
+def test_existing_job_output_directory_is_refused_and_left_unchanged(jobs):
     jobs.file("out-1/precious", "x")
     with pytest.raises(AlreadyExists, match="out-1"):
         jobs.run("a\n", "cat")
     assert [path.read_text() for path in jobs.output.iterdir()] == ["x"]
 
 
-def test_missing_input_raises_before_the_output_is_created(jobs):
+def test_missing_job_input_raises_before_the_output_is_created(jobs):
     with pytest.raises(NotFound, match="nowhere"):
         jobs.run((str(jobs.directory / "nowhere"),), "cat")
     assert not jobs.output.exists()
@@ -213,7 +213,7 @@ def test_reducer_may_ignore_its_input(jobs):
     assert jobs.text == "done\n"
 
 
-def test_large_stderr_does_not_block_and_its_tail_is_reported(jobs):
+def test_large_streaming_stderr_does_not_block_and_its_tail_is_reported(jobs):
     noisy = (
         'awk \'BEGIN {for (i = 0; i < 200000; i++) print "complaint", i > "/dev/stderr"; exit 4}\''
     )
@@ -224,7 +224,7 @@ def test_large_stderr_does_not_block_and_its_tail_is_reported(jobs):
 
 
 @pytest.mark.extended
-def test_attempt_does_not_wait_for_background_processes(jobs):
+def test_streaming_attempt_does_not_wait_for_background_processes(jobs):
     outcome = jobs.run("a\n", "sh -c 'cat; sleep 1000 & echo end'")
     assert outcome.failure is None
     assert jobs.text == "a\nend\n"
@@ -331,14 +331,14 @@ def test_failed_attempt_is_retried_without_duplicating_output(jobs):
     assert counter(outcome, "MAP_INPUT_RECORDS") == 2
 
 
-def test_job_fails_after_max_attempts(jobs):
+def test_mapreduce_job_fails_after_max_attempts(jobs):
     outcome = jobs.run("a\n", "false", conf={"mapreduce.map.maxattempts": "3"})
     assert outcome.failure.message == "mapper: false ended with exit code 1"
     assert outcome.attempt.endswith("_2")
     assert len(jobs.ended) == 3
 
 
-def test_missing_program_is_blamed_on_the_host(jobs):
+def test_missing_streaming_program_is_blamed_on_the_host(jobs):
     outcome = jobs.run("a\n", "no-such-program -x")
     assert outcome.failure.blame == "place"
     assert outcome.failure.missing == "no-such-program"
@@ -399,7 +399,7 @@ def test_runtime_syntax_error_from_data_is_an_ordinary_program_failure(jobs):
     assert outcome.failure.blame == "program"
 
 
-def test_inactive_program_is_killed_after_the_task_timeout(jobs):
+def test_inactive_streaming_program_is_killed_after_the_task_timeout(jobs):
     conf = {**ONCE, "mapreduce.task.timeout": "4000"}
     outcome = jobs.run("a\n", "sh -c 'echo stuck >&2; sleep 1000'", conf=conf)
     assert "for 4 s (mapreduce.task.timeout)" in outcome.failure.message
@@ -424,7 +424,7 @@ def test_truncated_gzip_input_fails_the_job_as_a_data_error(jobs):
 
 
 @pytest.mark.parametrize("reduces", [0, 1])
-def test_full_disk_is_blamed_on_the_host(jobs, reduces, tmp_path):
+def test_full_disk_in_a_streaming_attempt_is_blamed_on_the_host(jobs, reduces, tmp_path):
     """Simulate a full disk with a file size limit of 300 kB."""
     program = (
         "import resource, sys\n"

@@ -233,7 +233,7 @@ def test_tracker_finishes_the_job_after_its_framework_was_torn_down(cluster):
     assert output(spec) == COUNTS
 
 
-def test_master_restart_fails_no_attempts(cluster):
+def test_master_restart_fails_no_mapreduce_attempts(cluster):
     """Let attempts run and finish while the master is down."""
     spec = cluster.wordcount(*TEXTS, gated="reduce", conf=ALONE)
     tracker = cluster.active(cluster.tracker())
@@ -250,7 +250,7 @@ def test_master_restart_fails_no_attempts(cluster):
 
 
 @pytest.mark.extended
-def test_three_hundred_jobs_from_ten_clients_all_succeed(tmp_path):
+def test_three_hundred_mapreduce_jobs_from_ten_clients_all_succeed(tmp_path):
     """Check that no job waits forever while agents are free. Agents and workers are fakes."""
     specs = [
         workers.job(tmp_path, f"job_20261128141500_{number:04}", maps=1) for number in range(300)
@@ -273,7 +273,7 @@ def test_three_hundred_jobs_from_ten_clients_all_succeed(tmp_path):
 
 
 @pytest.mark.extended
-def test_an_opportunistic_job_exceeds_its_slots_up_to_its_factor(cluster):
+def test_an_opportunistic_mapreduce_job_exceeds_its_slots_up_to_its_factor(cluster):
     policy = {"mesos.opportunistic.policy": "relative-job-size", "mesos.opportunistic.factor": "3"}
     spec = cluster.wordcount(
         *TEXTS, reduces=1, gated="map", conf={**ALONE, "mesos.slots": "1", **policy}

@@ -233,7 +233,7 @@ def test_map_output_is_served_when_its_worker_has_been_killed(tracker):
     until(lambda: not workers(tracker.directory))
 
 
-def test_attempts_survive_an_agent_restart(tmp_path):
+def test_mapreduce_attempts_survive_an_agent_restart(tmp_path):
     with Cluster(tmp_path / "cluster") as cluster:
         agent = cluster.start_agent(tasks_on_exit="keep")
         with Framework(cluster.address, "mapreduce") as framework:

@@ -165,7 +165,7 @@ def test_attribute_constraint_is_met_when_a_matching_agent_registers(cluster, fr
     cluster.agents.remove(guest)
 
 
-def test_batch_overflow_and_replacement_tasks_all_run(cluster, tmp_path):
+def test_jobs_beyond_cluster_capacity_and_replacements_of_failed_jobs_all_run(cluster, tmp_path):
     """Run 30 jobs with capacity for 20, and replace the 5 that fail."""
     commands = ["exit 1" if n < 5 else f"touch {tmp_path}/{n}" for n in range(30)]
     with Jobs(cluster.address, commands) as jobs:

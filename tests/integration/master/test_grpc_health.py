@@ -84,7 +84,7 @@ def test_anonymous_checks_are_answered_without_reading_a_large_request(tmp_path,
                 assert code == grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
-def test_built_in_server_rejects_bad_calls_without_affecting_others(tmp_path):
+def test_built_in_grpc_server_rejects_bad_calls_without_affecting_others(tmp_path):
     with Cluster(tmp_path, front="lean") as cluster, connect(cluster.master.port) as channel:
         check = channel.unary_unary(CHECK)
         bystander = channel.unary_stream(WATCH)(b"", LIMIT_S)

@@ -91,7 +91,7 @@ def test_explicit_reconciliation_reports_a_state_for_each_named_task(cluster, aw
     }
 
 
-def test_reconciliation_does_not_run_ahead_of_unacknowledged_updates(cluster):
+def test_reconciliation_reports_the_unacknowledged_state_not_the_latest(cluster):
     """Reconcile a task that has exited while its STARTING update is unacknowledged."""
     with Framework(cluster.address, driver=EXPLICIT_ACKS) as framework:
         task_id = framework.launch("exit 3")

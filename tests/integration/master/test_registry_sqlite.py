@@ -87,7 +87,9 @@ def writer(work_dir: Path, kill_at: int) -> subprocess.Popen[bytes]:
 
 # A write is BEGIN, SELECT, three changes and COMMIT. This covers two writes and part of a third.
 @pytest.mark.parametrize("kill_at", range(1, 15))
-def test_crash_before_any_statement_keeps_exactly_the_confirmed_writes(tmp_path, kill_at):
+def test_sqlite_registry_crash_before_any_statement_keeps_exactly_the_confirmed_writes(
+    tmp_path, kill_at
+):
     process = writer(tmp_path, kill_at)
     out, _ = process.communicate(timeout=60)
     assert process.returncode == -signal.SIGKILL
@@ -96,7 +98,7 @@ def test_crash_before_any_statement_keeps_exactly_the_confirmed_writes(tmp_path,
     assert read(tmp_path) == (2, records(2 * confirmed))
 
 
-def test_crash_at_an_arbitrary_time_keeps_confirmed_writes_atomically(tmp_path):
+def test_sqlite_registry_crash_at_an_arbitrary_time_keeps_confirmed_writes_atomically(tmp_path):
     process = writer(tmp_path, 0)
     assert process.stdout is not None
     received: list[bytes] = []

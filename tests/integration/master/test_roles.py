@@ -100,7 +100,7 @@ def test_role_errors_keep_their_exception_type_over_grpc(cluster):
         change("a/b", pb.RolePolicy(limits=amounts(cpus=2)))
 
 
-def test_lowering_a_limit_rescinds_offers_but_kills_no_task(cluster):
+def test_lowering_a_role_limit_rescinds_offers_but_kills_no_task(cluster):
     with Framework(cluster.address, roles=["web"]) as framework:
         framework.run("exec sleep 600", cpus=2)
         offer = framework.offer()

@@ -77,7 +77,7 @@ def teardown(cluster: Cluster, framework_id: str) -> None:
     cluster.operator.teardown(framework_id)
 
 
-def test_standby_is_promoted_each_time_the_active_instance_is_killed(
+def test_standby_is_promoted_each_time_the_active_scheduler_is_killed(
     cluster: Cluster, framework_id: str, tmp_path: Path
 ) -> None:
     with ExitStack() as stack:
@@ -99,7 +99,7 @@ def test_standby_is_promoted_each_time_the_active_instance_is_killed(
 
 @pytest.mark.only_over_grpc
 @pytest.mark.extended
-def test_paused_active_instance_is_replaced_and_resumes_as_a_standby(
+def test_paused_active_scheduler_is_replaced_and_resumes_as_a_standby(
     cluster: Cluster, framework_id: str, tmp_path: Path
 ) -> None:
     """Keep the connection open, so that only its keepalive goes unanswered."""
@@ -122,7 +122,9 @@ def test_paused_active_instance_is_replaced_and_resumes_as_a_standby(
         waiting.wait_for("Framework has been removed")
 
 
-def test_promoted_standby_takes_over_running_tasks(cluster: Cluster, framework_id: str) -> None:
+def test_promoted_standby_scheduler_takes_over_running_tasks(
+    cluster: Cluster, framework_id: str
+) -> None:
     one, two = (instance_of(framework_id, cluster.address) for _ in range(2))
     with one:
         running = one.run("exec sleep 600")
@@ -139,7 +141,7 @@ def test_promoted_standby_takes_over_running_tasks(cluster: Cluster, framework_i
     assert gone(pid_of(running))
 
 
-def test_calls_from_a_standby_are_refused(cluster: Cluster, framework_id: str) -> None:
+def test_calls_from_a_standby_scheduler_are_refused(cluster: Cluster, framework_id: str) -> None:
     with ExitStack() as stack:
         one = stack.enter_context(instance_of(framework_id, cluster.address))
         running = one.run("exec sleep 600")
@@ -153,7 +155,7 @@ def test_calls_from_a_standby_are_refused(cluster: Cluster, framework_id: str) -
         assert not gone(pid_of(running))
 
 
-def test_stopping_a_standby_does_not_kill_the_frameworks_tasks(
+def test_stopping_a_standby_scheduler_does_not_kill_the_frameworks_tasks(
     cluster: Cluster, framework_id: str
 ) -> None:
     with instance_of(framework_id, cluster.address) as one:
@@ -166,7 +168,7 @@ def test_stopping_a_standby_does_not_kill_the_frameworks_tasks(
         assert not gone(pid_of(running))
 
 
-def test_standby_over_the_limit_is_refused_with_an_error_message(
+def test_standby_scheduler_over_the_limit_is_refused_with_an_error_message(
     cluster: Cluster, framework_id: str
 ) -> None:
     with ExitStack() as stack:
@@ -179,7 +181,9 @@ def test_standby_over_the_limit_is_refused_with_an_error_message(
         fourth.ended()
 
 
-def test_standbys_appear_in_the_cli_and_metrics(cluster: Cluster, framework_id: str) -> None:
+def test_standby_schedulers_appear_in_the_cli_and_metrics(
+    cluster: Cluster, framework_id: str
+) -> None:
     with ExitStack() as stack:
         stack.enter_context(instance_of(framework_id, cluster.address))
         assert "STANDBYS" not in cluster.cli("frameworks").out.decode()
@@ -192,7 +196,7 @@ def test_standbys_appear_in_the_cli_and_metrics(cluster: Cluster, framework_id: 
 
 @pytest.mark.parametrize("order", [(0, 1), (1, 0)])
 @pytest.mark.extended_except("order1")
-def test_active_instance_stays_active_after_a_master_restart(
+def test_active_scheduler_stays_active_after_a_master_restart(
     tmp_path: Path, framework_id: str, order: tuple[int, int]
 ) -> None:
     """Check that standbys wait for the active instance, whichever reconnects first."""

@@ -81,7 +81,7 @@ def test_higher_precedence_preempts_a_task_that_then_reruns(cluster, tmp_path):
     assert "with precedence 5" in low.read_text()
 
 
-def test_precedence_above_the_limit_is_a_usage_error(cluster):
+def test_task_precedence_above_the_limit_is_a_usage_error(cluster):
     ended = cluster.cli("run", "--precedence", "1001", "true")
     assert ended.code == 2
     assert "--precedence: 1001" in ended.err

@@ -28,7 +28,7 @@ def cluster(tmp_path) -> Iterator[Cluster]:
         yield cluster
 
 
-def test_job_survives_a_master_restart_but_fails_when_an_agent_dies(cluster, program, tmp_path):
+def test_mpi_job_survives_a_master_restart_but_fails_when_an_agent_dies(cluster, program, tmp_path):
     with closing(RunningJob(cluster, MPICH, program, tmp_path)) as parts:
         cluster.restart_master()
         cluster.wait_until(lambda: cluster.operator.frameworks().frameworks)
@@ -50,7 +50,7 @@ ROUNDS = int(os.environ.get("MPI_GANGS", "2"))
 
 
 @pytest.mark.extended
-def test_two_jobs_that_each_need_the_whole_cluster_run_in_turn(cluster, program):
+def test_two_mpi_jobs_that_each_need_the_whole_cluster_run_in_turn(cluster, program):
     """Repeat the race, in which each waiting job is guaranteed only half of what it needs."""
     for _ in range(ROUNDS):
         for ended in end(*(run(cluster, MPICH, "-n", "8", program) for _ in range(2))):
@@ -59,7 +59,9 @@ def test_two_jobs_that_each_need_the_whole_cluster_run_in_turn(cluster, program)
 
 
 @pytest.mark.extended
-def test_job_regathers_offers_that_expire_while_the_launcher_is_slow(cluster, program, tmp_path):
+def test_mpi_job_regathers_offers_that_expire_while_the_launcher_is_slow(
+    cluster, program, tmp_path
+):
     """Mimic a starved machine, and check that the launcher runs once for the same agents."""
     slow = tmp_path / "bin" / MPICH.launcher
     slow.parent.mkdir()

@@ -80,7 +80,7 @@ def ring(size: int) -> list[str]:
 
 @pytest.mark.parametrize("size", [1, 7])
 @pytest.mark.extended_except("7")
-def test_ring_program_gives_correct_output_at_several_job_sizes(cluster, mpi, program, size):
+def test_mpi_ring_program_gives_correct_output_at_several_job_sizes(cluster, mpi, program, size):
     options = ("-n", str(size), "--placement", "spread")
     ended = end_of(lambda: end(run(cluster, mpi, *options, program))[0])
     assert (ended.code, sorted(ended.out.decode().splitlines())) == (0, ring(size)), ended.err
@@ -147,7 +147,7 @@ def test_rank_failure_ends_its_job_with_an_error_naming_the_rank(cluster, mpi, p
 
 
 @pytest.mark.extended
-def test_missing_program_exits_127_with_an_error_message(cluster, mpi):
+def test_mpi_run_exits_127_with_an_error_message_for_a_missing_program(cluster, mpi):
     ended = end_of(lambda: end(run(cluster, mpi, "-n", "2", "/no/such/program"))[0])
     assert ended.code == 127
     assert "could not be started: no such program (exit code 127)" in ended.err
@@ -157,14 +157,14 @@ def test_missing_program_exits_127_with_an_error_message(cluster, mpi):
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_killing_a_rank_terminates_the_job(parts):
+def test_killing_a_rank_terminates_the_mpi_job(parts):
     parts.ranks[1].kill()
     code, err = parts.end()
     assert (code, "rank 1 on b was terminated by SIGKILL" in err) == (137, True), err
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_killing_a_ranks_wrapper_shell_terminates_the_job(parts, mpi):
+def test_killing_a_ranks_wrapper_shell_terminates_the_mpi_job(parts, mpi):
     parts.keepers[1].kill()
     code, err = parts.end()
     expected = {4: "b: a rank's wrapper shell was killed"}
@@ -175,14 +175,14 @@ def test_killing_a_ranks_wrapper_shell_terminates_the_job(parts, mpi):
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_killing_a_proxy_terminates_the_job(parts):
+def test_killing_a_proxy_terminates_the_mpi_job(parts):
     parts.proxies[1].kill()
     code, err = parts.end()
     assert (code, "the proxy on b" in err) == (4, True), err
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_killing_the_launcher_terminates_the_job(parts):
+def test_killing_the_launcher_terminates_the_mpi_job(parts):
     parts.launcher.kill()
     code, err = parts.end()
     assert (code, "the launcher was terminated by SIGKILL" in err) == (137, True), err
@@ -200,14 +200,14 @@ def test_sigkill_of_mpi_run_terminates_the_job(parts):
 
 
 @pytest.mark.parametrize("mpi", KILLABLE_MPIS, indirect=True, ids=lambda mpi: mpi.name)
-def test_sigint_terminates_the_job_with_exit_code_130(parts):
+def test_sigint_terminates_the_mpi_job_with_exit_code_130(parts):
     parts.wrapper.send_signal(signal.SIGINT)
     code, err = parts.end()
     assert (code, "interrupted by SIGINT" in err) == (130, True), err
 
 
 @pytest.mark.parametrize("mpi", [MPICH], indirect=True, ids=["mpich"])
-def test_sighup_terminates_the_job_with_exit_code_129(parts):
+def test_sighup_terminates_the_mpi_job_with_exit_code_129(parts):
     parts.wrapper.send_signal(signal.SIGHUP)
     code, err = parts.end()
     assert (code, "interrupted by SIGHUP" in err) == (129, True), err

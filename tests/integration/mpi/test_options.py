@@ -32,7 +32,7 @@ def job(cluster: Cluster, *args: str) -> Ended:
     return cluster.cli("mpi", "run", *args)
 
 
-def test_file_option_ships_files_to_each_agents_sandbox(cluster, program, tmp_path):
+def test_mpi_run_file_option_ships_files_to_each_agents_sandbox(cluster, program, tmp_path):
     """Check that the files reach each agent's sandbox, with at most --ppn ranks per agent."""
     (tmp_path / "input of it.tar").write_text("as it is\n")
     files = ("--file", program, "--file", str(tmp_path / "input of it.tar"))
@@ -59,7 +59,7 @@ def test_one_per_agent_placement_rejects_more_ranks_than_agents(cluster):
 
 
 @pytest.mark.extended
-def test_job_is_terminated_on_timeout_or_when_a_rank_exits_early(cluster, program):
+def test_mpi_job_is_terminated_on_timeout_or_when_a_rank_exits_early(cluster, program):
     """Cover a job timeout, and an early exit of a rank with a two-digit descriptor."""
     late, early = end(
         run(cluster, MPICH, "-n", "2", "--timeout", "5s", program, "*:mid:s"),
@@ -70,7 +70,7 @@ def test_job_is_terminated_on_timeout_or_when_a_rank_exits_early(cluster, progra
     assert re.search(r"rank 3 on [ab] exited with code 0 without", early.err), early.err
 
 
-def test_job_above_its_roles_limit_or_guarantee_is_refused(cluster):
+def test_mpi_job_above_its_roles_limit_or_guarantee_is_refused(cluster):
     ended = job(cluster, "-n", "2", "--role", "limited", "true")
     assert (ended.code, "role 'limited' is limited to 1" in ended.err) == (5, True), ended.err
     ended = job(cluster, "-n", "2", "--role", "promised", "true")

@@ -122,7 +122,7 @@ def cluster(tmp_path):
 # --- Lending and reclaim -------------------------------------------------------------------------
 
 
-def test_owner_reclaims_exactly_the_slots_that_it_lent(cluster):
+def test_resource_plan_owner_reclaims_exactly_the_slots_that_it_lent(cluster):
     apply(cluster, plan_text())
     with Workers(cluster, "batch", 4) as batch:
         started = batch.wait_until_running()
@@ -156,7 +156,7 @@ def test_owner_reclaims_exactly_the_slots_that_it_lent(cluster):
             assert "batch in group compute" in plan(cluster, "explain", "batch/sub")
 
 
-def test_dry_run_lists_exactly_the_tasks_that_apply_then_reclaims(cluster):
+def test_plan_dry_run_lists_exactly_the_tasks_that_apply_then_reclaims(cluster):
     apply(cluster, plan_text())
     stricter = write(cluster, plan_text(lend=False, switch="rebalance"))
     with Workers(cluster, "batch", 4) as batch:
@@ -199,7 +199,7 @@ def test_applied_plans_are_versioned_and_can_be_diffed_and_rolled_back(cluster):
     assert history == [(3, "Roll back to version 1"), (2, "less"), (1, "first")]
 
 
-def test_a_rejected_plan_changes_nothing(cluster):
+def test_rejected_resource_plan_changes_nothing(cluster):
     apply(cluster, plan_text())
     before = cluster.operator.plan(), cluster.operator.plan_status()
     for text, options, expected in (
@@ -252,12 +252,12 @@ def check_plan_survives(cluster, replace_master):
     assert plan(cluster, "rollback", "1", "--if-version", "2") == "applied as version 3\n"
 
 
-def test_the_plan_survives_a_restart(cluster):
+def test_resource_plan_survives_a_master_restart(cluster):
     check_plan_survives(cluster, cluster.restart_master)
 
 
 @pytest.mark.needs(*NEEDS)
-def test_the_plan_survives_a_failover(tmp_path):
+def test_resource_plan_survives_a_master_failover(tmp_path):
     with Masters(tmp_path, count=2, allocator="plan") as masters:
         masters.start_agent("a", FOUR_SLOTS)
 

@@ -130,7 +130,7 @@ def counted(sc, wait=None):
     return sums if wait is None else sums.mapPartitionsWithIndex(wait)
 
 
-def test_executors_start_on_demand_and_exit_when_idle(cluster):
+def test_rdd_executors_start_on_demand_and_exit_when_idle(cluster):
     with context(cluster, **{"spark.dynamicAllocation.executorIdleTimeout": "1s"}) as sc:
         assert executors(cluster) == []
         assert sorted(counted(sc).collect()) == COUNTS
@@ -140,7 +140,7 @@ def test_executors_start_on_demand_and_exit_when_idle(cluster):
         assert sorted(counted(sc).collect()) == COUNTS
 
 
-def test_results_stay_correct_after_losing_an_executor_or_an_agent(cluster, gate):
+def test_rdd_results_stay_correct_after_losing_an_executor_or_an_agent(cluster, gate):
     first, second = cluster.agents
     with context(cluster, **{"spark.locality.wait": "0s"}) as sc:
         kept = sc.parallelize(range(8), 4).map(lambda n: n * n).cache()
@@ -167,7 +167,7 @@ def test_results_stay_correct_after_losing_an_executor_or_an_agent(cluster, gate
         assert kept.sum() == 140
 
 
-def test_jobs_keep_running_while_the_master_is_down(cluster, gate):
+def test_rdd_jobs_keep_running_while_the_master_is_down(cluster, gate):
     with context(cluster) as sc:
         job = Later(lambda: sorted(counted(sc, gate.waits()).collect()))
         gate.until_came(2)
@@ -208,7 +208,7 @@ def submit(cluster, *words):
 
 
 @pytest.mark.extended
-def test_submit_returns_the_programs_exit_code_and_leaves_no_executors(cluster):
+def test_rdd_submit_returns_the_programs_exit_code_and_leaves_no_executors(cluster):
     with submit(cluster, "x") as program:
         out, err = program.communicate(timeout=LIMIT_S)
     assert (out, program.returncode) == ("90 ['x']\n", 0), err
@@ -229,7 +229,7 @@ def test_submit_returns_the_programs_exit_code_and_leaves_no_executors(cluster):
         until(lambda: executors(cluster) == [], LIMIT_S)
 
 
-def test_oversized_or_unstartable_executors_are_reported(cluster):
+def test_oversized_or_unstartable_rdd_executors_are_reported(cluster):
     conf = {"spark.executor.memory": "2g", "spark.ui.enabled": "false"}
     with context(cluster, **conf) as sc:
         job = Later(lambda: sc.parallelize([1], 1).count())

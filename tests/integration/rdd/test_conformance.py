@@ -104,7 +104,7 @@ print([portable_hash(each) for each in {KEYS}])
 """
 
 
-def test_hashes_are_the_same_in_every_process():
+def test_rdd_key_hashes_are_the_same_in_every_process():
     """Guard against Python's hashes of strings, None and more, which differ per process."""
     found = {
         subprocess.run(

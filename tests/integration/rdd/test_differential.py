@@ -42,7 +42,7 @@ DIFFERENT = {
 }
 
 
-def test_results_match_pyspark_except_for_documented_differences(tmp_path):
+def test_rdd_results_match_pyspark_except_for_documented_differences(tmp_path):
     recorded = json.loads(Path(cases.__file__).with_name("answers.json").read_text())
     assert list(recorded) == cases.cases(), "the cases changed: record the answers again"
     assert all(recorded[case] != ours for case, ours in DIFFERENT.items())

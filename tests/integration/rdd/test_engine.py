@@ -44,7 +44,7 @@ def sc(tmp_path: Path) -> Iterator[SparkContext]:
         yield made
 
 
-def test_results_stay_correct_after_worker_and_executor_crashes(sc, tmp_path):
+def test_rdd_results_stay_correct_after_worker_and_executor_crashes(sc, tmp_path):
     """Kill a worker, then twice the executor with its cached data, within one program."""
     marks = tmp_path / "marks"
     marks.mkdir()
@@ -88,7 +88,7 @@ def test_results_stay_correct_after_worker_and_executor_crashes(sc, tmp_path):
     assert sc.parallelize([1, 2]).sum() == 3
 
 
-def test_jobs_can_be_monitored_and_cancelled_and_report_user_errors(sc, tmp_path):
+def test_rdd_jobs_can_be_monitored_and_cancelled_and_report_user_errors(sc, tmp_path):
     chain = sc.parallelize(range(4), 2)
     for _ in range(2000):
         chain = chain.map(lambda each: each + 1)
@@ -152,7 +152,7 @@ with SparkContext("local[2]", "interrupted") as sc:
 """
 
 
-def test_ctrl_c_cancels_the_job_but_the_context_stays_usable(tmp_path):
+def test_ctrl_c_cancels_the_rdd_job_but_the_context_stays_usable(tmp_path):
     program = subprocess.Popen(
         [sys.executable, "-c", SCRIPT],
         cwd=tmp_path,

@@ -20,12 +20,12 @@ def driver():
         yield made
 
 
-def test_executor_computes_every_partition_of_a_stage(driver):
+def test_rdd_executor_computes_every_partition_of_a_stage(driver):
     node = mapped(slices([[1, 2, 3], [4], []]), 2, lambda split, xs: ((split, x) for x in xs))
     assert driver.collect(node) == [[(0, 1), (0, 2), (0, 3)], [(1, 4)], []]
 
 
-def test_large_task_result_is_returned_intact(driver):
+def test_large_rdd_task_result_is_returned_intact(driver):
     assert driver.call(lambda: bytes(3 << 20)) == bytes(3 << 20)
 
 
@@ -52,5 +52,5 @@ def test_pairs_are_combined_on_both_sides_of_a_shuffle_and_sorted(driver):
     assert sorted(itertools.chain(*found)) == [("a", 7), ("b", 4), ("c", 4)]
 
 
-def test_tasks_run_outside_the_driver_process(driver):
+def test_rdd_tasks_run_outside_the_driver_process(driver):
     assert driver.call(os.getpid) != os.getpid()

@@ -61,7 +61,7 @@ class Arrays:
         return [self.driver.kept.get(("rdd", self.node.id, split)) for split in (0, 1)]
 
 
-def test_blocks_are_cached_evicted_and_spilled_by_storage_level(driver):
+def test_rdd_blocks_are_cached_evicted_and_spilled_by_storage_level(driver):
     asked = len(driver.asked)
     first = Arrays(driver, 2, 3, StorageLevel.MEMORY_ONLY)
     for _ in range(2):
@@ -176,7 +176,7 @@ def test_failed_task_leaves_no_partial_block_files(driver):
     assert not list(place.glob("rdd_9_*"))
 
 
-def test_each_task_gets_a_new_worker_when_reuse_is_disabled():
+def test_each_rdd_task_gets_a_new_worker_when_reuse_is_disabled():
     conf = {"spark.python.worker.reuse": "false", "spark.python.worker.memory": "1b"}
     with Driver(1, conf) as driver:
         assert len({driver.call(os.getpid) for _ in range(5)}) == 5
@@ -210,7 +210,7 @@ def fresh():
         yield made
 
 
-def test_added_files_are_available_to_subsequent_tasks(fresh, tmp_path):
+def test_added_files_are_available_to_subsequent_rdd_tasks(fresh, tmp_path):
     driver = fresh
     driver.backend.blocks.put(("file", 1, 0), b"def answer():\n    ")
     driver.backend.blocks.put(("file", 1, 1), b"return 42\n")

@@ -82,7 +82,7 @@ class Needs(Exception):
         (lambda: os.closerange(3, 256), "close file descriptors that it does not own"),
     ],
 )
-def test_dead_worker_is_reported_and_replaced(driver, act, expected):
+def test_dead_rdd_worker_is_reported_and_replaced(driver, act, expected):
     outcome = driver.outcome(driver.start(act))
     assert isinstance(outcome, Died)
     assert expected in outcome.message
@@ -150,7 +150,7 @@ def test_chained_exception_from_a_generator_is_reported_with_its_cause(driver):
     assert "frameworks/rdd" not in outcome.traceback
 
 
-def test_unloadable_task_code_is_a_fatal_error(driver):
+def test_unloadable_rdd_task_code_is_a_fatal_error(driver):
     class Missing:
         def __reduce__(self):
             return __import__, ("no_such_module",)
@@ -161,7 +161,7 @@ def test_unloadable_task_code_is_a_fatal_error(driver):
     assert (outcome.kind, outcome.fatal) == ("ModuleNotFoundError", True)
 
 
-def test_cancel_stops_a_task_even_if_it_suppresses_the_interrupt(driver, tmp_path):
+def test_cancel_stops_an_rdd_task_even_if_it_suppresses_the_interrupt(driver, tmp_path):
     def sleeps():
         try:
             (tmp_path / "asleep").touch()
@@ -188,7 +188,7 @@ def appears(path: Path) -> None:
     until(path.exists)
 
 
-def test_queued_task_is_cancelled_immediately(driver, tmp_path):
+def test_queued_rdd_task_is_cancelled_immediately(driver, tmp_path):
     def waits():
         while not (tmp_path / "go").exists():
             time.sleep(0.01)
@@ -215,7 +215,7 @@ def test_child_processes_of_a_task_die_with_its_worker(driver):
     assert gone(left)
 
 
-def test_task_that_forks_returns_only_the_parents_result(driver):
+def test_rdd_task_that_forks_returns_only_the_parents_result(driver):
     def forks():
         return os.fork()
 
@@ -223,7 +223,7 @@ def test_task_that_forks_returns_only_the_parents_result(driver):
     assert driver.call(lambda: 1) == 1
 
 
-def test_task_of_an_undefined_stage_is_reported_as_killed(driver):
+def test_rdd_task_of_an_undefined_stage_is_reported_as_killed(driver):
     task_id = 10**6
     driver.send(RunTask(task_id, "never-defined", 1, 0, 0, b""))
     assert isinstance(driver.outcome(task_id), Killed)
@@ -264,7 +264,7 @@ with Driver() as driver:
 """
 
 
-def test_killed_driver_leaves_no_processes_or_directories(tmp_path):
+def test_killed_rdd_driver_leaves_no_processes_or_directories(tmp_path):
     driver = subprocess.Popen(
         [sys.executable, "-c", SCRIPT],
         cwd=tmp_path,
@@ -289,7 +289,7 @@ def test_killed_driver_leaves_no_processes_or_directories(tmp_path):
         until(lambda: not Path(directory).exists())
 
 
-def test_an_executor_that_is_killed_leaves_no_process_and_is_replaced(tmp_path):
+def test_rdd_executor_that_is_killed_leaves_no_process_and_is_replaced(tmp_path):
     with Driver(conf={"spark.local.dir": str(tmp_path)}) as driver:
         assert driver.backend._process is not None
         executor = psutil.Process(driver.backend._process.pid)

@@ -149,7 +149,7 @@ def test_executors_fetch_broadcasts_and_cached_blocks_from_each_other(two):
         pytest.param(SECRET, [Shutdown("no Hello")], "PERMISSION_DENIED", id="no-hello"),
     ],
 )
-async def test_connection_with_a_wrong_secret_or_no_hello_is_refused(ends, secret, first, code):
+async def test_rdd_connection_with_a_wrong_secret_or_no_hello_is_refused(ends, secret, first, code):
     async with grpc.aio.insecure_channel(ends.link.address) as channel:
         method: Any = channel.stream_stream(f"/{wire.SERVICE}/{wire.CONNECT}")
         call = method(metadata=wire.call_metadata(secret))

@@ -72,7 +72,7 @@ def test_user_modules_and_pyspark_resolve_in_driver_and_executors(tmp_path, mast
     assert (done.returncode, done.stdout) == (0, "real\n"), done.stderr
 
 
-def test_shell_provides_a_spark_session_and_imports_no_files_from_the_cwd(tmp_path):
+def test_rdd_shell_provides_a_spark_session_and_imports_no_files_from_the_cwd(tmp_path):
     for name in ("agent", "master", "frameworks", "mesos_py"):
         (tmp_path / f"{name}.py").write_text(TRAP)
     lines = "import pyspark\nprint(spark.sparkContext.range(1).map(pyspark.Row('n')).first())\n"
@@ -81,7 +81,7 @@ def test_shell_provides_a_spark_session_and_imports_no_files_from_the_cwd(tmp_pa
 
 
 @pytest.mark.extended
-def test_engine_errors_are_one_line_and_program_errors_keep_their_traceback(tmp_path):
+def test_rdd_engine_errors_are_one_line_and_program_errors_keep_their_traceback(tmp_path):
     (tmp_path / "job.py").write_text("import pyspark\npyspark.SparkContext('yarn')")
     done = rdd(tmp_path, "submit", "job.py")
     assert (done.returncode, done.stderr.count("\n")) == (1, 1)

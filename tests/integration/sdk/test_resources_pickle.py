@@ -19,6 +19,6 @@ print(loaded.unreserved, loaded.plain)
 """
 
 
-def test_an_unpickled_value_reports_its_reservations_and_volumes():
+def test_unpickled_resources_keep_their_reservations_and_volumes():
     output = subprocess.check_output([sys.executable, "-c", PROGRAM], input=PICKLE)
     assert output.decode().splitlines() == ["True True False", "cpus:1 cpus:3;disk:8"]

@@ -10,7 +10,7 @@ from mesos_py.election.zookeeper.url import parse_url
 SESSION_S = 12.0
 
 
-async def test_unresponsive_server_is_retried_within_the_session_timeout():
+async def test_unresponsive_zookeeper_server_is_retried_within_the_session_timeout():
     came: asyncio.Queue[None] = asyncio.Queue()
     over = asyncio.Event()
 

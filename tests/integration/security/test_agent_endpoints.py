@@ -234,7 +234,7 @@ def world():
                 yield World(cluster, agent, port, alice, tasks)
 
 
-def test_every_route_enforces_its_access_rule(world):
+def test_every_agent_route_enforces_its_access_rule(world):
     listed = json.loads(world.get("admin", "/help?format=json")[1])["processes"]
     routes = [each["text"].strip() for group in listed for each in group["endpoints"]]
     env = world.env("web")
@@ -252,7 +252,7 @@ def test_every_route_enforces_its_access_rule(world):
     assert sorted(routes) == sorted(ROUTES)
 
 
-def test_every_operator_call_over_http_enforces_its_access_rule(world):
+def test_every_agent_operator_call_over_http_enforces_its_access_rule(world):
     callers = world.callers()
     found = {
         name: tuple(world.post(who, world.call(name))[0] for who in callers)
@@ -261,7 +261,7 @@ def test_every_operator_call_over_http_enforces_its_access_rule(world):
     assert found == CALLS
 
 
-def test_every_operator_call_over_grpc_enforces_its_access_rule(world):
+def test_every_agent_operator_call_over_grpc_enforces_its_access_rule(world):
     execute, callers = all_methods()["AgentOperatorService/Execute"], world.callers()
     found, expected = {}, {}
     for name in Call.Type.keys():  # noqa: SIM118
@@ -271,7 +271,7 @@ def test_every_operator_call_over_grpc_enforces_its_access_rule(world):
     assert found == expected
 
 
-def test_every_rpc_enforces_its_access_rule(world):
+def test_every_agent_rpc_enforces_its_access_rule(world):
     methods, admin = all_methods(), world.cluster.identity("admin")
     framework_id, task_id = pb.FrameworkID(value=world.alice.id), pb.TaskID(value="web")
     messages = {
@@ -357,7 +357,7 @@ def test_executor_tokens_stay_out_of_files_listings_and_other_processes(world):
     assert {TOKEN, "LIBPROCESS_SSL_ENABLED"}.isdisjoint(world.env("web"))
 
 
-def test_listings_show_only_what_the_caller_may_view(world):
+def test_agent_listings_show_only_what_the_caller_may_view(world):
     web, db = (container_of(world.tasks[name]).encode() for name in ("web", "db"))
     # The admin goes first, so that a shared cache entry would leak.
     for name, visible in {"admin": [web, db], "alice": [web], "bob": [db], "guest": []}.items():

@@ -160,7 +160,7 @@ def test_rdd_uses_secret_variables_only_on_a_secure_cluster(authority, monkeypat
     assert not any("PRIVATE KEY" in each.value for each in variables)
 
 
-def test_a_private_status_page_needs_its_token():
+def test_private_rdd_status_page_requires_its_token():
     page, view = StatusServer("test", LOOPBACK, 0, private=True), Mock()
     view.side_effect = MesosPyError("stopped")
     page.start(view)

@@ -76,7 +76,7 @@ def test_secure_local_cluster_requires_its_admin_identity_across_restarts(tmp_pa
         assert request(anonymous, int(port), "/state")[0] == 401
 
 
-def test_an_unsecured_cluster_drops_inherited_credentials(tmp_path):
+def test_unsecured_local_cluster_hides_inherited_credentials_from_its_command(tmp_path):
     assert not environment_of_command(tmp_path).keys() & INHERITED
 
 

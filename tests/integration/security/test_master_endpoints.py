@@ -281,7 +281,7 @@ def running(scene):
 
 
 @pytest.mark.extended_except("lean")
-def test_every_route_enforces_its_access_rule(scene, running):
+def test_every_master_route_enforces_its_access_rule(scene, running):
     processes = json.loads(scene.http("admin", "/help?format=json")[1])["processes"]
     served = {each["text"].strip() for process in processes for each in process["endpoints"]}
     table = routes(*(running[name][name]["value"] for name in ("agent_id", "framework_id")))
@@ -305,7 +305,7 @@ def test_console_api_requires_the_x_requested_with_header(scene):
 
 @pytest.mark.parametrize("transport", ["http", "grpc"])
 @pytest.mark.extended_except("lean", "grpc-grpc")
-def test_every_operator_call_enforces_its_access_rule(scene, running, transport):
+def test_every_master_operator_call_enforces_its_access_rule(scene, running, transport):
     _, answer = scene.rpc("admin", "/mesos_py.v1.agent.AgentService/Connect", registration())
     spare_id = agent_pb2.Events.FromString(answer).events[0].registered.agent_id.value
     spare = {"agent_id": {"value": spare_id}}
@@ -378,7 +378,7 @@ def test_plan_calls_require_quota_and_role_permissions_on_all_roles(tmp_path):
             assert ("shown" in shown, ROLE in shown) == (name != "writer", may_read), name
 
 
-def test_every_rpc_enforces_its_access_rule(scene, running):
+def test_every_master_rpc_enforces_its_access_rule(scene, running):
     ids = running["framework_id"] | running["agent_id"]
     log = {**running["framework_id"], **running["task_id"], "path": "stdout"}
     cursors = [{"task_id": running["task_id"]["task_id"]["value"], "path": "stdout"}]
@@ -417,7 +417,7 @@ def test_every_rpc_enforces_its_access_rule(scene, running):
     assert served == table.keys()
 
 
-def test_no_scheduler_call_works_on_the_framework_of_another_principal(scene, running):
+def test_scheduler_calls_on_another_principals_framework_are_refused(scene, running):
     framework = running["framework_id"]
     uuid = {"uuid": "A" * 22 + "=="}
     ids = running["task_id"] | running["agent_id"]

@@ -14,7 +14,7 @@ from tests.kit.waiting import until
 
 
 @pytest.mark.parametrize("front", ["grpc", "lean"])
-def test_grants_and_revocations_apply_without_a_restart(tmp_path, front):
+def test_acl_grants_and_credential_revocations_apply_without_a_master_restart(tmp_path, front):
     with SecureCluster(tmp_path, front=front) as cluster:
         agent, authority = cluster.start_agent(), cluster.authority
         guest = {"identity": cluster.identity("guest")}

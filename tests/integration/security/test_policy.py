@@ -34,7 +34,7 @@ def status_of(identity, port):
     return request(identity, port, "/metrics/snapshot")[0]
 
 
-def test_applied_policy_reaches_the_agent_and_survives_restarts(tmp_path):
+def test_applied_security_policy_reaches_the_agent_and_survives_restarts(tmp_path):
     cluster = SecureCluster(tmp_path)
     cluster.authority.grant("a", grants.AGENT)
     detach(cluster, cluster.master)
@@ -75,7 +75,7 @@ def test_applied_policy_reaches_the_agent_and_survives_restarts(tmp_path):
         until(lambda: policies(cluster) == [(3, True)])
 
 
-def test_applying_a_stale_policy_directory_is_refused_until_it_is_fetched(tmp_path):
+def test_applying_a_stale_security_policy_directory_is_refused_until_it_is_fetched(tmp_path):
     cluster = SecureCluster(tmp_path)
     detach(cluster, cluster.master)
     with cluster:
@@ -104,7 +104,7 @@ def test_agent_with_differing_policy_files_is_reported_as_outdated(tmp_path):
 
 
 @pytest.mark.needs(*NEEDS)
-def test_a_standby_enforces_the_policy_before_and_after_it_takes_over(tmp_path):
+def test_standby_master_enforces_the_security_policy_before_and_after_taking_over(tmp_path):
     cluster = SecureCluster(tmp_path, zk_session_timeout="4s")
     zookeeper = Ensemble(tmp_path / "zookeeper")
     cluster.others = lambda: {server.pid for server in zookeeper.servers if server.alive}

@@ -100,7 +100,9 @@ async def test_zookeeper_url_can_name_a_tls_identity_from_another_ca(zk, authori
         await detector.close()
 
 
-async def test_a_renewed_certificate_is_used_on_reconnect(zk, authority, foreign, tmp_path, caplog):
+async def test_renewed_certificate_is_used_on_zookeeper_reconnect(
+    zk, authority, foreign, tmp_path, caplog
+):
     shutil.copytree(foreign.directory / "admin", tmp_path, dirs_exist_ok=True)
     detector = parse_master(zk.tls_url("/renewed"), identity=Identity.from_directory(tmp_path))
     try:
@@ -115,7 +117,7 @@ async def test_a_renewed_certificate_is_used_on_reconnect(zk, authority, foreign
         await detector.close()
 
 
-def test_client_with_a_password_creates_owner_only_nodes_over_tls(zk, authority):
+def test_zookeeper_client_with_a_password_creates_owner_only_nodes_over_tls(zk, authority):
     url = parse_url(zk.tls_url(f"/own?identity={authority.directory}/admin", PASSWORD))
     client = kazoo_client(url, 30.0)
     client.start(LIMIT_S)
@@ -127,12 +129,12 @@ def test_client_with_a_password_creates_owner_only_nodes_over_tls(zk, authority)
     assert acls(zk, "/own") == [{OWNER}]
 
 
-def test_an_untrusted_server_is_rejected(zk, foreign):
+def test_untrusted_zookeeper_server_is_rejected(zk, foreign):
     message = failure(zk.tls_url("/m"), Identity.from_directory(foreign.directory / "admin"))
     assert "not issued by a trusted authority" in message
 
 
-def test_server_certificate_for_another_host_name_is_rejected(zk, identity):
+def test_zookeeper_server_certificate_for_another_host_name_is_rejected(zk, identity):
     # This is 127.0.0.1, under a name that the certificate does not list.
     message = failure(zk.tls_url("/m").replace("127.0.0.1", "127.1"), identity)
     assert "not valid for this host name" in message
@@ -149,11 +151,11 @@ def test_missing_or_untrusted_client_certificate_gives_a_specific_error(
     assert expected in failure(zk.tls_url("/m"), identity)
 
 
-def test_tls_connection_to_a_plaintext_port_fails_with_a_hint(zk, identity):
+def test_tls_connection_to_a_plaintext_zookeeper_port_fails_with_a_hint(zk, identity):
     assert "is this its TLS port?" in failure(f"zk+tls://{zk.hosts}/m", identity)
 
 
-def test_responses_that_share_a_tls_record_are_not_missed(identity):
+def test_zookeeper_responses_that_share_a_tls_record_are_not_missed(identity):
     tls = identity.tls()
     assert tls is not None
     handler = Handler(LIMIT_S, identity)
@@ -185,7 +187,7 @@ async def test_registry_access_requires_the_zookeeper_password(zk, identity):
 
 
 @pytest.mark.parametrize("tls", [False, True])
-async def test_leader_with_a_password_tightens_the_acls_of_existing_nodes(zk, identity, tls):
+async def test_leader_with_a_password_tightens_the_acls_of_existing_znodes(zk, identity, tls):
     path = f"/older-{tls}"
     nodes = [f"{path}-registry{each}" for each in ("", "/head", "/records", "/records/000000")]
     async with leading(zk.url(path)), registry(zk.url(path)) as (storage, _):

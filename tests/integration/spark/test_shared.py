@@ -96,7 +96,7 @@ def test_spark_and_dask_share_a_secure_cluster_by_weight(mesos, tmp_path):
 
 
 @pytest.mark.extended
-def test_only_holders_of_the_secret_can_use_a_secure_cluster(mesos, tmp_path):
+def test_only_holders_of_the_secret_can_use_a_secure_spark_cluster(mesos, tmp_path):
     state = tmp_path / "spark"
     options = [*QUICK, "--state-dir", state, "--min-workers", 1]
     with spark(mesos, "up", *options, env=mesos.env()) as up:

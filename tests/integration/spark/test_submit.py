@@ -17,7 +17,7 @@ pytestmark = pytest.mark.needs("java")
 
 
 @pytest.mark.extended
-def test_a_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
+def test_spark_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
     with Cluster(tmp_path) as mesos:
         mesos.start_agents(*map(local_hostname, (1, 2, 3)), resources="cpus:1;mem:2048;disk:0")
         with spark(mesos, "submit", *QUICK, "--num-executors", 2, JOB, tmp_path) as submit:
@@ -48,7 +48,7 @@ def test_a_sql_job_is_correct_although_an_agent_is_killed(tmp_path):
         ),
     ],
 )
-def test_submit_reports_the_exit_code_and_a_diagnostic_for_each_outcome(
+def test_spark_submit_reports_the_exit_code_and_a_diagnostic_for_each_outcome(
     tmp_path, program, options, code, message
 ):
     script = tmp_path / "job.py"
@@ -62,7 +62,7 @@ def test_submit_reports_the_exit_code_and_a_diagnostic_for_each_outcome(
 
 
 @pytest.mark.extended
-def test_sigterm_stops_the_program_and_the_cluster(tmp_path):
+def test_sigterm_stops_the_program_and_the_spark_cluster(tmp_path):
     with Cluster(tmp_path) as mesos:
         mesos.start_agent()
         with spark(mesos, "submit", *QUICK, "--num-executors", 1, JOB, tmp_path) as submit:

@@ -14,7 +14,7 @@ from mesos_py import MesosPyError
 from tests.kit.waiting import until
 
 
-def test_a_zombie_child_does_not_delay_a_workers_exit():
+def test_a_zombie_child_does_not_delay_a_spark_workers_exit():
     with subprocess.Popen(["bash", "-c", "trap '' PWR; sleep 0.1 & exec sleep 60"]) as process:
         until(lambda: psutil.Process(process.pid).name() == "sleep")
         worker._decommission(process)
@@ -22,7 +22,7 @@ def test_a_zombie_child_does_not_delay_a_workers_exit():
 
 
 @pytest.mark.needs("java")
-def test_worker_reports_a_version_mismatch_or_an_unreachable_master(tmp_path):
+def test_spark_worker_reports_a_version_mismatch_or_an_unreachable_master(tmp_path):
     given = {"paths": {"SPARK_HOME": "/not/on/this/agent"}, "version": "3.5.0"}
     with pytest.raises(MesosPyError, match=r"differs from the Spark master's 3\.5\.0"):
         worker._start(given, tmp_path)

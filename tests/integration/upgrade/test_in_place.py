@@ -174,7 +174,9 @@ def test_work_directories_of_the_previous_release_are_recovered(tmp_path, versio
 
 
 @pytest.mark.parametrize("version", list(RELEASES)[1:])
-def test_stored_plans_are_put_in_force(tmp_path, version):
+def test_resource_plans_stored_by_an_earlier_release_are_in_effect_after_an_upgrade(
+    tmp_path, version
+):
     stored = samples.FIXTURES / version / "plans"
     (tmp_path / "master").mkdir()
     shutil.copy(stored / "registry.sqlite", tmp_path / "master")

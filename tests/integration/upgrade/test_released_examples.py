@@ -45,7 +45,7 @@ def extended(*values: str) -> object:
     return pytest.param(*values, marks=pytest.mark.extended)
 
 
-def test_every_example_imports(cluster):
+def test_every_example_of_the_previous_release_is_importable(cluster):
     program = (
         "import examples, mesos_py, pkgutil\n"
         "for module in pkgutil.walk_packages(examples.__path__, 'examples.'):\n"

@@ -35,7 +35,7 @@ def tls_flags(authority, **more):
     return {**files, "authenticate_frameworks": True, **more}
 
 
-async def test_logins_are_required_authorized_and_audited(credentials, tmp_path):
+async def test_v0_driver_logins_are_required_authorized_and_audited(credentials, tmp_path):
     rule = {"principals": {"values": ["ann"]}, "roles": {"values": ["web"]}}
     acls = json.dumps({"permissive": False, "register_frameworks": [rule]})
     flags = {"credentials": credentials, "acls": acls, "audit_log": tmp_path / "audit"}
@@ -58,7 +58,7 @@ async def test_logins_are_required_authorized_and_audited(credentials, tmp_path)
     ]
 
 
-async def test_changing_a_secret_ends_sessions_and_invalidates_logins(credentials):
+async def test_changing_a_secret_ends_v0_sessions_and_invalidates_logins(credentials):
     async with serving(credentials=credentials) as master, fake_driver(master.port) as driver:
         await driver.authenticate("ann", "s3cret")
         await driver.subscribe()
@@ -85,7 +85,7 @@ async def test_v0_session_rejects_calls_from_another_address_or_framework_id():
 
 
 @pytest.mark.parametrize("networks", [(), ("127.0.0.3",)])
-async def test_master_does_not_call_back_an_address_outside_the_allowed_networks(networks):
+async def test_master_does_not_call_back_a_v0_driver_address_outside_the_allowed_networks(networks):
     async with serving(v0_callback_networks=networks) as master:
         async with fake_driver(master.port, "f", ip="127.0.0.2", source_ip="127.0.0.1") as driver:
             assert "--v0-callback-networks" in (await driver.send_subscribe())[1]
@@ -95,7 +95,7 @@ async def test_master_does_not_call_back_an_address_outside_the_allowed_networks
             assert not master.term.shell.core.cluster.frameworks
 
 
-async def test_master_calls_back_a_driver_in_an_allowed_network():
+async def test_master_calls_back_a_v0_driver_in_an_allowed_network():
     async with serving(v0_callback_networks=("127.0.0.2/31",)) as master:
         async with fake_driver(master.port, ip="127.0.0.2", source_ip="127.0.0.1") as driver:
             assert await driver.subscribe()
@@ -142,7 +142,7 @@ async def test_plaintext_v0_session_on_a_tls_master_logs_a_warning(authority, cr
     assert record.levelname == "WARNING"
 
 
-async def test_large_messages_are_accepted_only_after_login(credentials):
+async def test_large_v0_messages_are_accepted_only_after_login(credentials):
     name = "x" * 70_000
     async with serving(credentials=credentials) as master:
         async with fake_driver(master.port) as driver:

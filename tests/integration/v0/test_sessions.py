@@ -66,7 +66,7 @@ async def test_v0_driver_can_launch_acknowledge_reconcile_and_tear_down():
         assert framework_id in cluster_of(master).completed_frameworks
 
 
-async def test_repeated_subscribes_make_one_framework_and_keep_its_offers():
+async def test_repeated_v0_subscribes_make_one_framework_and_keep_its_offers():
     async with serving() as master, fake_driver(master.port) as driver:
         master.agent("a")
         await asyncio.gather(*(driver.send_subscribe() for _ in range(3)))
@@ -89,7 +89,7 @@ async def test_resubscribing_to_the_same_master_replaces_offers_and_updates_info
         assert cluster_of(master).frameworks[driver.framework_id].info.name == "renamed"
 
 
-async def test_second_driver_takes_over_a_framework_only_with_force():
+async def test_second_v0_driver_takes_over_a_framework_only_with_force():
     async with serving() as master, fake_driver(master.port) as first:
         framework_id = await first.subscribe()
         async with fake_driver(master.port, framework_id) as second:
@@ -111,7 +111,7 @@ async def test_http_scheduler_can_take_over_from_a_v0_driver():
             assert await driver.error() == "Framework failed over"
 
 
-async def test_a_broken_connection_starts_the_failover_timeout():
+async def test_broken_v0_driver_connection_starts_the_failover_timeout():
     async with serving() as master, fake_driver(master.port) as driver:
         framework = cluster_of(master).frameworks[await driver.subscribe()]
         driver.disconnect()
@@ -132,7 +132,7 @@ async def test_teardown_sent_just_before_a_disconnect_is_still_applied():
         assert not cluster_of(master).frameworks
 
 
-async def test_deactivation_returns_offers_and_allows_teardown():
+async def test_v0_framework_deactivation_returns_offers_and_allows_teardown():
     async with serving() as master, fake_driver(master.port) as driver:
         master.agent("a")
         framework = cluster_of(master).frameworks[await driver.subscribe(failover_timeout=0)]
@@ -143,7 +143,7 @@ async def test_deactivation_returns_offers_and_allows_teardown():
         assert not cluster_of(master).frameworks
 
 
-async def test_standalone_master_aborts_drivers_when_it_stops_or_restarts():
+async def test_standalone_master_aborts_v0_drivers_when_it_stops_or_restarts():
     async with serving() as master, fake_driver(master.port, "of-an-earlier-run") as driver:
         await driver.call("REVIVE")
         assert "restart the scheduler with its framework ID" in await driver.error()
@@ -152,7 +152,7 @@ async def test_standalone_master_aborts_drivers_when_it_stops_or_restarts():
         assert await driver.error() == "Framework disconnected: the master is stopping"
 
 
-async def test_master_with_zookeeper_returns_503_instead_of_aborting_drivers(caplog):
+async def test_master_with_zookeeper_returns_503_instead_of_aborting_v0_drivers(caplog):
     async with serving() as master, fake_driver(master.port, "of-an-earlier-term") as driver:
         api = reconfigure(master, standalone=False)
         assert (await driver.call("REVIVE"))[0] == 503
@@ -169,14 +169,14 @@ async def test_master_with_zookeeper_returns_503_instead_of_aborting_drivers(cap
         assert driver._received.empty()
 
 
-async def test_driver_can_subscribe_to_a_master_advertising_a_wildcard_address():
+async def test_v0_driver_can_subscribe_to_a_master_advertising_a_wildcard_address():
     async with serving() as master, fake_driver(master.port) as driver:
         info = cluster_of(master).info
         info.address.ip, info.pid = "0.0.0.0", f"master@0.0.0.0:{master.port}"
         assert await driver.subscribe()
 
 
-async def test_driver_exceeding_the_rate_limit_gets_an_error():
+async def test_v0_driver_exceeding_the_rate_limit_gets_an_error():
     limits = json.dumps({"aggregate_default_qps": 0.001, "aggregate_default_capacity": 1})
     async with serving(rate_limits=limits) as master, fake_driver(master.port) as driver:
         await driver.subscribe()
@@ -185,7 +185,7 @@ async def test_driver_exceeding_the_rate_limit_gets_an_error():
         assert "exceeded the rate limit" in await driver.error()
 
 
-async def test_driver_is_disconnected_when_its_event_queue_overflows():
+async def test_v0_driver_is_disconnected_when_its_event_queue_overflows():
     async with serving(max_peer_queue_bytes=2048) as master, fake_driver(master.port) as driver:
         await driver.subscribe()
         tasks = [{"task_id": {"value": str(number)}} for number in range(100)]
@@ -193,7 +193,7 @@ async def test_driver_is_disconnected_when_its_event_queue_overflows():
         assert "the peer reads too slowly" in await driver.error()
 
 
-async def test_subscribe_is_refused_beyond_session_and_pending_connection_limits(monkeypatch):
+async def test_v0_subscribe_is_refused_beyond_session_and_pending_connection_limits(monkeypatch):
     async with serving() as master:
         api = reconfigure(master, max_sessions=1)
         async with fake_driver(master.port) as first, fake_driver(master.port) as second:
@@ -214,13 +214,13 @@ async def test_subscribe_is_refused_beyond_session_and_pending_connection_limits
         ("LaunchTasksMessage", "is not a supported v0 message"),
     ],
 )
-async def test_unsupported_messages_are_logged(name, why, caplog):
+async def test_unsupported_v0_messages_are_logged(name, why, caplog):
     async with serving() as master, fake_driver(master.port) as driver:
         assert (await driver.post(request(driver.pid, f"mesos.internal.{name}", b"")))[0] == 400
         assert f"'mesos.internal.{name}': {why}" in caplog.text
 
 
-async def test_damaged_messages_cause_no_internal_error():
+async def test_damaged_v0_messages_cause_no_internal_error():
     rng = random.Random(0)
     async with serving() as master, fake_driver(master.port, "f") as driver:
         await driver.subscribe()

@@ -62,7 +62,7 @@ async def until_well(one: Haproxy) -> None:
             await asyncio.sleep(0.05)
 
 
-async def test_server_slot_moves_through_held_open_and_free_states(tmp_path):
+async def test_haproxy_server_slot_moves_through_held_open_and_free_states(tmp_path):
     # Longer than the path limit of a Unix socket.
     directory = tmp_path / ("d" * 120)
     directory.mkdir()
@@ -82,7 +82,7 @@ async def test_server_slot_moves_through_held_open_and_free_states(tmp_path):
         assert (await slot(one)).mode is Mode.HELD
 
 
-async def test_server_with_a_closed_port_is_not_healthy(tmp_path):
+async def test_haproxy_server_with_a_closed_port_is_not_healthy(tmp_path):
     async with balancer(tmp_path) as one:
         await one.put("s1", LOOPBACK, free_port())
         await asyncio.sleep(0.5)
@@ -117,7 +117,7 @@ async def test_haproxy_restarted_after_a_kill_restores_its_servers(tmp_path):
         assert (await one.read()).epoch != epoch
 
 
-async def test_start_raises_port_in_use_for_a_taken_port(tmp_path):
+async def test_haproxy_start_raises_port_in_use_for_a_taken_port(tmp_path):
     with socket.socket() as taken:
         taken.bind((LOOPBACK, 0))
         taken.listen()
@@ -148,7 +148,7 @@ def test_webfarm_up_fails_with_an_error_when_its_port_is_in_use(tmp_path):
     assert StateDirectory(tmp_path).record() is None
 
 
-async def test_opening_an_unknown_slot_raises_an_error(tmp_path):
+async def test_opening_an_unknown_haproxy_slot_raises_an_error(tmp_path):
     async with balancer(tmp_path) as one:
         with pytest.raises(InternalError, match=r"No such server"):
             await one.open("s9")

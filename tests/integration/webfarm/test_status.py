@@ -84,7 +84,7 @@ def ended_pid() -> int:
     return process.pid
 
 
-def test_watch_shows_farm_changes_on_a_terminal_until_ctrl_c(state):
+def test_webfarm_status_watch_shows_farm_changes_on_a_terminal_until_ctrl_c(state):
     show(state, 1)
     with on_terminal(state) as (screen, process):
         screen.until("1 of 1 servers; 30.0 sessions/s")
@@ -98,7 +98,7 @@ def test_watch_shows_farm_changes_on_a_terminal_until_ctrl_c(state):
         assert process.wait(LIMIT_S) == Exit.INTERRUPTED
 
 
-def test_watch_exits_when_the_farm_is_removed(state):
+def test_webfarm_status_watch_exits_when_the_farm_is_removed(state):
     show(state, 1)
     with on_terminal(state) as (screen, process):
         screen.until("1 of 1 servers")
@@ -107,7 +107,7 @@ def test_watch_exits_when_the_farm_is_removed(state):
         assert process.wait(LIMIT_S) == Exit.NEGATIVE
 
 
-def test_watch_without_a_terminal_prints_the_status_once(state):
+def test_webfarm_status_watch_without_a_terminal_prints_the_status_once(state):
     show(state, 2, pid=ended_pid())
     argv = [*MESOS_PY, "webfarm", "status", "--watch", "--state-dir", str(state.path)]
     ended = subprocess.run(argv, capture_output=True, text=True, env=environment(), timeout=LIMIT_S)

@@ -100,7 +100,7 @@ def test_farm_scales_up_and_down_with_load(farm, users):
 
 
 @pytest.mark.needs("wrk")
-def test_no_request_is_lost_while_scaling_or_replacing_all_servers(farm):
+def test_no_webfarm_request_is_lost_while_scaling_or_replacing_all_servers(farm):
     """Send 200 requests per second over keep-alive connections."""
     sizes = (*QUICK, "--batch", "3")
     farm.up("--min", "6", "--max", "6", "--site", farm.site("one", "first"), *sizes)
@@ -123,7 +123,9 @@ def test_no_request_is_lost_while_scaling_or_replacing_all_servers(farm):
 
 
 @pytest.mark.extended
-def test_servers_move_gracefully_on_revocation_maintenance_and_drain(ground, operator, farm, users):
+def test_webfarm_servers_move_gracefully_on_revocation_maintenance_and_drain(
+    ground, operator, farm, users
+):
     """Displace one of two servers by revocation, then by maintenance, then by a drain."""
     others = [each.agent_info.id.value for each in operator.agents()]
     others.remove(agent_id_of(operator, "a0"))
@@ -285,7 +287,7 @@ def test_port_conflict_and_missing_site_are_reported_and_fail_no_requests(farm, 
     assert set(users.answers) == {"good"}
 
 
-async def test_wrapper_works_with_custom_server_and_balancer_classes(ground, tmp_path):
+async def test_webfarm_serves_pages_with_custom_server_and_balancer_classes(ground, tmp_path):
     """Plug in two small classes, as docs/frameworks/webfarm.md describes."""
     site = tmp_path / "www"
     site.mkdir()

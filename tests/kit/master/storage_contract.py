@@ -33,27 +33,27 @@ class StorageContract:
 
     # ---- Claims ----------------------------------------------------------------------
 
-    async def test_first_claim_returns_epoch_1_and_no_records(self, opened):
+    async def test_first_registry_claim_returns_epoch_1_and_no_records(self, opened):
         claimed = await opened().claim()
         assert (claimed.epoch, claimed.records) == (1, {})
 
-    async def test_each_claim_increments_the_epoch(self, opened):
+    async def test_each_registry_claim_increments_the_epoch(self, opened):
         first, second = opened(), opened()
         assert (await first.claim()).epoch == 1
         assert (await second.claim()).epoch == 2
         assert (await first.claim()).epoch == 3
 
-    async def test_claim_exceeds_the_given_epoch_and_never_decreases(self, opened):
+    async def test_registry_claim_exceeds_the_given_epoch_and_never_decreases(self, opened):
         storage = opened()
         assert (await storage.claim(41)).epoch == 42
         assert (await storage.claim(7)).epoch == 43
         assert (await opened().claim()).epoch == 44
 
-    async def test_very_large_epochs_are_stored_exactly(self, opened):
+    async def test_very_large_registry_epochs_are_stored_exactly(self, opened):
         assert (await opened().claim(2**61)).epoch == 2**61 + 1
         assert (await opened().claim()).epoch == 2**61 + 2
 
-    async def test_claim_beyond_the_maximum_epoch_is_rejected(self, opened):
+    async def test_registry_claim_beyond_the_maximum_epoch_is_rejected(self, opened):
         storage = opened()
         with pytest.raises(InternalError, match="there is no epoch after"):
             await storage.claim(2**62)
@@ -61,7 +61,7 @@ class StorageContract:
 
     # ---- Writes ----------------------------------------------------------------------
 
-    async def test_next_claim_returns_written_records(self, opened):
+    async def test_next_registry_claim_returns_written_records(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": b"one", "weight/a": b""}, {"agent/2": b"two"}])
@@ -69,32 +69,32 @@ class StorageContract:
         assert (await storage.claim()).records == written
         assert (await opened().claim()).records == written
 
-    async def test_later_operations_overwrite_and_delete_records(self, opened):
+    async def test_later_registry_operations_overwrite_and_delete_records(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": b"a", "agent/2": b"a"}, {"agent/1": b"b"}])
         await storage.write([{"agent/2": None, "agent/3": b"c"}, {"agent/3": None}])
         assert (await opened().claim()).records == {"agent/1": b"b"}
 
-    async def test_deleted_record_can_be_written_again(self, opened):
+    async def test_deleted_registry_record_can_be_written_again(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": b"a"}, {"agent/1": None}, {"agent/1": b"b"}])
         assert (await opened().claim()).records == {"agent/1": b"b"}
 
-    async def test_deleting_a_missing_record_is_a_no_op(self, opened):
+    async def test_deleting_a_missing_registry_record_is_a_no_op(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([{"agent/1": None}, {}])
         assert (await opened().claim()).records == {}
 
-    async def test_empty_write_is_a_no_op(self, opened):
+    async def test_empty_registry_write_is_a_no_op(self, opened):
         storage = opened()
         await storage.claim()
         await storage.write([])
         assert (await opened().claim()).records == {}
 
-    async def test_arbitrary_keys_and_values_round_trip(self, opened):
+    async def test_arbitrary_registry_keys_and_values_round_trip(self, opened):
         storage = opened()
         await storage.claim()
         records = {
@@ -106,7 +106,7 @@ class StorageContract:
         await storage.write([records])
         assert (await opened().claim()).records == records
 
-    async def test_large_batches_of_mixed_sizes_are_stored(self, opened):
+    async def test_large_registry_batches_of_mixed_sizes_are_stored(self, opened):
         storage = opened()
         await storage.claim()
         operations = [{f"agent/{n}": bytes([n % 256]) * (n % 700)} for n in range(3000)]
@@ -115,7 +115,7 @@ class StorageContract:
         expected = {f"agent/{n}": bytes([n % 256]) * (n % 700) for n in range(1, 3000, 2)}
         assert (await opened().claim()).records == expected
 
-    async def test_write_without_a_claim_is_rejected(self, opened):
+    async def test_registry_write_without_a_claim_is_rejected(self, opened):
         storage = opened()
         with pytest.raises(InternalError, match="not claimed"):
             await storage.write([{"agent/1": b"a"}])
@@ -152,7 +152,7 @@ class StorageContract:
             with pytest.raises(Superseded):
                 await first.write([operation])
 
-    async def test_superseded_leader_can_claim_again(self, opened):
+    async def test_superseded_leader_can_claim_the_registry_again(self, opened):
         first, second = opened(), opened()
         await first.claim()
         await second.claim()
@@ -177,7 +177,7 @@ class StorageContract:
 
     # ---- Limits ----------------------------------------------------------------------
 
-    async def test_oversized_record_is_named_and_fails_its_whole_operation(self, opened):
+    async def test_oversized_registry_record_is_named_and_fails_its_whole_operation(self, opened):
         storage = opened()
         await storage.claim()
         with pytest.raises(TooLarge, match="record 'agent/big'") as caught:
@@ -189,7 +189,7 @@ class StorageContract:
 
     # ---- Closing ---------------------------------------------------------------------
 
-    async def test_close_is_idempotent(self, opened):
+    async def test_registry_storage_close_is_idempotent(self, opened):
         storage = opened()
         await storage.claim()
         await storage.close()

@@ -10,7 +10,7 @@ from mesos_py.errors import InvalidValue
 
 
 class ActionsContract:
-    def test_collect_preserves_order(self, sc):
+    def test_rdd_collect_preserves_order(self, sc):
         assert sc.parallelize(range(100), 7).collect() == list(range(100))
         assert sc.parallelize(range(3), 3).collectWithJobGroup("g", "why") == [0, 1, 2]
 
@@ -26,7 +26,7 @@ class ActionsContract:
 
     # ---- Partial results -------------------------------------------------------------------
 
-    def test_take_returns_at_most_the_first_n_elements(self, sc):
+    def test_rdd_take_returns_at_most_the_first_n_elements(self, sc):
         numbers = sc.parallelize([2, 3, 4, 5, 6])
         assert numbers.take(2) == [2, 3]
         assert numbers.take(10) == [2, 3, 4, 5, 6]
@@ -43,19 +43,19 @@ class ActionsContract:
         assert sc.parallelize(range(1000), 10).map(seen).take(5) == [0, 1, 2, 3, 4]
         assert computed.value == 5
 
-    def test_first_returns_the_first_element_or_raises_if_empty(self, sc):
+    def test_rdd_first_returns_the_first_element_or_raises_if_empty(self, sc):
         assert sc.parallelize([2, 3, 4]).first() == 2
         assert sc.parallelize([None, 3]).first() is None
         for empty in (sc.parallelize([]), sc.emptyRDD()):
             with pytest.raises(ValueError, match="RDD is empty"):
                 empty.first()
 
-    def test_is_empty_is_true_only_without_elements(self, sc):
+    def test_rdd_is_empty_is_true_only_without_elements(self, sc):
         assert sc.parallelize([]).isEmpty()
         assert not sc.parallelize([None]).isEmpty()
         assert sc.parallelize([1, 2], 2).filter(lambda x: x > 2).isEmpty()
 
-    def test_top_and_take_ordered(self, sc):
+    def test_top_and_take_ordered_return_the_largest_and_smallest_elements(self, sc):
         numbers = sc.parallelize([10, 4, 2, 12, 3], 2)
         assert numbers.top(1) == [12]
         assert numbers.top(3, key=str) == [4, 3, 2]
@@ -69,7 +69,7 @@ class ActionsContract:
 
     # ---- Aggregation -----------------------------------------------------------------------
 
-    def test_reduce_combines_elements_in_order(self, sc):
+    def test_rdd_reduce_combines_elements_in_order(self, sc):
         assert sc.parallelize([1, 2, 3, 4, 5]).reduce(add) == 15
         assert sc.parallelize([5], 4).reduce(add) == 5
         assert sc.parallelize("abcd", 3).reduce(add) == "abcd"
@@ -78,12 +78,12 @@ class ActionsContract:
                 empty.reduce(add)
 
     @pytest.mark.parametrize("depth", [1, 2, 5, 10])
-    def test_tree_reduce_and_aggregate_work_at_any_depth(self, sc, depth):
+    def test_tree_reduce_and_tree_aggregate_give_the_same_result_at_any_depth(self, sc, depth):
         numbers = sc.parallelize([-5, -4, -3, -2, -1, 1, 2, 3, 4], 10)
         assert numbers.treeReduce(add, depth) == -5
         assert numbers.treeAggregate(0, add, add, depth) == -5
 
-    def test_tree_reduce_handles_many_partitions_empty_rdds_and_bad_depths(self, sc):
+    def test_tree_reduce_merges_many_partitions_and_rejects_empty_rdds_and_bad_depths(self, sc):
         assert sc.parallelize(range(30), 30).treeReduce(add, 3) == sum(range(30))
         assert sc.parallelize([None], 3).treeReduce(lambda a, b: a) is None
         assert sc.emptyRDD().treeAggregate("zero", add, add) == "zero"

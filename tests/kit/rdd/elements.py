@@ -48,7 +48,7 @@ class ElementsContract:
         with pytest.raises(ValueError, match="must be positive"):
             sc.parallelize([1]).coalesce(count)
 
-    def test_range_supports_start_stop_and_step(self, sc):
+    def test_rdd_range_supports_start_stop_and_step(self, sc):
         assert sc.range(5).collect() == [0, 1, 2, 3, 4]
         assert sc.range(2, 4).collect() == [2, 3]
         assert sc.range(1, 7, 2, numSlices=2).glom().collect() == [[1], [3, 5]]
@@ -77,7 +77,7 @@ class ElementsContract:
 
     # ---- Elements --------------------------------------------------------------------------
 
-    def test_map_filter_flat_map(self, sc):
+    def test_rdd_map_filter_and_flat_map_transform_elements_in_order(self, sc):
         words = sc.parallelize(["b", "a", "c"])
         assert words.map(lambda x: (x, 1)).collect() == [("b", 1), ("a", 1), ("c", 1)]
         assert sc.parallelize([1, 2, 3, 4, 5]).filter(lambda x: x % 2 == 0).collect() == [2, 4]
@@ -85,7 +85,7 @@ class ElementsContract:
         assert numbers.flatMap(lambda x: range(1, x)).collect() == [1, 1, 2, 1, 2, 3]
         assert numbers.flatMap(lambda x: [(x, x)] * 2).count() == 6
 
-    def test_filter_accepts_truthy_values(self, sc):
+    def test_rdd_filter_accepts_truthy_values(self, sc):
         assert sc.parallelize([0, "", None, [], "x", 2]).filter(lambda x: x).collect() == ["x", 2]
 
     def test_map_partitions_accepts_generators(self, sc):
@@ -105,7 +105,7 @@ class ElementsContract:
         with pytest.warns(FutureWarning, match="mapPartitionsWithIndex"):
             numbers.mapPartitionsWithSplit(numbered)
 
-    def test_elements_are_computed_lazily(self, sc):
+    def test_rdd_elements_are_computed_lazily(self, sc):
         def endless(_):
             n = 0
             while True:
@@ -130,7 +130,7 @@ class ElementsContract:
 
     # ---- Multiple RDDs ---------------------------------------------------------------------
 
-    def test_union_keeps_duplicates_and_order(self, sc):
+    def test_rdd_union_keeps_duplicates_and_order(self, sc):
         numbers = sc.parallelize([1, 1, 2, 3])
         assert numbers.union(numbers).collect() == [1, 1, 2, 3, 1, 1, 2, 3]
         assert (numbers + sc.parallelize(["x"])).collect() == [1, 1, 2, 3, "x"]
@@ -171,7 +171,7 @@ class ElementsContract:
 
     # ---- Pipes -----------------------------------------------------------------------------
 
-    def test_pipe_passes_elements_through_a_command(self, sc):
+    def test_rdd_pipe_passes_elements_through_a_command(self, sc):
         assert sc.parallelize(["1", "2", "", "3"]).pipe("cat").collect() == ["1", "2", "", "3"]
         assert sc.parallelize([1, None], 1).pipe("cat").collect() == ["1", "None"]
         assert sc.parallelize([], 2).pipe("wc -l").map(int).collect() == [0, 0]
@@ -252,7 +252,7 @@ class ElementsContract:
         rdd = sc.parallelize([1, 2]).map(lambda x: (x * factor * Local.factor, here))
         assert rdd.collect() == [(6, "/"), (12, "/")]
 
-    def test_unsupported_method_raises_an_explanatory_attribute_error(self, sc):
+    def test_unsupported_rdd_method_raises_an_explanatory_attribute_error(self, sc):
         with pytest.raises(AttributeError, match="JVM"):
             sc.parallelize([1]).saveAsSequenceFile("x")
         with pytest.raises(AttributeError, match="no attribute 'nonsense'"):

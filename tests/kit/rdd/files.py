@@ -102,7 +102,7 @@ class FilesContract:
 
     # ---- Saving ----------------------------------------------------------------------------
 
-    def test_text_is_saved_as_parts(self, sc, tmp_path):
+    def test_save_as_text_file_writes_one_part_file_per_partition(self, sc, tmp_path):
         out = tmp_path / "deep" / "out"
         sc.parallelize(["", "foo", b"bar", 7, None], 3).saveAsTextFile(str(out))
         assert names(out) == ["_SUCCESS", "part-00000", "part-00001", "part-00002"]
@@ -112,13 +112,13 @@ class FilesContract:
         assert sc.textFile(str(out)).count() == 5
 
     @pytest.mark.parametrize(("codec", "extension"), [(GZIP, ".gz"), (BZIP2, ".bz2")])
-    def test_text_is_saved_compressed_with_a_codec(self, sc, tmp_path, codec, extension):
+    def test_rdd_text_is_saved_compressed_with_a_codec(self, sc, tmp_path, codec, extension):
         out = tmp_path / "out"
         sc.parallelize(["foo", "bar"], 1).saveAsTextFile(str(out), codec)
         assert names(out) == ["_SUCCESS", f"part-00000{extension}"]
         assert sc.textFile(str(out)).collect() == ["foo", "bar"]
 
-    def test_pickle_files_round_trip(self, sc, tmp_path):
+    def test_rdd_pickle_files_round_trip(self, sc, tmp_path):
         elements = [1, None, {"a": [1]}, "x", ("t",), b"b", 2.5]
         out = str(tmp_path / "out")
         sc.parallelize(elements, 3).saveAsPickleFile(out, 2)
@@ -127,7 +127,7 @@ class FilesContract:
         sc.range(1000).saveAsPickleFile(out + "0", 0)
         assert sc.pickleFile(out + "0").sum() == 499500
 
-    def test_save_rejects_an_existing_directory_or_unknown_codec(self, sc, tmp_path):
+    def test_rdd_save_rejects_an_existing_directory_or_unknown_codec(self, sc, tmp_path):
         (tmp_path / "out").mkdir()
         with pytest.raises(AlreadyExists, match="already exists"):
             sc.parallelize(["x"]).saveAsTextFile(str(tmp_path / "out"))
@@ -135,7 +135,7 @@ class FilesContract:
         with pytest.raises(InvalidValue, match="compressionCodecClass"):
             sc.parallelize(["x"]).saveAsTextFile(str(tmp_path / "new"), "my.Codec")
 
-    def test_failed_save_leaves_no_output(self, sc, tmp_path):
+    def test_failed_rdd_save_leaves_no_output(self, sc, tmp_path):
         out = tmp_path / "out"
         failing = sc.parallelize([1, 0], 2).map(lambda x: 1 // x)
         with pytest.raises(JobFailed, match="ZeroDivisionError"):
@@ -215,7 +215,7 @@ class FilesContract:
         assert b"+-" not in counts.toDebugString()
         assert sorted(counts.join(counts).collect()) == [(1, (2, 2)), (2, (1, 1))]
 
-    def test_checkpoints_need_a_directory(self, sc):
+    def test_rdd_checkpoints_need_a_directory(self, sc):
         sc._checkpoint_dir = None
         with pytest.raises(Conflict, match="Checkpoint directory has not been set"):
             sc.parallelize([1]).checkpoint()

@@ -37,13 +37,13 @@ class SortingContract:
         assert pairs.sortBy(lambda x: x[1]).values().collect() == [1, 2, 3, 4, 5]
         assert pairs.sortBy(lambda x: x[1], ascending=False).first() == ("2", 5)
 
-    def test_equal_keys_keep_their_order(self, sc):
+    def test_sort_by_key_keeps_the_order_of_equal_keys(self, sc):
         pairs = sc.parallelize([(i % 2, i) for i in range(40)], 1)
         for ascending in (True, False):
             values = pairs.sortByKey(ascending, 2).filter(lambda p: p[0]).values().collect()
             assert values == list(range(1, 40, 2))
 
-    def test_sort_handles_empty_equal_and_incomparable_keys(self, sc):
+    def test_sort_by_key_accepts_empty_input_and_equal_keys_but_not_incomparable_keys(self, sc):
         assert sc.parallelize([], 3).sortByKey(numPartitions=4).collect() == []
         assert sc.parallelize([(1, 1)] * 10, 3).sortByKey(numPartitions=4).count() == 10
         with pytest.raises(JobFailed, match="TypeError"):
@@ -58,7 +58,7 @@ class SortingContract:
 
 
 class SamplingContract:
-    def test_sample_returns_about_the_given_fraction(self, sc):
+    def test_rdd_sample_returns_about_the_given_fraction(self, sc):
         numbers = sc.parallelize(range(100), 4)
         assert 6 <= numbers.sample(False, 0.1, 81).count() <= 14
         assert numbers.sample(False, 1.0).collect() == list(range(100))
@@ -68,7 +68,7 @@ class SamplingContract:
         with pytest.raises(ValueError, match="nonnegative"):
             numbers.sample(False, -0.1)
 
-    def test_sample_is_stable_across_recomputation(self, sc):
+    def test_rdd_sample_is_stable_across_recomputation(self, sc):
         sample = sc.parallelize(range(1000), 4).sample(False, 0.1)
         assert sample.collect() == sample.collect()
         numbers = sc.parallelize(range(1000), 4)
@@ -132,7 +132,7 @@ class StatisticsContract:
         assert math.isnan(sc.parallelize([]).variance())
         assert math.isnan(sc.parallelize([1]).sampleStdev())
 
-    def test_stats_match_the_results_of_pyspark(self, sc):
+    def test_rdd_stats_match_the_results_of_pyspark(self, sc):
         stats = sc.parallelize([1, 2, 3, 4], 3).stats()
         assert isinstance(stats, StatCounter)
         assert (stats.count(), stats.sum(), stats.min(), stats.max()) == (4, 10, 1, 4)
@@ -157,7 +157,7 @@ class StatisticsContract:
         assert found == (bounds, counts)
         assert type(found[0]) is type(bounds)
 
-    def test_histogram_handles_strings_none_and_nan(self, sc):
+    def test_histogram_counts_strings_and_skips_none_and_nan(self, sc):
         words = sc.parallelize(["ab", "ac", "b", "bd", "ef"])
         assert words.histogram(("a", "b", "c")) == (("a", "b", "c"), [2, 2])
         assert words.histogram(1) == (["ab", "ef"], [5])
@@ -191,7 +191,7 @@ class StatisticsContract:
         with pytest.raises(ValueError, match="infinite"):
             sc.parallelize([1, math.inf]).histogram(2)
 
-    def test_approximations_are_exact_if_the_job_finishes_in_time(self, sc):
+    def test_approximate_rdd_actions_are_exact_if_the_job_finishes_in_time(self, sc):
         numbers = sc.parallelize(range(1000), 5)
         assert numbers.countApprox(60_000, 1.0) == 1000
         total = numbers.sumApprox(60_000)
@@ -200,7 +200,7 @@ class StatisticsContract:
         assert numbers.meanApprox(60_000) == pytest.approx(499.5)
         assert sc.emptyRDD().countApprox(1000) == 0
 
-    def test_approximations_report_bad_arguments_and_task_errors(self, sc):
+    def test_approximate_rdd_actions_report_bad_arguments_and_task_errors(self, sc):
         with pytest.raises(InvalidValue, match="timeout"):
             sc.parallelize([1]).countApprox(-1)
         with pytest.raises(InvalidValue, match="confidence"):
@@ -208,7 +208,7 @@ class StatisticsContract:
         with pytest.raises(JobFailed, match="ZeroDivisionError"):
             sc.parallelize([0]).map(lambda x: 1 / x).meanApprox(60_000)
 
-    def test_distinct_elements_are_estimated(self, sc):
+    def test_count_approx_distinct_is_close_to_the_exact_count(self, sc):
         assert 900 < sc.parallelize(range(1000)).map(str).countApproxDistinct() < 1100
         assert 900 < sc.parallelize(range(1000)).countApproxDistinct() < 1100
         few = sc.parallelize([i % 20 for i in range(1000)])

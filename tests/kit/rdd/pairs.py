@@ -80,13 +80,13 @@ class PairsContract:
         assert len(counted) == len(keys)
         assert dict(counted) == dict.fromkeys(keys, 4)
 
-    def test_equal_keys_of_different_types_are_merged(self, sc):
+    def test_equal_rdd_keys_of_different_types_are_merged(self, sc):
         pairs = sc.parallelize([(key, 1) for key in (1, 1.0, True, 0, False, -0.0)], 6)
         assert sorted(pairs.reduceByKey(add, 4).collect()) == [(0, 3), (1, 3)]
         texts = sc.parallelize([("1", 1), (b"1", 1), (1, 1)], 3)
         assert texts.reduceByKey(add, 4).count() == 3
 
-    def test_all_nans_are_one_key(self, sc):
+    def test_rdd_shuffles_treat_all_nans_as_one_key(self, sc):
         nans = [(float("nan"), 1), (math.nan, 1), (0.0, 1), (float("nan"), 1)]
         pairs = sc.parallelize(nans, 4)
         assert sorted(value for _, value in pairs.reduceByKey(add, 3).collect()) == [1, 3]
@@ -97,7 +97,7 @@ class PairsContract:
         assert within.reduceByKey(add).values().collect() == [2]
 
     @pytest.mark.parametrize("key", [[1], {"a": 1}, {1}, ([1], 2)], ids=repr)
-    def test_unhashable_key_fails_with_its_type_name(self, sc, key):
+    def test_unhashable_rdd_key_fails_with_its_type_name(self, sc, key):
         for rdd in (
             sc.parallelize([(key, 1)]).reduceByKey(add),
             sc.parallelize([(key, 1)]).groupByKey(),
@@ -110,7 +110,7 @@ class PairsContract:
             assert "of type builtins." in str(failed.value)
             assert "cannot be hashed" in str(failed.value)
 
-    def test_identity_hashed_key_fails_with_its_type_name(self, sc):
+    def test_identity_hashed_rdd_key_fails_with_its_type_name(self, sc):
         class Thing:
             pass
 
@@ -127,7 +127,7 @@ class PairsContract:
 
     # ---- Combining -------------------------------------------------------------------------
 
-    def test_reduce_and_fold_by_key(self, sc):
+    def test_reduce_by_key_and_fold_by_key_combine_the_values_of_each_key(self, sc):
         pairs = sc.parallelize([("a", 1), ("b", 1), ("a", 1)])
         assert sorted(pairs.reduceByKey(add).collect()) == [("a", 2), ("b", 1)]
         assert sorted(pairs.foldByKey(0, add).collect()) == [("a", 2), ("b", 1)]
@@ -157,7 +157,7 @@ class PairsContract:
         even = sc.parallelize([1, 1, 2, 3, 5, 8]).groupBy(lambda x: x % 2)
         assert lists(even) == [(0, [2, 8]), (1, [1, 1, 3, 5])]
 
-    def test_lookup_returns_the_values_of_a_key(self, sc):
+    def test_rdd_lookup_returns_the_values_of_a_key(self, sc):
         pairs = sc.parallelize(zip(range(100), range(100), strict=True), 10)
         assert pairs.lookup(42) == [42]
         placed = pairs.sortByKey()

@@ -107,7 +107,7 @@ class SharingContract:
         with pytest.raises(NotPicklable):
             sc.broadcast(other)
 
-    def test_pickling_error_names_the_object(self, sc):
+    def test_rdd_pickling_error_names_the_object(self, sc):
         lock = threading.Lock()
         with pytest.raises(NotPicklable, match="lock"):
             sc.parallelize([1]).map(lambda x: lock.locked()).collect()
@@ -243,7 +243,7 @@ class SharingContract:
         sc.setLocalProperty("color", None)
         assert seen == {"heir": "blue", "other": None}
 
-    def test_context_exposes_its_version_name_and_configuration(self, sc):
+    def test_rdd_context_exposes_its_version_name_and_configuration(self, sc):
         assert sc.version
         assert sc.applicationId
         assert sc.getConf().get("spark.app.name") == sc.appName == "tests"

@@ -83,7 +83,7 @@ def test_random_bytes_as_an_archive_write_nothing_outside_the_sandbox(data, suff
 
 
 @given(st.text(max_size=50))
-def test_member_name_is_split_into_safe_parts_or_rejected(name):
+def test_archive_member_name_is_split_into_safe_parts_or_rejected(name):
     try:
         parts = checked_name(name)
     except UnsafeEntry:

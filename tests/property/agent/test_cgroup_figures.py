@@ -30,7 +30,7 @@ texts = st.text() | lines.map("\n".join)
 
 @given(texts)
 @example("\x00 1\n\x85 2")
-def test_counter_parsers_return_non_negative_integers_for_any_text(text):
+def test_cgroup_counter_parsers_return_non_negative_integers_for_any_text(text):
     single = number(text)
     assert (0 if single is None else single) >= 0
     for parse in (parse_keyed, io_stat, blkio):

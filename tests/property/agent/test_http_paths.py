@@ -17,7 +17,7 @@ PATHS = st.lists(NASTY, max_size=8).map("/".join)
 
 
 @given(st.one_of(st.text(max_size=80), PATHS, PATHS.map("/files/F/E/C/".__add__)))
-def test_parsed_path_never_contains_traversal_components(path):
+def test_parsed_sandbox_url_path_never_contains_traversal_components(path):
     try:
         location = parse_location(path)
     except InvalidValue:
@@ -38,7 +38,7 @@ def test_any_file_name_round_trips_through_url_quoting(name):
 
 
 @given(st.text(max_size=30) | st.integers().map(str))
-def test_offset_is_parsed_as_an_integer_or_rejected(text):
+def test_file_read_offset_is_parsed_as_an_integer_or_rejected(text):
     try:
         assert str(parse_offset(text)) == text.lstrip("0") or int(text) == parse_offset(text)
     except InvalidValue:

@@ -93,7 +93,9 @@ def assert_stable(cell):
 @pytest.mark.parametrize("policy", [Quincy, Spread, NetworkAware, PreemptingSpread])
 @pytest.mark.parametrize("shapes", [[(1, 128)], [(1, 128), (2, 128), (0.5, 500), (3, 900)]])
 @pytest.mark.extended_except("shapes1")
-def test_tasks_always_fit_and_none_waits_needlessly(monkeypatch, policy, shapes):
+def test_flow_scheduler_placements_always_fit_and_no_task_waits_needlessly(
+    monkeypatch, policy, shapes
+):
     monkeypatch.setattr(machines, "_MIN_REMOVED", -3)
     for seed in range(12):
         rng = random.Random(seed)
@@ -144,7 +146,7 @@ def test_flow_network_skipped_as_settled_would_have_moved_no_task(monkeypatch):
     assert skipped.count(True) > 100
 
 
-def test_dropping_expensive_slots_keeps_the_optimum():
+def test_pruning_expensive_slots_from_the_flow_network_keeps_the_optimal_cost():
     dropped = 0
     for seed in range(150):
         cell = RandomCell(seed)
@@ -163,7 +165,7 @@ def test_dropping_expensive_slots_keeps_the_optimum():
 
 
 @pytest.mark.extended
-def test_leaving_out_long_running_tasks_keeps_the_optimum():
+def test_omitting_long_running_tasks_from_the_flow_network_keeps_the_optimum():
     smaller = moves = 0
     for seed in range(25):
         rng, cell = random.Random(seed), Cell(Quincy(), **dict.fromkeys(HOSTS, "cpus:2"))

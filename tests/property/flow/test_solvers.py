@@ -43,7 +43,7 @@ def placement_cost(network, moves):
 
 @pytest.mark.parametrize("candidates", [1, 200])
 @pytest.mark.parametrize("block", range(3))
-def test_three_solvers_agree_and_dual_prices_prove_optimality(monkeypatch, block, candidates):
+def test_three_flow_solvers_agree_and_dual_prices_prove_optimality(monkeypatch, block, candidates):
     # With few candidates, most rows join only after a sweep has found them misplaced.
     monkeypatch.setattr(incremental, "_MIN_CANDIDATES", candidates)
     for seed in range(50 * block, 50 * block + 50):
@@ -63,7 +63,7 @@ def test_three_solvers_agree_and_dual_prices_prove_optimality(monkeypatch, block
     assert len(kernel.repair.signatures) == len(kernel.sweep.signatures) == 1
 
 
-def test_any_starting_prices_give_the_optimum():
+def test_flow_solver_finds_the_optimum_from_any_starting_prices():
     for seed in range(200):
         cell = RandomCell(seed)
         network = cell.network()
@@ -73,14 +73,14 @@ def test_any_starting_prices_give_the_optimum():
         assert solution.cost == lower_bound(network, solution.prices), seed
 
 
-def test_stopped_solver_returns_none():
+def test_stopped_flow_solver_returns_none():
     outcomes = [
         incremental.solve(RandomCell(seed).network(), ints(), np.ones(1, bool)) for seed in range(9)
     ]
     assert None in outcomes
 
 
-def test_a_dimacs_dump_has_the_same_optimum():
+def test_dimacs_dump_of_a_flow_network_has_the_same_optimum():
     for seed in range(20):
         network, file = RandomCell(seed).network(), io.StringIO()
         write_dimacs(network, cost := from_scratch.solve(network).cost, file)
@@ -98,7 +98,7 @@ def test_a_dimacs_dump_has_the_same_optimum():
         assert nx.network_simplex(graph)[0] == cost == int(comment[-1])
 
 
-def test_far_too_high_starting_prices_make_the_solver_activate_few_rows(monkeypatch):
+def test_far_too_high_starting_prices_make_the_flow_solver_activate_few_rows(monkeypatch):
     driver = Driver(Quincy(), Workload(machines=200), lambda n, _: incremental.solve(n, ints()))
     driver.fill(1.05)
     driver.churn(16, keep=True)

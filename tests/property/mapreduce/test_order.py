@@ -77,7 +77,7 @@ def through(sorter: Sorter, lines: list[bytes]) -> bytes:
 
 
 @given(LINES, st.lists(st.integers(0, 70_000), min_size=30, max_size=30))
-def test_lines_are_ordered_by_group_and_then_by_bytes(lines, numbers):
+def test_mapreduce_lines_are_ordered_by_group_and_then_by_bytes(lines, numbers):
     found = Lines.of(block(lines))
     assert b"".join(gather(found, order(found))) == block(sorted(lines))
     groups = np.array(numbers[: len(lines)], np.uint32)
@@ -90,14 +90,14 @@ def test_lines_are_ordered_by_group_and_then_by_bytes(lines, numbers):
 
 @given(KEYS, LINES)
 @example(Keys(), [b"a\tx", b"a\x01\tx", b"a", b"a\ty", b"a\x00\t", b"\x01\x01\t\x00"])
-def test_sortable_encoding_round_trips(keys, lines):
+def test_mapreduce_sortable_encoding_round_trips(keys, lines):
     form = keys.sortable(block(lines))
     assert form.count(b"\n") == len(lines)
     assert keys.plain(form) == block(lines)
 
 
 @given(st.builds(Keys, separator=SEPARATORS, fields=st.integers(1, 3)), LINES)
-def test_lines_are_sorted_by_key_and_then_by_line(keys, lines):
+def test_mapreduce_lines_are_sorted_by_key_and_then_by_line(keys, lines):
     due = block(sorted(lines, key=lambda line: (keys.key(line), line)))
     with tempfile.TemporaryDirectory() as directory:
         for memory in (10**9, 1, 400):

@@ -118,7 +118,7 @@ def check(found, given_inputs, conf, read, chunk):
     st.integers(0, 500),
     confs,
 )
-def test_split_pieces_cover_the_file_exactly_within_size_limits(given_blocks, size, conf):
+def test_input_split_pieces_cover_the_file_exactly_within_size_limits(given_blocks, size, conf):
     at = 0
     where = []
     for length, names in given_blocks:
@@ -150,7 +150,7 @@ def test_splits_of_local_files_copied_to_a_pipe_yield_each_line_once(given_input
 
 
 @given(texts, st.lists(st.integers(0, 300), max_size=8), st.integers(1, 64))
-def test_each_line_belongs_to_exactly_one_piece_for_any_cut_points(text, cuts, chunk):
+def test_each_line_belongs_to_exactly_one_input_split_piece_for_any_cut_points(text, cuts, chunk):
     edges = sorted({0, len(text), *(min(cut, len(text)) for cut in cuts)})
     pieces = [Piece("memory:///cut", a, b - a) for a, b in pairwise(edges)]
     fsspec.filesystem("memory").pipe_file("/cut", text)

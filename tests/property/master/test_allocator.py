@@ -153,7 +153,7 @@ def happens(h: FairHarness, rng: random.Random) -> None:
 
 
 @pytest.mark.extended
-def test_long_random_run_keeps_invariants_and_skips_no_eligible_framework():
+def test_long_random_allocator_run_keeps_invariants_and_skips_no_eligible_framework():
     # 100,000 in the full profile
     steps = (1000 if _WHOLE else 250) * settings().max_examples
     run = RandomRun(AllocatorHarness(DrfAllocator()), random.Random(1))

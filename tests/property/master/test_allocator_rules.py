@@ -27,7 +27,9 @@ ROLES = ("a", "a/x", "a/x/u", "a/y", "b", "b/z/w")
 
 @given(seed=st.integers(0, 2**32), steps=st.integers(1, 300), explain=st.booleans())
 @settings(max_examples=min(40, settings().max_examples))
-def test_random_runs_respect_policies_and_skip_no_eligible_framework(seed, steps, explain):
+def test_random_allocator_runs_respect_policies_and_skip_no_eligible_framework(
+    seed, steps, explain
+):
     rng = random.Random(seed)
     options = random_options(rng)
     RuledRun(AllocatorHarness(DrfAllocator(options), options), rng, explain=explain).go(steps)

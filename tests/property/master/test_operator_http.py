@@ -55,13 +55,13 @@ async def _ask(method, path, headers, body):
 
 @settings(max_examples=settings().max_examples * 3 // 2)
 @given(kind=st.sampled_from(KINDS), members=st.dictionaries(st.sampled_from(NAMES), trees))
-def test_arbitrary_json_call_never_causes_an_internal_error(kind, members):
+def test_arbitrary_json_operator_call_never_causes_an_internal_error(kind, members):
     members = {kind.lower(): members, **members, "type": kind}
     asyncio.run(_ask("POST", "/api/v1", JSON, json.dumps(members).encode()))
 
 
 @given(st.one_of(st.binary(max_size=60), trees.map(lambda tree: json.dumps(tree).encode())))
-def test_arbitrary_json_or_protobuf_body_never_causes_an_internal_error(body):
+def test_arbitrary_json_or_protobuf_operator_body_never_causes_an_internal_error(body):
     for media in ("application/json", "application/x-protobuf"):
         asyncio.run(_ask("POST", "/api/v1", {"Content-Type": media}, body))
 

@@ -30,7 +30,7 @@ def test_random_operator_requests_lose_no_state_and_terminate(part):
     _CAMPAIGN.play_part(part)
 
 
-def test_random_histories_cover_all_required_events(lacking):
+def test_random_operator_histories_cover_all_required_events(lacking):
     if _CAMPAIGN.met["histories"] < _CAMPAIGN.histories:
         lacking("all histories in one process")  # xdist workers split them
     assert [what for what in _MEANT if not _CAMPAIGN.met[what]] == []

@@ -148,7 +148,7 @@ def test_zookeeper_storage_keeps_confirmed_writes_under_random_faults(steps, fau
 
 
 @given(st.lists(OPERATIONS, max_size=12))
-def test_buckets_decode_to_the_written_records_for_any_batching(batches):
+def test_registry_buckets_decode_to_the_written_records_for_any_batching(batches):
     stored: dict[str, bytes] = {}
     tree = Buckets()
     records: dict[str, bytes | None] = {}

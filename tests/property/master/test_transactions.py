@@ -222,7 +222,7 @@ class Run:
         self.seen["preempted"] += self.c.counters["tasks_preempted"]
 
 
-def test_interleaved_offers_and_commits_keep_the_invariants():
+def test_interleaved_offers_and_shared_state_commits_keep_the_invariants():
     seen = Counter()
     for seed in range(settings().max_examples):
         try:
@@ -241,7 +241,7 @@ def lone_world():
 
 
 @pytest.mark.parametrize("versions", [False, True])
-def test_lone_scheduler_never_conflicts_despite_releases_and_a_stale_view(versions):
+def test_lone_shared_state_scheduler_never_conflicts_despite_releases_and_a_stale_view(versions):
     rng = random.Random(1)
     _, agents, f, _ = lone_world()
     f.view()

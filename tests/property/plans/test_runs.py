@@ -71,7 +71,7 @@ class Scene:
         return sum(len(load.killed) for load in self.loads.values())
 
 
-def test_capacity_and_limit_invariants_hold_under_task_churn(seed):
+def test_plan_capacity_and_limit_invariants_hold_under_task_churn(seed):
     scene = Scene(seed, sizes=(1, 1, 2, 3), task_s=7.0)
     for _ in range(5):
         scene.shuffle_demand()
@@ -179,7 +179,7 @@ def test_applying_a_plan_touches_no_task_and_can_be_undone(seed):
     assert {path: set(load.running) for path, load in scene.loads.items()} == running
 
 
-def test_consumer_has_a_reason_exactly_when_it_has_unmet_demand(seed):
+def test_plan_consumer_reports_a_waiting_reason_exactly_when_it_has_unmet_demand(seed):
     scene = Scene(seed, stated=1.0)
     for seconds in (1, 3, 30):
         scene.shuffle_demand()

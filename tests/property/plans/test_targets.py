@@ -50,7 +50,7 @@ def cases(seed, options=None, **features):
         yield Case(rng, tree, tree.columns([capacity], 1)[0], want)
 
 
-def test_targets_respect_capacity_demand_limits_and_ownership(seed):
+def test_plan_targets_respect_capacity_demand_limits_and_ownership(seed):
     for case in cases(seed):
         target, column = case.compute(), case.column
         assert sum(target.total) + sum(target.kept) <= column.capacity
@@ -63,7 +63,7 @@ def test_targets_respect_capacity_demand_limits_and_ownership(seed):
             assert sum(target.share[node.index : node.end]) <= column.share_limit[node.index]
 
 
-def test_loans_balance_and_respect_lender_and_borrower_limits(seed):
+def test_plan_loans_balance_and_respect_lender_and_borrower_limits(seed):
     for case in cases(seed):
         target, column, graph = case.compute(), case.column, networkx.DiGraph()
         assert sum(target.borrow) == sum(target.lent)
@@ -116,7 +116,7 @@ def test_plan_branch_serves_its_own_leaves_before_lending_outside(seed):
                 assert all(target.share[i] == column.share_limit[i] for i in unmet)
 
 
-def test_divide_follows_share_ratios_to_within_one_unit(seed):
+def test_plan_slots_are_divided_by_share_ratio_to_within_one_unit(seed):
     rng = random.Random(seed)
     for _ in range(500):
         weights = [rng.randint(1, 9) for _ in range(rng.randint(1, 6))]
@@ -129,7 +129,7 @@ def test_divide_follows_share_ratios_to_within_one_unit(seed):
             assert got[j] / weights[j] - got[i] / weights[i] <= 1 / weights[i] + 1 / weights[j]
 
 
-def test_consumer_with_zero_share_ratio_gets_only_what_siblings_leave(seed):
+def test_plan_consumer_with_zero_share_ratio_gets_only_what_siblings_leave(seed):
     for case in cases(seed, "", capped=False):
         target, column = case.compute(), case.column
         for branch in case.tree.branches:
@@ -140,7 +140,7 @@ def test_consumer_with_zero_share_ratio_gets_only_what_siblings_leave(seed):
                     assert not any(target.share[j] for j in zero)
 
 
-def test_targets_are_stable_and_higher_demand_never_lowers_a_target(seed):
+def test_plan_targets_are_stable_and_higher_demand_never_lowers_a_target(seed):
     for case in cases(seed, restricted=False, capped=False):
         target = case.compute()
         assert case.compute().total == target.total
@@ -167,7 +167,7 @@ def test_capacity_shortage_cuts_the_least_important_rank_first(seed):
 
 
 @pytest.mark.parametrize("shortage", [False, True])
-def test_admission_rules_allow_reaching_the_targets_in_any_order(seed, shortage):
+def test_plan_admission_rules_allow_reaching_the_targets_in_any_order(seed, shortage):
     # In a shortage, the rules for lenders with lend_to are stricter than the targets.
     for case in cases(seed, restricted=not shortage):
         capacity = case.rng.randint(0, case.column.capacity) if shortage else case.column.capacity
@@ -180,7 +180,7 @@ def test_admission_rules_allow_reaching_the_targets_in_any_order(seed, shortage)
             room.change(leaf, 1)
 
 
-def test_admission_rules_allow_exactly_the_feasible_allocations(seed):
+def test_plan_admission_rules_allow_exactly_the_feasible_allocations(seed):
     for case in itertools.islice(cases(seed, restricted=False, capped=False), 25):
         room = Room(case.tree, LenderSets(case.tree), case.column, [0] * len(case.tree.nodes))
         for _ in range(12):
@@ -210,7 +210,7 @@ def _is_feasible(case, held):
     return covered and all(held[i] <= column.limit[i] for i in case.leaves)
 
 
-def test_multi_resource_targets_neither_overcommit_nor_waste_capacity(seed):
+def test_multi_resource_plan_targets_neither_overcommit_nor_waste_capacity(seed):
     rng = random.Random(seed)
     for _ in range(PLANS_PER_SEED):
         consumers = {
@@ -233,7 +233,7 @@ def test_multi_resource_targets_neither_overcommit_nor_waste_capacity(seed):
                 assert any(left[d] <= 0.002 * capacity[d] for d in needed)
 
 
-def test_slot_cost_is_subadditive_and_covers_the_metered_resources(seed):
+def test_plan_slot_cost_is_subadditive_and_covers_the_metered_resources(seed):
     rng = random.Random(seed)
     for _ in range(500):
         size = {"cpus": rng.randint(100, 64_000), "mem": rng.randint(1000, 10**8)}

@@ -293,5 +293,5 @@ class Cluster(RuleBasedStateMachine):
 
 
 @pytest.mark.long
-def test_jobs_terminate_and_successful_results_are_correct_under_faults():
+def test_rdd_jobs_terminate_and_successful_results_are_correct_under_faults():
     run_state_machine_as_test(Cluster)

@@ -46,7 +46,7 @@ def outcome(made: Plan) -> tuple:
 
 
 @given(JOBS, NODES, ROOMS, LIMITS)
-def test_planned_nodes_never_exceed_the_limits_or_offers(jobs, nodes, rooms, limits):
+def test_planned_batch_nodes_never_exceed_the_limits_or_offers(jobs, nodes, rooms, limits):
     """Check both the guarantee and each agent's offer."""
     made = plan(jobs, nodes, rooms, limits)
     taken = [start.size + limits.overhead for start in made.starts]
@@ -60,7 +60,7 @@ def test_planned_nodes_never_exceed_the_limits_or_offers(jobs, nodes, rooms, lim
 
 
 @given(JOBS, NODES, ROOMS, LIMITS)
-def test_unplaced_jobs_do_not_affect_the_placement_of_others(jobs, nodes, rooms, limits):
+def test_unplaced_batch_jobs_do_not_affect_the_placement_of_others(jobs, nodes, rooms, limits):
     jobs = [
         Job(f"{i}", "n", "u", "waiting", j.nodes, j.cpus, j.mem_mb, j.walltime_s)
         for i, j in enumerate(jobs)
@@ -73,14 +73,14 @@ def test_unplaced_jobs_do_not_affect_the_placement_of_others(jobs, nodes, rooms,
 
 
 @given(JOBS, NODES, ROOMS, LIMITS)
-def test_later_jobs_do_not_change_which_earlier_jobs_are_placed(jobs, nodes, rooms, limits):
+def test_later_batch_jobs_do_not_change_which_earlier_jobs_are_placed(jobs, nodes, rooms, limits):
     for count in range(len(jobs)):
         before = plan(jobs[:count], nodes, rooms, limits).unplaced
         assert plan(jobs, nodes, rooms, limits).unplaced[: len(before)] == before
 
 
 @given(JOBS.filter(bool), NODES, ROOMS, LIMITS)
-def test_single_job_is_placed_if_and_only_if_capacity_suffices(jobs, nodes, rooms, limits):
+def test_single_batch_job_is_placed_if_and_only_if_capacity_suffices(jobs, nodes, rooms, limits):
     job = Job("1", "n", "u", "waiting", jobs[0].nodes, jobs[0].cpus, jobs[0].mem_mb)
     whole = size_of(job) + limits.overhead
     lasting = [times(room.size, whole, limits) for room in rooms if room.max_lifetime_s is None]
@@ -111,7 +111,7 @@ def test_time_limited_offers_are_used_only_for_jobs_whose_walltime_fits(jobs, ro
 
 
 @given(JOBS.filter(bool), ROOMS, LIMITS)
-def test_job_placeable_on_an_empty_cluster_is_never_reported_infeasible(jobs, rooms, limits):
+def test_batch_job_placeable_on_an_empty_cluster_is_never_reported_infeasible(jobs, rooms, limits):
     """Check, equivalently, that an infeasible job is never placed on an empty cluster."""
     bounds = Bounds(
         max_nodes=limits.nodes,

@@ -58,7 +58,7 @@ def do(world, what, value):
 
 
 @given(steps, st.integers(1, 2))
-def test_farm_has_no_duplicates_and_converges_to_the_desired_size(happening, batch):
+def test_webfarm_has_no_duplicate_servers_and_converges_to_the_desired_size(happening, batch):
     world = World(agents=4, wanted=2, most=4, batch=batch)
     for what, value in happening:
         do(world, what, value)
@@ -77,7 +77,9 @@ def test_farm_has_no_duplicates_and_converges_to_the_desired_size(happening, bat
 
 
 @given(st.integers(1, 4), st.integers(1, 2), st.integers(4, 8))
-def test_rollout_never_drops_below_the_desired_healthy_instance_count(wanted, batch, agents):
+def test_webfarm_rollout_never_drops_below_the_desired_healthy_instance_count(
+    wanted, batch, agents
+):
     world = World(agents=agents, wanted=wanted, most=4, batch=batch).steps(8)
     world.farm.rollout.begin("two")
     for _ in range(60):

@@ -29,7 +29,7 @@ def limits(draw):
 
 
 @given(limits(), st.integers(-5, 100), st.lists(samples, max_size=200))
-def test_server_count_respects_size_and_step_limits_for_any_load(of, servers, loads):
+def test_webfarm_server_count_respects_size_and_step_limits_for_any_load(of, servers, loads):
     policy = Policy(of, servers)
     before = policy.servers
     assert of.minimum <= before <= of.maximum
@@ -43,7 +43,7 @@ def test_server_count_respects_size_and_step_limits_for_any_load(of, servers, lo
 
 
 @given(limits(), st.integers(1, 50), st.floats(0, 5000))
-def test_steady_load_settles_at_a_size_that_meets_the_per_server_target(of, servers, load):
+def test_steady_load_settles_at_a_webfarm_size_that_meets_the_per_server_target(of, servers, load):
     policy = Policy(of, servers)
     rounds = int(50 * (of.cool_down_s + of.calm_s + 3 * PERIOD_S) / PERIOD_S)
     for turn in range(rounds):

@@ -60,7 +60,7 @@ def test_network_cleanup_leaves_nothing_behind_and_is_idempotent(here):
         assert not Nat(names.table(AGENT)).exists()
 
 
-def test_close_keeps_the_bridge_while_a_container_is_still_running(here):
+def test_network_isolator_close_keeps_the_bridge_while_a_container_is_still_running(here):
     network = isolator()
     with running(network, container("c1")):
         network.close()
@@ -69,7 +69,7 @@ def test_close_keeps_the_bridge_while_a_container_is_still_running(here):
     assert device_names() == PLAIN
 
 
-def test_recovery_keeps_running_containers_and_removes_exited_ones(here):
+def test_network_recovery_keeps_running_containers_and_removes_exited_ones(here):
     asked = info(labels=labels(egress="5mbit"))
     first = isolator()
     with (
@@ -99,7 +99,7 @@ def test_recovery_keeps_running_containers_and_removes_exited_ones(here):
     assert device_names() == PLAIN
 
 
-def test_recovery_without_containers_removes_leftover_devices_and_ports(here):
+def test_network_recovery_without_containers_removes_leftover_devices_and_ports(here):
     asked = info(labels=labels(egress="5mbit"))
     with running(isolator(), container("c1", 31000, asked=asked), cleanup=False):
         pass
@@ -112,7 +112,7 @@ def test_recovery_without_containers_removes_leftover_devices_and_ports(here):
     assert not Nat(names.table(AGENT)).exists()
 
 
-def test_recovery_leaves_similarly_named_devices_of_other_owners_alone(here):
+def test_network_recovery_leaves_similarly_named_devices_of_other_owners_alone(here):
     other = isolator(AGENT[:-1], network_range="10.99.0.0/24")
     longer = isolator(f"{AGENT}0", network_range="10.98.0.0/24")
     address = IPv4Address("10.213.0.9")
@@ -170,7 +170,7 @@ def test_recovered_container_with_an_unknown_network_name_stays_reachable(here):
     assert device_names() == PLAIN
 
 
-def test_a_container_of_an_earlier_run_is_cleaned_up_by_its_id_alone(here):
+def test_network_of_a_container_from_an_earlier_agent_run_is_cleaned_up_by_id_alone(here):
     asked = info(labels=labels(egress="5mbit"))
     with running(isolator(), container("c1", asked=asked), cleanup=False):
         isolator().cleanup("c1")
@@ -188,7 +188,7 @@ def test_recovery_rejects_a_new_address_range_while_the_old_one_is_in_use(here):
             later.recover([recovered("c1")])
 
 
-def test_partially_created_bridge_is_completed(here):
+def test_partially_created_network_bridge_is_completed(here):
     add_device(BRIDGE, kind="bridge")
     network = isolator()
     with running(network, container("c1", 31000)) as [inside], inside.greeter("there", 31000):

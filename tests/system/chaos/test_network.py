@@ -83,7 +83,7 @@ def connects(source: Host, target: Host, port: int) -> bool:
             return True
 
 
-def test_packets_are_lost_at_the_given_rate(network):
+def test_simulated_network_drops_packets_at_the_given_rate(network):
     a, b = network.host("a"), network.host("b")
     wires = Wires(network)
     wires.add(lossy(50))

@@ -34,7 +34,7 @@ def cluster(dockerd: kit.PrivateDockerd, tmp_path: Path) -> Iterator[Compose]:
 
 
 @pytest.mark.extended
-def test_image_runs_as_non_root_and_defines_a_health_check(dockerd):
+def test_docker_image_runs_as_non_root_and_defines_a_health_check(dockerd):
     image = dockerd.client.inspect_image(images.MESOS_PY)["Config"]
     assert image["User"] == "10001:10001"
     assert image["StopSignal"] == "SIGTERM"
@@ -80,7 +80,7 @@ def health(cluster: Compose, master: str) -> str:
 
 
 @pytest.mark.extended
-def test_job_survives_leader_failover_and_agents_scale_up_and_down(cluster):
+def test_compose_cluster_job_survives_leader_failover_and_agents_scale_up_and_down(cluster):
     cluster.up(agents=2)
     until(lambda: there_are(cluster, agents_connected=2), LIMIT_S)
     first = leader(cluster)
@@ -130,7 +130,7 @@ def test_compose_up_builds_the_missing_image_for_both_profiles(dockerd, tmp_path
 
 
 @pytest.mark.extended
-def test_the_secure_profile_runs_a_job_and_keeps_each_key_in_one_container(dockerd, tmp_path):
+def test_secure_compose_profile_runs_a_job_and_keeps_each_key_in_one_container(dockerd, tmp_path):
     cluster = Compose(dockerd, tmp_path, "secure")
 
     def client(*words: str) -> str:

@@ -44,7 +44,7 @@ async def message(here: Rig, container_id: str = "c1") -> str:
 # ---- Output and files ------------------------------------------------------------------
 
 
-async def test_large_and_final_output_is_fully_copied_to_the_sandbox(here):
+async def test_large_and_final_docker_output_is_fully_copied_to_the_sandbox(here):
     here.launcher.launch(container_spec("seq 1 50000; echo err >&2; echo -n end"))
     assert await ended(here) == OK
     assert here.output() == "".join(f"{n}\n" for n in range(1, 50_001)) + "end"
@@ -65,7 +65,7 @@ async def test_docker_log_rotation_loses_and_duplicates_no_lines(dockerd, tmp_pa
         assert here.output() == 250 * "".join(f"{n}\n" for n in range(1, 101))
 
 
-async def test_read_only_writable_and_sandbox_relative_volumes_are_mounted(here, tmp_path):
+async def test_read_only_writable_and_sandbox_relative_docker_volumes_are_mounted(here, tmp_path):
     shared = tmp_path / "shared"
     shared.mkdir()
     (shared / "in").write_text("there")
@@ -95,7 +95,7 @@ async def test_output_is_not_written_through_a_symlink_planted_by_the_task(here,
 # ---- Ends --------------------------------------------------------------------------------
 
 
-async def test_exit_code_137_alone_is_not_reported_as_oom(here):
+async def test_docker_exit_code_137_alone_is_not_reported_as_oom(here):
     here.launcher.launch(container_spec("exit 137"))
     assert await ended(here) == code(137)
     assert here.listener.of("limited") is None
@@ -134,7 +134,7 @@ async def test_container_that_ignores_sigterm_is_ended_by_sigkill(here, dockerd)
     await eventually(lambda: not dockerd.ids())
 
 
-async def test_paused_container_can_be_killed(here, dockerd):
+async def test_paused_docker_container_can_be_killed(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
     await here.listener.until("started")
     dockerd.client.pause(dockerd.ids()[0])
@@ -157,7 +157,7 @@ async def test_sigterm_reaches_the_program_behind_a_shell(here):
     ("interrupt", "expected"),
     [("kill $$", 143), ("sh -c 'kill $PPID'", 143), ("sh -c 'kill $PPID; exit 3'", 3)],
 )
-async def test_a_script_interrupted_by_sigterm_does_not_succeed(here, interrupt, expected):
+async def test_docker_script_interrupted_by_sigterm_does_not_succeed(here, interrupt, expected):
     here.launcher.launch(container_spec(f"echo before; {interrupt}; echo after"))
     assert await ended(here) == code(expected)
     assert here.output() == "before\n"
@@ -242,7 +242,7 @@ async def test_failed_pull_reports_the_image_name_and_the_cause(here):
     assert "refused" in text
 
 
-async def test_a_missing_image_is_pulled(here, dockerd):
+async def test_missing_docker_image_is_pulled(here, dockerd):
     with dockerd.registry("serve") as address:
         image = f"{address}/pulled:1"
         here.launcher.launch(container_spec("echo here", container=container_info(image=image)))
@@ -279,7 +279,7 @@ async def test_pull_policy_never_fails_the_launch_of_a_missing_image(dockerd, tm
 # ---- Networks --------------------------------------------------------------------------------
 
 
-async def test_mapped_ports_are_reached_from_the_host(here, dockerd):
+async def test_mapped_docker_ports_are_reached_from_the_host(here, dockerd):
     container = container_info(Docker.BRIDGE)
     container.docker.port_mappings.add(host_port=21007, container_port=80)
     here.launcher.launch(
@@ -305,7 +305,7 @@ async def test_network_none_has_only_loopback_and_host_has_the_hosts_devices(her
     assert "docker0" in here.output("c2").split()
 
 
-async def test_the_mac_address_parameter_is_applied(here):
+async def test_docker_mac_address_parameter_is_applied(here):
     address = "02:42:ac:11:00:63"
     parameters = [pb.Parameter(key="mac-address", value=address)]
     container = container_info(Docker.BRIDGE, parameters=parameters)
@@ -317,7 +317,7 @@ async def test_the_mac_address_parameter_is_applied(here):
 # ---- Commands beside it ----------------------------------------------------------------------
 
 
-async def test_run_in_executes_a_command_inside_the_running_container(here):
+async def test_docker_launcher_executes_a_command_inside_the_running_container(here):
     here.launcher.launch(container_spec("touch /there; sleep 1000"))
     await here.listener.until("started")
     argv = ["/bin/sh", "-c", "ls /there; echo $A >&2; exit 3"]
@@ -331,7 +331,7 @@ async def test_run_in_executes_a_command_inside_the_running_container(here):
     assert await here.launcher.run_in("unknown", ["true"], {}) is None
 
 
-async def test_cancelling_run_in_kills_the_command(here, dockerd):
+async def test_cancelling_a_command_run_inside_a_docker_container_kills_it(here, dockerd):
     here.launcher.launch(container_spec("sleep 1000"))
     await here.listener.until("started")
     running = asyncio.create_task(here.launcher.run_in("c1", ["sleep", "987"], {}))
@@ -363,7 +363,7 @@ async def test_container_limits_are_set_and_follow_resource_updates(dockerd, tmp
         await eventually(lambda: limits() == [512, 50_000, 40 << 20, 40 << 20])
 
 
-async def test_the_parent_cgroups_are_weighted_by_the_allocated_cpus(dockerd, tmp_path):
+async def test_docker_parent_cgroups_are_weighted_by_the_allocated_cpus(dockerd, tmp_path):
     def cores() -> set[float]:
         parents = [group for group in dockerd.groups() if group.name in ("agents", "A1")]
         return {
@@ -402,7 +402,7 @@ async def test_docker_usage_is_reported_under_the_common_metric_names(dockerd, t
 # ---- The end of the agent ----------------------------------------------------------------------
 
 
-async def test_closing_the_launcher_removes_all_containers_and_cgroups(dockerd, tmp_path):
+async def test_closing_the_docker_launcher_removes_all_containers_and_cgroups(dockerd, tmp_path):
     async with rig(dockerd, tmp_path / "agent") as here:
         here.launcher.launch(container_spec("sleep 1000"))
         here.launcher.launch(container_spec("sleep 1000", container_id="c2"))

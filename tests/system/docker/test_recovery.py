@@ -64,7 +64,9 @@ async def started(here: Rig, script: str, container_id: str) -> None:
 # ---- The agent --------------------------------------------------------------------------
 
 
-async def test_recovery_keeps_running_containers_and_reports_exits_once(first, dockerd, tmp_path):
+async def test_docker_recovery_keeps_running_containers_and_reports_exits_once(
+    first, dockerd, tmp_path
+):
     await started(first, COUNT, "runs")
     await started(first, "sleep 0.5; echo late; exit 7", "ends")
     await eventually(lambda: first.output("runs").count("\n") > 10)
@@ -90,7 +92,9 @@ async def test_recovery_keeps_running_containers_and_reports_exits_once(first, d
         await eventually(lambda: not dockerd.ids())
 
 
-async def test_recovered_container_can_be_measured_updated_and_killed(first, dockerd, tmp_path):
+async def test_recovered_docker_container_can_be_measured_updated_and_killed(
+    first, dockerd, tmp_path
+):
     await started(first, "sleep 1000", "c1")
     await first.crash()
     async with rig(dockerd, tmp_path / "agent") as second:
@@ -104,7 +108,7 @@ async def test_recovered_container_can_be_measured_updated_and_killed(first, doc
 
 
 @pytest.mark.extended
-async def test_recovery_removes_own_leftovers_and_keeps_similar_foreign_containers(
+async def test_docker_recovery_removes_own_leftovers_and_keeps_similar_foreign_containers(
     first, dockerd, tmp_path
 ):
     """Cover a field case: foreign containers were killed because their names had our prefix."""
@@ -132,7 +136,9 @@ async def test_agent_with_a_new_id_removes_the_containers_of_its_old_id(first, d
         await eventually(lambda: not dockerd.ids(agent_id="A1"))
 
 
-async def test_exit_is_reported_again_until_the_agent_has_persisted_it(first, dockerd, tmp_path):
+async def test_docker_container_exit_is_reported_again_until_the_agent_has_persisted_it(
+    first, dockerd, tmp_path
+):
     first.listener.forget = lambda _: None
     await started(first, "exit 7", "c1")
     assert (await first.listener.until("ended"))[2] == Exit(7 << 8)
@@ -148,7 +154,9 @@ async def test_exit_is_reported_again_until_the_agent_has_persisted_it(first, do
         await eventually(lambda: not dockerd.ids())
 
 
-async def test_container_forgotten_just_before_close_is_removed(dockerd, tmp_path):
+async def test_docker_container_removal_requested_just_before_launcher_close_completes(
+    dockerd, tmp_path
+):
     """Cover a removal that was cancelled before its first step and then went untracked."""
     async with rig(dockerd, tmp_path / "agent") as here:
         here.listener.forget = lambda _: None
@@ -188,7 +196,9 @@ async def test_agent_restarted_before_dockerd_waits_for_dockerd(own_dockerd, tmp
         await second.launcher.close()
 
 
-async def test_recovery_reports_vanished_and_never_started_containers(first, dockerd, tmp_path):
+async def test_docker_recovery_reports_vanished_and_never_started_containers(
+    first, dockerd, tmp_path
+):
     await first.crash()
     labels = {"mesos_py.agent_id": "A1", "mesos_py.container_id": "made"}
     dockerd.client.create_container("tiny:1", ["true"], labels=labels)

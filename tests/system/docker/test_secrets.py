@@ -16,7 +16,9 @@ from tests.kit.security import SecureCluster
 pytestmark = pytest.mark.needs(*NEEDS)
 
 
-async def test_secrets_reach_a_container_that_is_confined_to_its_user(master, dockerd, tmp_path):
+async def test_secrets_reach_a_docker_container_that_is_confined_to_its_user(
+    master, dockerd, tmp_path
+):
     master.framework.user = "nobody"
     container = container_info()
     container.volumes.extend([secret_volume("/run/key", "one"), secret_volume("key", "two")])
@@ -37,7 +39,7 @@ async def test_secrets_reach_a_container_that_is_confined_to_its_user(master, do
         await eventually(lambda: not dockerd.ids(agent_id="A1"))
 
 
-def test_an_executor_in_a_container_gets_its_token_and_the_ca(dockerd):
+def test_an_executor_in_a_docker_container_gets_its_token_and_the_ca(dockerd):
     container, repository = container_info(), str(Path(__file__).parents[3])
     # The image has no Python of its own.
     for path in {"/usr", sys.base_prefix, sys.prefix, repository}:

@@ -117,7 +117,7 @@ async def test_registry_created_with_credentials_denies_access_to_others(zk, pat
     assert await stored(zk.url(path, "us:secret")) == {"agent/1": b"a"}
 
 
-async def test_transaction_near_the_maximum_size_is_stored(zk, path) -> None:
+async def test_zookeeper_transaction_near_the_maximum_size_is_stored(zk, path) -> None:
     data = random.Random(1).randbytes(MAX_TRANSACTION - 1_000)
     async with opened(zk.url(path)) as storage:
         await storage.claim()
@@ -164,7 +164,7 @@ class AnswersLost(Proxy):
         super()._forward(source, sink)
 
 
-async def test_transactions_with_lost_responses_are_applied_once(zk, path) -> None:
+async def test_zookeeper_transactions_with_lost_responses_are_applied_once(zk, path) -> None:
     with AnswersLost(zk.hosts) as way:
         url = f"zk://{way.address}{path}"
         way.left = 2

@@ -72,7 +72,7 @@ def test_only_the_syscalls_module_uses_os_names_missing_from_portable_builds(pyt
 
 
 @pytest.mark.parametrize("python", ["stripped", *EXTENDED], indirect=True)
-def test_a_task_survives_an_agent_restart_and_an_rdd_job_runs(python, tmp_path):
+def test_on_portable_python_a_task_survives_an_agent_restart_and_an_rdd_job_runs(python, tmp_path):
     with Cluster(tmp_path) as cluster:
         agent = cluster.agent("a", tasks_on_exit="keep")
         arguments = agent.argv()[agent.argv().index("agent") :]

@@ -8,7 +8,7 @@ pytestmark = pytest.mark.needs("java")
 
 
 @pytest.mark.extended
-def test_a_driver_started_after_the_leader_died_waits_for_the_next(tmp_path, monkeypatch):
+def test_rdd_driver_started_after_the_leader_died_waits_for_the_next_leader(tmp_path, monkeypatch):
     # Shorter than the election, which lasts until the dead leader's session expires.
     monkeypatch.setattr(mesos, "_CONNECT_S", 3.0)
     with Masters(tmp_path, count=2, zk_session_timeout="6s") as masters:

@@ -48,7 +48,7 @@ def _last_runs(lines: list[str]) -> bool:
     return any(line.startswith(f"{task_id}: RUNNING") for line in lines)
 
 
-def test_count_survives_task_agent_and_scheduler_kills(tmp_path: Path) -> None:
+def test_counter_example_count_survives_task_agent_and_scheduler_kills(tmp_path: Path) -> None:
     def counter(name: str, *args: str) -> Instance:
         given = ("--master", cluster.address, "--state", "counter.json", *args)
         return Instance(tmp_path, name, "examples.counter", *given)

@@ -92,7 +92,7 @@ async def test_exactly_one_of_three_contenders_leads_and_the_next_takes_over(
     assert sorted(order) == [5001, 5002, 5003]
 
 
-async def test_a_detector_lists_the_valid_candidates(zk, path, admin) -> None:
+async def test_leader_detector_lists_the_valid_candidates(zk, path, admin) -> None:
     detector = parse_master(zk.url(path))
     async with AsyncExitStack() as stack:
         stack.push_async_callback(detector.close)
@@ -286,7 +286,7 @@ async def test_leadership_is_lost_when_a_foreign_znode_replaces_the_leaders(
         await leader.wait_for(LOST)
 
 
-async def test_lost_create_response_leaves_exactly_one_znode(zk, path, admin) -> None:
+async def test_lost_election_create_response_leaves_exactly_one_znode(zk, path, admin) -> None:
     with ResponseDroppingProxy(zk.hosts) as proxy:
         async with contending(f"zk://{proxy.address}{path}", 10.0) as leader:
             await leader.wait_for(LEADING)
@@ -386,7 +386,9 @@ async def test_detector_started_before_any_master_sees_each_leader_change(zk, pa
     await detector.close()
 
 
-async def test_detector_news_returns_only_for_a_different_or_reelected_leader(zk, path) -> None:
+async def test_leader_detector_signals_a_change_only_for_a_different_or_reelected_leader(
+    zk, path
+) -> None:
     detector = parse_master(zk.url(path))
     first = Address("127.0.0.1", 5001)
     early = asyncio.create_task(detector.news(first))
@@ -462,7 +464,7 @@ def test_find_leader_returns_the_leader_or_raises_master_unreachable(zk, path) -
         assert find_leader(parse_url(zk.url(path)), 10.0, 10.0) == Address("127.0.0.1", 5001)
 
 
-def test_repeated_search_returns_the_current_leader(zk, path) -> None:
+def test_repeated_zookeeper_leader_search_returns_the_current_leader(zk, path) -> None:
     url = parse_url(zk.url(path))
     last = Address("elsewhere", 1)
     search = ZooKeeperSearch(url, last, time.monotonic() + LIMIT_S)

@@ -104,7 +104,7 @@ def test_jobs_run_once_although_the_active_scheduler_is_killed_repeatedly(
     work.assert_each_ran_once()
 
 
-def test_successor_reconciles_the_running_task_before_launching_any(
+def test_successor_scheduler_reconciles_the_running_task_before_launching_any(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
     work = Work(running, zk, directory, [until_told(directory, 1), *["true"] * 3])
@@ -154,7 +154,7 @@ def test_jobs_run_once_when_schedulers_repeatedly_lose_and_regain_leadership(
     work.assert_each_ran_once()
 
 
-def test_deposed_instance_cannot_write_to_the_job_store(
+def test_deposed_scheduler_cannot_write_to_the_job_store(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
     client = KazooClient(hosts=zk.hosts)
@@ -183,7 +183,7 @@ def test_deposed_instance_cannot_write_to_the_job_store(
         client.close()
 
 
-def test_stopped_instance_hands_running_jobs_over_to_the_standby(
+def test_stopped_scheduler_hands_running_jobs_over_to_the_standby(
     running: Cluster, zk: Ensemble, directory: Path
 ) -> None:
     work = Work(running, zk, directory, [until_told(directory, 1)])

@@ -41,7 +41,7 @@ def batch() -> Iterator[Batch]:
                 yield made
 
 
-def test_nodes_start_for_queued_jobs_and_stop_when_idle(batch):
+def test_slurm_nodes_start_for_queued_jobs_and_stop_when_idle(batch):
     """Check that jobs queue without nodes, then run and release the nodes, repeatedly."""
     server = batch.pid_of("slurmctld")
     assert (batch.home / "slurmctld.out").stat().st_mode & 0o077 == 0
@@ -132,7 +132,7 @@ def _many_at_once(batch: Batch) -> None:
 
 
 @pytest.mark.extended
-def test_a_job_spans_more_nodes_than_exist_when_it_is_submitted(batch):
+def test_slurm_job_wider_than_the_running_nodes_completes(batch):
     job = batch.submit("#!/bin/sh\nsrun printenv SLURMD_NODENAME\n", "-l", "nodes=3:ppn=1")
     batch.wait_for_job(job, "COMPLETED")
     assert len(set((batch.work / f"job.sh.o{job}").read_text().split())) == 3
@@ -140,7 +140,7 @@ def test_a_job_spans_more_nodes_than_exist_when_it_is_submitted(batch):
 
 
 @pytest.mark.extended
-def test_a_node_with_a_deadline_runs_only_jobs_that_end_before_it(batch):
+def test_slurm_node_with_a_deadline_runs_only_jobs_that_end_before_it(batch):
     machines = ("--machine", "one.example.org", "--machine", "two")
     assert batch.cluster.cli("maintenance", "schedule", *machines, "--start", "+1h").code == 0
     endless = batch.sleeper("endless", 0)
@@ -152,7 +152,7 @@ def test_a_node_with_a_deadline_runs_only_jobs_that_end_before_it(batch):
 
 
 @pytest.mark.extended
-def test_job_completes_although_each_daemon_is_killed_in_turn(batch):
+def test_slurm_job_completes_although_each_daemon_is_killed_in_turn(batch):
     """Send SIGKILL to the wrapper, the master, an agent, slurmd and slurmctld.
 
     No job may be lost or run twice at the same time.
@@ -231,7 +231,7 @@ def test_torque_up_registers_a_new_framework_after_teardown(batch):
     ],
     ids=["full", "reserved"],
 )
-def test_a_two_node_job_runs_on_a_full_or_reserved_cluster(resources, taken):
+def test_two_node_slurm_job_runs_on_a_full_or_reserved_cluster(resources, taken):
     with (
         tempfile.TemporaryDirectory(prefix="mesos-py-torque-") as directory,
         Cluster(Path(directory), revocation_grace="1s") as cluster,

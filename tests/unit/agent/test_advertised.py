@@ -33,27 +33,27 @@ async def test_advertising_the_bound_address_reports_no_problem():
 
 
 @pytest.mark.parametrize("field", ["port", "http_port"])
-async def test_a_closed_port_is_reported(field, closed_port):
+async def test_advertising_a_closed_port_reports_a_problem(field, closed_port):
     (problem,) = await check(**{field: closed_port})
     assert problem.endswith(f":{closed_port}; check --advertise-{field.replace('_', '-')}")
 
 
-async def test_an_interface_that_the_agent_does_not_listen_on_is_reported(closed_port):
+async def test_advertising_an_ip_that_the_agent_does_not_listen_on_reports_a_problem(closed_port):
     (problem,) = await check("127.0.0.2", port=closed_port)
     assert problem.endswith("check --advertise-ip")
 
 
-async def test_an_address_of_another_host_is_reported():
+async def test_advertising_another_hosts_address_reports_a_problem():
     (problem,) = await check(ip=REMOTE)
     assert "is not on this host" in problem
 
 
-async def test_loopback_is_reported_when_the_master_is_remote():
+async def test_advertising_loopback_to_a_remote_master_reports_a_problem():
     (problem,) = await check(master=REMOTE)
     assert problem.endswith("set --ip")
 
 
-async def test_an_unresolvable_host_name_is_reported(monkeypatch):
+async def test_advertising_an_unresolvable_hostname_reports_a_problem(monkeypatch):
     async def fail(*_, **__):
         raise socket.gaierror
 
@@ -63,7 +63,7 @@ async def test_an_unresolvable_host_name_is_reported(monkeypatch):
 
 
 @pytest.mark.parametrize(("hostname", "count"), [("a", 0), ("other", 1)])
-async def test_forwarded_port_leading_to_another_agent_is_reported(hostname, count):
+async def test_advertising_a_port_forwarded_to_another_agent_reports_a_problem(hostname, count):
     class Agent(agent_operator_pb2_grpc.AgentOperatorServiceServicer):
         async def Execute(self, request, context):
             response = agent_operator_pb2.Response()

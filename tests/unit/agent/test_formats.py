@@ -36,7 +36,7 @@ def test_warden_results_of_a_newer_format_stop_recovery(tmp_path):
 
 
 @pytest.mark.parametrize("header", ["", '{"format": 1}\n', '{"form\n'])
-def test_removals_of_format_1_are_read_with_any_header(tmp_path, header):
+def test_sandbox_removal_records_of_format_1_are_read_with_any_header(tmp_path, header):
     path = tmp_path / "removed"
     path.write_text(f"{header}{json.dumps(REMOVAL)}\n")
     Removals(path).add(REMOVAL._replace(container_id="d"))
@@ -44,7 +44,7 @@ def test_removals_of_format_1_are_read_with_any_header(tmp_path, header):
     assert len(Removals(path)) == 2
 
 
-def test_removals_header_survives_compaction(tmp_path):
+def test_sandbox_removals_file_header_survives_compaction(tmp_path):
     path = tmp_path / "removed"
     removals = Removals(path, limit=2)
     for _ in range(6):
@@ -52,7 +52,7 @@ def test_removals_header_survives_compaction(tmp_path):
         assert path.read_text().startswith('{"format": 1}\n[')
 
 
-def test_removals_file_of_a_newer_format_is_rejected_and_left_unchanged(tmp_path):
+def test_sandbox_removals_file_of_a_newer_format_is_rejected_and_left_unchanged(tmp_path):
     path, content = tmp_path / "removed", '{"format": 2}\nunknown record\n'
     path.write_text(content)
     with pytest.raises(UnsupportedFormat, match=r"removed.*newer"):
@@ -61,7 +61,7 @@ def test_removals_file_of_a_newer_format_is_rejected_and_left_unchanged(tmp_path
 
 
 @pytest.mark.parametrize("content", [Positions().to_text([0, 0]), "", "{"])
-def test_current_or_corrupt_docker_positions_are_accepted(tmp_path, content):
+def test_format_check_accepts_current_or_corrupt_docker_log_positions(tmp_path, content):
     (tmp_path / "c").write_text(content)
     check_positions_format(tmp_path)
 

@@ -76,7 +76,7 @@ def test_data_beyond_the_flow_control_window_waits_for_window_updates():
     assert len(transport.written) - 9 * 5 == 70_005
 
 
-def test_the_peers_settings_change_the_window_and_are_acknowledged():
+def test_http2_peer_settings_change_the_window_and_are_acknowledged():
     wire, transport, _ = connected()
     wire.data_received(frame(SETTINGS, struct.pack(">HI", 4, 10)))
     assert transport.written == frame(SETTINGS, b"", flags=1)
@@ -85,13 +85,13 @@ def test_the_peers_settings_change_the_window_and_are_acknowledged():
     assert transport.written == frame(DATA, message(b"longer than the window")[:10], stream=1)
 
 
-def test_pings_are_answered():
+def test_http2_client_answers_pings():
     wire, transport, _ = connected()
     wire.data_received(frame(PING, b"12345678") + frame(PING, b"87654321", flags=1))
     assert transport.written == frame(PING, b"12345678", flags=1)
 
 
-def test_trailers_end_the_stream_once():
+def test_http2_trailers_end_the_stream_once():
     wire, transport, receiver = connected()
     wire.data_received(frame(HEADERS, b"", flags=5, stream=1))
     wire.connection_lost(None)

@@ -43,14 +43,14 @@ def test_arrivals_are_deterministic_and_reach_the_target_utilization():
 
 
 @pytest.mark.parametrize("rule", RULES.values())
-def test_baselines_use_only_free_slots(rule):
+def test_baseline_schedulers_use_only_free_slots(rule):
     rng = random.Random(1)
     assert {rule([SLOTS, 3, SLOTS], rng) for _ in range(50)} == {1}
     assert rule([SLOTS, SLOTS], rng) is None
 
 
 @pytest.mark.parametrize(("rule", "share"), [(pick_random, 0.5), (pick_better_of_two, 0.25)])
-def test_baselines_pick_the_busier_machine_at_the_expected_rate(rule, share):
+def test_baseline_schedulers_pick_the_busier_machine_at_the_expected_rate(rule, share):
     rng = random.Random(1)
     assert sum(rule([0, 5], rng) for _ in range(2000)) / 2000 == pytest.approx(share, abs=0.04)
 
@@ -62,12 +62,12 @@ def test_response_times_include_the_wait_for_a_slot():
     assert queued_s == pytest.approx([0] * SLOTS + [SLOTS], abs=0.11)
 
 
-def test_local_share_is_weighted_by_input_size():
+def test_data_locality_share_is_weighted_by_input_size():
     inputs = [Input(("a", "b"), 300), Input(("c",), 100)]
     assert local_share([(inputs, "b"), (inputs, "d"), ((), "a")]) == 37.5
 
 
-def test_shortest_ideal_is_the_last_duration_before_responses_slow_down():
+def test_shortest_ideal_task_duration_is_the_last_duration_before_responses_slow_down():
     assert shortest_ideal([(4, 4.1), (2, 2.1), (1, 1.5), (0.5, 0.5)]) == 2
     assert shortest_ideal([(4, 9)]) is None
 

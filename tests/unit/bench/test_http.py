@@ -195,7 +195,7 @@ def test_scheduler_reconciles_again_once_all_tasks_are_answered():
     assert not made.errors
 
 
-def test_baseline_request_has_first_record_and_at_once_fields():
+def test_http_benchmark_baseline_request_has_first_record_and_at_once_fields():
     asked = json.loads(baseline_request(b"first", b"record", 3))
     assert set(asked) == {"first", "record", "at_once"}
     assert BaselineServer()._streams == {}
@@ -228,7 +228,7 @@ def window(server, form, phase, events):
     }
 
 
-def test_rate_rows_report_rates_cpu_costs_and_ratios():
+def test_benchmark_rate_rows_report_rates_cpu_costs_and_ratios():
     found = [
         window("master", "HTTP, JSON", "updates", 1000),
         window("floor", "HTTP, JSON", "updates", 4000),

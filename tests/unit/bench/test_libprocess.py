@@ -60,7 +60,7 @@ def test_hand_encoded_field_is_parsed_by_protobuf(size):
     assert pb.TaskID.FromString(field(1, text.encode())).value == text
 
 
-def test_fields_extracts_only_length_delimited_fields():
+def test_protobuf_field_parser_extracts_only_length_delimited_fields():
     status = pb.TaskStatus(state=pb.TASK_LOST, timestamp=3.5, message="why", uuid=b"u" * 300)
     assert fields(status.SerializeToString()) == {4: b"why", 11: b"u" * 300}
 

@@ -75,7 +75,7 @@ def test_unsorted_output_passes_only_for_an_unordered_variant(stage):
 @pytest.mark.parametrize(
     "part", [b"a\t1\nb\t2\n", b"a\t1\nb\t2\nc\t4\n", b"a\t1\nb\t2\nc\t3\nc\t3\n"]
 )
-def test_missing_extra_or_changed_line_fails_the_check(stage, part):
+def test_missing_extra_or_changed_output_line_fails_the_benchmark_check(stage, part):
     out, wanted = result(stage, part_0=part)
     with pytest.raises(BenchFailed, match="cmp"):
         variants.check(ORDERED, out, wanted, stage)
@@ -133,7 +133,7 @@ def test_cluster_overhead_is_computed_per_round():
     assert (spread.low, spread.median, spread.high) == pytest.approx((0, 10, 20))
 
 
-def test_without_third_party_keeps_baselines_and_cluster_overhead_pairs(stage):
+def test_excluding_third_party_engines_keeps_baselines_and_cluster_overhead_pairs(stage):
     everybody = throughput.workloads(stage, "127.0.0.1:5050", slow_once=True)
     kept = throughput.without_third_party(everybody)
     assert throughput.pairs(kept) == throughput.pairs(everybody)

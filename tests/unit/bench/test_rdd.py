@@ -15,7 +15,7 @@ from bench.rdd.variants import Environment, Runs, Variant
 pytestmark = pytest.mark.long
 
 
-def test_generated_points_are_deterministic(tmp_path):
+def test_generated_benchmark_points_are_deterministic(tmp_path):
     text = points.write(tmp_path / "points", 100_000, 3)
     data = b"".join(path.read_bytes() for path in sorted(text.directory.iterdir()))
     assert (len(data), data.count(b"\n"), text.files) == (text.size, text.points, 3)
@@ -23,7 +23,7 @@ def test_generated_points_are_deterministic(tmp_path):
     assert hashlib.sha256(data).hexdigest().startswith("6307dea391f78adc")
 
 
-def test_tiny_size_still_writes_one_point_per_file(tmp_path):
+def test_tiny_benchmark_size_still_writes_one_point_per_file(tmp_path):
     text = points.write(tmp_path / "points", 1, 4)
     sizes = [path.stat().st_size for path in text.directory.iterdir()]
     assert sizes == [points.LINE] * 4
@@ -72,7 +72,7 @@ def test_generated_records_are_the_same_for_any_partition_count():
     assert all(len(value) == records.VALUE for _, value in records.generate(0, 1, 100))
 
 
-def test_generated_pairs_cover_every_key():
+def test_generated_benchmark_pairs_cover_every_key():
     keys = [key for part in range(3) for key, _ in records.generate_pairs(part, 3, 100, 10)]
     assert sorted(set(keys)) == list(range(10))
     assert records.summary([records.checksum_of_sums([(1, 5), (2, 6)])])["count"] == 11
@@ -88,7 +88,7 @@ def test_generated_pairs_cover_every_key():
         ([], True),
     ],
 )
-def test_ordered_requires_order_within_and_across_partitions(parts, ordered):
+def test_output_counts_as_ordered_only_if_sorted_within_and_across_partitions(parts, ordered):
     reported = [records.checksum((key, b"") for key in part) for part in parts]
     assert records.summary(reported)["ordered"] is ordered
 
@@ -126,7 +126,7 @@ def stage(tmp_path):
     return Environment(Processes(tmp_path), 2, None, quick=False, timeout_s=20.0)
 
 
-def test_run_records_lap_times_total_time_and_cpu_time(stage):
+def test_benchmark_run_records_lap_times_total_time_and_cpu_time(stage):
     script = "import json, sys; json.dump({'laps_s': [1.5], 'x': 1}, open(sys.argv[2], 'w'))"
     runs = Runs()
     found = variants.run(stage, Variant("one", [sys.executable, "-c", script]), runs)

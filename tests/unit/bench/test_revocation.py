@@ -87,5 +87,5 @@ def test_greedy_framework_keeps_its_guaranteed_slots():
 
 
 @pytest.mark.extended
-def test_simulation_is_deterministic():
+def test_revocation_simulation_is_deterministic():
     assert run("B", WORKLOADS[1]).runs == run("B", WORKLOADS[1]).runs

@@ -165,7 +165,7 @@ def test_mapreduce_demand_revokes_an_executor_whose_task_is_rerun():
     assert run.jobs == {ALS: [(0, 112)], FACEBOOK: [(1, 12)]}
 
 
-def test_a_revoked_map_runs_again():
+def test_simulated_map_task_is_rerun_after_revocation():
     workloads = [workload(LARGE, (0, ((100,) * 4,))), workload(FACEBOOK, (1, ((5,),)))]
     run = simulated.simulate(workloads, 1, shared=True)
     assert run.jobs == {LARGE: [(0, 112)], FACEBOOK: [(1, 12)]}

@@ -5,7 +5,7 @@ import pytest
 from bench.stats import Spread, margin, percentile
 
 
-def test_spread_has_the_median_minimum_and_maximum():
+def test_sample_spread_has_the_median_minimum_and_maximum():
     spread = Spread.of([3.0, 1.0, 10.0])
     assert (spread.median, spread.low, spread.high, spread.runs) == (3.0, 1.0, 10.0, 3)
     assert spread.text(0) == "3 (1-10)"

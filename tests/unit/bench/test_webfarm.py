@@ -13,7 +13,7 @@ def sample(at_s, serving, offered=100.0):
     return Sample(at_s, offered, rate=None, wanted=2, serving=serving, rates=[])
 
 
-def test_longest_matching_stretch_extends_to_the_next_sample():
+def test_longest_period_matching_a_condition_includes_one_poll_interval():
     few = [sample(at, serving) for at, serving in enumerate([1, 2, 1, 1, 2, 1])]
     assert longest(few, lambda s: s.serving < 2) == pytest.approx(1 + POLL_S)
     assert longest(few, lambda s: s.serving < 1) == 0
@@ -25,7 +25,7 @@ def test_servers_for_keeps_the_load_per_server_within_the_target(load, servers):
     assert servers_for(load) == servers
 
 
-def test_changes_keeps_the_first_the_last_and_changed_rows():
+def test_webfarm_timeline_keeps_only_the_first_last_and_changed_rows():
     rows: list[dict[str, Any]] = [
         {"at_s": at, "offered": at, "rate": rate, "wanted": 1, "serving": 1, "rates": []}
         for at, rate in enumerate([None, None, 7.0, 7.0, 8.0, 8.0])

@@ -61,7 +61,7 @@ def test_example_values_in_comments_are_valid(daemon):
 
 
 @pytest.mark.parametrize("daemon", DAEMONS)
-def test_every_commented_setting_uses_the_checked_default_syntax(daemon):
+def test_commented_out_settings_all_use_the_syntax_for_default_values(daemon):
     """Catch comments that look like settings but would escape the other checks."""
     for line in text_of(daemon).splitlines():
         if re.match(r"#\s*[a-z][a-z-]* = ", line):

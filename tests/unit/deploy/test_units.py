@@ -25,7 +25,7 @@ def unit(daemon: str) -> configparser.ConfigParser:
 
 
 @pytest.mark.parametrize("daemon", PREFIXES)
-def test_unit_starts_the_daemon_with_its_config_and_state_directory(daemon):
+def test_systemd_unit_starts_the_daemon_with_its_config_and_state_directory(daemon):
     service = unit(daemon)["Service"]
     assert service["ExecStart"].split()[1:] == [daemon]
     text = (UNITS / f"mesos-py-{daemon}.service").read_text()
@@ -37,7 +37,7 @@ def test_unit_starts_the_daemon_with_its_config_and_state_directory(daemon):
 
 
 @pytest.mark.parametrize("daemon", PREFIXES)
-def test_unit_always_restarts_except_after_an_invalid_flag(daemon):
+def test_systemd_unit_always_restarts_except_after_an_invalid_flag(daemon):
     parsed = unit(daemon)
     assert parsed["Service"]["Restart"] == "always"
     assert parsed["Unit"]["StartLimitIntervalSec"] == "0"
@@ -65,7 +65,7 @@ def test_agent_stop_timeout_exceeds_twice_the_executor_grace_period():
     assert int(unit("agent")["Service"]["TimeoutStopSec"]) > 2 * grace.default
 
 
-def test_units_lower_the_oom_score_without_disabling_the_oom_killer():
+def test_systemd_units_lower_the_oom_score_without_disabling_the_oom_killer():
     """Avoid -1000, which would make a cgroup hang when it runs out of memory."""
     for daemon in PREFIXES:
         assert -1000 < int(unit(daemon)["Service"]["OOMScoreAdjust"]) < 0

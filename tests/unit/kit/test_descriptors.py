@@ -6,7 +6,7 @@ import pytest
 from tests.kit.descriptors import no_descriptor_leak
 
 
-def test_a_leak_is_named_even_if_another_file_was_closed(tmp_path):
+def test_descriptor_leak_is_reported_even_if_another_file_was_closed(tmp_path):
     with contextlib.ExitStack() as files:
         earlier = files.enter_context((tmp_path / "earlier").open("w"))
 
@@ -19,7 +19,7 @@ def test_a_leak_is_named_even_if_another_file_was_closed(tmp_path):
                 leak()
 
 
-def test_a_file_that_is_closed_later_is_not_a_leak(tmp_path, monkeypatch):
+def test_file_that_is_closed_later_is_not_a_descriptor_leak(tmp_path, monkeypatch):
     with no_descriptor_leak(os.getpid()):
         file = (tmp_path / "transient").open("w")
         monkeypatch.setattr("time.sleep", lambda _: file.close())

@@ -19,7 +19,7 @@ def expiry_s(monkeypatch, busy_until_s):
 
 
 @pytest.mark.parametrize(("busy_until_s", "expected_s"), [(0, 105), (200, 205), (10**6, 400)])
-def test_deadline_is_extended_while_processes_work_but_not_forever(
+def test_wait_deadline_is_extended_while_processes_work_but_not_forever(
     monkeypatch, busy_until_s, expected_s
 ):
     assert expiry_s(monkeypatch, busy_until_s) == expected_s

@@ -157,7 +157,7 @@ async def test_master_serves_only_after_winning_and_claiming_the_registry(scene)
     assert scene.terms[0].shell.core.cluster.info == election.info
 
 
-async def test_doubtful_leader_suspends_its_lease_without_stepping_down(scene):
+async def test_leader_unsure_of_its_election_suspends_its_lease_without_stepping_down(scene):
     election = await scene.lead()
     term = scene.terms[0]
     election.say(Standing.LEADING)

@@ -18,7 +18,7 @@ def test_hold_is_placed_on_the_machine_that_is_free_soonest():
     assert plan_hold([late, soon], TWO, 2) == ({"soon": 1, "late": 1}, 50.0)
 
 
-def test_with_unknown_end_times_the_first_machine_lacking_least_is_chosen():
+def test_hold_with_unknown_end_times_picks_the_first_machine_with_the_least_shortfall():
     full, half = ({}, [(math.inf, TWO)]), (ONE, [(math.inf, ONE)])
     machines = [Machine("a", *full), Machine("b", *half), Machine("c", *half)]
     assert plan_hold(machines, TWO, 1) == ({"b": 1}, math.inf)
@@ -29,7 +29,7 @@ def test_hold_is_ready_only_when_all_needed_resources_are_released():
     assert plan_hold([machine], {"cpus": 1000, "mem": 5000}, 1) == ({"a": 1}, 30.0)
 
 
-def test_gang_respects_its_limit_per_agent_or_gets_no_plan():
+def test_gang_hold_respects_the_per_agent_limit_or_is_not_placed():
     machines = [Machine("a", TWO, []), Machine("b", {}, [(10.0, TWO)])]
     assert plan_hold(machines, ONE, 2, per_agent=1) == ({"a": 1, "b": 1}, 10.0)
     assert plan_hold(machines, ONE, 3, per_agent=1) is None

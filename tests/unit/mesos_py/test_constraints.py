@@ -99,7 +99,7 @@ def test_attributes_and_pseudo_attributes_of_the_same_name_are_distinct():
     assert not rule([on("hostname", "exists")]).allows(HOST)
 
 
-def test_terms_in_a_group_are_anded_and_groups_are_ored():
+def test_constraint_terms_in_a_group_are_anded_and_groups_are_ored():
     east, rack = on("zone", "text_equals", "east"), on("rack", "text_equals", "r9")
     assert not rule([east, rack]).allows(HOST)
     assert rule([east], [rack]).allows(HOST)
@@ -125,7 +125,7 @@ def test_pathological_regex_does_not_backtrack_exponentially():
     assert not constraint.allows(Host("h", {"rack": "a" * 5000}))
 
 
-def test_a_term_without_a_pattern_matches_nothing():
+def test_regex_constraint_without_a_compiled_pattern_matches_nothing():
     assert not Term(None, "rack", "text_matches", "r1").holds(HOST)
 
 

@@ -59,13 +59,13 @@ def test_invalid_value_message_has_field_value_and_reason():
     )
 
 
-def test_under_prefixes_the_field_and_keeps_the_error_type():
+def test_nesting_an_error_prefixes_its_field_and_keeps_its_type():
     error = InvalidResources("cpus", "x", "must be a number").under("resources")
     assert isinstance(error, InvalidResources)
     assert str(error) == "resources.cpus: 'x': must be a number"
 
 
-def test_repr_shows_the_fields():
+def test_error_repr_shows_the_fields():
     assert repr(Conflict("clash", holder="me")) == "Conflict('clash', holder='me')"
 
 
@@ -78,11 +78,11 @@ def test_not_leader_without_an_address_reports_an_unknown_leader():
     ("value", "text"),
     [("a\nb", r"'a\nb'"), (b"\0", r"b'\x00'"), (5, "5"), ("x" * 300, "'" + "x" * 198 + "…")],
 )
-def test_shown_quotes_and_truncates_values(value, text):
+def test_values_in_error_messages_are_quoted_and_truncated(value, text):
     assert shown(value) == text
 
 
-def test_shortened_truncates_only_beyond_its_limit():
+def test_error_text_is_truncated_only_beyond_its_limit():
     assert shortened("x" * 500) == "x" * 500
     assert shortened("x" * 501) == "x" * 499 + "…"
     assert shortened(5, 1) == "5"

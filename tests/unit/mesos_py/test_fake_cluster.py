@@ -115,7 +115,7 @@ class Holder(Scheduler):
             driver.stop()
 
 
-def test_task_without_a_terminal_outcome_runs_until_killed():
+def test_fake_cluster_task_without_a_terminal_outcome_runs_until_killed():
     scheduler = Holder()
     with FakeCluster(AGENTS, lambda _: (TASK_RUNNING,)) as cluster:
         run(cluster, scheduler)
@@ -134,7 +134,7 @@ class TooBig(Scheduler):
         driver.stop()
 
 
-def test_task_that_does_not_fit_is_lost_with_a_reason():
+def test_fake_cluster_task_that_does_not_fit_is_lost_with_a_reason():
     scheduler = TooBig()
     with FakeCluster(AGENTS) as cluster:
         run(cluster, scheduler)
@@ -163,7 +163,7 @@ def test_reconcile_of_an_unknown_task_returns_task_lost():
     assert scheduler.answers == {"stranger": (TASK_LOST, TaskStatus.REASON_RECONCILIATION)}
 
 
-def test_fake_raises_assertion_error_without_a_client_or_before_start():
+def test_fake_cluster_raises_assertion_error_without_a_client_or_before_start():
     with FakeCluster({}) as cluster:
         with pytest.raises(AssertionError, match="no client"):
             cluster.heartbeat()

@@ -15,7 +15,7 @@ from mesos_py.policy import (
 from mesos_py.v1 import types_pb2 as pb
 
 
-def test_policy_round_trips_through_protobuf():
+def test_role_policy_round_trips_through_protobuf():
     policy = RolePolicy(
         weight=0.25,
         priority=-(2**31),

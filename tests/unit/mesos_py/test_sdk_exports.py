@@ -19,7 +19,7 @@ def test_every_exported_name_resolves():
     assert sorted(mesos_py._HOME) == sorted(set(mesos_py.__all__) - {"__version__"})
 
 
-def test_unknown_name_is_an_attribute_error():
+def test_unknown_sdk_export_raises_attribute_error():
     assert not hasattr(mesos_py, "Slave")
 
 

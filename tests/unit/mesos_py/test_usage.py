@@ -64,7 +64,7 @@ def test_rate_is_the_counter_increase_per_second_of_container_time():
     assert row["io_write"] is None  # not measured
 
 
-def test_first_sample_has_gauges_but_no_rates():
+def test_first_usage_sample_has_gauges_but_no_rates():
     row = only(None, busy(100, 10, mem_total_bytes=5, processes=2))
     assert (row["cpu"], row["memory"], row["pids"]) == (None, 5, 2)
 
@@ -106,12 +106,12 @@ amounts = st.floats(0, 1e12)
 
 
 @given(first=amounts, second=amounts, at=st.floats(0, 1e10), later=st.floats(-10, 1e5))
-def test_no_rate_is_ever_negative(first, second, at, later):
+def test_usage_rates_are_never_negative(first, second, at, later):
     row = only(busy(at, first), busy(at + later, second))
     assert row["cpu"] is None or row["cpu"] >= 0
 
 
-def test_row_identifies_its_framework_agent_and_tasks():
+def test_usage_row_identifies_its_framework_agent_and_tasks():
     row = only(None, look(h=[container("c", framework="f9")]))
     assert (row["framework"], row["framework_id"]) == ("f9", "f9")  # unknown name: use the id
     assert (row["hostname"], row["agent_id"]) == ("h", "id-h")
@@ -137,7 +137,7 @@ def listed():
     return rows(at(1), at(2), NAMES)
 
 
-def test_summed_aggregates_rows_by_framework_or_agent(listed):
+def test_usage_rows_are_summed_by_framework_or_agent(listed):
     by_name = {row["name"]: row for row in summed(listed, "framework")}
     assert (by_name["one"]["cpu"], by_name["one"]["memory"], by_name["one"]["pids"]) == (3, 15, 2)
     assert (by_name["f2"]["containers"], by_name["f2"]["memory"]) == (1, None)
@@ -167,13 +167,13 @@ def test_summed_throttling_is_computed_from_total_periods():
         ("name", ["a", "b", "c"]),
     ],
 )
-def test_rows_sort_largest_first_or_by_name(listed, order, names):
+def test_usage_rows_sort_largest_first_or_by_name(listed, order, names):
     assert [row["container_id"] for row in ordered(listed, order)] == names
 
 
 @pytest.mark.parametrize("group", GROUPS)
 @pytest.mark.parametrize("order", ORDERS)
-def test_every_sort_key_works_with_every_grouping(listed, group, order):
+def test_every_usage_sort_key_returns_rows_with_every_grouping(listed, group, order):
     assert len(ordered(summed(listed, group), order)) > 0
 
 

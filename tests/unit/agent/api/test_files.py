@@ -47,7 +47,7 @@ async def read(made):
 
 
 @pytest.mark.parametrize("late", [1, 3])
-async def test_follow_waits_for_a_late_task_even_if_the_machine_stalls(tmp_path, stalls, late):
+async def test_log_follow_waits_for_a_late_task_even_if_the_machine_stalls(tmp_path, stalls, late):
     sandbox = tmp_path.joinpath(*SANDBOX)
     ended = SandboxLocation(SANDBOX, started=True, ended=True)
 
@@ -61,7 +61,7 @@ async def test_follow_waits_for_a_late_task_even_if_the_machine_stalls(tmp_path,
     assert await read(service(tmp_path, find)) == b"x"
 
 
-async def test_follow_raises_not_found_if_the_task_never_arrives(tmp_path, stalls):
+async def test_log_follow_raises_not_found_if_the_task_never_arrives(tmp_path, stalls):
     with pytest.raises(NotFound):
         await read(service(tmp_path, lambda _: None))
     assert len(stalls) == UNKNOWN_TASK_POLLS - 1

@@ -37,7 +37,7 @@ def test_cleanup_reads_the_agent_id_from_a_checkpoint_with_reservations(tmp_path
     assert cleanup._read(tmp_path) == ("A1", {})
 
 
-def test_cleanup_deletes_run_state_and_keeps_reservations_and_volumes(tmp_path):
+def test_agent_cleanup_deletes_run_state_and_keeps_reservations_and_volumes(tmp_path):
     volumes = Change(Kind.VOLUMES, VOLUMES_KEY, b"?")
     write(tmp_path, AGENT, KEPT, volumes, Change(Kind.TASK, ("F", "t", "c"), b"?"))
     for _ in range(2):
@@ -45,7 +45,7 @@ def test_cleanup_deletes_run_state_and_keeps_reservations_and_volumes(tmp_path):
         assert read(tmp_path) == [Record(*KEPT), Record(*volumes)]
 
 
-def test_cleanup_keeps_a_corrupt_reservation_record(tmp_path):
+def test_agent_cleanup_keeps_a_corrupt_reservation_record(tmp_path):
     """Keep it so that the next start reports it instead of offering reserved resources to all."""
     write(tmp_path, AGENT, KEPT)
     checkpoint = Checkpoint(tmp_path)

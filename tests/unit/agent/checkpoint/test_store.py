@@ -42,7 +42,7 @@ def damage(checkpoint: Checkpoint, statement: str) -> None:
     db.close()
 
 
-def test_written_records_are_read_by_the_next_run(checkpoint):
+def test_checkpoint_records_are_read_by_the_next_agent_run(checkpoint):
     checkpoint.write([Change(TASK, ("f", "t", "c"), b"one"), Change(UPDATE, ("f", "t", "0"), b"")])
     assert again(checkpoint) == [
         Record(TASK, ("f", "t", "c"), b"one"),
@@ -50,35 +50,35 @@ def test_written_records_are_read_by_the_next_run(checkpoint):
     ]
 
 
-def test_later_changes_replace_and_delete_records(checkpoint):
+def test_later_changes_replace_and_delete_checkpoint_records(checkpoint):
     checkpoint.write([Change(TASK, ("a",), b"1"), Change(TASK, ("b",), b"1")])
     checkpoint.write([Change(TASK, ("a",), b"2"), Change(TASK, ("b",), None)])
     assert again(checkpoint) == [Record(TASK, ("a",), b"2")]
 
 
-def test_deleting_a_missing_record_is_a_no_op(checkpoint):
+def test_deleting_a_missing_checkpoint_record_is_a_no_op(checkpoint):
     checkpoint.write([Change(TASK, ("a",), None)])
     assert again(checkpoint) == []
 
 
-def test_corrupt_record_is_flagged_and_other_records_stay_readable(checkpoint):
+def test_corrupt_checkpoint_record_is_flagged_and_other_records_stay_readable(checkpoint):
     checkpoint.write([Change(TASK, ("a",), b"1"), Change(TASK, ("b",), b"2")])
     damage(checkpoint, "UPDATE records SET data = x'00' WHERE key = 'a'")
     assert again(checkpoint) == [Record(TASK, ("a",), None), Record(TASK, ("b",), b"2")]
 
 
-def test_record_with_non_blob_data_is_flagged_as_corrupt(checkpoint):
+def test_checkpoint_record_with_non_blob_data_is_flagged_as_corrupt(checkpoint):
     checkpoint.write([Change(TASK, ("a",), b"1")])
     damage(checkpoint, "UPDATE records SET data = 17")
     assert again(checkpoint) == [Record(TASK, ("a",), None)]
 
 
-def test_records_of_an_unknown_kind_are_skipped(checkpoint):
+def test_checkpoint_records_of_an_unknown_kind_are_skipped(checkpoint):
     damage(checkpoint, "INSERT INTO records VALUES ('novelty', 'x', 0, x'00')")
     assert again(checkpoint) == []
 
 
-def test_failed_write_is_rolled_back_completely(checkpoint):
+def test_failed_checkpoint_write_is_rolled_back_completely(checkpoint):
     checkpoint.write([Change(TASK, ("a",), b"1")])
     # A full disk, as SQLite sees it.
     checkpoint._db.execute("PRAGMA max_page_count = 1")
@@ -122,7 +122,7 @@ def test_checkpoint_file_is_accessible_only_to_its_owner(checkpoint):
     assert checkpoint.path.stat().st_mode & 0o077 == 0
 
 
-def test_foreign_sqlite_database_is_rejected(tmp_path):
+def test_foreign_sqlite_database_is_rejected_as_a_checkpoint(tmp_path):
     with sqlite3.connect(tmp_path / store.NAME) as db:
         db.execute("CREATE TABLE records (x)")
     db.close()
@@ -171,7 +171,7 @@ def test_clean_shutdown_without_reservations_deletes_the_checkpoint(tmp_path, ke
     assert list(tmp_path.iterdir()) == []
 
 
-def test_failed_shutdown_write_raises_and_keeps_all_records(tmp_path):
+def test_failed_shutdown_checkpoint_write_raises_and_keeps_all_records(tmp_path):
     made = Checkpoint(tmp_path)
     made.write([Change(Kind.RESERVED, ("reserved",), b"cpus"), Change(TASK, ("a",), b"1")])
     made._db.execute("PRAGMA query_only = ON")
@@ -222,7 +222,7 @@ def test_reservation_operation_and_volume_writes_are_fsynced(checkpoint, kind):
     assert not any("PRAGMA" in statement for statement in messages)
 
 
-def test_first_reservation_or_volume_raises_the_format_version(
+def test_first_reservation_or_volume_raises_the_checkpoint_format_version(
     checkpoint,
 ):
     """Lock out older releases, which would skip the record and give away reserved resources."""
@@ -256,7 +256,7 @@ def test_deleting_an_operation_record_is_not_fsynced(checkpoint):
     assert not any("PRAGMA" in statement for statement in messages)
 
 
-def test_synchronous_mode_is_reset_after_a_failed_durable_write(checkpoint):
+def test_sqlite_synchronous_mode_is_reset_after_a_failed_durable_write(checkpoint):
     checkpoint._db.execute("PRAGMA max_page_count = 1")
     with pytest.raises(CheckpointUnwritable, match="full"):
         checkpoint.write([Change(Kind.RESERVED, ("b",), b"x" * 100_000)])

@@ -137,7 +137,7 @@ async def scene() -> AsyncIterator[Scene]:
     await made.isolator_runner.close()
 
 
-async def test_probe_runs_with_the_tasks_settings_not_the_executors(scene):
+async def test_group_task_probe_runs_with_the_tasks_settings_not_the_executors(scene):
     scene.run()
     scene.probe()
     what, request, (container_id, limit_s) = await scene.asked()
@@ -156,7 +156,7 @@ async def test_probe_runs_with_the_tasks_settings_not_the_executors(scene):
     assert scene.ended == []
 
 
-async def test_probe_uses_the_user_of_the_tasks_command(scene):
+async def test_group_task_probe_uses_the_user_of_the_tasks_command(scene):
     scene.run(user="somebody")
     scene.probe()
     await scene.asked()

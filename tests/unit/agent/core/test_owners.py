@@ -112,7 +112,7 @@ def test_a_finished_sandbox_keeps_its_user_when_the_id_is_reused(world):
     assert world.core.user_of(container_id) == "daemon"
 
 
-def test_the_user_survives_the_loss_of_the_framework_record(world):
+def test_container_user_survives_the_loss_of_the_framework_record(world):
     world.restart(damaged=[key for key in world.records if key[0] is Kind.FRAMEWORK])
     assert users_of(world, "t1") == {"daemon"}
 

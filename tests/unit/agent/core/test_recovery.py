@@ -181,7 +181,7 @@ def test_wall_clock_step_across_a_restart_does_not_shift_deadlines(world, step_s
     assert world.kills()[2:] == [(ended, "KILL")]
 
 
-def test_immediate_kill_is_repeated_after_a_restart(world):
+def test_immediate_kill_is_repeated_after_an_agent_restart(world):
     world.run(command("t"))
     world.started("t")
     world.kill("t", grace_s=0)
@@ -190,7 +190,7 @@ def test_immediate_kill_is_repeated_after_a_restart(world):
     assert world.kills() == [(container, "KILL")]
 
 
-def test_limitation_reason_survives_a_restart(world):
+def test_container_limitation_reason_survives_an_agent_restart(world):
     world.run(command("t"))
     world.started("t")
     limitation = pb.TaskResourceLimitation(resources=Resources.of(mem=64).to_proto())

@@ -29,7 +29,7 @@ def test_operator_sigterm_escalates_to_sigkill_after_the_grace_period(world):
     assert world.kills()[3:] == [(world.container("t2"), "KILL")]
 
 
-def test_operator_signal_leaves_the_task_state_to_the_exit_status(world):
+def test_task_state_after_an_operator_signal_follows_its_exit_status(world):
     for name, ends, state in (("t1", 0, "FINISHED"), ("t2", 15, "FAILED")):
         world.run(command(name))
         world.started(name)

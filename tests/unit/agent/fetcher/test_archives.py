@@ -164,14 +164,14 @@ def test_archive_format_is_detected_from_the_file_name(name, kind):
         ("/".join(["d"] * 70), "directories deep"),
     ],
 )
-def test_absolute_escaping_or_too_deep_entry_names_are_rejected(sandbox, name, why):
+def test_absolute_escaping_or_too_deep_archive_entry_names_are_rejected(sandbox, name, why):
     sandbox.refused(tar(member(name)), "a.tar", why)
     sandbox.refused(zipped(name), "a.zip", why)
     sandbox.refused(tar(member(name, tarfile.DIRTYPE)), "a.tar", why)
 
 
 @pytest.mark.parametrize("target", ["/etc", "..", "../canary", "x/../../canary", "x/..", ""])
-def test_links_pointing_outside_the_sandbox_are_rejected(sandbox, target):
+def test_archive_links_pointing_outside_the_sandbox_are_rejected(sandbox, target):
     links = (tarfile.SYMTYPE, tarfile.LNKTYPE)
     for kind in links:
         info = member("link", kind, linkname=target)
@@ -179,7 +179,7 @@ def test_links_pointing_outside_the_sandbox_are_rejected(sandbox, target):
     sandbox.refused(zipped("link", target.encode(), stat.S_IFLNK), "a.zip", "leads out")
 
 
-def test_entry_path_through_any_symlink_is_rejected(sandbox):
+def test_archive_entry_path_through_any_symlink_is_rejected(sandbox):
     inside = tar(
         member("dir", tarfile.DIRTYPE, mode=0o755),
         member("link", tarfile.SYMTYPE, linkname="dir"),
@@ -195,7 +195,7 @@ def test_entry_path_through_any_symlink_is_rejected(sandbox):
     )
 
 
-def test_a_link_in_the_place_of_a_file_is_replaced_not_followed(sandbox):
+def test_extraction_replaces_an_existing_symlink_without_following_it(sandbox):
     (sandbox.path / "planted").symlink_to(sandbox.canary)
     sandbox.unpack(tar(member("planted")), "a.tar")
     assert (sandbox.path / "planted").read_bytes() == b"evil"
@@ -203,21 +203,21 @@ def test_a_link_in_the_place_of_a_file_is_replaced_not_followed(sandbox):
     sandbox.check()
 
 
-def test_hard_link_to_a_non_regular_file_is_rejected(sandbox):
+def test_archive_hard_link_to_a_non_regular_file_is_rejected(sandbox):
     (sandbox.path / "planted").symlink_to(sandbox.canary)
     data = tar(member("x", tarfile.LNKTYPE, linkname="planted"), member("x"))
     sandbox.refused(data, "a.tar", "not a regular file")
 
 
 @pytest.mark.parametrize("kind", [tarfile.CHRTYPE, tarfile.BLKTYPE, tarfile.FIFOTYPE])
-def test_special_files_are_refused(sandbox, kind):
+def test_special_files_in_an_archive_are_rejected(sandbox, kind):
     sandbox.refused(tar(member("dev", kind, devmajor=1, devminor=3)), "a.tar", "special file")
     assert not list(sandbox.path.iterdir())
     sandbox.refused(zipped("dev", mode=stat.S_IFCHR | 0o666), "a.zip", "special file")
 
 
 @pytest.mark.parametrize("mode", [0o4755, 0o2755])
-def test_setuid_programs_are_refused(sandbox, mode):
+def test_setuid_programs_in_an_archive_are_rejected(sandbox, mode):
     sandbox.refused(tar(member("su", mode=mode)), "a.tar", "setuid or setgid")
     sandbox.refused(zipped("su", mode=stat.S_IFREG | mode), "a.zip", "setuid or setgid")
     assert not list(sandbox.path.iterdir())
@@ -253,7 +253,7 @@ def test_truncated_archive_is_rejected_as_invalid(sandbox, compression):
         sandbox.refused(part, f"a.tar.{compression}", "is not a valid ")
 
 
-def test_non_utf8_entry_names_are_preserved(sandbox):
+def test_non_utf8_archive_entry_names_are_preserved(sandbox):
     name = b"caf\xe9".decode("utf-8", "surrogateescape")
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", errors="surrogateescape") as archive:

@@ -50,7 +50,7 @@ async def got(cache: Cache, name: str, size: int) -> None:
     (await cache.get(key(name), Filler(size))).release()
 
 
-async def test_concurrent_requests_share_one_download(cache):
+async def test_concurrent_fetcher_cache_requests_share_one_download(cache):
     filler = Filler(10, open=False)
     waiting = [asyncio.create_task(cache.get(key("a"), filler)) for _ in range(5)]
     await asyncio.sleep(0)
@@ -63,7 +63,7 @@ async def test_concurrent_requests_share_one_download(cache):
     assert (cache.hits, cache.misses) == (4, 1)
 
 
-async def test_cache_entries_are_separate_per_user(cache):
+async def test_fetcher_cache_entries_are_separate_per_user(cache):
     filler = Filler(10)
     for user in ("1", "2"):
         (await cache.get(key("a", user), filler)).release()
@@ -97,7 +97,7 @@ async def test_waiter_takes_over_when_the_download_is_cancelled(cache):
     assert files(cache) == 1
 
 
-async def test_least_recently_used_entry_is_evicted_first(cache):
+async def test_least_recently_used_fetcher_cache_entry_is_evicted_first(cache):
     for name in ("a", "b", "c"):
         await got(cache, name, 30)
     await got(cache, "a", 30)
@@ -110,7 +110,7 @@ async def test_least_recently_used_entry_is_evicted_first(cache):
     assert files(cache) == 3
 
 
-async def test_entry_in_use_is_not_evicted(cache):
+async def test_fetcher_cache_entry_in_use_is_not_evicted(cache):
     lease: Lease = await cache.get(key("a"), Filler(60))
     with pytest.raises(NotCacheable):
         await cache.get(key("b"), Filler(60))
@@ -156,7 +156,7 @@ async def test_modified_or_removed_cache_file_is_fetched_again(cache, change):
     assert filler.times == 1
 
 
-async def test_discarded_entry_is_fetched_again(cache):
+async def test_discarded_cache_entry_is_fetched_again(cache):
     await got(cache, "a", 10)
     cache.discard(key("a"))
     cache.discard(key("never"))
@@ -172,7 +172,7 @@ async def test_unwritable_cache_directory_makes_files_not_cacheable(cache):
         await cache.get(key("a"), Filler(1))
 
 
-async def test_clear_removes_files_of_an_earlier_run(cache, tmp_path):
+async def test_clearing_the_fetcher_cache_removes_files_of_an_earlier_run(cache, tmp_path):
     await got(cache, "a", 10)
     again = Cache(tmp_path / "cache", 100)
     again.clear()

@@ -31,7 +31,7 @@ def test_percent_encoded_file_uri_is_read_with_its_size(tmp_path):
 
 
 @pytest.mark.parametrize("what", ["missing", "directory", "pipe"])
-def test_missing_or_non_regular_file_gives_a_clear_error(tmp_path, what):
+def test_fetching_a_missing_or_non_regular_file_gives_a_clear_error(tmp_path, what):
     path = tmp_path / what
     if what == "directory":
         path.mkdir()
@@ -101,5 +101,5 @@ def test_every_supported_scheme_is_known_to_fsspec():
         (RuntimeError(), "RuntimeError"),
     ],
 )
-def test_error_text_is_a_readable_single_line(error, text):
+def test_fetch_error_text_is_a_readable_single_line(error, text):
     assert error_text(error) == text

@@ -44,7 +44,7 @@ def test_extraction_is_off_for_executables_and_when_disabled():
     assert not parse_item(URI(value="/a.tgz", extract=False))["extract"]
 
 
-def test_an_output_file_may_be_in_a_directory():
+def test_uri_output_file_may_include_a_directory():
     item = parse_item(URI(value="http://h/a", output_file="./bin/tool"))
     assert item["target"] == ["bin", "tool"]
 

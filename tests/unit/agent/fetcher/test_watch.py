@@ -83,7 +83,7 @@ def test_slow_download_progress_is_logged_every_ten_seconds():
     assert REPORT_INTERVAL_S == 10
 
 
-def test_announced_size_without_bytes_does_not_count_as_progress():
+def test_announced_download_size_without_bytes_does_not_count_as_progress():
     world = World()
     assert world.on_message(0.0, what="start")
     assert not world.on_message(0.0, what="bytes", bytes=0, total=100)
@@ -101,7 +101,7 @@ def test_cache_reservation_grows_with_announced_and_received_bytes():
         world.on_message(0.0, what="bytes", bytes=101)
 
 
-def test_final_message_determines_success_or_failure():
+def test_fetchers_final_message_determines_success_or_failure():
     world = World()
     world.on_message(0.0, what="done")
     world.watch.check_result("", 0)
@@ -112,7 +112,7 @@ def test_final_message_determines_success_or_failure():
     assert (caught.value.kind, caught.value.item["shown"]) == ("source", "http://h/b")
 
 
-def test_exit_without_a_final_message_is_a_fetch_failure():
+def test_fetcher_exit_without_a_final_message_is_a_fetch_failure():
     world = World()
     world.on_message(0.0, what="start")
     with pytest.raises(FetchFailed, match=r"exited unexpectedly \(status -9\)"):

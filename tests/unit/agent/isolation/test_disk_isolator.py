@@ -64,7 +64,7 @@ def test_sandbox_usage_is_reported_with_its_limit(tmp_path):
     assert disk.usage("c1") == {}
 
 
-def test_exceeded_quota_is_reported_once_with_usage_and_limit(tmp_path):
+def test_exceeded_disk_quota_is_reported_once_with_usage_and_limit(tmp_path):
     disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()
     one = container(tmp_path, Resources.of(disk=1))
     disk.prepare(one)
@@ -81,7 +81,7 @@ def test_exceeded_quota_is_reported_once_with_usage_and_limit(tmp_path):
     assert len(recorder.limitations) == 1
 
 
-def test_unenforced_quota_reports_no_limitation(tmp_path):
+def test_unenforced_disk_quota_reports_no_limitation(tmp_path):
     disk = isolator(tmp_path)
     one = container(tmp_path, Resources.of(disk=0.1))
     disk.prepare(one)
@@ -102,7 +102,7 @@ def test_without_disk_resources_there_is_no_quota(tmp_path):
     disk.cleanup("c1")
 
 
-def test_quota_lowered_below_current_usage_is_enforced(tmp_path):
+def test_disk_quota_lowered_below_current_usage_is_enforced(tmp_path):
     disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()
     one = container(tmp_path, Resources.of(disk=10))
     disk.prepare(one)
@@ -128,7 +128,7 @@ def test_sandbox_replaced_by_a_symlink_is_not_measured(tmp_path):
     disk.cleanup("c1")
 
 
-def test_calls_for_an_unknown_container_are_no_ops(tmp_path):
+def test_disk_isolator_calls_for_an_unknown_container_are_no_ops(tmp_path):
     disk = isolator(tmp_path)
     disk.cleanup("nobody")
     disk.update("nobody", Resources.of(disk=1))
@@ -136,7 +136,7 @@ def test_calls_for_an_unknown_container_are_no_ops(tmp_path):
     assert disk.usage("nobody") == {}
 
 
-def test_quota_is_enforced_for_a_recovered_container(tmp_path):
+def test_disk_quota_is_enforced_for_a_recovered_container(tmp_path):
     one = container(tmp_path, Resources.of(disk=1))
     Path(one.sandbox, "data").write_bytes(b"x" * 2 * MB)
     disk, recorder = isolator(tmp_path, enforce_container_disk_quota=True), LimitationRecorder()

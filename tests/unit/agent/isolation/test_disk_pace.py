@@ -8,27 +8,27 @@ from agent.isolation.disk.poll_interval import IDLE_RATIO, SPEEDUP, next_check_s
 MB = 1 << 20
 
 
-def test_usage_far_below_the_limit_is_checked_at_the_normal_interval():
+def test_disk_usage_far_below_the_limit_is_checked_at_the_normal_interval():
     assert next_check_s(15, 0.01, 10 * MB, 100 * MB) == 15
 
 
-def test_usage_without_a_limit_is_checked_at_the_normal_interval():
+def test_disk_usage_without_a_limit_is_checked_at_the_normal_interval():
     assert next_check_s(15, 0.01, 10 * MB, None, growth=1e12) == 15
 
 
-def test_usage_near_the_limit_is_checked_more_often():
+def test_disk_usage_near_the_limit_is_checked_more_often():
     assert next_check_s(15, 0.01, 80 * MB, 100 * MB) == 15 / SPEEDUP
 
 
-def test_usage_growing_toward_the_limit_is_checked_more_often():
+def test_disk_usage_growing_toward_the_limit_is_checked_more_often():
     assert next_check_s(15, 0.01, 10 * MB, 100 * MB, growth=5 * MB) == 15 / SPEEDUP
 
 
-def test_shrinking_usage_near_the_limit_is_still_checked_more_often():
+def test_shrinking_disk_usage_near_the_limit_is_still_checked_more_often():
     assert next_check_s(15, 0.01, 80 * MB, 100 * MB, growth=-100 * MB) == 15 / SPEEDUP
 
 
-def test_slow_scan_lengthens_the_interval_even_near_the_limit():
+def test_slow_disk_scan_lengthens_the_check_interval_even_near_the_limit():
     assert next_check_s(15, 3, 99 * MB, 100 * MB) == 3 * IDLE_RATIO
 
 
@@ -39,7 +39,7 @@ def test_slow_scan_lengthens_the_interval_even_near_the_limit():
     st.none() | st.integers(0, 2**60),
     st.floats(-1e18, 1e18),
 )
-def test_check_interval_stays_in_bounds_and_caps_the_scan_duty_cycle(
+def test_disk_check_interval_stays_in_bounds_and_caps_the_scan_duty_cycle(
     interval_s, took_s, used, limit, growth
 ):
     wait_s = next_check_s(interval_s, took_s, used, limit, growth)

@@ -10,7 +10,7 @@ from tests.kit.waiting import until
 LIMIT_S = 60.0
 
 
-def test_work_is_rescheduled_until_it_returns_none():
+def test_periodic_work_is_rescheduled_until_it_returns_none():
     calls: list[str] = []
     done = threading.Event()
 
@@ -28,7 +28,7 @@ def test_work_is_rescheduled_until_it_returns_none():
     assert calls == ["a"] * 3
 
 
-def test_keys_run_in_order_of_their_due_time():
+def test_periodic_jobs_run_in_order_of_their_due_time():
     order: list[str] = []
     busy, go_on = threading.Event(), threading.Event()
 
@@ -49,7 +49,7 @@ def test_keys_run_in_order_of_their_due_time():
     assert order == ["first", "early", "late"]
 
 
-def test_removed_keys_are_not_run_and_idle_threads_exit():
+def test_removed_periodic_jobs_are_not_run_and_idle_threads_exit():
     rounds = PeriodicWorkers(pytest.fail, "test-removed", 2)
     rounds.add("a", 3600)
     rounds.add("b", 3600)
@@ -59,7 +59,7 @@ def test_removed_keys_are_not_run_and_idle_threads_exit():
     until(lambda: not any(t.name == "test-removed" for t in threading.enumerate()))
 
 
-def test_work_for_one_key_never_runs_concurrently():
+def test_periodic_work_for_one_key_never_runs_concurrently():
     entered, leave = threading.Semaphore(0), threading.Semaphore(0)
     inside = []
     most = []
@@ -84,7 +84,7 @@ def test_work_for_one_key_never_runs_concurrently():
     assert most == [1, 1]
 
 
-def test_key_removed_while_running_is_not_rescheduled():
+def test_periodic_job_removed_while_running_is_not_rescheduled():
     entered, leave = threading.Event(), threading.Event()
     calls: list[str] = []
 
@@ -103,7 +103,7 @@ def test_key_removed_while_running_is_not_rescheduled():
     assert calls == ["a"]
 
 
-def test_different_keys_run_in_parallel_up_to_the_thread_limit():
+def test_different_periodic_jobs_run_in_parallel_up_to_the_thread_limit():
     entered, leave = threading.Semaphore(0), threading.Event()
 
     def work(key):
@@ -120,7 +120,7 @@ def test_different_keys_run_in_parallel_up_to_the_thread_limit():
     until(lambda: len(rounds) == 0)
 
 
-def test_exception_in_one_key_does_not_stop_other_keys(capsys):
+def test_exception_in_one_periodic_job_does_not_stop_the_others(capsys):
     done = threading.Event()
 
     def work(key):

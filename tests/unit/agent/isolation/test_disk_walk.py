@@ -72,24 +72,24 @@ def box(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["rm", "-rf", str(made)], check=True)
 
 
-def test_empty_directory_counts_only_its_own_blocks(box):
+def test_disk_usage_of_an_empty_directory_counts_only_its_own_blocks(box):
     assert used(box) == box.stat().st_blocks * 512
 
 
-def test_usage_sums_file_blocks_across_subdirectories(box):
+def test_disk_usage_sums_file_blocks_across_subdirectories(box):
     fill(box / "a", 100)
     (box / "sub" / "sub").mkdir(parents=True)
     fill(box / "sub" / "sub" / "b", 50)
     assert used(box) == du(box) >= 150 * KB
 
 
-def test_holes_in_sparse_files_are_not_counted(box):
+def test_disk_usage_excludes_holes_in_sparse_files(box):
     with (box / "sparse").open("wb") as file:
         file.truncate(1 << 40)
     assert used(box) == du(box) < 1 << 20
 
 
-def test_hard_linked_file_is_counted_once(box):
+def test_disk_usage_counts_a_hard_linked_file_once(box):
     fill(box / "a", 100)
     (box / "sub").mkdir()
     os.link(box / "a", box / "b")
@@ -97,7 +97,7 @@ def test_hard_linked_file_is_counted_once(box):
     assert used(box) == du(box) < 200 * KB
 
 
-def test_symlinks_are_not_followed(box, tmp_path):
+def test_disk_scan_does_not_follow_symlinks(box, tmp_path):
     outside = tmp_path / "outside"
     outside.mkdir()
     fill(outside / "big", 500)
@@ -108,12 +108,12 @@ def test_symlinks_are_not_followed(box, tmp_path):
     assert used(box) == du(box) < 100 * KB
 
 
-def test_fifo_is_counted_without_being_opened(box):
+def test_disk_scan_counts_a_fifo_without_opening_it(box):
     os.mkfifo(box / "pipe")
     assert used(box) == du(box)
 
 
-def test_non_utf8_and_option_like_file_names_are_counted(box):
+def test_disk_scan_counts_files_with_non_utf8_and_option_like_names(box):
     box.joinpath(os.fsdecode(b"\xff\n \xfe")).mkdir()
     fill(box / "-rf", 8)
     assert used(box) == du(box)
@@ -121,7 +121,7 @@ def test_non_utf8_and_option_like_file_names_are_counted(box):
 
 @pytest.mark.long
 @pytest.mark.extended
-def test_walk_ten_thousand_directories_deep_uses_few_descriptors(box, monkeypatch):
+def test_disk_scan_ten_thousand_directories_deep_uses_few_descriptors(box, monkeypatch):
     chain(box, 10_000)
     most = 0
     real = os.scandir
@@ -167,16 +167,14 @@ def during_the_scan_of(monkeypatch, name: str, act) -> None:
     monkeypatch.setattr("os.scandir", lambda fd: Listing(real(fd)))
 
 
-def test_a_directory_that_vanishes_during_the_walk_is_no_error(box, monkeypatch):
+def test_disk_scan_continues_when_a_directory_vanishes(box, monkeypatch):
     (box / "goes" / "sub").mkdir(parents=True)
     fill(box / "stays", 64)
     during_the_scan_of(monkeypatch, "goes", lambda: shutil.rmtree(box / "goes"))
     assert used(box) >= 64 * KB
 
 
-def test_a_directory_that_becomes_a_link_during_the_walk_is_not_followed(
-    box, tmp_path, monkeypatch
-):
+def test_disk_scan_does_not_follow_a_directory_swapped_for_a_symlink(box, tmp_path, monkeypatch):
     outside = tmp_path / "outside"
     outside.mkdir()
     fill(outside / "big", 500)
@@ -208,13 +206,13 @@ def test_deep_directory_moved_mid_walk_does_not_lead_outside_the_sandbox(
     assert 64 * KB <= found.bytes < 500 * KB + 3 * MAX_OPEN * 4 * KB
 
 
-def test_walk_raises_stopped_when_the_stop_callback_returns_true(box):
+def test_disk_scan_raises_stopped_when_the_stop_callback_returns_true(box):
     (box / "sub").mkdir()
     with opened(box) as fd, pytest.raises(Stopped):
         measure_tree(fd, lambda: True)
 
 
-def test_unreadable_directory_is_counted_as_skipped(box, monkeypatch):
+def test_disk_scan_counts_an_unreadable_directory_as_skipped(box, monkeypatch):
     (box / "closed").mkdir()
     fill(box / "closed" / "hidden", 64)
     real = os.open

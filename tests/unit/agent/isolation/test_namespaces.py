@@ -8,11 +8,11 @@ import pytest
 from agent.isolation.network.namespaces import in_thread, own, path_of
 
 
-def test_in_thread_returns_the_functions_result():
+def test_namespace_thread_returns_the_functions_result():
     assert in_thread(lambda: threading.current_thread().name) == "network-namespace"
 
 
-def test_in_thread_propagates_exceptions():
+def test_namespace_thread_propagates_exceptions():
     with pytest.raises(ValueError, match="invalid literal"):
         in_thread(lambda: int("x"))
 

@@ -32,7 +32,7 @@ def test_cidr_range_is_parsed_as_an_ipv4_network():
         ("240.0.0.0/16", "special-purpose addresses"),
     ],
 )
-def test_invalid_range_is_rejected_with_a_reason(text, reason):
+def test_invalid_cidr_range_is_rejected_with_a_reason(text, reason):
     with pytest.raises(InvalidValue) as caught:
         parse_range(text)
     assert (caught.value.field, caught.value.value) == ("network-range", text)
@@ -42,7 +42,7 @@ def test_invalid_range_is_rejected_with_a_reason(text, reason):
 
 
 @given(st.text(max_size=30))
-def test_arbitrary_text_is_a_valid_range_or_is_rejected(text):
+def test_arbitrary_text_is_a_valid_cidr_range_or_is_rejected(text):
     try:
         assert 12 <= parse_range(text).prefixlen <= 29
     except InvalidValue:
@@ -56,7 +56,7 @@ def test_first_address_is_the_gateway_and_is_never_allocated():
     assert taken == [IPv4Address(f"10.0.0.{n}") for n in range(2, 7)]
 
 
-def test_exhausted_pool_raises_insufficient_resources():
+def test_exhausted_ip_address_pool_raises_insufficient_resources():
     pool = Pool(SMALL)
     for n in range(5):
         pool.take(str(n))
@@ -71,7 +71,7 @@ def test_released_address_is_reused_last():
     assert [str(pool.take(str(n)))[-1] for n in range(5)] == ["3", "4", "5", "6", "2"]
 
 
-def test_an_address_that_is_held_already_is_not_given_again():
+def test_ip_address_in_use_is_not_allocated_again():
     pool = Pool(SMALL)
     pool.hold(IPv4Address("10.0.0.3"), "old")
     taken = {pool.take(str(n)) for n in range(4)}

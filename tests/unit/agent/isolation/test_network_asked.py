@@ -121,7 +121,7 @@ def test_ip_address_entry_without_an_address_is_accepted():
     assert parse(asked).kind is Kind.BRIDGED
 
 
-def test_mapping_defaults_to_tcp_and_a_port_may_map_both_protocols():
+def test_port_mapping_defaults_to_tcp_and_a_port_may_map_both_protocols():
     mappings = [
         Mapping(host_port=31000, container_port=80),
         Mapping(host_port=31000, container_port=53, protocol="UDP"),
@@ -171,13 +171,13 @@ def test_rate_strings_are_parsed_to_exact_bits_per_second(text, bits):
 @pytest.mark.parametrize(
     "text", ["", "10", "10mb", "-1mbit", "1e3mbit", "7999bit", "33gbit", "٣mbit"]
 )
-def test_invalid_rate_is_rejected(text):
+def test_invalid_bandwidth_rate_is_rejected(text):
     with pytest.raises(InvalidValue):
         rate("egress", text)
 
 
 @given(st.text("0123456789.kmgbit/s ", max_size=20))
-def test_arbitrary_text_is_a_rate_within_bounds_or_is_rejected(text):
+def test_arbitrary_text_is_a_bandwidth_rate_within_bounds_or_is_rejected(text):
     try:
         assert 8_000 <= rate("egress", text) <= 32_000_000_000
     except InvalidValue:

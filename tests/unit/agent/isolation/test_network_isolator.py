@@ -17,7 +17,7 @@ def test_isolator_declares_the_networks_feature():
     assert NetworkIsolator.provides == {NETWORKS}
 
 
-def test_missing_privileges_give_an_error_that_asks_for_root(monkeypatch):
+def test_network_isolator_without_privileges_gives_an_error_that_asks_for_root(monkeypatch):
     def refused() -> int:
         raise PermissionError(1, "unshare: Operation not permitted")
 

@@ -29,7 +29,7 @@ def test_veth_names_differ_per_agent_and_container():
     assert names.veth("A1", "1c") != names.veth("A11", "c")
 
 
-def test_alias_encodes_agent_container_and_address():
+def test_interface_alias_encodes_agent_container_and_address():
     owner = Owner("5f0c-S0", "9b1e", ADDRESS)
     assert names.alias(owner) == "mesos-py 5f0c-S0 9b1e 10.213.0.2"
     assert names.owner_of(names.alias(owner)) == owner
@@ -51,7 +51,7 @@ def test_alias_encodes_agent_container_and_address():
         "Mesos-py A1 c1 10.213.0.2",
     ],
 )
-def test_malformed_alias_has_no_owner(alias):
+def test_malformed_interface_alias_has_no_owner(alias):
     assert names.owner_of(alias) is None
 
 
@@ -59,19 +59,19 @@ def test_bridge_alias_is_not_parsed_as_a_container_alias():
     assert names.owner_of(names.bridge_alias("A1")) is None
 
 
-def test_ids_too_long_for_an_alias_are_refused():
+def test_ids_too_long_for_an_interface_alias_are_refused():
     with pytest.raises(InvalidValue, match="longer than 255 bytes"):
         names.alias(Owner("a" * 200, "c" * 60, ADDRESS))
 
 
 @given(IDS, IDS, st.ip_addresses(v=4))
-def test_alias_round_trips_for_any_owner(agent_id, container_id, address):
+def test_interface_alias_round_trips_for_any_owner(agent_id, container_id, address):
     owner = Owner(agent_id, container_id, address)
     assert names.owner_of(names.alias(owner)) == owner
 
 
 @given(st.text(max_size=80))
-def test_arbitrary_alias_text_is_parsed_without_raising(text):
+def test_arbitrary_interface_alias_text_is_parsed_without_raising(text):
     owner = names.owner_of(text)
     assert owner is None or names.alias(owner) == text
 

@@ -27,16 +27,16 @@ def through_the_wire(message):
     return decoded
 
 
-def test_batch_is_wrapped_in_begin_and_end_messages():
+def test_nftables_batch_is_wrapped_in_begin_and_end_messages():
     made = rules.batch(rules.drop_table("t"))
     assert [message["header"]["type"] for message in (made[0], made[-1])] == [0x10, 0x11]
 
 
-def test_drop_table_creates_the_table_first_to_be_idempotent():
+def test_nftables_drop_table_creates_the_table_first_to_be_idempotent():
     assert kinds(rules.drop_table("t")) == [nft.NFT_MSG_NEWTABLE, nft.NFT_MSG_DELTABLE]
 
 
-def test_new_table_replaces_any_existing_table():
+def test_new_nftables_table_replaces_any_existing_table():
     made = rules.new_table("mesos-py/A1", "mpb0", NETWORK, [Entry("tcp", 1, ADDRESS, 2)])
     assert kinds(made) == [
         nft.NFT_MSG_NEWTABLE,
@@ -51,7 +51,7 @@ def test_new_table_replaces_any_existing_table():
         message.encode()
 
 
-def test_adding_or_removing_no_entries_produces_no_messages():
+def test_adding_or_removing_no_nftables_entries_produces_no_messages():
     assert rules.add("t", []) == rules.remove("t", []) == []
 
 
@@ -64,7 +64,7 @@ def test_set_elements_are_encoded_as_nft_encodes_them():
     assert data == b"\x0a\xd5\x00\x02" + b"\x00\x50\0\0"
 
 
-def test_large_element_lists_are_split_across_messages():
+def test_large_nftables_element_lists_are_split_across_messages():
     many = [Entry("tcp", port, ADDRESS, port) for port in range(1, 2 * rules.CHUNK + 2)]
     assert len(rules.add("t", many)) == len(rules.remove("t", many)) == 3
     for message in rules.add("t", many):
@@ -84,7 +84,7 @@ def test_nat_entries_round_trip_through_netlink_encoding(entries):
     assert rules.read(answers) == entries
 
 
-def test_element_with_an_unknown_protocol_is_ignored():
+def test_nftables_element_with_an_unknown_protocol_is_ignored():
     (message,) = rules.add("t", [Entry("tcp", 31000, ADDRESS, 80)])
     answer = through_the_wire(message)
     element = answer.get_attr("NFTA_SET_ELEM_LIST_ELEMENTS")[0]

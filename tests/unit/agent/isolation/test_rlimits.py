@@ -35,12 +35,12 @@ def test_every_mesos_rlimit_type_maps_to_a_distinct_kernel_number():
     assert len(set(NUMBERS.values())) == len(NUMBERS)
 
 
-def test_soft_and_hard_limits_are_passed_through_unchanged():
+def test_soft_and_hard_rlimits_are_passed_through_unchanged():
     limits = parse(info((RLimit.RLMT_NOFILE, 100, 200), (RLimit.RLMT_CORE, 0, 0)), MOST_FILES, None)
     assert limits == ((resource.RLIMIT_NOFILE, 100, 200), (resource.RLIMIT_CORE, 0, 0))
 
 
-def test_joining_process_gets_the_rlimits_of_the_main_process():
+def test_process_joining_a_container_gets_the_rlimits_of_the_main_process():
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     isolator = RlimitsIsolator(AgentFacts("A1", "/", Resources()))
     argv = ["sh", "-c", f"ulimit -S -n {soft - 1} && echo set && exec cat"]
@@ -91,12 +91,12 @@ def test_unknown_rlimit_type_is_rejected(kind, shown):
     assert (error.value, error.reason) == (shown, "is not a known rlimit")
 
 
-def test_a_limit_that_is_given_twice_is_refused():
+def test_duplicate_rlimit_is_rejected():
     error = refusal(info((RLimit.RLMT_CPU, 1, 1), (RLimit.RLMT_CPU, 2, 2)))
     assert error.reason == "is given twice"
 
 
-def test_non_root_agent_rejects_limits_above_its_own():
+def test_non_root_agent_rejects_rlimits_above_its_own():
     own = {resource.RLIMIT_NPROC: 50, resource.RLIMIT_CPU: UNLIMITED}
     assert parse(info((RLimit.RLMT_NPROC, 9, 50), (RLimit.RLMT_CPU, None, None)), MOST_FILES, own)
     assert "at most 50" in refusal(info((RLimit.RLMT_NPROC, 9, 51)), own).reason

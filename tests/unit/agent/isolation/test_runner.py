@@ -62,7 +62,7 @@ async def closing() -> AsyncIterator[list[IsolatorRunner]]:
         await each.close()
 
 
-async def test_join_merges_the_preparations_of_all_isolators(closing):
+async def test_joining_a_container_merges_the_preparations_of_all_isolators(closing):
     first, second = Scripted(), Scripted()
     first.needs = Preparation({"A": "1", "B": "1"}, ("g1",), (), ((7, 1, 2),))
     second.needs = Preparation({"B": "2"}, ("g2",), ("n",), ())
@@ -81,14 +81,14 @@ async def ended(isolating: IsolatorRunner) -> Limitation | None:
         return await limitation
 
 
-async def test_end_reports_the_first_limitation_found(closing):
+async def test_container_teardown_reports_a_limitation_found_by_any_isolator(closing):
     one, two = Scripted(), Scripted()
     two.ends = [LIMITATION]
     closing.append(IsolatorRunner([one, two]))
     assert await ended(closing[0]) == LIMITATION
 
 
-async def test_end_is_retried_while_an_isolator_is_unavailable(closing):
+async def test_container_teardown_is_retried_while_an_isolator_is_unavailable(closing):
     one = Scripted()
     one.ends = [Unavailable("hangs"), Unavailable("hangs"), None]
     closing.append(IsolatorRunner([one]))
@@ -96,7 +96,7 @@ async def test_end_is_retried_while_an_isolator_is_unavailable(closing):
     assert one.calls == [("i", "end")] * 3
 
 
-async def test_isolator_exception_does_not_block_the_containers_end(closing):
+async def test_isolator_exception_does_not_block_container_teardown(closing):
     one, two = Scripted(), Scripted()
     one.ends = [RuntimeError("odd")]
     two.ends = [LIMITATION]
@@ -104,7 +104,7 @@ async def test_isolator_exception_does_not_block_the_containers_end(closing):
     assert await ended(closing[0]) == LIMITATION
 
 
-async def test_a_cleanup_is_repeated_until_it_succeeds(closing):
+async def test_isolator_cleanup_is_retried_until_it_succeeds(closing):
     one = Scripted()
     one.cleanups = [OSError("in use"), OSError("in use"), None]
     closing.append(IsolatorRunner([one]))
@@ -113,7 +113,7 @@ async def test_a_cleanup_is_repeated_until_it_succeeds(closing):
     assert len(one.calls) == 3
 
 
-async def test_kill_calls_end_on_every_isolator(closing):
+async def test_container_kill_runs_the_teardown_of_every_isolator(closing):
     one, two = Scripted("one"), Scripted("two")
     one.calls = two.calls
     closing.append(IsolatorRunner([one, two]))
@@ -122,7 +122,7 @@ async def test_kill_calls_end_on_every_isolator(closing):
     assert one.calls == [("one", "end"), ("two", "end")] * 2
 
 
-async def test_close_runs_in_reverse_order_and_cancels_retries():
+async def test_isolators_close_in_reverse_order_and_cleanup_retries_are_cancelled():
     calls: list[tuple[str, str]] = []
     one, two = Scripted("one", calls), Scripted("two", calls)
     one.cleanups = [OSError("in use")]

@@ -55,7 +55,7 @@ def test_reopened_output_file_is_appended_to(root, tmp_path):
 
 
 @pytest.mark.parametrize("part", ["", ".", "..", "a/b", "/etc", "a\0b"])
-def test_invalid_path_component_is_rejected(root, part):
+def test_invalid_sandbox_path_component_is_rejected(root, part):
     with pytest.raises(ValueError, match="not a valid path component"):
         make(root, "agents", part)
     with (

@@ -29,7 +29,7 @@ def erase(root: int, name: str) -> list[OSError]:
         trash.close()
 
 
-def test_special_files_odd_names_and_locked_directories_are_removed(root, tmp_path):
+def test_tree_removal_deletes_special_files_odd_names_and_locked_directories(root, tmp_path):
     sandbox = tmp_path / "sandbox"
     (sandbox / "dir/dir").mkdir(parents=True)
     (sandbox / "dir/file").write_text("x")
@@ -80,7 +80,7 @@ def test_name_collision_in_the_trash_does_not_block_removal(root, tmp_path):
     assert not list((tmp_path / "trash").iterdir())
 
 
-def test_two_trash_users_get_distinct_names_and_empty_only_their_own(root, tmp_path):
+def test_users_of_one_trash_directory_get_distinct_names_and_delete_only_their_own(root, tmp_path):
     for above in ("a", "b"):
         (tmp_path / above / "same" / "dir").mkdir(parents=True)
     first, second = Trash(root, "trash"), Trash(root, "trash")
@@ -101,7 +101,7 @@ def test_two_trash_users_get_distinct_names_and_empty_only_their_own(root, tmp_p
     assert not any((tmp_path / "trash").iterdir())
 
 
-def test_empty_taken_removes_deeply_nested_content(root, tmp_path):
+def test_emptying_the_trash_removes_deeply_nested_content(root, tmp_path):
     deepest = tmp_path / "sandbox" / "/".join("d" * 70)
     deepest.mkdir(parents=True)
     (deepest / "file").write_text("x")

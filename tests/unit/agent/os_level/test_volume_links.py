@@ -63,7 +63,7 @@ def test_relative_path_is_split_into_normalized_components(path, names):
         ("/".join(["d"] * (MAX_DEPTH + 1)), "64 directories"),
     ],
 )
-def test_unsafe_path_is_rejected_naming_field_and_value(opened, path, why):
+def test_unsafe_volume_path_is_rejected_naming_field_and_value(opened, path, why):
     with pytest.raises(InvalidValue, match=why) as caught:
         split_relative_path("volumes[2].path", path)
     assert (caught.value.field, caught.value.value) == ("volumes[2].path", path)
@@ -112,7 +112,9 @@ def test_link_volume_rejects_an_existing_path_and_leaves_it_unchanged(opened, pl
 
 @pytest.mark.parametrize("path", ["data/x", "data/x/y"])
 @pytest.mark.parametrize("kind", ["file", "link", "dangling"])
-def test_path_through_a_planted_symlink_or_file_is_rejected(opened, place, outside, path, kind):
+def test_volume_path_through_a_planted_symlink_or_file_is_rejected(
+    opened, place, outside, path, kind
+):
     if kind == "file":
         (place / "data").write_text("mine")
     else:
@@ -124,14 +126,16 @@ def test_path_through_a_planted_symlink_or_file_is_rejected(opened, place, outsi
     assert not list(outside.iterdir())
 
 
-def test_make_source_creates_a_missing_directory(opened, place):
+def test_missing_volume_source_is_created_as_a_directory(opened, place):
     for _ in range(2):
         volume_links.make_source(opened, "shared/logs", *ME)
     assert stat.S_IMODE((place / "shared/logs").stat().st_mode) == 0o755
 
 
 @pytest.mark.parametrize("kind", ["file", "link", "dangling"])
-def test_make_source_leaves_an_existing_file_or_symlink_unchanged(opened, place, outside, kind):
+def test_existing_file_or_symlink_at_a_volume_source_is_left_unchanged(
+    opened, place, outside, kind
+):
     there = place / "data"
     if kind == "file":
         there.write_text("mine")
@@ -144,7 +148,7 @@ def test_make_source_leaves_an_existing_file_or_symlink_unchanged(opened, place,
     assert not list(outside.iterdir())
 
 
-def test_overlong_file_name_is_rejected_with_a_clear_error(opened):
+def test_overlong_file_name_in_a_volume_path_is_rejected_with_a_clear_error(opened):
     with pytest.raises(InvalidValue, match="cannot be created: File name too long"):
         volume_links.link_volume(opened, "x" * 300, "/v", *ME)
 

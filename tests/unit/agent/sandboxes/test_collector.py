@@ -68,11 +68,11 @@ def world(tmp_path: Path) -> World:
 @pytest.mark.parametrize(
     ("usage", "limit"), [(0.0, 6.3), (0.4, 3.5), (0.9, 0.0), (0.95, 0.0), (1.0, 0.0)]
 )
-def test_age_limit_falls_as_disk_usage_rises(usage, limit):
+def test_sandbox_gc_age_limit_falls_as_disk_usage_rises(usage, limit):
     assert age_limit_s(Limits(gc_delay_s=7 * DAY), usage) == pytest.approx(limit * DAY)
 
 
-def test_current_age_limit_is_exported_as_a_metric(world):
+def test_current_sandbox_gc_age_limit_is_exported_as_a_metric(world):
     world.usages = [0.4]
     limit_s = world.metrics.snapshot()["sandbox_age_limit_seconds"]
     assert limit_s == pytest.approx(3.5 * DAY)
@@ -184,7 +184,7 @@ def test_sandbox_with_published_files_still_expires_by_age(world):
     assert world.sweep() == 1
 
 
-def test_between_rescans_only_known_and_ended_sandboxes_are_considered(tmp_path):
+def test_gc_between_rescans_removes_only_already_scanned_or_just_exited_sandboxes(tmp_path):
     world = World(tmp_path, rescan_s=3600)
     old = world.sandbox("old", 1)
     world.sweep()
@@ -206,7 +206,7 @@ def test_between_rescans_only_known_and_ended_sandboxes_are_considered(tmp_path)
     assert unseen.is_dir()
 
 
-def test_sweep_does_not_follow_symlinks(world, tmp_path):
+def test_sandbox_gc_does_not_follow_symlinks(world, tmp_path):
     canary = tmp_path / "canary"
     canary.mkdir()
     (canary / "file").write_text("unharmed")
@@ -223,7 +223,7 @@ def test_sweep_does_not_follow_symlinks(world, tmp_path):
     assert (canary / "file").read_text() == "unharmed"
 
 
-def test_failed_removal_is_counted_and_does_not_block_others(world, monkeypatch):
+def test_failed_sandbox_removal_is_counted_and_does_not_block_others(world, monkeypatch):
     world.sandbox("a", 8 * DAY)
     world.sandbox("b", 7 * DAY)
     monkeypatch.setattr(
@@ -242,7 +242,9 @@ def test_trash_left_by_an_earlier_run_is_emptied_by_the_next_sweep(world):
 
 
 @pytest.mark.parametrize("fails", [False, True])
-def test_removal_is_recorded_before_the_move_and_undone_if_it_fails(world, monkeypatch, fails):
+def test_sandbox_removal_is_recorded_first_and_the_record_is_dropped_on_failure(
+    world, monkeypatch, fails
+):
     """Cover a reader that would otherwise find neither the sandbox nor a record of its removal."""
     world.sandbox("old", 7 * DAY)
     reported = []

@@ -49,7 +49,7 @@ def paths(files):
 # --- list_directory ------------------------------------------------------------------------------
 
 
-def test_an_entry_has_the_metadata_of_its_file(sandbox, fd):
+def test_sandbox_listing_entry_has_the_metadata_of_its_file(sandbox, fd):
     file = sandbox / "out"
     file.write_text("hello")
     file.chmod(0o640)
@@ -61,7 +61,7 @@ def test_an_entry_has_the_metadata_of_its_file(sandbox, fd):
     assert (found.uid, found.gid) == (file.owner(), file.group())
 
 
-def test_an_owner_without_a_name_is_shown_by_number(sandbox, fd, monkeypatch):
+def test_file_owner_without_a_name_is_listed_by_numeric_id(sandbox, fd, monkeypatch):
     touch(sandbox, "out")
     monkeypatch.setattr(pwd, "getpwuid", {}.__getitem__)
     monkeypatch.setattr(grp, "getgrgid", {}.__getitem__)
@@ -78,7 +78,7 @@ def test_listing_limit_keeps_the_alphabetically_first_names(sandbox, fd):
     assert paths(list_directory("", fd, 3)) == [".hidden", "a", "b"]
 
 
-def test_symlinks_and_fifos_are_described_but_not_opened(sandbox, fd, tmp_path):
+def test_sandbox_listing_describes_symlinks_and_fifos_without_opening_them(sandbox, fd, tmp_path):
     (sandbox / "dangling").symlink_to("missing")
     (sandbox / "outside").symlink_to(tmp_path)
     os.mkfifo(sandbox / "pipe")
@@ -141,7 +141,7 @@ async def test_a_name_that_is_not_utf8_is_listed_with_a_replacement(sandbox, lis
 
 
 @pytest.mark.long
-async def test_a_listing_is_truncated_after_5000_entries(sandbox, list_files):
+async def test_sandbox_listing_is_truncated_after_5000_entries(sandbox, list_files):
     names = [f"{number:04}" for number in range(5000)]
     touch(sandbox, *names)
     full = await list_files()
@@ -169,7 +169,7 @@ async def test_listing_a_file_fifo_or_symlink_is_rejected(sandbox, list_files, t
     assert f"{path!r} is a file or a symbolic link" in message
 
 
-async def test_a_missing_directory_or_task_is_not_found(list_files):
+async def test_listing_a_missing_directory_or_task_gives_not_found(list_files):
     for name, call in (("'none'", list_files("none")), ("'other'", list_files(task_id="other"))):
         code, message = await failure(call)
         assert (code, name in message) == (Code.NOT_FOUND, True), message

@@ -27,7 +27,7 @@ def modes(work_dir):
 
 
 @pytest.mark.parametrize("existing", [True, False])
-def test_existing_and_new_parent_directories_get_mode_711(tmp_path, existing):
+def test_existing_and_new_sandbox_parent_directories_get_mode_711(tmp_path, existing):
     tmp_path.chmod(0o755)
     if existing:
         populate(tmp_path, "old")

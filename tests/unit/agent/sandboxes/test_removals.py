@@ -11,7 +11,7 @@ def removal(number: int, executor: str = "") -> Removal:
     return Removal(f"c{number}", "F", executor or f"e{number}", float(number))
 
 
-def test_removals_are_found_by_container_and_executor_after_a_restart(tmp_path):
+def test_sandbox_removal_records_are_found_by_container_and_executor_after_a_restart(tmp_path):
     made = Removals(tmp_path / "x" / "removed")
     for number in range(3):
         made.add(removal(number, "same"))
@@ -22,7 +22,7 @@ def test_removals_are_found_by_container_and_executor_after_a_restart(tmp_path):
         assert each.of_container("c9") is None
 
 
-def test_only_the_newest_removals_are_kept_and_the_file_is_compacted(tmp_path):
+def test_only_the_newest_sandbox_removal_records_are_kept_and_the_file_is_compacted(tmp_path):
     path = tmp_path / "removed"
     made = Removals(path, limit=10)
     for number in range(100):
@@ -35,7 +35,7 @@ def test_only_the_newest_removals_are_kept_and_the_file_is_compacted(tmp_path):
     assert len(path.read_text().splitlines()) <= 20
 
 
-def test_corrupt_lines_are_skipped_without_losing_other_records(tmp_path: Path):
+def test_corrupt_sandbox_removal_records_are_skipped_without_losing_others(tmp_path: Path):
     path = tmp_path / "removed"
     Removals(path).add(removal(1))
     with path.open("ab") as file:

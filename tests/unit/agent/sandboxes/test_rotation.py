@@ -93,7 +93,7 @@ def test_readers_see_a_continuous_log_across_rotation(log):
     assert sorted(each.name for each in log.path.iterdir()) == ["stdout", "stdout.1"]
 
 
-def test_old_parts_are_deleted_and_readers_start_at_the_oldest_kept_byte(log):
+def test_old_rotated_logs_are_deleted_and_readers_start_at_the_oldest_kept_byte(log):
     for _ in range(5):
         log.write(1500)
         log.rotate()
@@ -183,7 +183,7 @@ def test_restarted_agent_recovers_log_offsets_from_rotated_parts(log, lacking):
     assert data == text(0, log.written)[first:]
 
 
-def test_task_files_named_like_rotated_parts_are_ignored(log):
+def test_task_files_named_like_rotated_logs_are_ignored(log):
     (log.path / "stdout.1").write_text("not a log")
     log.write(3)
     assert log.all(known=False) == (0, text(0, 30))
@@ -232,7 +232,7 @@ def test_link_directory_or_fifo_in_place_of_a_log_is_not_rotated(tmp_path, plant
     assert (sandbox / "stderr.1").exists()
 
 
-def test_symlinks_in_place_of_rotated_parts_are_replaced_not_followed(log, tmp_path):
+def test_symlinks_in_place_of_rotated_logs_are_replaced_not_followed(log, tmp_path):
     canary = tmp_path.parent / "canary"
     canary.write_text("unharmed")
     for name in ("stdout.1", "stdout.2", ".rotating-stdout"):
@@ -245,7 +245,7 @@ def test_symlinks_in_place_of_rotated_parts_are_replaced_not_followed(log, tmp_p
     canary.unlink()
 
 
-def test_failed_rotation_loses_no_output(log):
+def test_failed_log_rotation_loses_no_output(log):
     (log.path / "stdout.1").mkdir()
     (log.path / "stdout.2").mkdir()
     (log.path / "stdout.2/full").touch()
@@ -281,7 +281,7 @@ def test_total_log_size_stays_within_the_cap_after_bursts(log, parts):
         assert data == text(0, log.written)[first:]
 
 
-def test_undelivered_output_is_kept_up_to_the_backlog_limit(log):
+def test_log_rotation_keeps_undelivered_output_up_to_the_backlog_limit(log):
     limits = Limits(max_bytes=8192, max_parts=1, max_backlog_bytes=150_000)
     log.write(10_000)
     for delivered in (0, 50_000):

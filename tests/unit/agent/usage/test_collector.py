@@ -88,7 +88,7 @@ async def test_unstarted_container_is_listed_without_statistics(scene):
     assert scene.sampled == []
 
 
-async def test_concurrent_collect_calls_share_one_result(scene):
+async def test_concurrent_usage_collections_share_one_result(scene):
     scene.run("t", 7)
     first, second = await asyncio.gather(scene.collector.collect(), scene.collector.collect())
     assert first is second
@@ -110,7 +110,7 @@ async def test_failing_or_hanging_isolator_falls_back_to_process_sampling(scene,
     assert scene.source.asked.count(slow) == 1  # not asked again while a call is pending
 
 
-async def test_cancelled_caller_does_not_break_collection_for_others(scene):
+async def test_cancelled_caller_does_not_break_usage_collection_for_others(scene):
     scene.run("t", 7)
     waiting = asyncio.create_task(scene.collector.collect())
     await asyncio.sleep(0)

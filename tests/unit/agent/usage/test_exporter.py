@@ -68,5 +68,5 @@ def test_custom_statistics_are_exported_only_with_valid_metric_names():
     assert [name for name, _ in found] == ["mesos_py_container_gpu_busy_seconds"]
 
 
-def test_no_containers_render_no_series():
+def test_exporter_renders_no_metric_series_without_containers():
     assert rendered(families([])) == b""

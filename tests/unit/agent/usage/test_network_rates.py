@@ -8,7 +8,7 @@ from mesos_py.v1.types_pb2 import NetworkUsage
 OLD = Sample("eth0", 10.0, 1_000_000, 2_000_000, 100)
 
 
-def test_rates_are_in_megabits_per_second():
+def test_network_rates_are_in_megabits_per_second():
     new = Sample("eth0", 12.0, 26_000_000, 2_250_000, 1000)
     assert usage_between(OLD, new) == NetworkUsage(received_mbps=100, sent_mbps=1, speed_mbps=1000)
 
@@ -17,7 +17,7 @@ def test_rates_are_in_megabits_per_second():
     "change",
     [{"received_bytes": 0}, {"sent_bytes": 0}, {"monotonic_s": 10.0}, {"interface": "eth1"}],
 )
-def test_incomparable_samples_give_no_rate(change):
+def test_incomparable_network_samples_give_no_rate(change):
     assert usage_between(OLD, OLD._replace(**{"monotonic_s": 12.0, **change})) is None
 
 
@@ -36,12 +36,14 @@ def test_incomparable_samples_give_no_rate(change):
         (0, 5, 0, True),
     ],
 )
-def test_rate_change_is_reported_only_above_the_threshold(direction, speed, old, new, expected):
+def test_network_rate_change_is_reported_only_above_the_threshold(
+    direction, speed, old, new, expected
+):
     reported, current = (NetworkUsage(speed_mbps=speed, **{direction: r}) for r in (old, new))
     assert should_report(reported, current) == expected
 
 
-def test_changes_of_speed_and_availability_are_reported():
+def test_changes_of_link_speed_and_of_network_usage_availability_are_reported():
     idle = NetworkUsage()
     assert should_report(idle, NetworkUsage(speed_mbps=10))
     assert should_report(None, idle)

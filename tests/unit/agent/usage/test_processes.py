@@ -62,5 +62,5 @@ def test_container_without_processes_has_no_statistics(start):
     assert "c9" not in sample({"c1": pid, "c9": 2**22 + 1})
 
 
-def test_exited_processes_are_skipped():
+def test_usage_sampling_skips_exited_processes():
     assert total([2**22 + 1])["pids"] == 0

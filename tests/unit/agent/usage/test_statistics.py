@@ -37,7 +37,7 @@ def test_cpu_times_and_core_limits_keep_their_fractions():
 
 
 @pytest.mark.parametrize("value", [math.nan, math.inf, -1.0])
-def test_nan_infinite_and_negative_values_are_omitted(value):
+def test_nan_infinite_and_negative_statistics_are_omitted(value):
     assert list(values_of(statistics({"memory_bytes": value, "pids": 2}, 1))) == [("pids", 2)]
 
 

@@ -23,11 +23,11 @@ def cpus(*samples):
     return [each.cpus for each in found[1:]]
 
 
-def test_the_first_sample_gives_no_usage():
+def test_first_sample_gives_no_agent_usage_total():
     assert Totals().add([container("a", 5, mem_rss_bytes=MIB)], 1.0) is None
 
 
-def test_an_idle_agent_reports_zero():
+def test_idle_agent_reports_zero_usage():
     totals = Totals()
     totals.add([], 0.0)
     assert totals.add([], 1.0) == Call.Usage(cpus=0, mem=0)
@@ -43,20 +43,20 @@ def test_cpu_time_of_a_new_container_is_counted_from_zero():
     assert cpus([], [container("a", 5)]) == [0.5]
 
 
-def test_an_ended_container_does_not_reduce_the_usage():
+def test_exited_container_does_not_reduce_the_agents_usage_total():
     assert cpus([container("a", 100), container("b", 1)], [container("b", 6)]) == [0.5]
 
 
-def test_a_falling_counter_does_not_reduce_the_usage():
+def test_falling_counter_does_not_reduce_the_agents_usage_total():
     before = [container("a", 100), container("b", 1)]
     assert cpus(before, [container("a", 40), container("b", 6)]) == [0.5]
 
 
-def test_a_missed_measurement_does_not_count_the_whole_lifetime_again():
+def test_missed_sample_does_not_recount_a_containers_lifetime_cpu_time():
     assert cpus([container("a", 100)], [container("a")], [container("a", 105)]) == [0, 0.5]
 
 
-def test_memory_is_the_resident_size_or_else_the_total():
+def test_memory_usage_is_the_resident_size_or_else_the_total():
     totals = Totals()
     totals.add([container("old", mem_rss_bytes=64 * MIB)], 0.0)
     sample = [
@@ -93,7 +93,7 @@ class Collector:
         self.closed = True
 
 
-async def test_reporting_survives_a_failure_and_closes_the_collector():
+async def test_usage_reporting_continues_after_an_error_and_closes_the_collector_on_cancel():
     sample = [container("a", mem_rss_bytes=MIB)]
     collector, reports = Collector(sample, sample, OSError("unreadable"), sample), []
     task = asyncio.create_task(report_totals(collector, 0.001, reports.append))

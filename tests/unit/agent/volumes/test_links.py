@@ -66,7 +66,7 @@ def test_symlink_planted_by_a_task_is_neither_followed_nor_removed(links, here, 
     assert (elsewhere / "data").is_symlink()
 
 
-def test_unlink_keeps_a_link_that_now_points_elsewhere(links, here, tmp_path):
+def test_unlinking_a_volume_keeps_a_link_that_now_points_elsewhere(links, here, tmp_path):
     links.link_beneath([USE], PARTS)
     (here / "deep/data").unlink()
     (here / "deep/data").symlink_to(tmp_path)
@@ -84,7 +84,7 @@ def test_missing_volume_or_sandbox_raises_a_descriptive_error(links, volume):
         links.link_beneath([USE], PARTS)
 
 
-def test_links_are_recognized_when_the_work_dir_is_reached_by_another_path(tmp_path):
+def test_volume_links_are_recognized_when_the_work_dir_is_reached_by_another_path(tmp_path):
     real, named = tmp_path / "real", tmp_path / "named"
     real.mkdir()
     named.symlink_to(real)

@@ -45,14 +45,14 @@ def test_store_creates_no_directories_until_the_first_volume(store, tmp_path):
     assert store.used
 
 
-def test_empty_leftover_directory_is_reused_with_its_mode_reset(store, place):
+def test_empty_leftover_volume_directory_is_reused_with_its_mode_reset(store, place):
     place.mkdir(parents=True)
     place.chmod(0o777)
     store.create([KEY])
     assert place.stat().st_mode & 0o777 == 0o750
 
 
-def test_create_rejects_a_non_empty_directory_and_keeps_its_data(store, tmp_path, place):
+def test_volume_create_rejects_a_non_empty_directory_and_keeps_its_data(store, tmp_path, place):
     place.mkdir(parents=True)
     (place / "kept").write_text("x")
     with pytest.raises(Conflict, match=r"volumes/roles/ads/v1 already exists.*remove it"):
@@ -70,7 +70,7 @@ def test_uncreatable_volume_directory_raises_a_descriptive_error(store, tmp_path
         store.create([KEY])
 
 
-def test_create_does_not_follow_a_symlinked_role_directory(store, tmp_path):
+def test_volume_create_does_not_follow_a_symlinked_role_directory(store, tmp_path):
     (tmp_path / "elsewhere").mkdir()
     (tmp_path / "volumes/roles").mkdir(parents=True)
     (tmp_path / "volumes/roles/ads").symlink_to(tmp_path / "elsewhere")
@@ -130,7 +130,7 @@ def test_many_volumes_share_a_few_fsyncs(store, monkeypatch):
     assert len(synced) < 12
 
 
-def test_fsync_failure_rolls_back_create_and_destroy(store, place, monkeypatch):
+def test_fsync_failure_rolls_back_volume_create_and_destroy(store, place, monkeypatch):
     count = itertools.count()
 
     def first_alone(fd):
@@ -227,7 +227,9 @@ def test_recovery_error_counts_missing_volumes_and_lists_the_first_few(store, tm
     assert str(tmp_path / "volumes/roles/ads/v0") in error.value.message
 
 
-def test_recovery_removes_empty_unknown_directories_and_reports_others(store, tmp_path, place):
+def test_volume_recovery_removes_empty_unknown_directories_and_reports_others(
+    store, tmp_path, place
+):
     store.create([KEY])
     for name in ("v2", "v3"):
         (place.parent / name).mkdir()
@@ -236,7 +238,7 @@ def test_recovery_removes_empty_unknown_directories_and_reports_others(store, tm
     assert sorted(each.name for each in place.parent.iterdir()) == ["v1", "v3"]
 
 
-def test_failed_erase_is_counted_and_retried(store, tmp_path, place, monkeypatch):
+def test_failed_volume_erase_is_counted_and_retried(store, tmp_path, place, monkeypatch):
     store.create([KEY])
     (place / "file").write_text("x")
     store.destroy([KEY], 1)
@@ -253,7 +255,7 @@ def test_failed_erase_is_counted_and_retried(store, tmp_path, place, monkeypatch
     assert not list((tmp_path / "volumes/.trash").iterdir())
 
 
-def test_erase_requests_made_during_an_erase_are_batched_afterwards(monkeypatch):
+def test_volume_erase_requests_made_during_an_erase_are_batched_afterwards(monkeypatch):
     """Use a single background thread that no caller waits for."""
     asked, go_on, begun = [], threading.Event(), threading.Event()
 
@@ -288,7 +290,7 @@ def test_mount_point_inside_a_volume_blocks_its_destruction(
     assert not (tmp_path / "volumes/roles/ads x/v1").exists()
 
 
-def test_mount_appearing_after_destroy_is_not_erased(store, tmp_path, place, monkeypatch):
+def test_mount_appearing_after_volume_destroy_is_not_erased(store, tmp_path, place, monkeypatch):
     store.create([KEY])
     (place / "kept").write_text("x")
     store.destroy([KEY], 1)
@@ -341,7 +343,9 @@ def test_volume_with_restrictive_permissions_is_recovered_and_destroyed(store, p
     assert not place.exists()
 
 
-def test_destroy_retries_a_denied_rename_after_making_it_removable(store, place, monkeypatch):
+def test_volume_destroy_retries_a_denied_rename_after_making_it_removable(
+    store, place, monkeypatch
+):
     store.create([KEY])
     softened: list[str] = []
     rename = os.rename

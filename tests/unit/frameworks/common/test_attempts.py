@@ -1,7 +1,7 @@
 from frameworks.common.attempts import Attempts
 
 
-def test_attempt_numbers_continue_after_those_of_a_predecessor():
+def test_attempt_numbers_continue_after_an_adopted_attempt():
     attempts = Attempts()
     assert attempts.begin("a") == 0
     attempts.seen(4, "b")
@@ -9,7 +9,7 @@ def test_attempt_numbers_continue_after_those_of_a_predecessor():
     assert attempts.running == {0: "a", 4: "b", 5: "c"}
 
 
-def test_only_failed_attempts_count_and_mark_their_agent():
+def test_only_failed_attempts_count_as_failures_and_record_their_agent():
     attempts = Attempts()
     for how in ("lost", "preempted", "killed", None):
         attempts.ended(attempts.begin("a"), how)

@@ -16,7 +16,7 @@ def test_first_attempt_to_request_the_commit_wins():
     assert (commits.unconfirmed(), commits.confirmed_count, commits.chosen_count) == ([], 1, 1)
 
 
-def test_only_the_chosen_attempt_can_be_confirmed():
+def test_commit_can_be_confirmed_only_for_the_chosen_attempt():
     commits = Commits()
     with pytest.raises(InternalError):
         commits.confirm(7, 1)

@@ -31,7 +31,7 @@ def test_failure_count_resets_when_an_exclusion_expires():
     assert not blame.failed("a", 61.0)
 
 
-def test_exclusions_can_be_lifted():
+def test_agent_exclusions_can_be_lifted():
     blame = ExclusionList(limit=1, window_s=60.0)
     blame.failed("a", 0.0)
     blame.failed("b", 0.0)
@@ -40,7 +40,7 @@ def test_exclusions_can_be_lifted():
     assert blame.excluded("b", 1.0)
 
 
-def test_near_simultaneous_failures_count_as_one():
+def test_near_simultaneous_failures_count_once_toward_agent_exclusion():
     """Model a worker that dies with all its attempts, which its agent reports one by one."""
     blame = ExclusionList(limit=2, window_s=60.0)
     for number in range(16):

@@ -98,7 +98,7 @@ def test_executors_are_spread_across_agents(scene):
     assert sorted(agents) == ["a", "a", "b", "c"]
 
 
-def test_offers_limited_to_short_tasks_are_declined(scene):
+def test_executor_pool_declines_offers_limited_to_short_tasks(scene):
     scene.pool.request_slots(2)
     short = Offer(hostname="h")
     short.max_task_duration.nanoseconds = 10**12
@@ -249,7 +249,7 @@ def declared(scene):
     return [(need.count, set(need.avoid)) for need in scene.pool.needs(scene.now_s)]
 
 
-def test_needs_list_running_executors_first_and_exclude_idle_ones(scene):
+def test_declared_needs_list_running_executors_first_and_exclude_idle_ones(scene):
     scene.pool.request_slots(6)
     assert declared(scene) == [(3, set())]
     scene.started(cpus=4, mem=2000)
@@ -260,7 +260,7 @@ def test_needs_list_running_executors_first_and_exclude_idle_ones(scene):
     assert declared(scene) == []
 
 
-def test_needs_respect_the_size_limit_and_the_launch_backoff():
+def test_declared_needs_respect_the_pool_size_limit_and_the_launch_backoff():
     scene = Scene(max_size=2, backoff_first_s=5, settled_s=10)
     scene.pool.request_slots(100)
     assert declared(scene) == [(2, set())]

@@ -31,7 +31,7 @@ def test_priority_order_sorts_by_priority_then_submission():
     assert list(turns("priority", *JOBS)) == [3, 2, 4, 1]
 
 
-def test_readding_a_job_with_more_usage_moves_it_back():
+def test_readding_a_job_with_more_usage_moves_it_back_in_the_fair_order():
     made = turns("fair", (1, "normal", 0.0), (2, "normal", 0.0))
     assert list(made) == [1, 2]
     made.remove(1)

@@ -47,7 +47,7 @@ def test_gang_is_incomplete_until_all_slots_fit():
     assert slots_of(gang) == {"a": 2, "b": 1}
 
 
-def test_offers_of_one_agent_add_up():
+def test_gang_combines_offers_from_the_same_agent():
     gang = Gang(ask(1))
     assert not gang.offered(GangOffer("o1", "a", Resources.of(cpus=1)), 0.0, 1.0)
     gang = Gang(ask(3))
@@ -57,14 +57,14 @@ def test_offers_of_one_agent_add_up():
     assert (share.agent_id, share.offer_ids, share.slots) == ("a", ("o1", "o2"), 3)
 
 
-def test_offer_that_adds_no_slot_is_not_held():
+def test_offer_that_adds_no_gang_slot_is_not_held():
     gang = gang_with(ask(4, per_agent=2), ("a", 2))
     assert not gang.offered(GangOffer("p", "a", room(5)), 0.0, 1.0)
     assert not gang.offered(GangOffer("q", "b", Resources.of(mem=1000)), 0.0, 1.0)
     assert gang.held == 2
 
 
-def test_surplus_resources_and_ports_in_an_offer_are_ignored():
+def test_gang_ignores_surplus_resources_and_ports_in_an_offer():
     gang = Gang(ask(1))
     more = Resources.of(cpus=1, mem=100, disk=5, ports=[(1, 9)])
     assert gang.offered(GangOffer("o", "a", more), 0.0, 1.0)
@@ -91,7 +91,7 @@ def test_all_held_offers_are_released_at_the_first_offers_deadline():
     assert (gang.held, gang.due_s) == (0, None)
 
 
-def test_hold_deadline_restarts_with_the_next_offer_after_all_are_gone():
+def test_gang_hold_deadline_restarts_with_the_next_offer_after_all_are_gone():
     gang = gang_with(ask(3), ("a", 1))
     gang.gone("o0")
     assert not gang.due(99.0)
@@ -102,13 +102,13 @@ def test_hold_deadline_restarts_with_the_next_offer_after_all_are_gone():
 # --- placement --------------------------------------------------------------------------------
 
 
-def test_pack_uses_the_fewest_agents_and_ends_with_the_smallest_fit():
+def test_pack_placement_uses_the_fewest_agents_and_ends_with_the_smallest_fit():
     assert packed({"a": 2, "b": 8, "c": 3}, 4) == {"b": 4}
     assert packed({"a": 2, "b": 8, "c": 3}, 10) == {"b": 8, "a": 2}
     assert packed({"a": 2, "b": 8, "c": 3}, 11) == {"b": 8, "c": 3}
 
 
-def test_spread_assigns_slots_round_robin():
+def test_spread_placement_assigns_slots_round_robin():
     assert spread({"a": 1, "b": 4, "c": 4}, 6) == {"a": 1, "b": 3, "c": 2}
     assert spread({"a": 4, "b": 4, "c": 4}, 2) == {"a": 1, "b": 1}
 
@@ -164,7 +164,7 @@ def test_declared_need_is_a_gang_with_its_effective_per_agent_limit(per_agent, d
     assert (need.count, need.gang, need.per_agent) == (4, True, declared)
 
 
-def test_gang_uses_reservations_and_a_machine_due_for_maintenance_last():
+def test_gang_uses_reserved_resources_before_a_machine_due_for_maintenance():
     gang = Gang(GangRequest(3, Resources.of(cpus=1)))
     gang.offered(GangOffer("o1", "due", Resources.of(cpus=8), last_resort=True), 0.0, 1.0)
     gang.offered(GangOffer("o2", "a", Resources.parse_reserved("cpus(edge):2")), 0.0, 1.0)

@@ -20,7 +20,7 @@ def ids(members: list[Member]) -> list[str]:
     return [member.task_id for member in members]
 
 
-def test_member_moves_from_starting_to_serving_draining_and_ending():
+def test_pool_member_moves_from_starting_to_serving_draining_and_ending():
     pool = pool_of()
     member = pool.begin("t", "a", "h", SIZE, 1.0)
     assert (member.phase, member.since_s, member.served_s) == (Phase.STARTING, 1.0, None)
@@ -35,7 +35,7 @@ def test_member_moves_from_starting_to_serving_draining_and_ending():
     assert pool.failures("a") == 0
 
 
-def test_late_or_duplicate_transitions_are_ignored():
+def test_late_or_duplicate_pool_member_transitions_are_ignored():
     pool = pool_of()
     serving(pool, "t")
     assert not pool.mark_serving("t", 1.0)
@@ -54,14 +54,14 @@ def test_late_or_duplicate_transitions_are_ignored():
     assert pool.get("t") is None
 
 
-def test_duplicate_task_id_is_rejected():
+def test_pool_rejects_a_duplicate_task_id():
     pool = pool_of()
     pool.begin("t", "a", "h", SIZE, 0.0)
     with pytest.raises(InvalidValue, match="task_id"):
         pool.begin("t", "b", "h", SIZE, 0.0)
 
 
-def test_missing_count_respects_min_size_max_size_and_leaving_members():
+def test_pool_shortfall_respects_min_size_max_size_and_leaving_members():
     pool = pool_of(min_size=1, max_size=4)
     assert pool.missing(0, 0.0) == 1
     assert pool.missing(9, 0.0) == 4
@@ -75,7 +75,7 @@ def test_missing_count_respects_min_size_max_size_and_leaving_members():
     assert pool.missing(4, 0.0) == 2
 
 
-def test_surplus_lists_starting_then_idle_then_youngest_busy_members():
+def test_pool_surplus_lists_starting_then_idle_then_youngest_busy_members():
     pool = pool_of(min_size=1)
     serving(pool, "old", "idle", "idler", at_s=0.0)
     serving(pool, "young", at_s=5.0)
@@ -90,7 +90,7 @@ def test_surplus_lists_starting_then_idle_then_youngest_busy_members():
     assert pool.surplus(6) == []
 
 
-def test_idle_members_become_unneeded_after_the_idle_timeout():
+def test_idle_pool_members_become_unneeded_after_the_idle_timeout():
     pool = pool_of(idle_s=30.0)
     serving(pool, "a", "b", "c")
     pool.set_busy("b", True, 10.0)
@@ -104,13 +104,13 @@ def test_idle_members_become_unneeded_after_the_idle_timeout():
     assert ids(pool.unneeded(50.0)) == ["c"]
 
 
-def test_min_size_members_are_kept_even_when_idle():
+def test_min_size_pool_members_are_kept_even_when_idle():
     pool = pool_of(min_size=2, idle_s=0.0)
     serving(pool, "a", "b", "c")
     assert ids(pool.unneeded(1.0)) == ["a"]
 
 
-def test_resuming_a_draining_member_restarts_its_idle_timer():
+def test_resuming_a_draining_pool_member_restarts_its_idle_timer():
     pool = pool_of(idle_s=30.0)
     serving(pool, "a")
     pool.drain("a", 30.0)
@@ -120,7 +120,7 @@ def test_resuming_a_draining_member_restarts_its_idle_timer():
     assert not pool.resume("a", 62.0)
 
 
-def test_resumed_busy_member_stays_busy():
+def test_resumed_busy_pool_member_stays_busy():
     pool = pool_of(idle_s=30.0)
     serving(pool, "a")
     pool.set_busy("a", True, 1.0)
@@ -129,7 +129,7 @@ def test_resumed_busy_member_stays_busy():
     assert pool.unneeded(100.0) == []
 
 
-def test_member_that_misses_the_start_timeout_counts_as_one_failure():
+def test_pool_member_that_misses_the_start_timeout_counts_as_one_failure():
     pool = pool_of(start_s=10.0, backoff_first_s=2.0)
     pool.begin("t", "a", "h", SIZE, 0.0)
     assert pool.overdue(9.9) == []
@@ -175,7 +175,7 @@ def test_whole_pool_backs_off_after_failures_while_no_member_serves():
     assert pool.paused_until_s(2.0) == 6.0
 
 
-def test_lost_long_lived_and_stopped_members_do_not_count_as_failures():
+def test_lost_long_lived_and_stopped_pool_members_do_not_count_as_failures():
     pool = pool_of(settled_s=30.0)
     pool.begin("lost", "a", "h", SIZE, 0.0)
     pool.ended("lost", 0.0, fault=False)
@@ -188,7 +188,7 @@ def test_lost_long_lived_and_stopped_members_do_not_count_as_failures():
     assert pool.missing(1, 30.0) == 1
 
 
-def test_backoff_resets_after_a_long_time_without_failures():
+def test_pool_backoff_resets_after_a_long_time_without_failures():
     backoff = Backoff(first_s=2.0, cap_s=10.0)
     backoff.failed(0.0)
     backoff.failed(2.0)
@@ -197,14 +197,14 @@ def test_backoff_resets_after_a_long_time_without_failures():
     assert (backoff.failures, backoff.until_s) == (1, 18.1)
 
 
-def test_backoff_stays_capped_after_thousands_of_failures():
+def test_pool_backoff_stays_capped_after_thousands_of_failures():
     backoff = Backoff(first_s=2.0, cap_s=10.0)
     for _ in range(2000):
         backoff.failed(backoff.until_s)
     assert backoff.until_s < 20_000
 
 
-def test_old_agent_failures_are_forgotten():
+def test_pool_forgets_old_agent_failures():
     pool = pool_of(backoff_first_s=1.0, backoff_cap_s=10.0)
     for number in range(100):
         pool.begin("t", f"agent-{number}", "h", SIZE, number * 100.0)
@@ -212,7 +212,7 @@ def test_old_agent_failures_are_forgotten():
     assert sum(pool.failures(f"agent-{number}") for number in range(100)) == 1
 
 
-def test_one_per_agent_counts_members_that_are_still_ending():
+def test_one_per_agent_limit_counts_pool_members_that_are_still_terminating():
     pool = pool_of(one_per_agent=True)
     pool.begin("t", "a", "h", SIZE, 0.0)
     pool.ending("t", 1.0)
@@ -231,7 +231,7 @@ def test_adopted_members_count_toward_the_pool_and_can_become_idle():
     assert ids(pool.unneeded(35.0)) == ["s"]
 
 
-def test_wake_time_is_the_next_start_or_idle_deadline():
+def test_pool_wake_time_is_the_next_start_or_idle_deadline():
     pool = pool_of(start_s=60.0, idle_s=30.0)
     assert pool.wake_s(0.0) is None
     pool.begin("t", "a", "h", SIZE, 0.0)

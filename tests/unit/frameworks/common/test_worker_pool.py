@@ -143,7 +143,7 @@ def test_idle_workers_count_as_demand_only_during_startup_or_recent_work():
     assert scene.needed() == 0
 
 
-def test_explicit_needed_count_overrides_the_estimate():
+def test_explicit_needed_worker_count_overrides_the_demand_estimate():
     scene = Scene()
     scene.pool.scale(3, needed=2)
     scene.offer()
@@ -165,7 +165,7 @@ def test_a_revoked_idle_worker_is_replaced_after_a_growing_pause_or_for_new_work
     assert (scene.needed(), scene.offer()) == (1, (["w-4"], []))
 
 
-def test_target_is_capped_at_max_workers():
+def test_worker_pool_target_is_capped_at_max_workers():
     assert Scene(10**9).pool.target == MAX_WORKERS
 
 

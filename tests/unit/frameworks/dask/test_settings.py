@@ -39,7 +39,7 @@ def test_worker_threads_and_memory_limit_follow_the_task_resources(cpus, mem, th
         ({"worker_options": {"preload": "x" * 2**17}}, "worker_options and dask.config"),
     ],
 )
-def test_invalid_arguments_are_named_before_anything_starts(arguments, field):
+def test_invalid_dask_arguments_are_named_before_anything_starts(arguments, field):
     with pytest.raises(InvalidValue) as caught:
         MesosCluster("127.0.0.1:1", **arguments)
     assert caught.value.field == field

@@ -62,7 +62,7 @@ def service(tmp_path):
         yield Service(tmp_path, stack)
 
 
-def test_restart_preserves_task_states_and_explanations(service):
+def test_flow_queue_restart_preserves_task_states_and_explanations(service):
     job = service.submit("my job!", instances=4, priority=2)
     service.run()
     service.cell.end(f"{job}.0", TASK_FAILED).exit_status.exit_code = 3
@@ -85,7 +85,7 @@ def test_restart_preserves_task_states_and_explanations(service):
     ]
 
 
-def test_a_commit_that_was_stored_but_never_sent_is_repeated(service):
+def test_launch_stored_but_not_sent_before_a_restart_is_retried(service):
     job = service.submit("j")
     assert service.engine.schedule(service.cell.view())[0]
     service.restart()
@@ -131,7 +131,7 @@ def test_failed_solver_round_loses_no_job(service, failure):
     assert (len(service.cell.running), service.engine.status()["error"]) == (2, "")
 
 
-def test_rounds_after_a_solver_failure_leave_running_tasks_out(service):
+def test_solver_round_after_a_failure_excludes_running_tasks_from_the_flow_network(service):
     service.submit("low", restartable=True)
     service.run()
     service.submit("j")
@@ -165,7 +165,7 @@ def test_a_job_that_cannot_be_stored_or_queued_is_not_accepted(service, monkeypa
     assert not service.engine.queue.jobs
 
 
-def test_a_database_of_format_1_opens(tmp_path):
+def test_flow_queue_database_of_format_1_restores_its_jobs_and_tasks(tmp_path):
     with closing(sqlite3.connect(tmp_path / FILE)) as db:
         db.executescript(Path(__file__).with_name("queue_format_1.sql").read_text())
     with ExitStack() as stack:
@@ -180,7 +180,7 @@ def test_a_database_of_format_1_opens(tmp_path):
         assert service.engine.describe("gone-2", False)["state"] == "killed"
 
 
-def test_newer_and_damaged_databases_are_left_unchanged(tmp_path):
+def test_newer_and_corrupt_flow_queue_databases_are_left_unchanged(tmp_path):
     with closing(sqlite3.connect(tmp_path / FILE)) as db:
         db.execute("PRAGMA user_version = 2")
     for error in (UnsupportedFormat, StoreFailed):

@@ -14,7 +14,7 @@ def test_parse_job_applies_defaults_units_and_task_lists():
     assert job.tasks[1].inputs == (Input(("a",), 1024.0),)
 
 
-def test_joined_emoji_names_and_integral_floats_are_accepted():
+def test_job_parser_accepts_joined_emoji_names_and_integral_floats():
     job = parse_job({"command": "true", "name": "\U0001f469\u200d\U0001f52c", "priority": 2.0})
     assert (len(job.name), repr(job.priority)) == (3, "2")
 
@@ -73,6 +73,6 @@ def test_invalid_job_field_is_rejected_naming_the_field_and_reason(fields, field
         ({"bandwidth": 5}, "bandwidth: 5.0: requires --policy network"),
     ],
 )
-def test_a_policy_refuses_fields_that_it_would_ignore(fields, message):
+def test_placement_policy_rejects_job_fields_that_it_would_ignore(fields, message):
     with pytest.raises(InvalidValue, match=message):
         Spread().check(parse_job({"command": "true", **fields}))

@@ -151,7 +151,7 @@ def test_a_large_task_preempts_only_the_smaller_ones_that_it_needs():
     assert cell.queue.preemptions == 1
 
 
-def test_nothing_is_preempted_unless_that_makes_enough_room():
+def test_nothing_is_preempted_unless_that_frees_enough_capacity():
     cell = Cell(Quincy(), a="cpus:4")
     cell.submit("fixed", cpus=2)
     cell.submit("low", restartable=True, instances=2)
@@ -191,7 +191,7 @@ def test_resources_are_held_for_the_preemptor_while_the_victim_exits():
     assert set(cell.running) == {"urgent.0"}
 
 
-def test_a_hold_expires_if_another_framework_takes_the_resources():
+def test_preemptors_hold_expires_if_another_framework_takes_the_resources():
     cell = Cell(Quincy(), a="cpus:1")
     cell.submit("low", restartable=True)
     cell.settle()

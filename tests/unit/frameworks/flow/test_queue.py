@@ -33,7 +33,7 @@ def reject(cell, reason):
     cell.queue.on_result(result, cell.now_s)
 
 
-def test_claims_carry_the_jobs_command_and_per_task_variables(cell):
+def test_transaction_claims_carry_the_jobs_command_and_per_task_variables(cell):
     cell.submit(
         "j",
         command=["tee", "/dev/stderr", "$(x)"],
@@ -60,7 +60,7 @@ def test_claims_carry_the_jobs_command_and_per_task_variables(cell):
         assert found == sorted(common + expected)
 
 
-def test_commits_are_limited_in_claims_bytes_and_number(monkeypatch):
+def test_transactions_are_limited_in_claim_count_size_and_number_in_flight(monkeypatch):
     cell = Cell(Spread(), a="cpus:1000")
     cell.submit("large", instances=40, env={"X": "x" * 60_000})
     sizes = [each.message.ByteSize() for each in schedule(cell)]
@@ -100,7 +100,7 @@ def test_an_invalid_task_fails_with_the_masters_reason(cell):
     assert (job.exit_code, job.tasks[0].note) == (4, "rejected by the master: because")
 
 
-def test_failures_are_retried_after_a_pause(cell):
+def test_task_failures_are_retried_after_a_pause(cell):
     job = cell.submit("j", retries=1)
     cell.settle()
     cell.end("j.0", TASK_FAILED)
@@ -159,7 +159,7 @@ def test_preemption_victim_that_finishes_first_is_not_rerun(cell):
     assert (list(cell.running), low.exit_code) == (["urgent.0"], 0)
 
 
-def test_a_job_can_be_killed_while_its_commit_is_open(cell):
+def test_job_can_be_killed_while_its_launch_transaction_is_in_flight(cell):
     job = cell.submit("j", instances=3, restartable=True, retries=5)
     transactions = schedule(cell)
     cell.queue.kill(job)

@@ -45,13 +45,13 @@ def test_or_tools_solves_if_the_incremental_kernel_cannot_be_loaded(solver, monk
     assert (solver(NETWORK, 0).cost, solver.kernel) == (COST, "failed")
 
 
-def test_or_tools_takes_over_from_a_crashed_kernel(solver, monkeypatch):
+def test_or_tools_takes_over_from_a_crashed_incremental_solver(solver, monkeypatch):
     monkeypatch.setattr(incremental, "solve", lambda *_: 1 // 0)
     solver.kernel = "ready"
     assert (solver(NETWORK, 0).cost, solver.wins) == (COST, {"ortools": 1})
 
 
-def test_or_tools_overtakes_a_slow_kernel_and_stops_it(solver, monkeypatch):
+def test_or_tools_overtakes_a_slow_incremental_solver_and_stops_it(solver, monkeypatch):
     release, flags = threading.Event(), []
     monkeypatch.setattr(incremental, "solve", lambda *args: flags.append(args[2]) or release.wait())
     solver.kernel, solver._head_start_s = "ready", 0.01

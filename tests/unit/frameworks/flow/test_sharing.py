@@ -50,7 +50,7 @@ def take(cell, host, resources):
 
 @pytest.mark.parametrize("policy", [Quincy, Spread])
 @pytest.mark.parametrize("priority", [0, 20])
-def test_large_task_starts_once_the_tasks_before_it_have_ended(policy, priority):
+def test_large_task_starts_on_held_resources_once_the_running_tasks_end(policy, priority):
     cell = busy(policy)
     big = cell.submit("big", cpus=4, priority=priority)
     cell.settle(5)
@@ -82,7 +82,7 @@ def test_tasks_blocked_by_a_hold_use_other_machines_and_surplus_resources():
     assert cell.counts("small") == {"a": 3, "b": 1}
 
 
-def test_only_tasks_ending_before_the_held_start_are_backfilled():
+def test_only_tasks_ending_before_the_blocked_task_can_start_are_backfilled():
     cell = busy(time_limit="100s")
     big = cell.submit("big", cpus=4, priority=1)
     cell.settle(10)
@@ -96,7 +96,7 @@ def test_only_tasks_ending_before_the_held_start_are_backfilled():
 
 
 @pytest.mark.parametrize("foreign", [False, True])
-def test_hold_is_abandoned_if_a_blocking_task_never_ends(foreign):
+def test_resource_hold_is_abandoned_if_a_blocking_task_never_ends(foreign):
     cell = Cell(Quincy(), a="cpus:4")
     if foreign:
         take(cell, "a", "cpus:1")
@@ -260,7 +260,7 @@ def test_machine_due_for_maintenance_is_used_last():
     assert cell.counts() == {"a": 1, "b": 2}
 
 
-def test_open_commits_take_distinct_reservations_of_the_role():
+def test_in_flight_transactions_claim_distinct_reservations_of_the_role():
     size = "cpus:1;cpus(edge):1;cpus(other):8"
     cell = replace(view(agent("a", size, total=size, roles=("edge",))), max_precedence={"edge": 0})
     queue, claimed = Queue(Planner(Quincy(), "edge"), "test"), []
@@ -282,7 +282,7 @@ def test_shorter_time_limit_is_tried_on_an_agent_that_refused_a_longer_one():
     assert list(cell.running) == ["short.0"]
 
 
-def test_needs_list_running_tasks_and_then_waiting_ones_by_priority():
+def test_declared_needs_list_running_tasks_and_then_waiting_ones_by_priority():
     cell = Cell(Quincy(), a="cpus:2")
     cell.submit("any", name="any", instances=1)
     cell.submit("tied", name="tied", hosts=["a"])

@@ -23,6 +23,6 @@ assert heap.tolist() == [[5, 7]]
 """
 
 
-def test_the_kernel_compiles_without_a_cache():
+def test_incremental_solver_compiles_without_a_numba_cache():
     done = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr

@@ -85,7 +85,7 @@ def test_empty_required_argument_is_named_in_the_error(name):
     assert refused(**{name: ""}).field == name
 
 
-def test_unknown_argument_is_rejected():
+def test_unknown_job_argument_is_rejected():
     assert refused(mappper=words).field == "mappper"
 
 
@@ -124,7 +124,7 @@ def test_a_bad_partitioner_is_refused():
 # ---- Where -----------------------------------------------------------------------------------
 
 
-def test_conflicting_or_invalid_target_options_are_rejected():
+def test_conflicting_or_invalid_submission_target_options_are_rejected():
     with pytest.raises(InvalidValue) as caught:
         Target(local=2, master="m:1")
     assert caught.value.field == "local"
@@ -134,7 +134,7 @@ def test_conflicting_or_invalid_target_options_are_rejected():
         Target(local=1, state="s")
 
 
-def test_target_falls_back_to_environment_variables(monkeypatch):
+def test_submission_target_falls_back_to_environment_variables(monkeypatch):
     for name in ("MESOS_PY_MAPREDUCE_LOCAL", "MESOS_PY_MAPREDUCE_TRACKER", "MESOS_PY_MASTER"):
         monkeypatch.delenv(name, raising=False)
     assert from_environment(Target()).master == "127.0.0.1:5060,127.0.0.1:5050"

@@ -48,7 +48,7 @@ def test_keys_round_trip_without_tabs_or_newlines(key):
 
 
 @given(VALUES)
-def test_values_round_trip_with_their_types(value):
+def test_encoded_values_round_trip_with_their_types(value):
     data = functions.encoded_value(value)
     assert b"\n" not in data
     assert b"\t" not in data
@@ -95,7 +95,7 @@ def test_key_with_a_lone_surrogate_is_rejected():
         functions.encoded_key("\ud800")
 
 
-def test_values_of_other_types_are_pickled():
+def test_values_without_a_native_encoding_are_pickled():
     value = Fraction(1, 3)
     assert functions.decoded_value(functions.encoded_value(value)) == value
     with pytest.raises(InvalidValue, match="generator"):

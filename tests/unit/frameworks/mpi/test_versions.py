@@ -57,7 +57,7 @@ def test_open_mpi_reports_mpi_init_and_the_failed_rank(version):
 
 
 @each_open_mpi
-def test_state_trace_is_split_from_unterminated_output(version):
+def test_open_mpi_state_trace_is_split_from_unterminated_output(version):
     trace = launcher_lines(version, "success.stderr")[0]
     assert detect(version).split_state(b"[50%] " + trace) == (b"[50%] ", trace)
 

@@ -85,7 +85,7 @@ def test_options_and_conf_flags_override_the_properties_file(become, tmp_path):
         (("-c", "spark.x=" + "x" * 125_000), "in total"),
     ],
 )
-def test_invalid_option_is_named_and_nothing_is_started(become, words, expected):
+def test_invalid_submit_option_is_named_and_nothing_is_started(become, words, expected):
     code, output = run("shell", *words)
     assert code != 0
     assert expected in output
@@ -111,7 +111,7 @@ def test_spark_submit_options_become_properties(become):
     assert json.loads(become[0][1][CONF_VARIABLE])["spark.driver.memory"] == "2GB"
 
 
-def test_executor_memory_takes_a_fraction(become):
+def test_executor_memory_option_accepts_a_fractional_size(become):
     assert run("shell", "--executor-memory", "1.5GB") == (0, "")
     assert json.loads(become[0][1][CONF_VARIABLE])["spark.executor.memory"] == "1536m"
 

@@ -23,7 +23,7 @@ def hook(monkeypatch):
         sys.modules.pop(name, None)
 
 
-def test_every_exported_name_resolves(hook):
+def test_every_exported_pyspark_compat_name_resolves(hook):
     for name in importer.MODULES:
         exec(f"from {name} import *", {})
     assert importlib.import_module("pyspark").SparkContext is SparkContext

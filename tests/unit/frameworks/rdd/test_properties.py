@@ -27,7 +27,7 @@ def test_invalid_executor_memory_is_rejected_with_name_and_value(text):
 
 
 @pytest.mark.parametrize("each", properties.ALL, ids=lambda each: each.name)
-def test_every_property_accepts_its_own_default(each):
+def test_every_spark_property_accepts_its_own_default(each):
     text = each.kind.show(each.default)
     assert each.of({each.name: text}) == each.default
     assert each.of({}) == each.default

@@ -3,7 +3,7 @@ import zipfile
 from frameworks.rdd import usermodules
 
 
-def test_the_bundle_has_only_imported_sources(tmp_path):
+def test_user_module_bundle_contains_only_imported_sources(tmp_path):
     (tmp_path / "package").mkdir()
     files = {
         "main.py": "import os\ndef task():\n    from package.inner import x",

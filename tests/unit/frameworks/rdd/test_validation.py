@@ -20,7 +20,7 @@ from tests.kit.rdd.plain import PlainRunner
         "spark.hadoop.mapred.output.compress",
     ],
 )
-def test_unimplemented_features_are_refused_unless_disabled(name, caplog):
+def test_unimplemented_spark_features_are_refused_unless_disabled(name, caplog):
     with pytest.raises(InvalidValue, match=f"{name}.*not implemented"):
         SparkContext(conf=SparkConf().set(name, True), runner=PlainRunner())
     validation.check_and_report({name: "False"})
@@ -38,7 +38,7 @@ def test_ignored_properties_are_reported_without_their_values(caplog):
     assert "spark.cores.max" in caplog.text
 
 
-def test_properties_for_a_running_context_are_reported_or_refused(caplog):
+def test_properties_set_on_a_running_context_are_logged_or_rejected(caplog):
     with SparkContext(runner=PlainRunner()):
         spark = SparkSession.builder.config("spark.speculation", True).getOrCreate()
         assert "spark.speculation" in caplog.text

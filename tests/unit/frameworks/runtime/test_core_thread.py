@@ -44,7 +44,7 @@ def world() -> Iterator[World]:
     world.rounds.join()
 
 
-def test_queued_calls_run_in_order_in_one_round(world):
+def test_core_thread_runs_queued_calls_in_order_in_one_round(world):
     for word in ("a", "b", "c"):
         world.rounds.post(lambda word=word: world.done.append(word))
     last = world.rounds.ask(lambda: world.done.append("d"))
@@ -53,13 +53,13 @@ def test_queued_calls_run_in_order_in_one_round(world):
     assert world.settled == [["a", "b", "c", "d"]]
 
 
-def test_call_returns_only_after_its_round_is_settled(world):
+def test_core_thread_call_returns_only_after_the_settle_callback_runs(world):
     world.rounds.start()
     assert world.rounds.call(lambda: world.done.append("a") or 7, 30) == 7
     assert world.settled == [["a"]]
 
 
-def test_call_error_goes_to_the_caller_and_the_thread_keeps_running(world):
+def test_call_error_goes_to_the_caller_and_the_core_thread_keeps_running(world):
     world.rounds.start()
 
     def refuse() -> None:
@@ -70,7 +70,7 @@ def test_call_error_goes_to_the_caller_and_the_thread_keeps_running(world):
     assert world.rounds.call(lambda: 1, 30) == 1
 
 
-def test_thread_wakes_after_the_delay_that_settle_returns(world):
+def test_core_thread_wakes_after_the_delay_from_its_settle_callback(world):
     rounds = threading.Semaphore(0)
 
     def settle() -> float | None:
@@ -84,7 +84,7 @@ def test_thread_wakes_after_the_delay_that_settle_returns(world):
 
 
 @pytest.mark.parametrize("where", ["settle", "post"])
-def test_unexpected_error_stops_the_thread_and_fails_all_waiters(world, where):
+def test_unexpected_error_stops_the_core_thread_and_fails_all_waiters(world, where):
     fault = ValueError("broken")
     if where == "settle":
         world.fault = fault
@@ -104,7 +104,7 @@ def test_unexpected_error_stops_the_thread_and_fails_all_waiters(world, where):
         world.rounds.call(lambda: 1, 30)
 
 
-def test_calls_queued_before_stop_run_and_later_ones_do_not(world):
+def test_core_thread_runs_only_calls_queued_before_stop(world):
     world.rounds.start()
     before = world.rounds.ask(lambda: 1)
     world.rounds.stop()

@@ -26,7 +26,7 @@ class NewLeader:
         self.removed.append(framework_id)
 
 
-def test_teardown_retries_only_while_agents_are_expected(monkeypatch):
+def test_teardown_retries_only_while_agents_are_expected_to_reregister(monkeypatch):
     monkeypatch.setattr(failover, "POLL_S", 0)
     master: Any = NewLeader()
     failover.teardown(master, "known")

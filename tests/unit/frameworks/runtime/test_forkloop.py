@@ -22,7 +22,7 @@ def link():
     signal.signal(signal.SIGCHLD, handler)
 
 
-def test_loop_handles_commands_and_sigchld_until_the_peer_closes(link):
+def test_fork_server_loop_handles_commands_and_sigchld_until_the_peer_closes(link):
     ours, theirs = link
     loop: ForkLoop[int] = ForkLoop(theirs)
     seen: list[bytes | str] = []

@@ -21,7 +21,7 @@ def test_properties_file_is_parsed_as_spark_parses_it(tmp_path):
     }
 
 
-def test_line_without_a_key_is_reported_with_its_line_number(tmp_path):
+def test_properties_line_without_a_key_is_reported_with_its_line_number(tmp_path):
     path = tmp_path / "defaults.conf"
     path.write_text("spark.app.name n\n = x\n")
     with pytest.raises(InvalidValue, match=r"defaults\.conf:2"):
@@ -41,7 +41,7 @@ def test_escapes_and_continuations_parse_in_any_encoding_and_newline_style(
 
 
 @pytest.mark.parametrize("content", [rb"a \u12", rb"a \ud800", b"a \xff"])
-def test_invalid_escapes_and_bytes_are_rejected(tmp_path, content):
+def test_invalid_escapes_and_bytes_in_a_properties_file_are_rejected(tmp_path, content):
     path = tmp_path / "conf"
     path.write_bytes(content)
     with pytest.raises(InvalidValue, match="invalid"):

@@ -27,7 +27,7 @@ def access(directory, uid):
     [(0o755, 0o700), (0o2775, 0o2770), (0o1777, 0o1777), (0o711, 0o700), (0o700, 0o700)],
     ids=oct,
 )
-def test_restrict_removes_access_from_classes_without_write_permission(tmp_path, before, after):
+def test_restricting_a_directory_removes_access_from_non_writers(tmp_path, before, after):
     tmp_path.chmod(before)
     restrict(tmp_path, {tmp_path.stat().st_uid: WRITE, 0: READ})
     assert mode_of(tmp_path) == after
@@ -43,13 +43,13 @@ def test_grants_open_a_directory_to_named_users_and_accumulate(tmp_path):
 
 
 @pytest.mark.needs("root")
-def test_a_grant_does_not_reduce_access_to_a_world_writable_directory(tmp_path):
+def test_access_grant_does_not_reduce_access_to_a_world_writable_directory(tmp_path):
     tmp_path.chmod(0o1777)
     restrict(tmp_path, {READER: READ})
     assert access(tmp_path, READER) == "rw"
 
 
-def test_restrict_does_not_follow_symlinks(tmp_path):
+def test_restricting_a_directory_does_not_follow_symlinks(tmp_path):
     tmp_path.chmod(0o755)
     (tmp_path / "link").symlink_to(tmp_path)
     with pytest.raises(NotADirectoryError):

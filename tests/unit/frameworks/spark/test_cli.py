@@ -169,7 +169,9 @@ def test_submit_uses_the_shared_cluster_of_the_same_master(run, state):
         ("--master", "other:5060", "has a cluster on another --master"),
     ],
 )
-def test_submit_refuses_what_the_shared_cluster_cannot_do(run, state, option, value, reason):
+def test_submit_rejects_options_unsupported_on_a_shared_spark_cluster(
+    run, state, option, value, reason
+):
     with pytest.raises(InvalidValue, match=reason):
         run("submit", "--state-dir", str(state), option, value, "x.py")
 
@@ -187,13 +189,13 @@ def test_stale_status_of_a_killed_cluster_is_reported_as_not_running(run, state)
             run(name)
 
 
-def test_a_newer_status_format_is_refused(run, state):
+def test_newer_spark_cluster_status_format_is_refused(run, state):
     write(state / "status.json", '{"format": 2}')
     with pytest.raises(UnsupportedFormat):
         run("status")
 
 
-def test_up_refuses_a_state_directory_with_foreign_files(run, tmp_path):
+def test_spark_up_refuses_a_state_directory_with_foreign_files(run, tmp_path):
     own = write(tmp_path / "project/env.sh", "mine")
     with pytest.raises(InvalidValue, match=r"contains env\.sh"):
         run("up", "--state-dir", str(own.parent))

@@ -39,7 +39,7 @@ def test_parse_request_reads_limits_from_the_application_page(page):
     assert parse_request(page("gone.html")) is None
 
 
-def test_an_unknown_layout_is_an_error_and_not_zero_demand(page):
+def test_unrecognized_spark_master_response_layout_is_an_error(page):
     with pytest.raises(MesosPyError, match="executor limit"):
         parse_request(page("limited.html").replace("Executor Limit", "Executors"))
     with pytest.raises(MesosPyError, match="activeapps"):

@@ -51,7 +51,7 @@ def test_an_idle_worker_stays_revocable_while_its_host_may_hold_shuffle_output()
     assert subject.decide(workers[:2], {}, SHARED_HOST_IDLE_S).retire == ["b"]
 
 
-def test_larger_heap_request_is_reported_unfit_or_replaces_small_workers():
+def test_larger_heap_request_is_reported_unschedulable_or_replaces_small_workers():
     requests = {Application("app-1", "job", 0, 4096): Request(0, 2, None)}
     fixed = scaler().decide([], requests, 0)
     assert (fixed.count, fixed.heap_mb) == (0, 1024)
@@ -69,7 +69,7 @@ def test_application_that_leaves_a_worker_unused_no_longer_adds_demand():
     assert subject.decide([], requests, 1000).count == 0
 
 
-def test_an_unusable_remainder_of_cores_is_ignored_until_an_executor_is_lost():
+def test_unusable_leftover_cores_add_no_demand_until_an_executor_is_lost():
     subject, workers = scaler(), [worker("a", busy=True), worker("b")]
     subject.decide(workers, {APP: Request(1, None, 1)}, 0)
     decision = subject.decide(workers, {APP: Request(1, None, 1)}, UNFIT_AFTER_S)
@@ -77,7 +77,7 @@ def test_an_unusable_remainder_of_cores_is_ignored_until_an_executor_is_lost():
     assert subject.decide([], {APP: Request(0, None, 3)}, 20).count == 2
 
 
-def test_application_waiting_for_workers_is_not_reported_unfit():
+def test_application_waiting_for_workers_is_not_reported_unschedulable():
     subject, requests = scaler(), {APP: Request(0, 1, None)}
     # The two pages are read at different times, so one poll can show a free worker.
     subject.decide([worker("a")], requests, 0)
@@ -94,7 +94,7 @@ _POLLS = st.tuples(
 
 
 @given(st.lists(_POLLS, max_size=8))
-def test_decisions_respect_the_limits_and_spare_busy_workers(polls):
+def test_scaling_decisions_respect_the_limits_and_spare_busy_workers(polls):
     subject = scaler(min_workers=1, max_workers=6)
     for number, (shapes, requests) in enumerate(polls):
         workers = [worker(str(n), busy=busy, host=host) for n, (busy, host) in enumerate(shapes)]

@@ -25,7 +25,7 @@ def test_task_resources_cover_the_executor_and_the_worker_daemon(conf, cpus, mem
     assert sizing.task_size(sizing.heap_mb).resources == expected
 
 
-def test_the_users_properties_override_the_defaults():
+def test_user_spark_properties_override_the_defaults():
     name = "spark.dynamicAllocation.enabled"
     assert cluster_conf({})[name] == "true"
     assert cluster_conf({name: "false"})[name] == "false"

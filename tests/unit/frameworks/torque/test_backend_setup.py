@@ -19,7 +19,7 @@ def test_text_that_slurm_would_read_as_syntax_is_refused(tmp_path, name, text):
     assert caught.value.field == "--" + name.replace("_", "-")
 
 
-def test_the_environment_file_quotes_its_path(tmp_path):
+def test_slurm_environment_file_shell_quotes_the_config_path(tmp_path):
     directory = tmp_path / "$HOME;`true`&"
     options = TorqueOptions(master="h:1", state_dir=directory, munge_socket=Path("/m"))
     script = environment_text(create_backend(options)) + 'printf %s "$SLURM_CONF"'

@@ -42,7 +42,7 @@ def test_job_memory_option_accepts_size_units(served, tmp_path):
 
 
 @pytest.mark.parametrize("words", [("--role", "a b"), ("--master", "zk://")])
-def test_invalid_options_start_no_server(served, tmp_path, words):
+def test_invalid_options_start_no_batch_server(served, tmp_path, words):
     result = CliRunner().invoke(command, ["up", "--state-dir", str(tmp_path), *words])
     assert isinstance(result.exception, InvalidValue)
     assert (result.exception.field, served) == (words[0], [])

@@ -21,7 +21,7 @@ def test_missing_nodes_of_a_job_are_declared_as_a_gang_after_running_nodes(tmp_p
     assert declared(scene) == [(1, 1, False), (1, 2, True)]
 
 
-def test_needs_stay_within_the_share_and_the_node_limit(tmp_path):
+def test_declared_batch_needs_stay_within_the_share_and_the_node_limit(tmp_path):
     scene = Scene(tmp_path)
     scene.cluster.share = Resources.of(cpus=7, mem=10_000)
     scene.batch.submit("1", nodes=2, cpus=2)
@@ -30,7 +30,7 @@ def test_needs_stay_within_the_share_and_the_node_limit(tmp_path):
     assert declared(scene) == [(2, 2, True), (1, 2, False)]
 
 
-def test_packable_slots_are_declared_within_the_node_limit(tmp_path):
+def test_packable_job_slots_are_packed_into_needs_within_the_node_limit(tmp_path):
     scene = Scene(tmp_path)
     scene.batch.submit("1", nodes=8, packable=True)
     assert declared(scene) == [(2, 4, True)]

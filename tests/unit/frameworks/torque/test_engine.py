@@ -203,7 +203,7 @@ def test_no_node_is_launched_without_a_guaranteed_share(scene):
     assert "role * has none" in scene.engine.view.waits_for
 
 
-def test_view_explains_what_queued_jobs_are_waiting_for(scene):
+def test_batch_status_explains_what_queued_jobs_are_waiting_for(scene):
     """Show the master's explanation for as long as a master is connected."""
     scene.batch.submit("1")
     scene.round()
@@ -327,7 +327,7 @@ def test_node_that_stays_down_is_killed_after_a_timeout(scene):
     assert scene.cluster.killed == [name]
 
 
-def test_restarted_wrapper_reconciles_and_keeps_existing_nodes(scene):
+def test_restarted_torque_wrapper_reconciles_and_keeps_existing_nodes(scene):
     name = scene.node()
     scene.batch.runs("1", name)
     scene.restart()
@@ -361,14 +361,14 @@ def test_recorded_node_that_was_never_launched_is_forgotten_after_restart(scene)
     assert scene.cluster.wants
 
 
-def test_task_of_an_unknown_node_is_killed(scene):
+def test_task_of_an_unknown_batch_node_is_killed(scene):
     scene.status("stray", TASK_RUNNING)
     assert scene.cluster.killed == ["stray"]
     scene.status("stray", TASK_KILLED)
     scene.round()
 
 
-def test_a_node_without_a_task_is_removed(scene):
+def test_batch_node_without_a_task_is_removed(scene):
     scene.batch.registered["old-n7"] = Size(1, 1)
     scene.batch.bring_up("old-n7")
     scene.round()
@@ -427,7 +427,7 @@ def test_crashing_nodes_are_relaunched_with_exponential_backoff(scene, after_s, 
     assert 7 <= len(scene.cluster.launched) <= 8
 
 
-def test_corrupt_state_file_is_an_error(scene):
+def test_corrupt_torque_state_file_is_an_error(scene):
     scene.path.write_text('{"framework_id": "x"')
     with pytest.raises(MesosPyError, match="is damaged"):
         scene.restart()

@@ -31,7 +31,7 @@ def node(state: str = "free", properties: str = "mesospy,host7-n3", there: str =
     return read_nodes(f"<Data>{text}</Data>")
 
 
-def test_job_id_name_owner_and_state_are_parsed():
+def test_pbs_job_id_name_owner_and_state_are_parsed():
     assert job() == Job("12.server.example.org", "hello", "ann", "waiting")
 
 
@@ -65,7 +65,7 @@ def test_job_state_letters_map_to_waiting_held_or_running(letter, state):
     assert job(letter).state == state
 
 
-def test_completed_jobs_are_omitted():
+def test_completed_pbs_jobs_are_omitted():
     assert jobs(JOB.format(id=1, state="C", nodes="1", more="")) == []
 
 
@@ -83,7 +83,7 @@ def test_empty_qstat_output_gives_no_jobs():
         ({"more": "<mem>much</mem>"}, "invalid memory size 'much'"),
     ],
 )
-def test_malformed_job_is_skipped_with_a_warning(fields, why, caplog):
+def test_malformed_pbs_job_is_skipped_with_a_warning(fields, why, caplog):
     odd = JOB.format(**{"id": 1, "state": "Q", "nodes": "1", "more": "", **fields})
     with caplog.at_level(logging.WARNING, logger="mesos_py"):
         read = jobs(odd, JOB.format(id=2, state="Q", nodes="1", more=""))
@@ -102,7 +102,7 @@ def test_free_node_is_parsed_with_its_cpus_and_memory():
     assert node() == [("host7.example.org", free, [])]
 
 
-def test_nodes_without_our_properties_are_ignored():
+def test_pbs_nodes_without_mesos_py_properties_are_ignored():
     assert node(properties="big") == []
     assert node(properties="") == []
     assert node(properties="mesospy") == []

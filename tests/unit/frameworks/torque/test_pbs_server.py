@@ -53,13 +53,13 @@ def torque(tmp_path) -> Fake:
     return Fake(tmp_path)
 
 
-def test_empty_server_reports_no_jobs_and_no_nodes(torque):
+def test_empty_pbs_server_reports_no_jobs_and_no_nodes(torque):
     torque.fails("pbsnodes", reply("pbsnodes-empty.err"))
     assert torque.server.jobs() == []
     assert torque.server.nodes() == []
 
 
-def test_node_registration_is_idempotent(torque):
+def test_pbs_node_registration_is_idempotent(torque):
     torque.fails("pbsnodes", reply("pbsnodes-empty.err"))
     torque.server.register("host7-n3", Size(4, 100), "host7.example.org", None)
     made = "qmgr -c create node host7.example.org np=4,properties='mesospy,host7-n3'"
@@ -94,7 +94,7 @@ def test_non_rerunnable_jobs_of_a_lost_node_are_purged(torque):
     assert torque.calls()[1:] == ["qdel -p 12.server", "qmgr -c delete node host7.example.org"]
 
 
-def test_unknown_job_and_node_errors_are_ignored(torque):
+def test_pbs_unknown_job_and_node_errors_are_ignored(torque):
     torque.says("pbsnodes", NODE.format(state="down", jobs="0/12.server"))
     torque.fails("qrerun", reply("qrerun-unknown.err"))
     torque.fails("qmgr", reply("qmgr-unknown-node.err"))
@@ -103,7 +103,7 @@ def test_unknown_job_and_node_errors_are_ignored(torque):
     torque.server.tell("12.server", "asks for too much")
 
 
-def test_connection_failure_raises_batch_error(torque):
+def test_pbs_connection_failure_raises_batch_error(torque):
     torque.fails("pbsnodes", "pbsnodes: cannot connect to server")
     torque.fails("qmgr", "qmgr: cannot connect to server")
     with pytest.raises(BatchError, match="cannot connect"):
@@ -132,7 +132,7 @@ def test_array_members_and_procs_requests_get_the_right_sizes(torque):
         ("PBSPro_13.1.0", "OpenPBS or PBS Professional PBSPro_13.1.0"),
     ],
 )
-def test_unsupported_server_version_is_named_in_the_error(torque, version, named):
+def test_unsupported_pbs_server_version_is_named_in_the_error(torque, version, named):
     torque.says("qmgr", reply("list-server.txt"))
     torque.server.start()
     torque.says("qmgr", reply("list-server.txt").replace("6.1.3", version))

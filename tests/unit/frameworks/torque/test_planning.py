@@ -21,7 +21,7 @@ def starts(made: Plan) -> list[tuple[str, int, int]]:
     return [(s.capacity.hostname, s.size.cpus, s.size.mem_mb) for s in made.starts]
 
 
-def test_plan_is_empty_without_waiting_jobs():
+def test_node_plan_is_empty_without_waiting_jobs():
     made = planned([], rooms=[room("a", 4)])
     assert made == Plan()
 
@@ -88,7 +88,7 @@ def test_plan_stays_within_the_share_including_node_overhead():
     assert [each.job_id for each in made.unplaced] == ["3"]
 
 
-def test_overhead_is_taken_from_the_offer():
+def test_node_overhead_counts_against_the_offered_resources():
     made = planned([job(mem_mb=1000)], rooms=[room("a", 4, 1000)], overhead=Size(0, 1))
     assert made.unplaced != []
 

@@ -15,7 +15,7 @@ def daemon(tmp_path):
     return _DetachedDaemon(argv, {"PATH": sys.executable.rpartition(os.sep)[0]}, tmp_path / "out")
 
 
-def test_a_child_is_found_before_its_command_line_is_readable(tmp_path, monkeypatch):
+def test_slurm_daemon_is_found_before_its_command_line_is_readable(tmp_path, monkeypatch):
     monkeypatch.setattr(psutil.Process, "cmdline", lambda _: [])
     own = daemon(tmp_path)
     own.start()

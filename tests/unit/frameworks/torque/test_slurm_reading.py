@@ -102,7 +102,7 @@ def test_job_state_and_reason_map_to_waiting_held_or_running(state, reason, expe
 @pytest.mark.parametrize(
     "state", ["COMPLETED", "CANCELLED", "FAILED", "TIMEOUT", "NODE_FAIL", "PREEMPTED", "DEADLINE"]
 )
-def test_finished_jobs_are_omitted(state):
+def test_finished_slurm_jobs_are_omitted(state):
     # A job that was cancelled before it ran has no CPU count any more.
     assert read_jobs(answer("jobs", {**PENDING, "job_state": state, "cpus": None})) == []
 
@@ -115,7 +115,7 @@ def test_jobs_are_sorted_by_priority_and_then_by_age():
     assert [read.job_id for read in read_jobs(answer("jobs", *records))] == ["2", "1", "3"]
 
 
-def test_malformed_job_is_skipped_with_a_warning(caplog):
+def test_malformed_slurm_job_is_skipped_with_a_warning(caplog):
     records = [{**PENDING, "cpus": None}, {**PENDING, "job_id": 9}]
     with caplog.at_level(logging.WARNING, logger="mesos_py"):
         assert [read.job_id for read in read_jobs(answer("jobs", *records))] == ["9"]
@@ -176,7 +176,7 @@ def test_node_state_and_flags_map_to_up_draining_or_down(state, flags, expected)
     assert node(state=state, state_flags=flags).state == expected
 
 
-def test_placeholder_node_is_detected_and_omitted():
+def test_slurm_placeholder_node_is_detected_and_omitted():
     text = answer("nodes", {**IDLE, "name": "room", "state": "down"}, IDLE)
     assert [read.name for read in read_nodes(text)] == ["one-n2"]
     assert has_placeholder_node(text)

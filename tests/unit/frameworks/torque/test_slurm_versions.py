@@ -22,7 +22,7 @@ def recorded(version: str, name: str) -> str:
 
 
 @each_version
-def test_recorded_job_output_parses_on_each_version(version):
+def test_recorded_job_output_parses_on_each_slurm_version(version):
     assert [replace(job, why="") for job in read_jobs(recorded(version, "jobs.json"))] == [
         Job("1", "running", "root", "running", 1, 1, 100, 600.0),
         Job("2", "wide", "root", "waiting", 3, 4, 80, 5400.0, note="mesos-py: a comment"),
@@ -32,7 +32,7 @@ def test_recorded_job_output_parses_on_each_version(version):
 
 
 @each_version
-def test_recorded_node_output_parses_on_each_version(version):
+def test_recorded_node_output_parses_on_each_slurm_version(version):
     text = recorded(version, "nodes.json")
     assert has_placeholder_node(text)
     assert read_nodes(text) == [
@@ -51,7 +51,7 @@ def test_recorded_node_output_parses_on_each_version(version):
         (["COMPLETED"], []),
     ],
 )
-def test_job_flags_take_precedence_over_the_base_state(state, expected):
+def test_slurm_job_flags_take_precedence_over_the_base_state(state, expected):
     reply = json.loads(recorded("24.11", "jobs.json"))
     reply["jobs"] = [{**job, "job_state": state} for job in reply["jobs"] if job["name"] == "wide"]
     assert [job.state for job in read_jobs(json.dumps(reply))] == expected
@@ -67,7 +67,7 @@ def test_job_flags_take_precedence_over_the_base_state(state, expected):
         ("slurm 31.05.1", "scontrol", True),
     ],
 )
-def test_version_selects_the_node_command_and_node_port_support(text, command, ports):
+def test_slurm_version_selects_the_node_command_and_node_port_support(text, command, ports):
     version = parse_version(text)
     assert (version.nodes_command[0], version.uses_node_ports) == (command, ports)
 
@@ -84,7 +84,7 @@ def test_unsupported_slurm_version_is_named_in_the_error(text, named):
     ("version", "plugin"),
     [("22.05.8", "cgroup/v1"), ("23.11.4", "cgroup/v1"), ("24.05.0", "disabled")],
 )
-def test_a_node_never_loads_the_cgroup_v2_plugin(version, plugin, tmp_path):
+def test_slurm_node_never_loads_the_cgroup_v2_plugin(version, plugin, tmp_path):
     command = config.node_script("n", "", "CPUs=1")
     stubs = f"mount() {{ :; }}; slurmd() {{ echo slurm {version}; }}\n"
     script = stubs + command[command.index("-c") + 1]
@@ -93,7 +93,7 @@ def test_a_node_never_loads_the_cgroup_v2_plugin(version, plugin, tmp_path):
     assert (tmp_path / "cgroup.conf").read_text() == f"CgroupPlugin={plugin}\n"
 
 
-def test_the_start_up_timeout_reports_the_last_error(tmp_path, monkeypatch):
+def test_slurm_startup_timeout_reports_the_last_probe_error(tmp_path, monkeypatch):
     monkeypatch.setattr(server, "_READY_S", -1.0)
     daemon = server._DetachedDaemon(["slurmctld"], {}, tmp_path / "out")
     monkeypatch.setattr(daemon, "find", object)

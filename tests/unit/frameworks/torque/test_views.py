@@ -7,7 +7,7 @@ from frameworks.torque.views import View, read
 from mesos_py import MesosPyError
 
 
-def test_view_round_trips_and_reports_its_wrapper_as_running(tmp_path):
+def test_status_file_round_trips_and_reports_the_torque_wrapper_as_running(tmp_path):
     path = tmp_path / "status.json"
     View(running=2, never={"7": "too large"}).write(path)
     view = read(path)
@@ -23,7 +23,7 @@ def test_reused_pid_is_not_mistaken_for_the_torque_wrapper(tmp_path):
     assert not view.wrapper_running
 
 
-def test_exited_wrapper_is_reported_as_not_running():
+def test_exited_torque_wrapper_is_reported_as_not_running():
     with subprocess.Popen(["true"]) as ended:
         ended.wait()
     assert not View(pid=ended.pid, since_s=1.0).wrapper_running
@@ -31,7 +31,7 @@ def test_exited_wrapper_is_reported_as_not_running():
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"nodes": [{}]}', '{"nodes": [], "other": 1}'])
-def test_corrupt_status_file_is_an_error(tmp_path, text):
+def test_corrupt_torque_status_file_is_an_error(tmp_path, text):
     path = tmp_path / "status.json"
     path.write_text(text)
     with pytest.raises(MesosPyError, match="is damaged"):

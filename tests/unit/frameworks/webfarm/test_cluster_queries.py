@@ -8,7 +8,7 @@ from mesos_py.errors import Unavailable
 NOBODY = "127.0.0.1:1"
 
 
-async def test_address_falls_back_to_resolving_the_hostname():
+async def test_agent_address_falls_back_to_resolving_the_hostname():
     assert await ClusterQueries(NOBODY).address("agent-1", "localhost") in ("127.0.0.1", "::1")
     assert await ClusterQueries(NOBODY).address("agent-1", "10.0.0.7") == "10.0.0.7"
 

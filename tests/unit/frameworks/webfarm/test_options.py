@@ -34,7 +34,7 @@ def test_haproxy_and_apache_share_the_health_check_path():
     assert configured.front().log_requests
 
 
-def test_min_above_max_is_rejected():
+def test_min_servers_above_max_servers_is_rejected():
     with pytest.raises(InvalidValue) as caught:
         flags(min="5", max="2").limits()
     assert caught.value.field == "max"

@@ -10,7 +10,7 @@ from frameworks.webfarm.state import Record, Request, StateDirectory
 from mesos_py.errors import InvalidValue
 
 
-def test_record_round_trips_through_the_state_directory(tmp_path):
+def test_farm_record_round_trips_through_the_state_directory(tmp_path):
     state = StateDirectory(tmp_path)
     assert state.record() is None
     rollout = Rollout.first("/srv/one/")
@@ -28,7 +28,7 @@ def test_record_round_trips_through_the_state_directory(tmp_path):
     assert state.record() == record
 
 
-def test_request_numbers_keep_increasing_even_after_one_is_lost(tmp_path):
+def test_farm_request_numbers_keep_increasing_even_after_one_is_lost(tmp_path):
     state = StateDirectory(tmp_path)
     assert state.request() is None
     assert state.submit_request(site="/srv/one/") == state.request() == Request(1, "/srv/one/")
@@ -37,7 +37,7 @@ def test_request_numbers_keep_increasing_even_after_one_is_lost(tmp_path):
     assert state.submit_request(site="x").number == 8
 
 
-def test_status_is_not_running_when_stale_or_its_pid_is_gone(tmp_path):
+def test_farm_status_is_not_running_when_stale_or_its_pid_is_gone(tmp_path):
     state = StateDirectory(tmp_path)
     assert state.status() is None
     state.write_status({"wanted": 2})
@@ -76,7 +76,7 @@ def test_clear_removes_all_state_files_and_is_idempotent(tmp_path):
         '{"format": 1, "instances": [], "rollout": {}, "later": 1}',
     ],
 )
-def test_invalid_state_file_is_named_in_the_error(tmp_path, text):
+def test_invalid_farm_state_file_is_named_in_the_error(tmp_path, text):
     (tmp_path / "farm.json").write_text(text)
     with pytest.raises(InvalidValue) as caught:
         StateDirectory(tmp_path).record()
@@ -84,7 +84,7 @@ def test_invalid_state_file_is_named_in_the_error(tmp_path, text):
     assert caught.value.value == str(tmp_path / "farm.json")
 
 
-def test_invalid_request_file_is_named_in_the_error(tmp_path):
+def test_invalid_farm_request_file_is_named_in_the_error(tmp_path):
     (tmp_path / "wish.json").write_text('{"wishes": 3}')
     with pytest.raises(InvalidValue, match="wish"):
         StateDirectory(tmp_path).request()

@@ -14,7 +14,7 @@ def update(task_id: str, state: str, at: float = 2.0) -> Entry:
     return {"at": at, "kind": "update", "task": task_id, "state": state}
 
 
-def test_work_is_done_when_an_attempt_has_finished():
+def test_chaos_work_item_is_done_when_an_attempt_has_finished():
     book = WorkloadState(works(1, 1))
     assert book.next_work() == ("long0", "long0.1")
     book.enter([launch("long0"), launch("short0"), update("short0.1", "FINISHED")])
@@ -23,7 +23,7 @@ def test_work_is_done_when_an_attempt_has_finished():
     assert book.finished
 
 
-def test_lost_attempt_is_followed_by_one_with_a_new_id():
+def test_chaos_workload_retries_a_lost_attempt_with_a_new_id():
     book = WorkloadState(works(1, 0))
     book.enter([launch("short0"), update("short0.1", "LOST")])
     assert book.next_work() == ("short0", "short0.2")
@@ -33,20 +33,20 @@ def test_lost_attempt_is_followed_by_one_with_a_new_id():
     assert not book.wants_offers
 
 
-def test_unreachable_attempt_is_awaited_and_not_relaunched():
+def test_chaos_workload_waits_for_an_unreachable_attempt_without_relaunching():
     book = WorkloadState(works(1, 0))
     book.enter([launch("short0"), update("short0.1", "UNREACHABLE")])
     assert not book.wants_offers
     assert not book.finished
 
 
-def test_attempts_without_a_recent_update_are_listed():
+def test_chaos_workload_lists_attempts_without_a_recent_update():
     book = WorkloadState(works(2, 0))
     book.enter([launch("short0"), launch("short1"), update("short1.1", "RUNNING", at=5.0)])
     assert book.stale_attempts(3.0) == [("short0.1", "A1")]
 
 
-def test_enough_entry_limits_the_work_to_what_was_already_started():
+def test_stopping_chaos_workload_retries_started_work_but_starts_no_more():
     book = WorkloadState(works(3, 0))
     book.enter([launch("short0"), launch("short1"), update("short1.1", "GONE")])
     book.enter([{"at": 3.0, "kind": "enough"}])
@@ -55,7 +55,7 @@ def test_enough_entry_limits_the_work_to_what_was_already_started():
     assert not book.wants_offers
 
 
-def test_torn_last_ledger_line_is_ignored(tmp_path):
+def test_torn_last_line_of_the_chaos_ledger_is_ignored(tmp_path):
     path = tmp_path / "ledger"
     first = LedgerFile(path)
     first.write([{"at": 1.0, "kind": "done"}])

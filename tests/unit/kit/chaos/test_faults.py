@@ -25,7 +25,7 @@ def test_every_fault_is_scheduled_and_only_on_valid_targets():
         assert 0 < step.at_s < step.until_s or step.fault == "restart"
 
 
-def test_outages_of_the_same_daemon_do_not_overlap():
+def test_injected_outages_of_the_same_daemon_do_not_overlap():
     for seed in range(100):
         until: dict[tuple[str, ...], float] = {}
         for step in schedule(seed, ROSTER, 60):

@@ -30,53 +30,53 @@ def test_leader_terms_are_parsed_from_the_log_including_killed_ones():
     ]
 
 
-def test_consecutive_leader_terms_have_no_findings():
+def test_chaos_checker_accepts_consecutive_leader_terms():
     writes = [write(1, "m1", 11.0), write(2, "m2", 15.0, False), write(3, "m2", 21.0)]
     assert findings([ONE, TWO], writes, 3, {"a": [1, 1, 2]}) == []
 
 
-def test_write_accepted_by_an_old_leader_after_a_newer_one_is_reported():
+def test_chaos_checker_reports_a_write_accepted_by_an_old_leader_after_a_newer_one():
     writes = [write(1, "m2", 19.1), write(2, "m1", 19.5), write(3, "m2", 21.0)]
     [found] = findings([ONE, TWO], writes, 3, {})
     assert found.startswith("two masters led: epoch 1 took Write(number=2")
 
 
-def test_unpersisted_decision_of_an_old_leader_is_reported():
+def test_chaos_checker_reports_an_unpersisted_decision_of_an_old_leader():
     writes = [write(1, "m2", 19.1), Write(None, "m1", 19.5, 19.6, True)]
     [found] = findings([ONE, TWO], writes, 1, {})
     assert found.startswith("two masters led: epoch 1 took Write(number=None")
 
 
-def test_concurrent_writes_to_two_leaders_may_have_either_order():
+def test_chaos_checker_accepts_concurrent_writes_to_two_leaders_in_either_order():
     writes = [write(1, "m2", 19.1), write(2, "m1", 19.15), write(3, "m2", 21.0)]
     assert findings([ONE, TWO], writes, 3, {}) == []
 
 
-def test_write_accepted_by_a_non_leader_is_reported():
+def test_chaos_checker_reports_a_write_accepted_by_a_non_leader():
     [found] = findings([ONE], [write(1, "m1", 5.0)], None, {})
     assert found.startswith("m1 did not lead, and took a write")
 
 
 @pytest.mark.parametrize("stored", [None, 1])
-def test_accepted_write_missing_from_the_store_is_reported(stored):
+def test_chaos_checker_reports_an_accepted_write_missing_from_the_store(stored):
     writes = [write(1, "m1", 11.0), write(2, "m1", 12.0)]
     [found] = findings([ONE], writes, stored, {})
     assert found.startswith(f"{stored} is stored, and 2 was taken last")
 
 
-def test_unanswered_write_may_or_may_not_be_stored():
+def test_chaos_checker_accepts_an_unanswered_write_whether_stored_or_not():
     writes = [write(1, "m1", 11.0), write(2, "m1", 12.0, None)]
     assert findings([ONE], writes, 1, {}) == findings([ONE], writes, 2, {}) == []
 
 
-def test_duplicate_or_decreasing_leader_epochs_are_reported():
+def test_chaos_checker_reports_duplicate_or_decreasing_leader_epochs():
     [found] = findings([ONE, Term("m2", 1, 25.0)], [], None, {})
     assert found.startswith("two leaderships with one number")
     [found] = findings([ONE, Term("m2", 2, 5.0)], [], None, {})
     assert found.startswith("a leadership began after a later one")
 
 
-def test_agent_obeying_an_older_epoch_is_reported():
+def test_chaos_checker_reports_an_agent_obeying_an_older_epoch():
     log = "T INFO agent.link registered master=h:1 agent=A epoch=3\nT INFO agent up epoch=9\n"
     assert epochs_obeyed(log) == [3]
     [found] = findings([ONE], [], None, {"a": [1, 2, 1]})

@@ -176,7 +176,7 @@ class CountingConstraint(Constraint):
         return True
 
 
-def test_constraint_is_evaluated_per_agent_not_per_need():
+def test_admission_constraint_is_evaluated_per_agent_not_per_need():
     h = harness()
     for number in range(20):
         h.agent(f"a{number}", "cpus:4;mem:100")

@@ -134,7 +134,7 @@ def test_agent_assignment_varies_among_equally_ranked_frameworks():
     assert got_big == {"f", "g"}
 
 
-def test_cycle_without_events_does_not_read_the_cluster():
+def test_allocation_cycle_without_events_does_not_read_the_cluster():
     h = harness()
     h.agent("a")
     h.framework("f")
@@ -193,7 +193,7 @@ def test_evicted_filter_stops_blocking_in_the_next_cycle():
     assert [grant.framework_id for grant in h.allocator.allocate(h.cluster, h.now_s)] == ["f"]
 
 
-def test_unknown_event_types_are_ignored():
+def test_allocator_ignores_unknown_event_types():
     h = harness()
     h.allocator.tell(object())  # type: ignore[arg-type]
     assert h.cycle() == []

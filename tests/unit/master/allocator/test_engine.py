@@ -23,7 +23,7 @@ def h():
     return made
 
 
-def test_many_changed_agents_are_spread_over_back_to_back_cycles(h):
+def test_many_changed_agents_are_spread_over_back_to_back_allocation_cycles(h):
     h.framework("f")
     sizes = []
     while True:

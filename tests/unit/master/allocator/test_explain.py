@@ -204,7 +204,7 @@ def test_explain_is_empty_for_a_framework_that_would_get_another_agent():
     assert explained_skips(h) == []
 
 
-def test_messages_hold_no_line_breaks_and_no_object_addresses():
+def test_explain_messages_contain_no_line_breaks_or_object_addresses():
     h = harness()
     h.framework("f", constraints={"*": only_hosts("b")})
     h.agent("a")

@@ -8,7 +8,7 @@ class Mute(Exception):
         raise RuntimeError("no text either")
 
 
-def test_failures_are_counted_and_keep_the_last_reason():
+def test_allocator_failures_are_counted_and_keep_the_last_reason():
     failures = Failures()
     failures.record("f", ValueError("first"))
     failures.record("f", KeyError("second"))
@@ -23,13 +23,13 @@ def test_exception_with_a_broken_str_is_still_counted():
     assert failures.all()["f"].count == 1
 
 
-def test_long_failure_reasons_are_truncated():
+def test_long_allocator_failure_reasons_are_truncated():
     failures = Failures()
     failures.record("f", ValueError("x" * 10_000))
     assert len(failures.all()["f"].reason) < 300
 
 
-def test_failed_frameworks_are_retried_once_after_a_delay():
+def test_frameworks_are_retried_once_after_a_delay_when_allocation_fails():
     failures = Failures()
     contender, other = Contender("f", "r"), Contender("g", "r")
     failures.retry_later([contender], 100.0)

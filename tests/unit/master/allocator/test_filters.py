@@ -69,7 +69,7 @@ def test_earliest_expiring_filter_is_evicted_at_the_per_agent_limit():
     assert until(book, "cpus:100") is None
 
 
-def test_due_removes_only_expired_filters():
+def test_filter_expiry_removes_only_expired_filters():
     filters, book = Filters(), FilterTable()
     filters.add(book, refusal(110, "cpus:4"))
     filters.add(book, refusal(120, "cpus:2"))

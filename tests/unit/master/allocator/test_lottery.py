@@ -79,7 +79,7 @@ def test_draw_orders_match_weighted_sampling_without_replacement(weights):
 
 
 @pytest.mark.parametrize("weights", [[5e-324, 1.7e308, 1.7e308], [5e-324, 1.0, 2.0], [1e-300] * 3])
-def test_every_entry_is_drawn_even_with_extreme_weights(weights):
+def test_lottery_draws_every_entry_even_with_extreme_weights(weights):
     for order in orders(weights, 100):
         assert sorted(order) == ["0", "1", "2"]
 
@@ -91,7 +91,7 @@ def test_empty_ticket_pool_draws_nothing():
 # ---- The tree -----------------------------------------------------------------
 
 
-def test_agents_go_to_roles_by_weight_and_to_the_frameworks_of_a_role_equally():
+def test_lottery_assigns_agents_to_roles_by_weight_and_equally_within_a_role():
     h = harness(seed=1)
     h.rule("heavy", weight=3.0)
     for name, role in (("f", "heavy"), ("g", "heavy"), ("h", "light")):
@@ -101,7 +101,7 @@ def test_agents_go_to_roles_by_weight_and_to_the_frameworks_of_a_role_equally():
 
 
 @pytest.mark.extended
-def test_win_probabilities_multiply_down_the_role_tree():
+def test_lottery_win_probabilities_multiply_down_the_role_tree():
     h = harness(seed=2)
     h.rule("a", weight=2.0)
     h.rule("a/x", weight=4.0)
@@ -113,7 +113,7 @@ def test_win_probabilities_multiply_down_the_role_tree():
     assert fits(drawn(h, 9000), expected)
 
 
-def test_agents_in_one_cycle_are_drawn_independently():
+def test_lottery_draws_for_agents_in_one_cycle_are_independent():
     h = harness(seed=3)
     h.rule("heavy", weight=3.0)
     h.framework("f", "heavy")
@@ -123,7 +123,7 @@ def test_agents_in_one_cycle_are_drawn_independently():
     assert fits(drawn(h, 2), {"f": 0.75, "g": 0.25})
 
 
-def test_every_agent_is_eventually_offered_to_every_framework():
+def test_lottery_eventually_offers_every_agent_to_every_framework():
     h = harness(seed=4)
     h.framework("f", "r")
     h.framework("g", "s")
@@ -200,12 +200,12 @@ def history(seed: int) -> list[tuple[str, str]]:
     return got
 
 
-def test_draws_are_determined_by_the_seed():
+def test_lottery_draws_are_determined_by_the_seed():
     assert history(1) == history(1)
     assert history(1) != history(2)
 
 
-def test_explain_predicts_the_winner_of_the_next_draw():
+def test_explain_predicts_the_winner_of_the_next_lottery_draw():
     for seed in range(50):
         h = harness(seed=seed)
         for name in "fgh":
@@ -219,7 +219,7 @@ def test_explain_predicts_the_winner_of_the_next_draw():
         assert skip.message.endswith("comes first: it won the current lottery draw for this agent")
 
 
-def test_draw_is_independent_of_contender_iteration_order():
+def test_lottery_draw_is_independent_of_contender_iteration_order():
     roster = Roster(AllocatorOptions())
     for number in range(30):
         roster.change(FrameworkRow(f"f{number}", "", (f"r{number % 4}",)))
@@ -232,7 +232,7 @@ def test_draw_is_independent_of_contender_iteration_order():
     assert len(set(drawn[0])) == 30
 
 
-def test_only_requested_and_active_contenders_are_drawn():
+def test_lottery_draws_only_requested_and_active_frameworks():
     roster = Roster(AllocatorOptions())
     wanted = {("f", "a/b"), ("g", "a")}
     for name, active in (("f", True), ("g", False), ("h", True)):
@@ -245,7 +245,7 @@ def test_only_requested_and_active_contenders_are_drawn():
     assert found == [("f", "a"), ("f", "a/b"), ("h", "a"), ("h", "a/b")]
 
 
-def test_each_walk_of_an_agent_draws_a_new_order():
+def test_lottery_draws_a_new_framework_order_each_time_for_the_same_agent():
     roster = Roster(AllocatorOptions())
     for number in range(50):
         roster.change(FrameworkRow(f"f{number}", "", ("r",)))
@@ -256,7 +256,7 @@ def test_each_walk_of_an_agent_draws_a_new_order():
     assert sorted(orders[0]) == sorted(orders[2])
 
 
-def test_role_nested_a_thousand_levels_deep_does_not_overflow_the_stack():
+def test_lottery_does_not_overflow_the_stack_on_a_role_a_thousand_levels_deep():
     h = harness()
     deep = "/".join("x" * 1000)
     h.framework("f", deep)
@@ -272,7 +272,7 @@ def _and_back(h: AllocatorHarness):
     return grants
 
 
-def test_changed_weight_takes_effect_in_the_next_draw():
+def test_changed_weight_takes_effect_in_the_next_lottery_draw():
     h = harness(seed=8)
     h.framework("f", "r")
     h.framework("g", "s")
@@ -284,7 +284,7 @@ def test_changed_weight_takes_effect_in_the_next_draw():
     assert fits(drawn(h, 2000), {"f": 0.5, "g": 0.5})
 
 
-def test_win_probabilities_follow_added_and_removed_roles():
+def test_lottery_win_probabilities_follow_added_and_removed_roles():
     h = harness(seed=9)
     h.framework("f", "r")
     h.agent("a")

@@ -28,7 +28,7 @@ def test_agent_listed_by_a_role_and_its_parent_belongs_to_the_subrole():
     assert Reservations({"r": named, "r/x": named}).owners(AGENT) == {"r/x"}
 
 
-def test_unlisted_agent_has_no_owners():
+def test_agent_not_dedicated_to_any_role_has_no_owners():
     assert Reservations({}).owners(AGENT) == frozenset()
     assert not Reservations({"r": RolePolicy(weight=2.0)})
     other = Reservations({"r": RolePolicy(agents=frozenset({"other"}))})

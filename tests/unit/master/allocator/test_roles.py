@@ -23,7 +23,7 @@ def roles(contenders) -> list[str]:
     return [contender.role for contender in contenders]
 
 
-def test_a_new_framework_competes_in_each_role(roster):
+def test_new_framework_competes_for_offers_in_each_of_its_roles(roster):
     assert roles(roster.change(ROW).woken) == ["r", "s"]
     assert list(roster.roles) == ["r", "s"]
 
@@ -33,7 +33,7 @@ def test_duplicate_role_in_a_framework_counts_once(roster):
     assert roles(roster.remove("f").deactivated) == ["r"]
 
 
-def test_unchanged_framework_row_wakes_no_contenders(roster):
+def test_unchanged_framework_is_not_reconsidered_for_offers(roster):
     roster.change(replace(ROW, constraints={"r": only_hosts("a")}))
     shift = roster.change(replace(ROW, constraints={"r": only_hosts("a")}))
     assert (shift.woken, shift.deactivated) == ([], [])
@@ -49,14 +49,16 @@ def test_unchanged_framework_row_wakes_no_contenders(roster):
         ({"name": "another"}, []),
     ],
 )
-def test_changed_row_wakes_only_roles_that_may_now_use_more(roster, changes, woken):
+def test_changed_framework_is_reconsidered_only_in_roles_that_may_now_use_more(
+    roster, changes, woken
+):
     roster.change(ROW)
     shift = roster.change(replace(ROW, **changes))
     assert roles(shift.woken) == woken
     assert shift.deactivated == []
 
 
-def test_changes_to_an_inactive_framework_wake_no_contenders(roster):
+def test_changed_inactive_framework_is_not_reconsidered_for_offers(roster):
     roster.change(replace(ROW, active=False))
     shift = roster.change(replace(ROW, active=False, gpu_capable=True))
     assert (shift.woken, shift.deactivated) == ([], [])
@@ -71,7 +73,7 @@ def test_suppression_applies_per_role(roster):
     assert roles(roster.change(ROW).woken) == ["s"]
 
 
-def test_reactivation_clears_the_decline_but_keeps_the_last_grant_time(roster):
+def test_framework_reactivation_clears_the_declined_flag_but_keeps_the_last_grant_time(roster):
     roster.change(ROW)
     contender = roster.contender("f", "r")
     contender.declined = True
@@ -93,7 +95,7 @@ def test_dropped_roles_and_removed_frameworks_leave_no_roster_entries(roster):
     assert roster.remove("f").deactivated == []
 
 
-def test_removed_frameworks_contender_stops_contending(roster):
+def test_removed_framework_stops_competing_for_offers(roster):
     roster.change(ROW)
     contender = roster.contender("f", "r")
     roster.remove("f")
@@ -184,7 +186,7 @@ def test_each_role_node_counts_the_contenders_in_its_subtree(roster):
     assert roster.root.competing == 0
 
 
-def test_role_branches_only_while_a_subrole_has_a_contender(roster):
+def test_role_is_a_branch_node_only_while_a_subrole_competes_for_offers(roster):
     roster.change(replace(ROW, roles=("a", "a/b")))
     assert roster.tree["a"].branches
     roster.change(replace(ROW, roles=("a", "a/b"), suppressed=frozenset({"a/b"})))

@@ -21,7 +21,7 @@ def standing(h: AllocatorHarness, role: str, framework_id: str = "", view=None) 
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_standings_list_all_roles_and_frameworks_in_tree_order(kind):
+def test_share_report_lists_all_roles_and_frameworks_in_tree_order(kind):
     h = AllocatorHarness(kind())
     h.framework("g", "a/b/c")
     h.framework("f", "a/b/c", "a", active=False)
@@ -39,7 +39,7 @@ def test_standings_list_all_roles_and_frameworks_in_tree_order(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_standings_report_shares_usage_and_policy(kind):
+def test_share_report_includes_shares_usage_and_policy(kind):
     h = AllocatorHarness(kind())
     h.framework("f", "a/b", priority=4)
     h.agent("x", "cpus:4;mem:1000")
@@ -75,7 +75,7 @@ def test_standings_report_shares_usage_and_policy(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_standings_report_unmet_needs(kind):
+def test_share_report_includes_unmet_needs(kind):
     h = AllocatorHarness(kind())
     h.framework("f", "a", needs=(Need("a", Resources.of(cpus=2, mem=10), 3),))
     h.agent("x", "cpus:4;mem:1000")
@@ -84,7 +84,7 @@ def test_standings_report_unmet_needs(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_inactive_roles_and_frameworks_have_no_position(kind):
+def test_inactive_roles_and_frameworks_have_no_rank_in_the_share_report(kind):
     h = AllocatorHarness(kind())
     h.framework("f", "a")
     h.framework("g", "a", "b", active=False)
@@ -97,7 +97,7 @@ def test_inactive_roles_and_frameworks_have_no_position(kind):
     assert (standing(h, "a/y").position, standing(h, "a/y").contenders) == (0, 2)
 
 
-def test_positions_follow_the_allocators_offer_order():
+def test_share_report_ranks_follow_the_allocators_offer_order():
     for kind, first in ((DrfAllocator, "b"), (PriorityAllocator, "a")):
         h = AllocatorHarness(kind())
         h.framework("f", "a")
@@ -109,7 +109,7 @@ def test_positions_follow_the_allocators_offer_order():
         assert standing(h, {"a": "b", "b": "a"}[first]).position == 2
 
 
-def test_lottery_roles_with_equal_weights_share_a_position():
+def test_lottery_roles_with_equal_weights_share_a_rank():
     h = AllocatorHarness(LotteryAllocator())
     for number, weight in enumerate((1.0, 3.0, 1.0)):
         h.framework(f"f{number}", f"r{number}")
@@ -121,7 +121,7 @@ def test_lottery_roles_with_equal_weights_share_a_position():
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_standings_omit_only_entries_whose_usage_lookup_fails(kind):
+def test_share_report_omits_only_entries_whose_usage_lookup_fails(kind):
     class Flaky:
         def __init__(self, cluster):
             self.cluster = cluster
@@ -149,7 +149,7 @@ def test_standings_omit_only_entries_whose_usage_lookup_fails(kind):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_reading_standings_does_not_change_allocations(kind):
+def test_reading_the_share_report_does_not_change_allocations(kind):
     def played(asking: bool) -> list[str]:
         h = AllocatorHarness(kind())
         for number, role in enumerate(("a", "a/b", "c")):

@@ -78,7 +78,7 @@ def test_framework_with_the_lowest_share_comes_first():
     assert order(stage.ranking()) == ["g", "f", "h"]
 
 
-def test_order_is_by_role_share_and_then_by_framework_share():
+def test_drf_order_is_by_role_share_and_then_by_framework_share():
     stage = Stage()
     for name, role, text in (
         ("f", "r", "cpus:1"),
@@ -139,7 +139,7 @@ def test_role_ties_are_broken_by_decline_and_then_by_last_grant():
     assert order(stage.ranking()) == ["d", "e", "b", "a", "c"]
 
 
-def test_charge_lowers_the_rank_of_the_framework_and_its_role():
+def test_charging_a_grant_lowers_the_rank_of_the_framework_and_its_role():
     stage = Stage()
     for name, role in (("f", "r"), ("g", "r"), ("h", "s")):
         stage.framework(name, role)
@@ -156,7 +156,7 @@ def test_charge_lowers_the_rank_of_the_framework_and_its_role():
     assert why == "share 0.000 against 0.100"
 
 
-def test_charge_without_a_share_change_moves_a_framework_behind_its_equals():
+def test_grant_without_a_share_change_moves_a_framework_behind_its_equals():
     stage = Stage()
     for name in ("f", "g"):
         stage.framework(name)
@@ -167,7 +167,7 @@ def test_charge_without_a_share_change_moves_a_framework_behind_its_equals():
     assert order(ranking) == ["f", "g"]
 
 
-def test_charge_modifies_neither_the_cluster_view_nor_the_contenders():
+def test_charging_a_grant_modifies_neither_the_cluster_view_nor_the_contenders():
     stage = Stage()
     stage.framework("f")
     stage.holds("f", "cpus:10")
@@ -179,7 +179,7 @@ def test_charge_modifies_neither_the_cluster_view_nor_the_contenders():
 
 
 @pytest.mark.parametrize("others", [2, 100])
-def test_walking_a_subset_of_contenders_keeps_the_ranking_order(others):
+def test_ranking_a_subset_of_frameworks_keeps_their_relative_order(others):
     stage = Stage()
     for name, role in (("f", "r"), ("g", "s"), ("h", "r"), ("i", "s")):
         stage.framework(name, role)
@@ -235,7 +235,7 @@ def test_roles_own_frameworks_rank_directly_when_no_subrole_contends():
     assert order(stage.ranking()) == ["g", "f", "h"]
 
 
-def test_charge_lowers_the_rank_of_every_role_on_the_path():
+def test_charging_a_grant_lowers_the_rank_of_every_role_on_the_path():
     stage = tree("f a/b/c", "g a/b/d", "h a/e", "i z")
     ranking = stage.ranking()
     assert order(ranking) == ["f", "g", "h", "i"]
@@ -249,7 +249,7 @@ def test_charge_lowers_the_rank_of_every_role_on_the_path():
     assert order(ranking) == ["i", "h", "g", "f"]
 
 
-def test_charge_before_the_first_walk_affects_the_order():
+def test_grant_charged_before_the_first_iteration_affects_the_drf_order():
     stage = tree("f a/b", "g a/c", "h z cpus:5")
     ranking = stage.ranking()
     ranking.charge(stage.contender("f", "a/b"), Resources.of(cpus=10))
@@ -266,7 +266,7 @@ def test_role_ties_are_broken_by_declines_and_grants_in_subroles():
 
 
 @pytest.mark.long
-def test_role_nested_a_thousand_levels_deep_does_not_overflow_the_stack():
+def test_sorter_does_not_overflow_the_stack_on_a_role_a_thousand_levels_deep():
     stage = tree("f " + "/".join("x" * 1000) + " cpus:1", "g x", "h z cpus:1")
     ranking = stage.ranking()
     assert order(ranking) == ["g", "f", "h"]
@@ -276,7 +276,7 @@ def test_role_nested_a_thousand_levels_deep_does_not_overflow_the_stack():
 
 
 @pytest.mark.parametrize("others", [2, 200])
-def test_walking_a_subset_of_a_role_tree_keeps_the_ranking_order(others):
+def test_ranking_a_subset_of_a_role_tree_keeps_the_relative_order(others):
     members = ["f a/b/c cpus:3", "g a/b cpus:5", "h a cpus:1", "i z cpus:10", "j a/b/d cpus:1"]
     stage = tree(*members, *(f"other{number} a/b/c cpus:0.001" for number in range(others)))
     pairs = [member.split()[:2] for member in members]
@@ -301,7 +301,7 @@ def test_explain_rank_compares_shares_where_the_role_paths_diverge(mine, theirs,
     assert stage.ranking().explain_rank(stage.contender(*mine), stage.contender(*theirs)) == why
 
 
-def test_positions_are_relative_to_siblings():
+def test_role_and_framework_ranks_are_relative_to_siblings():
     stage = tree("f a/x cpus:10", "g a/y cpus:2", "h b", "i a cpus:1", "j a cpus:2")
     stage.framework("k", "c")
     stage.roster.change(FrameworkRow("k", "k", ("c",), active=False))
@@ -342,7 +342,7 @@ def test_lookup_error_for_a_roles_own_usage_excludes_only_its_own_frameworks():
     assert list(stage.failed) == ["g"]
 
 
-def test_framework_whose_usage_lookup_fails_is_excluded():
+def test_framework_whose_usage_lookup_fails_is_excluded_from_the_ranking():
     stage = Stage()
     for name in "fghijklmnop":
         stage.framework(name)
@@ -352,7 +352,7 @@ def test_framework_whose_usage_lookup_fails_is_excluded():
     assert list(stage.failed) == ["f"]
 
 
-def test_role_whose_usage_lookup_fails_is_excluded():
+def test_role_whose_usage_lookup_fails_is_excluded_from_the_ranking():
     stage = Stage()
     for name in ("f", "g"):
         stage.framework(name, name)

@@ -10,7 +10,7 @@ from tests.kit.master.core import World
 from tests.kit.master.transactions import SharedFramework
 
 
-async def test_a_rejected_transaction_is_listed_with_its_reason():
+async def test_rejected_transaction_is_listed_in_the_console_with_its_reason():
     world = World()
     agent, framework = world.agent("north"), SharedFramework(world)
     framework.commit(framework.claim("fits", agent, "cpus:3;mem:32"))

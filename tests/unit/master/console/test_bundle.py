@@ -9,7 +9,7 @@ WEB = CONSOLE / "web"
 SOURCES = [path for path in (WEB / "src").rglob("*") if path.is_file()]
 
 
-def test_the_bundle_was_built_from_the_current_sources():
+def test_console_bundle_was_built_from_the_current_sources():
     digest = hashlib.sha256()
     names = [str(path.relative_to(WEB)) for path in SOURCES]
     for name in sorted([*names, "build.mjs", "package-lock.json"]):
@@ -18,7 +18,7 @@ def test_the_bundle_was_built_from_the_current_sources():
     assert banner.endswith(digest.hexdigest()), "run `make console`"
 
 
-def test_no_source_turns_text_into_markup_or_code():
+def test_console_sources_use_no_raw_html_insertion_or_eval():
     unsafe = re.compile(
         r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(", re.IGNORECASE
     )

@@ -29,18 +29,18 @@ async def cache(monkeypatch):
     await made.close()
 
 
-async def test_concurrent_requests_share_one_computation(cache):
+async def test_concurrent_console_requests_share_one_computation(cache):
     compute = Counting()
     assert await asyncio.gather(*(cache.get("k", compute) for _ in range(20))) == [1] * 20
 
 
-async def test_a_cheap_result_is_recomputed(cache, monkeypatch):
+async def test_console_cache_recomputes_a_cheap_result(cache, monkeypatch):
     monkeypatch.setattr(caching, "CHEAP_S", 3600)
     compute = Counting()
     assert [await cache.get("k", compute) for _ in range(2)] == [1, 2]
 
 
-async def test_an_expensive_result_is_refreshed_in_the_background(cache, monkeypatch):
+async def test_console_cache_refreshes_an_expensive_result_in_the_background(cache, monkeypatch):
     monkeypatch.setattr(caching, "CHEAP_S", -1)
     compute = Counting()
     assert await cache.get("k", compute) == 1
@@ -52,7 +52,7 @@ async def test_an_expensive_result_is_refreshed_in_the_background(cache, monkeyp
     assert await cache.get("k", compute) == 3
 
 
-async def test_a_failure_is_not_cached(cache):
+async def test_console_cache_does_not_store_failures(cache):
     async def fail(_pacer):
         raise KeyError
 
@@ -61,7 +61,7 @@ async def test_a_failure_is_not_cached(cache):
     assert await cache.get("k", Counting()) == 1
 
 
-async def test_the_least_recently_used_entry_is_evicted(cache, monkeypatch):
+async def test_console_cache_evicts_the_least_recently_used_entry(cache, monkeypatch):
     monkeypatch.setattr(caching, "MIN_AGE_S", 3600)
     monkeypatch.setattr(caching, "MAX_ENTRIES", 2)
     compute = Counting()

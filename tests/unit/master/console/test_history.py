@@ -15,7 +15,7 @@ def test_history_ranges_are_bounded_and_longer_ones_are_averaged():
     assert set(hour["cpus_used"]) == {None}
 
 
-async def test_offers_do_not_count_as_allocated():
+async def test_console_history_does_not_count_offers_as_allocated():
     world = World()
     world.agent()
     framework = world.framework()

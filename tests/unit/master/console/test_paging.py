@@ -20,18 +20,18 @@ async def page(records, cache=None, **parameters):
 
 @pytest.mark.parametrize("offset", [0, 199, 1234, 2990, 5000])
 @pytest.mark.parametrize("sort", ["value", "-value"])
-async def test_a_page_is_a_slice_of_the_sorted_list(offset, sort):
+async def test_console_page_is_a_slice_of_the_sorted_list(offset, sort):
     found = await page(NUMBERS, offset=str(offset), sort=sort)
     assert found["rows"] == sorted(NUMBERS, reverse=sort == "-value")[offset : offset + 50]
     assert found["total"] == 3000
 
 
-async def test_a_search_counts_all_matches():
+async def test_console_search_counts_all_matches():
     found = await page(NUMBERS, q=" 299", limit="2")
     assert (found["rows"], found["total"]) == ([299, 1299], 13)
 
 
-async def test_only_long_lists_are_cached():
+async def test_console_paging_caches_only_long_lists():
     cache = Cache()
     assert (await page([1], cache))["rows"] == [1]
     assert (await page([2], cache))["rows"] == [2]

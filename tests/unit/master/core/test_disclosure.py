@@ -165,7 +165,7 @@ def test_explanations_hide_a_lender_that_reached_its_lend_limit():
         "for framework 'x' ({}), which has less than it needs",
     ],
 )
-def test_unknown_names_are_masked_like_hidden_ones(text):
+def test_unknown_names_are_masked_like_those_of_other_tenants(text):
     world = Tenants()
     other, disclosure = world.other(), Disclosure(world.cluster, world.caller("ann"))
     masked = {disclosure.text(text.format(name)) for name in (SECRET, other.id, "unknown")}

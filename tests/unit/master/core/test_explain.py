@@ -33,7 +33,7 @@ def need(framework, text, name=""):
 # ---- What never fits ---------------------------------------------------------------------
 
 
-def test_reports_a_need_larger_than_any_agent(world):
+def test_explain_reports_a_need_larger_than_any_agent(world):
     world.agent(resources="cpus:2;mem:100")
     world.agent(resources="cpus:1;mem:200")
     framework = world.framework()
@@ -46,7 +46,7 @@ def test_reports_a_need_larger_than_any_agent(world):
     )
 
 
-def test_reports_a_need_that_no_single_agent_can_satisfy(world):
+def test_explain_reports_a_need_that_no_single_agent_can_satisfy(world):
     world.agent(resources="cpus:8;mem:100")
     world.agent(resources="cpus:1;mem:8000;ports:[80-80]")
     framework = world.framework()
@@ -56,7 +56,7 @@ def test_reports_a_need_that_no_single_agent_can_satisfy(world):
     )
 
 
-def test_reports_that_no_agent_is_connected(world):
+def test_explain_reports_that_no_agent_is_connected(world):
     framework = world.framework()
     need(framework, "cpus:1", "web")
     assert findings(framework)[0] == "'web' needs cpus:1, and no agent is connected"
@@ -70,7 +70,7 @@ def test_disconnected_agent_is_not_counted_as_connected(world):
 
 
 @pytest.mark.parametrize(("count", "words"), [(1, "the 1 agent"), (2, "the 2 agents")])
-def test_reports_a_constraint_that_no_agent_matches(world, count, words):
+def test_explain_reports_a_constraint_that_no_agent_matches(world, count, words):
     for _ in range(count):
         world.agent()
     framework = FakeFramework(world, pb.FrameworkInfo(name="f", user="u"))
@@ -85,7 +85,7 @@ def test_reports_a_constraint_that_no_agent_matches(world, count, words):
 # ---- What does not fit now ------------------------------------------------------------------
 
 
-def test_reports_a_need_blocked_by_cpus_in_use(world):
+def test_explain_reports_a_need_blocked_by_cpus_in_use(world):
     agent = world.agent(resources="cpus:4;mem:100")
     framework = world.framework()
     framework.start("t1", text="cpus:2.5;mem:10")
@@ -95,7 +95,7 @@ def test_reports_a_need_blocked_by_cpus_in_use(world):
     assert "needs" not in findings(framework)[0]
 
 
-def test_reports_a_need_blocked_by_ports_in_use(world):
+def test_explain_reports_a_need_blocked_by_ports_in_use(world):
     world.agent(resources="cpus:4;ports:[80-81]")
     framework = world.framework()
     framework.start("t1", text="cpus:1;ports:[80-80]")
@@ -105,7 +105,7 @@ def test_reports_a_need_blocked_by_ports_in_use(world):
     )
 
 
-def test_reports_the_unanswered_offer_that_covers_a_need(world):
+def test_explain_reports_the_unanswered_offer_that_covers_a_need(world):
     world.agent()
     framework = world.framework()
     framework.offers()
@@ -116,7 +116,7 @@ def test_reports_the_unanswered_offer_that_covers_a_need(world):
 # ---- How the framework stands ------------------------------------------------------------------
 
 
-def test_reports_that_a_disconnected_framework_gets_no_offers(world):
+def test_explain_reports_that_a_disconnected_framework_gets_no_offers(world):
     framework = world.framework(failover_timeout=60.0)
     framework.disconnect()
     assert findings(framework) == [
@@ -127,13 +127,13 @@ def test_reports_that_a_disconnected_framework_gets_no_offers(world):
     ]
 
 
-def test_reports_an_offer_due_in_the_next_cycle(world):
+def test_explain_reports_an_offer_due_in_the_next_cycle(world):
     framework = world.framework()
     world.agent()
     assert findings(framework)[0] == "an offer is due in the next allocation cycle"
 
 
-def test_reports_unanswered_offers_naming_at_most_five_hosts(world):
+def test_explain_reports_unanswered_offers_naming_at_most_five_hosts(world):
     for number in range(7):
         world.agent(f"host{number}")
     framework = world.framework()
@@ -143,7 +143,7 @@ def test_reports_unanswered_offers_naming_at_most_five_hosts(world):
     )
 
 
-def test_reports_the_age_of_the_last_offer(world):
+def test_explain_reports_the_age_of_the_last_offer(world):
     world.agent()
     framework = world.framework()
     framework.decline(*framework.offers())
@@ -153,7 +153,7 @@ def test_reports_the_age_of_the_last_offer(world):
     assert findings(framework)[-1] == "its last offer was sent 0.0 s ago; 1 in total"
 
 
-def test_reports_an_agent_filtered_by_the_frameworks_own_decline(world):
+def test_explain_reports_an_agent_filtered_by_the_frameworks_own_decline(world):
     world.agent("web1")
     framework = world.framework()
     framework.decline(*framework.offers(), refuse_s=3600)
@@ -162,7 +162,7 @@ def test_reports_an_agent_filtered_by_the_frameworks_own_decline(world):
     assert "(filtered)" in text
 
 
-def test_skip_reasons_keep_the_allocator_message_and_are_capped_at_20():
+def test_explain_keeps_the_allocators_skip_messages_and_caps_them_at_20():
     skips = [Skip("filtered", f"web{n}: declined", f"m-S{n}") for n in range(25)]
     found = explain._skip_findings(skips)
     assert found[0] == "web0: declined (filtered)"
@@ -170,7 +170,7 @@ def test_skip_reasons_keep_the_allocator_message_and_are_capped_at_20():
     assert len(found) == 21
 
 
-def test_reports_running_tasks_and_no_unmet_needs():
+def test_explain_reports_running_tasks_and_no_unmet_needs():
     world = World()
     world.agent()
     framework = world.framework()
@@ -191,14 +191,14 @@ def task_findings(framework, task_id="t1"):
     return explain.task_findings(world.cluster, record, task)
 
 
-def test_task_without_updates_is_reported_as_staging(world):
+def test_explain_reports_a_task_without_updates_as_staging(world):
     world.agent("web1")
     framework = world.framework()
     framework.start("t1")
     assert task_findings(framework) == ["task 't1' is STAGING on web1"]
 
 
-def test_failed_task_is_reported_with_its_reason_and_message(world):
+def test_explain_reports_a_failed_task_with_its_reason_and_message(world):
     agent = world.agent("web1")
     framework = world.framework()
     framework.start("t1")
@@ -215,7 +215,7 @@ def test_failed_task_is_reported_with_its_reason_and_message(world):
     ]
 
 
-def test_unknown_status_reason_is_shown_as_a_number(world):
+def test_explain_shows_an_unknown_status_reason_as_a_number(world):
     agent = world.agent("web1")
     framework = world.framework()
     framework.start("t1")
@@ -223,7 +223,7 @@ def test_unknown_status_reason_is_shown_as_a_number(world):
     assert task_findings(framework)[1] == "777"
 
 
-def test_status_without_reason_or_message_adds_no_finding(world):
+def test_explain_adds_no_finding_for_a_status_without_reason_or_message(world):
     agent = world.agent("web1")
     framework = world.framework()
     framework.start("t1")
@@ -275,7 +275,7 @@ def test_disconnected_and_timed_out_agents_are_reported_as_unreachable(world):
     assert not any("(unreachable)" in text for text in findings(framework))
 
 
-def test_a_need_that_running_tasks_cover_is_not_reported(world):
+def test_explain_omits_a_need_that_running_tasks_cover(world):
     world.agent(resources="cpus:1;mem:32")
     framework = world.framework()
     framework.start("t1")

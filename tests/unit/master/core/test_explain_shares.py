@@ -59,7 +59,7 @@ def test_framework_share_is_listed_after_its_ancestor_roles_and_its_role(world, 
     ]
 
 
-def test_role_standings_list_subroles_then_frameworks_by_rank(world, allocator):
+def test_explain_role_lists_subroles_then_frameworks_by_rank(world, allocator):
     world.framework("f", roles=["a/b"], capabilities=[MULTI_ROLE])
     allocator.fixed_standings = (
         standing("a/c", position=0, contenders=1),
@@ -121,12 +121,12 @@ def test_role_findings_report_why_each_framework_is_waiting(world):
     assert f"framework 'away' ({away.id}) is not connected" in found
 
 
-def test_findings_for_an_empty_role_list_its_subroles(world):
+def test_explain_of_an_empty_role_lists_its_subroles(world):
     world.framework("f", roles=["a/b/c", "a/d"], capabilities=[MULTI_ROLE])
     found = role_findings(world, "a")
     assert found == ["subroles: a/b/c, a/d", "no framework is in the role itself"]
 
 
-def test_unknown_role_raises_not_found(world):
+def test_explain_of_an_unknown_role_raises_not_found(world):
     with pytest.raises(NotFound, match="'b'"):
         role_findings(world, "b")

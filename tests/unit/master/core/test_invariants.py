@@ -189,13 +189,13 @@ DAMAGES = [
 
 
 @pytest.mark.parametrize("damage", DAMAGES, ids=lambda damage: damage.__name__)
-def test_check_detects_each_kind_of_inconsistency(scene, damage):
+def test_invariant_check_detects_each_kind_of_inconsistency(scene, damage):
     damage(scene)
     with pytest.raises(InternalError):
         check(scene.cluster)
 
 
-def test_check_accepts_lingering_resources_of_a_removed_framework(scene):
+def test_invariant_check_accepts_lingering_resources_of_a_removed_framework(scene):
     scene.teardown()
     check(scene.cluster)
     assert scene.cluster.completed_frameworks[scene.ended.id].completed_tasks[-1].state == (

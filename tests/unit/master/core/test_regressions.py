@@ -126,7 +126,7 @@ def test_terminal_update_can_be_acknowledged_after_an_unreachable_agent_returns(
     assert world.cluster.frameworks[framework.id].tasks == {}
 
 
-def test_running_after_finished_is_acknowledged_but_not_forwarded(world):
+def test_task_running_after_task_finished_is_acknowledged_but_not_forwarded(world):
     agent = world.agent()
     framework = world.framework()
     framework.start("t1")

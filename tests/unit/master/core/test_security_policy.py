@@ -38,7 +38,7 @@ def is_current(agent):
     return security_policy.is_current(c, c.agents[agent.id])
 
 
-def test_a_policy_is_sent_only_once_it_is_durable(world):
+def test_security_policy_is_sent_only_once_it_is_durable(world):
     agent = join(world)
     store(world, 1)
     assert received(agent) == []
@@ -60,7 +60,9 @@ def test_a_policy_is_sent_only_once_it_is_durable(world):
         (None, [], False),
     ],
 )
-def test_a_registering_agent_gets_the_policy_if_it_can_use_it(world, status, versions, current):
+def test_registering_agent_gets_the_security_policy_if_it_can_use_it(
+    world, status, versions, current
+):
     store(world, 2)
     world.stored()
     agent = join(world, status)
@@ -78,7 +80,7 @@ def test_agent_with_another_clusters_policy_is_reset_to_its_local_files(world):
     assert received(join(world, Status(version=7, digest="d7"))) == [0]
 
 
-def test_a_large_policy_is_sent_to_a_few_agents_at_a_time(world):
+def test_large_security_policy_is_sent_to_a_few_agents_at_a_time(world):
     agents = [join(world) for _ in range(25)]
     store(world, 1, b"x" * 400_000)
     world.stored()

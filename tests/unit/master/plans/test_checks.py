@@ -93,7 +93,7 @@ def test_invalid_option_group_or_interval_reports_its_error_code(rest, code, tex
 
 
 @pytest.mark.parametrize("zone", ["CET+1", "localtime", "../etc/passwd", ""])
-def test_the_time_zone_must_be_an_iana_name(zone):
+def test_plan_time_zone_must_be_an_iana_name(zone):
     assert [code for code, _ in problems(plan_text({"a": ""}, zone=zone))] == ["E13"]
 
 
@@ -104,7 +104,7 @@ def test_interval_boundary_in_a_dst_gap_is_a_warning():
     assert "does not exist on 2026-03-29; the interval starts at 03:00" in message
 
 
-def test_all_problems_are_listed_and_loading_raises_the_first():
+def test_all_plan_problems_are_listed_and_loading_raises_the_first():
     text = plan_text({"a": "rank = -1", "b": "lend = 1"})
     assert len(problems(text)) == 2
     with pytest.raises(InvalidValue, match=r'consumer "a"\.rank: -1: .*\(E11; 1 more\)'):
@@ -129,7 +129,7 @@ def test_oversized_or_deeply_nested_plan_is_rejected():
     assert problems("a = " + "[" * 5000)[0][0] == "E00"
 
 
-def test_a_diff_lists_values_and_ignores_layout():
+def test_plan_diff_lists_changed_values_and_ignores_formatting():
     text = MEGOS.read_text()
     assert diff.compare(megos(), parser.load("# A note.\n" + text.replace(", ", ","))) == []
     changed = text.replace('to = "16:00"', 'to = "15:00"').replace("ConsA2", "ConsA3")
@@ -139,6 +139,6 @@ def test_a_diff_lists_values_and_ignores_layout():
     assert ('consumer "Mesos/DeptA/ConsA3"', "share_ratio", "", "4") in found
 
 
-def test_diff_reports_a_change_in_consumer_order():
+def test_plan_diff_reports_a_change_in_consumer_order():
     (change,) = diff.compare(load_plan({"a": "", "b": ""}), load_plan({"b": "", "a": ""}))
     assert change.key == "consumer order"

@@ -24,7 +24,7 @@ def plan(capsys, monkeypatch):
 
 
 @pytest.mark.parametrize(("at", "expected"), [("15:59", [90, 22]), ("16:00", [56, 56])])
-def test_simulate_prints_the_targets_as_json(plan, at, expected):
+def test_plan_simulate_prints_the_targets_as_json(plan, at, expected):
     wants = f"{B1}=144,{B2}=max"
     code, out, _ = plan("simulate", MEGOS, "--capacity", 144, "--at", at, "--want", wants, "--json")
     found = json.loads(out)
@@ -42,7 +42,7 @@ def test_simulate_prints_the_targets_as_json(plan, at, expected):
         ("--group", "gpu", "gpu"),
     ],
 )
-def test_simulate_rejects_invalid_options(plan, option, value, named):
+def test_plan_simulate_rejects_invalid_options(plan, option, value, named):
     code, out, err = plan("simulate", MEGOS, "--capacity", 9, "--want", f"{B1}=1", option, value)
     assert (code > 0, out) == (True, "")
     assert named in err
@@ -55,7 +55,7 @@ def test_example_plans_pass_plan_check(plan, path):
     assert "is valid" in out
 
 
-def test_check_reports_every_error_and_exits_with_2(plan, tmp_path):
+def test_plan_check_reports_every_error_and_exits_with_2(plan, tmp_path):
     (path := tmp_path / "plan.toml").write_text(plan_text({"a": "rank = -1", "b": "onwed = 1"}))
     code, out, err = plan("check", path)
     assert (code, out) == (2, "")
@@ -65,19 +65,19 @@ def test_check_reports_every_error_and_exits_with_2(plan, tmp_path):
     assert (code, json.loads(out)["valid"]) == (2, False)
 
 
-def test_check_fails_if_ownership_exceeds_the_given_capacity(plan):
+def test_plan_check_fails_if_ownership_exceeds_the_given_capacity(plan):
     code, _, err = plan("check", MEGOS, "--capacity", 16)
     assert (code, "E07" in err) == (2, True)
 
 
-def test_diff_lists_the_changed_settings_between_two_files(plan, tmp_path):
+def test_plan_diff_lists_the_changed_settings_between_two_files(plan, tmp_path):
     (path := tmp_path / "plan.toml").write_text(MEGOS.read_text().replace("drain", "rebalance"))
     _, out, _ = plan("diff", MEGOS, path, "--json")
     change = {"where": "plan", "key": "switch", "before": "drain", "after": "rebalance"}
     assert json.loads(out) == [change]
 
 
-def test_check_reports_the_total_and_balance_of_each_interval(plan):
+def test_plan_check_reports_the_total_and_balance_of_each_interval(plan):
     _, out, _ = plan("check", MEGOS, "--capacity", 144, "--json")
     sums = [(each["total"], each["balance"]) for each in json.loads(out)["balances"]]
     assert sums[0] == ({"slots": 32}, {"slots": 112})

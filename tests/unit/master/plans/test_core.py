@@ -46,7 +46,7 @@ def cpus(offers):
     return sum(Resources.from_proto("", each.resources).scalars["cpus"] for each in offers) // 1000
 
 
-def test_groups_have_their_own_agents_slots_and_ownership(world):
+def test_resource_groups_have_their_own_agents_slots_and_ownership(world):
     world.agent("c1", kind="cpu")
     world.agent("gpu02")
     world.agent("other", "cpus:2;mem:512")
@@ -60,7 +60,7 @@ def test_groups_have_their_own_agents_slots_and_ownership(world):
     assert offered == {"c1": 1, "gpu02": 1, "other": 2}
 
 
-def test_a_preferred_group_is_filled_first(world):
+def test_preferred_resource_group_is_filled_first(world):
     world.agent("c1", kind="cpu")
     world.agent("gpu01")
     apply(world, {"a": "in = { gpu = { prefer = 1 } }"}, tables=GROUPS)

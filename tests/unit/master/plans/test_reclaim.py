@@ -72,7 +72,7 @@ def test_reclaim_for_estimated_demand_stops_at_the_owned_amount():
     assert (len(owner.running), len(borrower.killed)) == (2, 2)
 
 
-def test_reclaim_on_stated_ignores_frameworks_without_stated_needs():
+def test_stated_only_reclaim_mode_ignores_frameworks_without_stated_needs():
     cluster, borrower = filled(options='reclaim_on = "stated"')
     Load(cluster, "owner")
     cluster.run_for(300)

@@ -53,7 +53,7 @@ def test_boundary_in_a_repeated_dst_hour_takes_effect_once():
 
 
 @pytest.mark.parametrize("zone", ZONES)
-def test_periods_cover_a_year_without_gaps_with_two_switches_a_day(zone):
+def test_plan_periods_cover_a_year_without_gaps_with_two_switches_a_day(zone):
     plan = plan_with(zone, night=("23:30", "02:15"))
     periods = [schedule.period_at(plan, utc(1, 1))]
     while len(periods) < 731:

@@ -106,7 +106,7 @@ def test_small_tasks_of_many_consumers_share_a_slot():
         (Resources.of(cpus=0.1, mem=32, gpus=1), '[[group]]\nname = "g"\nslots = "gpus"'),
     ],
 )
-def test_ownership_covers_memory_and_gpus(task, tables):
+def test_slot_ownership_covers_memory_and_gpus(task, tables):
     cluster = cluster_of([f"{FOUR};gpus:4"], dict.fromkeys("ab", "owned = 2"), tables=tables)
     first, second = (start(cluster, role, 4, task) for role in "ab")
     assert (counts(first, second), first.killed) == ((2, 2), [])

@@ -23,7 +23,7 @@ def test_megos_example_plan_yields_the_expected_targets(interval, busy, expected
     assert targets(megos(), 144, dict.fromkeys(busy, ALL), interval) == expected
 
 
-def test_a_leading_slash_in_a_path_is_ignored():
+def test_leading_slash_in_a_consumer_path_is_ignored():
     plan = parser.load(MEGOS.read_text().replace('path = "Mesos', 'path = "/Mesos'))
     assert list(plan.consumers) == list(megos().consumers)
 
@@ -105,6 +105,6 @@ def test_resource_units_reproduce_the_example_of_the_drf_paper():
     assert found == [pytest.approx((3, 12), abs=0.01), pytest.approx((6, 2), abs=0.01)]
 
 
-def test_rounding_errors_do_not_add_up_across_pools():
+def test_plan_target_rounding_errors_do_not_add_up_across_pools():
     plan = load_plan({"data": "owned = 2", "data/etl": "share_ratio = 3", "data/adhoc": ""})
     assert targets(plan, 4, {"data/etl": ALL, "data/adhoc": ALL}) == [3, 1]

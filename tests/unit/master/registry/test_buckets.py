@@ -69,7 +69,7 @@ def test_small_registry_is_stored_in_a_single_bucket(nodes):
     }
 
 
-def test_no_op_change_writes_nothing(nodes):
+def test_no_op_registry_change_writes_nothing(nodes):
     nodes.write({"agent/1": None})
     assert nodes.plans[-1].size == 0
     nodes.write({"agent/1": b"a"})
@@ -78,7 +78,7 @@ def test_no_op_change_writes_nothing(nodes):
     assert len(nodes.data) == 1
 
 
-def test_bucket_over_the_size_threshold_is_split(nodes):
+def test_registry_bucket_over_the_size_threshold_is_split(nodes):
     records = {f"agent/{n}": noise(SPLIT_BYTES // 8, n) for n in range(200)}
     for key, data in records.items():
         nodes.write({key: data})
@@ -88,7 +88,7 @@ def test_bucket_over_the_size_threshold_is_split(nodes):
     assert len(nodes.data) < 2.5 * sum(map(len, nodes.data.values())) / SPLIT_BYTES
 
 
-def test_change_rewrites_only_the_affected_bucket(nodes):
+def test_registry_change_rewrites_only_the_affected_bucket(nodes):
     nodes.write({f"agent/{n}": noise(1000, n) for n in range(100)})
     assert len(nodes.data) > 10
     nodes.write({"agent/50": b"b"})
@@ -148,7 +148,7 @@ def test_oversized_record_gets_its_own_bucket(nodes):
     assert nodes.plans[-1].size < SPLIT_BYTES
 
 
-def test_oversized_operation_is_rejected_naming_its_largest_record(nodes):
+def test_oversized_registry_operation_is_rejected_naming_its_largest_record(nodes):
     nodes.write({"agent/1": b"a"})
     with pytest.raises(TooLarge, match="record 'agent/big' of 900000 bytes, with 1 more") as caught:
         nodes.write({"agent/1": None, "agent/big": noise(900_000)})
@@ -156,12 +156,12 @@ def test_oversized_operation_is_rejected_naming_its_largest_record(nodes):
     assert nodes.read() == {"agent/1": b"a"}
 
 
-def test_large_compressible_record_is_accepted(nodes):
+def test_large_compressible_registry_record_is_accepted(nodes):
     nodes.write({"maintenance": b"machine" * 1_000_000})
     assert nodes.read() == {"maintenance": b"machine" * 1_000_000}
 
 
-def test_oversized_batch_is_split_into_ordered_transactions(nodes):
+def test_oversized_registry_batch_is_split_into_ordered_transactions(nodes):
     operations = [{f"agent/{n}": noise(200_000, n)} for n in range(10)]
     nodes.write(*operations, {"agent/0": b"last"})
     assert 3 <= len(nodes.plans) <= 6
@@ -169,13 +169,13 @@ def test_oversized_batch_is_split_into_ordered_transactions(nodes):
     assert len(nodes.read()) == 10
 
 
-def test_batch_that_fits_only_when_compressed_is_written(nodes):
+def test_registry_batch_that_fits_only_when_compressed_is_written(nodes):
     """Estimate first by raw size; existing records also count."""
     nodes.write(*({f"agent/{n}": bytes(200_000)} for n in range(10)))
     assert nodes.read() == {f"agent/{n}": bytes(200_000) for n in range(10)}
 
 
-def test_batch_is_split_further_if_its_size_was_underestimated(nodes, monkeypatch):
+def test_registry_batch_is_split_further_if_its_size_was_underestimated(nodes, monkeypatch):
     monkeypatch.setattr(Buckets, "_estimate_fitting", lambda self, operations: len(operations))
     nodes.write(*({f"agent/{n}": noise(200_000, n)} for n in range(10)))
     assert len(nodes.plans) > 2
@@ -216,17 +216,17 @@ def packed(begin: str, *keys: str) -> bytes:
     [b"", b"rubbish", packed("b", "b1")[:-1], packed("b", "b1")[:-3] + b"\0\0\0"],
     ids=["empty", "rubbish", "cut off", "other checksum"],
 )
-def test_corrupt_node_error_names_the_node(data):
+def test_corrupt_registry_znode_error_names_the_znode(data):
     with pytest.raises(InvalidValue, match="registry: '000001': is damaged"):
         decode([("000000", packed("", "a")), ("000001", data)])
 
 
-def test_node_with_unparsable_content_is_reported_as_damaged():
+def test_registry_znode_with_unparsable_content_is_reported_as_damaged():
     with pytest.raises(InvalidValue, match="registry: '000000': is damaged"):
         decode([("000000", zstandard.compress(b"\xff\xff\xff"))])
 
 
-def test_node_with_an_unexpected_name_is_reported_as_damaged():
+def test_registry_znode_with_an_unexpected_name_is_reported_as_damaged():
     with pytest.raises(InvalidValue, match="registry: 'other': is damaged"):
         decode([("other", packed("", "a"))])
 

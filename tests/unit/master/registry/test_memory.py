@@ -13,7 +13,7 @@ class TestMemory(StorageContract):
         return lambda: MemoryStorage(shelf)
 
 
-async def test_storages_without_shared_state_are_independent():
+async def test_in_memory_registries_without_shared_state_are_independent():
     first, second = MemoryStorage(), MemoryStorage()
     await first.claim()
     await first.write([{"agent/1": b"a"}])

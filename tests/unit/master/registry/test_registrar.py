@@ -93,7 +93,7 @@ async def desk():
     await made.registrar.stop()
 
 
-async def test_operations_queued_during_a_write_are_batched_into_the_next(desk):
+async def test_registry_operations_queued_during_a_write_are_batched_into_the_next(desk):
     desk.ask({"a": b"1"})
     assert await desk.begun() == [{"a": b"1"}]
     desk.ask({"b": b"1"}, {"a": None})
@@ -109,7 +109,7 @@ async def test_operations_queued_during_a_write_are_batched_into_the_next(desk):
     assert desk.lost == []
 
 
-async def test_operations_queued_before_start_are_written():
+async def test_registrar_writes_operations_queued_before_start():
     desk = Desk()
     await desk.storage.claim()
     desk.ask({"a": b"1"})
@@ -118,7 +118,7 @@ async def test_operations_queued_before_start_are_written():
     await desk.registrar.stop()
 
 
-async def test_empty_write_completes_only_after_earlier_writes(desk):
+async def test_empty_registry_write_completes_only_after_earlier_writes(desk):
     desk.ask({"a": b"1"})
     await desk.begun()
     desk.ask({})
@@ -130,7 +130,7 @@ async def test_empty_write_completes_only_after_earlier_writes(desk):
     assert desk.storage.begun.empty()
 
 
-async def test_empty_writes_are_confirmed_with_their_batch(desk):
+async def test_empty_registry_writes_are_confirmed_with_their_batch(desk):
     desk.ask({}, {"a": b"1"}, {})
     assert await desk.begun() == [{"a": b"1"}]
     desk.let()
@@ -138,7 +138,7 @@ async def test_empty_writes_are_confirmed_with_their_batch(desk):
     assert desk.stored == [3]
 
 
-async def test_large_backlog_is_split_by_operation_and_byte_limits(desk, monkeypatch):
+async def test_registrar_splits_a_large_backlog_by_operation_and_byte_limits(desk, monkeypatch):
     monkeypatch.setattr(registrar, "MAX_OPERATIONS", 3)
     monkeypatch.setattr(registrar, "MAX_BYTES", 100)
     desk.ask(
@@ -158,7 +158,7 @@ async def test_large_backlog_is_split_by_operation_and_byte_limits(desk, monkeyp
     [Superseded(1, 2), Unavailable("gone"), TooLarge("big"), InternalError("bug")],
     ids=lambda error: error.code,
 )
-async def test_first_error_stops_all_writes_and_is_reported_once(desk, error):
+async def test_first_registry_error_stops_all_writes_and_is_reported_once(desk, error):
     desk.ask({"a": b"1"})
     await desk.begun()
     desk.let()
@@ -175,7 +175,7 @@ async def test_first_error_stops_all_writes_and_is_reported_once(desk, error):
     assert desk.shelf.records == {"a": b"1"}
 
 
-async def test_unexpected_exception_is_reported_as_an_internal_error(desk):
+async def test_registrar_reports_an_unexpected_exception_as_an_internal_error(desk):
     desk.ask({"a": b"1"})
     await desk.begun()
     desk.let(ZeroDivisionError("oops"))
@@ -185,7 +185,7 @@ async def test_unexpected_exception_is_reported_as_an_internal_error(desk):
     assert desk.stored == []
 
 
-async def test_write_after_a_newer_claim_reports_superseded(desk):
+async def test_registry_write_after_a_newer_claim_reports_superseded(desk):
     await MemoryStorage(desk.shelf).claim()
     desk.ask({"a": b"1"})
     desk.let()
@@ -194,7 +194,7 @@ async def test_write_after_a_newer_claim_reports_superseded(desk):
     assert desk.shelf.records == {}
 
 
-async def test_no_callbacks_run_after_stop(desk):
+async def test_registrar_runs_no_callbacks_after_stop(desk):
     desk.ask({"a": b"1"})
     await desk.begun()
     await desk.registrar.stop()
@@ -205,7 +205,7 @@ async def test_no_callbacks_run_after_stop(desk):
     assert (desk.stored, desk.lost) == ([], [])
 
 
-async def test_stats_count_batches_operations_bytes_and_time(desk):
+async def test_registrar_stats_count_batches_operations_bytes_and_time(desk):
     desk.ask({"a": b"123", "b": None}, {"c": b""})
     desk.let()
     await desk.settle()

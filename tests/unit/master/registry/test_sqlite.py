@@ -110,19 +110,19 @@ def test_foreign_sqlite_database_is_refused(tmp_path):
     refused(tmp_path, "is not a master registry")
 
 
-async def test_newer_format_is_refused_naming_its_version(tmp_path):
+async def test_newer_registry_format_is_refused_naming_its_version(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "PRAGMA user_version = 99")
     refused(tmp_path, "has format 99, and this version supports up to 4")
 
 
 @pytest.mark.parametrize("text", [b"rubbish " * 1000, b"SQLite format 3\0" + b"\xff" * 5000])
-def test_file_with_garbage_content_is_refused(tmp_path, text):
+def test_registry_file_with_garbage_content_is_refused(tmp_path, text):
     (tmp_path / NAME).write_bytes(text)
     refused(tmp_path, "restore a backup, or move the file away")
 
 
-async def test_damaged_page_is_detected_on_open(tmp_path):
+async def test_damaged_sqlite_page_is_detected_on_open(tmp_path):
     await filled(tmp_path, {f"agent/{n}": b"x" * 500 for n in range(200)})
     content = bytearray((tmp_path / NAME).read_bytes())
     # Pages of 4096 bytes; the header of one of them in the middle of the records.
@@ -132,7 +132,7 @@ async def test_damaged_page_is_detected_on_open(tmp_path):
     refused(tmp_path, "restore a backup, or move the file away")
 
 
-async def test_damaged_record_is_detected_on_open_and_named(tmp_path):
+async def test_damaged_registry_record_is_detected_on_open_and_named(tmp_path):
     await filled(tmp_path, {"agent/1": b"one", "agent/2": b"two"})
     damage(tmp_path, "UPDATE records SET data = x'00' WHERE key = 'agent/2'")
     refused(tmp_path, "is damaged at record 'agent/2'")
@@ -140,13 +140,13 @@ async def test_damaged_record_is_detected_on_open_and_named(tmp_path):
     refused(tmp_path, "is damaged at record 'agent/1'")
 
 
-async def test_file_without_an_epoch_is_refused(tmp_path):
+async def test_registry_file_without_an_epoch_is_refused(tmp_path):
     await filled(tmp_path, {})
     damage(tmp_path, "DELETE FROM head")
     refused(tmp_path, "it has no epoch")
 
 
-def test_missing_work_directory_is_refused(tmp_path):
+def test_sqlite_registry_refuses_a_missing_work_directory(tmp_path):
     refused(tmp_path / "missing", "cannot be opened: .*No such file")
 
 
@@ -237,7 +237,7 @@ async def test_the_policy_in_a_format_4_registry_still_parses(tmp_path):
     assert (revision.version, contents.unpack(revision).acls) == (1, '{"permissive": true}')
 
 
-async def test_first_owner_record_upgrades_the_format_to_2(tmp_path):
+async def test_first_owner_record_upgrades_the_registry_format_to_2(tmp_path):
     shutil.copy(FIXTURES / "registry-format-1.sqlite", tmp_path / NAME)
     for key, expected in (("agent/S2", 1), (OWNERS, 2), ("agent/S3", 2)):
         storage = SqliteStorage(tmp_path)
@@ -248,7 +248,7 @@ async def test_first_owner_record_upgrades_the_format_to_2(tmp_path):
 
 
 @pytest.mark.parametrize("older", [1, 2])
-async def test_first_plan_record_upgrades_the_format_to_3(tmp_path, older):
+async def test_first_plan_record_upgrades_the_registry_format_to_3(tmp_path, older):
     shutil.copy(FIXTURES / f"registry-format-{older}.sqlite", tmp_path / NAME)
     # A later owner must not lower the format to 2.
     for key, expected in (("agent/S2", older), (f"{PLAN}1", 3), (OWNERS, 3), ("agent/S3", 3)):
@@ -256,7 +256,7 @@ async def test_first_plan_record_upgrades_the_format_to_3(tmp_path, older):
         assert format_of(tmp_path) == expected, key
 
 
-async def test_failed_plan_write_does_not_upgrade_the_format(storage, tmp_path):
+async def test_failed_plan_write_does_not_upgrade_the_registry_format(storage, tmp_path):
     pragma(storage, "PRAGMA max_page_count = 1")
     with pytest.raises(Unavailable, match="disk is full"):
         await storage.write([{f"{PLAN}1": b"x" * 100_000}])

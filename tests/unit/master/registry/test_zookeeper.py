@@ -69,7 +69,7 @@ async def test_znode_layout_matches_the_documentation(world):
     assert (head.format, head.epoch, head.transaction, head.buckets) == (1, 5, 1, 1)
 
 
-async def test_first_owner_record_upgrades_the_format_to_2(world):
+async def test_first_owner_record_upgrades_the_registry_format_to_2(world):
     for key, expected in (("agent/1", 1), (OWNERS, 2), ("agent/2", 2)):
         storage = OnFake(world)
         await storage.claim()
@@ -78,7 +78,7 @@ async def test_first_owner_record_upgrades_the_format_to_2(world):
 
 
 @pytest.mark.parametrize(("first", "older"), [("agent/1", 1), (OWNERS, 2)])
-async def test_first_plan_record_upgrades_the_format_to_3(world, first, older):
+async def test_first_plan_record_upgrades_the_registry_format_to_3(world, first, older):
     # A later owner must not lower the format to 2.
     steps = ((first, older), ("agent/2", older), (f"{PLAN}1", 3), (OWNERS, 3), ("agent/3", 3))
     for key, expected in steps:
@@ -98,7 +98,7 @@ async def test_thousand_small_operations_are_written_in_one_transaction(world):
     assert storage.fake.largest < 1_000_000
 
 
-async def test_no_op_write_updates_only_the_head_node(world):
+async def test_no_op_registry_write_updates_only_the_head_znode(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -130,7 +130,7 @@ TRIES = [
 
 
 @pytest.mark.parametrize("faults", TRIES, ids=lambda f: "-".join(each.value for each in f))
-async def test_write_is_applied_once_despite_lost_responses(world, faults):
+async def test_registry_write_is_applied_once_despite_lost_responses(world, faults):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"1"}])
@@ -144,7 +144,7 @@ async def test_write_is_applied_once_despite_lost_responses(world, faults):
 
 
 @pytest.mark.parametrize("faults", TRIES, ids=lambda f: "-".join(each.value for each in f))
-async def test_claim_is_applied_once_despite_lost_responses(world, faults):
+async def test_registry_claim_is_applied_once_despite_lost_responses(world, faults):
     await OnFake(world).claim()
     storage = OnFake(world, script("commit", faults))
     claimed = await storage.claim()
@@ -155,7 +155,7 @@ async def test_claim_is_applied_once_despite_lost_responses(world, faults):
 
 
 @pytest.mark.parametrize("faults", TRIES, ids=lambda f: "-".join(each.value for each in f))
-async def test_initial_nodes_are_created_once_despite_lost_responses(world, faults):
+async def test_initial_registry_znodes_are_created_once_despite_lost_responses(world, faults):
     storage = OnFake(world, script("commit", faults))
     assert (await storage.claim()).epoch == 1
     world.arrive()
@@ -174,7 +174,7 @@ async def test_epoch_is_raised_once_despite_lost_responses(world, faults):
 
 
 @pytest.mark.parametrize("call", ["read", "children", "catch_up", "make"])
-async def test_idempotent_calls_are_retried(world, call):
+async def test_registry_retries_idempotent_zookeeper_calls(world, call):
     first = OnFake(world, script(call, [Fault.LOST] * 3))
     await first.claim()
     await first.write([{"agent/1": b"1"}])
@@ -182,7 +182,7 @@ async def test_idempotent_calls_are_retried(world, call):
     assert (await second.claim()).records == {"agent/1": b"1"}
 
 
-async def test_delayed_write_is_fenced_by_a_newer_claim(world):
+async def test_delayed_write_is_fenced_by_a_newer_registry_claim(world):
     """Deliver a partitioned leader's request after the next leader has claimed the registry."""
     first, second = OnFake(world), OnFake(world)
     await first.claim()
@@ -218,7 +218,7 @@ async def test_retry_of_a_lost_write_after_a_newer_claim_raises_superseded(world
     assert await stored(world) == {}
 
 
-async def test_claim_overtaken_while_reading_raises_superseded(world):
+async def test_registry_claim_overtaken_while_reading_raises_superseded(world):
     first = OnFake(world)
     await first.claim()
     await first.write([{"agent/1": b"1"}])
@@ -245,7 +245,7 @@ async def test_claim_overtaken_while_reading_raises_superseded(world):
 # ---- No answer at all --------------------------------------------------------------------
 
 
-async def test_write_timeout_raises_unavailable_and_invalidates_the_claim(world):
+async def test_registry_write_timeout_raises_unavailable_and_invalidates_the_claim(world):
     storage = OnFake(world, limit_s=0.05)
     await storage.claim()
     storage.fake.fault = lambda call: Fault.LOST
@@ -258,13 +258,13 @@ async def test_write_timeout_raises_unavailable_and_invalidates_the_claim(world)
     assert (await storage.claim()).records == {}
 
 
-async def test_claim_timeout_raises_unavailable(world):
+async def test_registry_claim_timeout_raises_unavailable(world):
     storage = OnFake(world, lambda call: Fault.LOST, limit_s=0.05)
     with pytest.raises(Unavailable, match=f"registry {PATH}: no response"):
         await storage.claim()
 
 
-async def test_denied_access_raises_refused(world):
+async def test_denied_zookeeper_access_raises_refused(world):
     def refuse(call: str) -> Fault:
         raise Refused("zookeeper refuses access")
 
@@ -297,7 +297,7 @@ async def test_externally_removed_bucket_fails_writes_and_claims(world):
         await OnFake(world).claim()
 
 
-async def test_claim_fails_if_records_exist_without_a_head_node(world):
+async def test_registry_claim_fails_if_records_exist_without_a_head_node(world):
     storage = OnFake(world)
     await storage.claim()
     await storage.write([{"agent/1": b"a"}])
@@ -342,7 +342,7 @@ async def test_claim_completes_a_partially_created_registry(world):
         assert (await OnFake(World([state])).claim()).epoch == 1
 
 
-async def test_claim_fails_on_a_foreign_node_among_the_records(world):
+async def test_registry_claim_fails_on_a_foreign_node_among_the_records(world):
     storage = OnFake(world)
     await storage.claim()
     world.apply([Create(f"{PATH}/records/other", b"")])

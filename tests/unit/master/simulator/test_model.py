@@ -22,7 +22,7 @@ SMALL = Experiment(cell="A", scale=100, days=0.05, t_job=5, service_load=20, bat
 
 
 @pytest.mark.parametrize(("arch", "t_job"), [("single-path", 2), ("multi-path", 30)])
-def test_queue_matches_the_mg1_formula(arch, t_job):
+def test_simulated_queue_matches_the_mg1_formula(arch, t_job):
     experiment = Experiment(arch, "A", t_job=t_job, scale=100, machines=100_000, days=2)
     results = [run(replace(experiment, seed=seed)) for seed in range(8)]
     for key, expected in zip(("busyness", "wait_mean_s"), predict(experiment), strict=True):
@@ -64,7 +64,7 @@ def test_slow_service_scheduler_delays_batch_except_with_shared_state():
     assert growth("shared") == pytest.approx(1, rel=0.05)
 
 
-def test_job_that_never_fits_is_abandoned():
+def test_simulated_job_that_never_fits_is_abandoned():
     result = run(Experiment("single-path", "A", machines=2, gang=True, batch_load=0.01, days=0.1))
     assert result["abandoned"] > 0
     assert result["occupied"] > result["busyness"]
@@ -86,7 +86,7 @@ def test_first_fit_is_uniform_over_machines_with_free_slots(machines):
     )
 
 
-def test_busyness_is_the_daily_median_excluding_attempts_without_capacity():
+def test_scheduler_busyness_is_the_daily_median_excluding_attempts_without_capacity():
     stats = SchedulerStats("s", 3, 100)
     stats.record(90, 30, placed=1, conflicts=0)
     stats.record(150, 10, placed=1, conflicts=1)
@@ -122,6 +122,6 @@ def test_simulate_run_is_deterministic_for_a_given_seed(capsys, arch):
         "--allocator none --arch offers --real-core",
     ],
 )
-def test_error_names_the_invalid_option(capsys, args):
+def test_simulator_error_names_the_invalid_option(capsys, args):
     assert main(["simulate", "run", *args.split()]) == 2
     assert args.split()[0] in capsys.readouterr().err

@@ -60,7 +60,7 @@ def replay(write, capsys):
         "\nweb,,2025-03-01T10:00:00Z,90s,.5,2GB\n",
     ],
 )
-def test_all_csv_dialects_parse_to_the_same_jobs(write, content):
+def test_all_csv_trace_dialects_parse_to_the_same_jobs(write, content):
     jobs = read_trace(write(content)).jobs
     assert [(j.role, j.submit_s, j.duration_s, j.each, j.count) for j in jobs] == [
         ("web", 0, 90, Resources.of(cpus=0.5, mem=2048), 1),
@@ -97,7 +97,7 @@ def test_all_csv_dialects_parse_to_the_same_jobs(write, content):
     ],
     ids=lambda value: value[-30:],
 )
-def test_bad_input_error_names_the_line_and_field(write, content, message):
+def test_invalid_trace_error_names_the_line_and_field(write, content, message):
     with pytest.raises(InvalidValue, match=message):
         read_trace(write(content))
 
@@ -117,7 +117,7 @@ def test_locale_specific_date_formats_are_parsed(write, first, second, days):
     assert [job.submit_s for job in read_trace(write(text)).jobs] == [0, days * 86400]
 
 
-def test_spreadsheet_serial_dates_produce_a_note(write):
+def test_spreadsheet_serial_dates_in_a_trace_produce_a_note(write):
     assert "spreadsheet dates" in str(read_trace(write(HEADER + "45717.6,1,1\n")).notes)
     assert not read_trace(write(CSV)).notes
 
@@ -132,7 +132,7 @@ def test_time_limit_header_is_read_in_other_spellings(write, header):
 
 
 @pytest.mark.parametrize("header", ["time_limt", "Time limit (min)", "TimelimitRaw"])
-def test_header_that_resembles_time_limit_is_rejected(write, header):
+def test_trace_header_that_resembles_time_limit_is_rejected(write, header):
     with pytest.raises(InvalidValue, match="did you mean time_limit") as error:
         read_trace(write(limited(120, header)))
     assert error.value.value == header
@@ -143,7 +143,7 @@ def test_header_that_resembles_time_limit_is_rejected(write, header):
     [("100", 100), ("5m", 300), ("36:00:00", 129_600), ("1-12:00:01", 129_601)]
     + [(value, math.inf) for value in ("", "0", "0:00:00", "-1", "UNLIMITED", "inf", "None")],
 )
-def test_time_limit_is_read_as_seconds_or_no_limit(write, value, limit_s):
+def test_trace_time_limit_is_read_as_seconds_or_no_limit(write, value, limit_s):
     trace = read_trace(write(limited(value)))
     assert (trace.jobs[0].limit_s, trace.notes) == (limit_s, {})
 
@@ -162,7 +162,7 @@ def test_unreadable_time_limit_is_rejected_with_its_cause(write, value, reason):
         read_trace(write(limited(value)))
 
 
-def test_time_limit_below_the_duration_is_increased_and_noted(write):
+def test_trace_time_limit_below_the_duration_is_increased_and_noted(write):
     trace = read_trace(write(limited(2) + "1,100,1,3\n"))
     assert [job.limit_s for job in trace.jobs] == [100, 100]
     assert list(trace.notes.values()) == [2]
@@ -263,7 +263,7 @@ def test_long_job_may_use_capacity_the_wide_job_does_not_need(write):
     assert {start.count: start.wait_s for start in starts} == {5: 0, 6: 95, 2: 0, 1: 189}
 
 
-def test_long_queue_of_jobs_runs_to_completion(replay):
+def test_replay_of_a_long_queue_of_jobs_runs_to_completion(replay):
     (scenario,) = replay(HEADER + "0,1,1,,a,1\n" * 250, "--agents", "30")["scenarios"]
     assert (scenario["never_started"], scenario["makespan_s"]) == (0, 2)
 
@@ -304,7 +304,7 @@ def test_single_role_trace_is_replayed_without_offers(replay, monkeypatch):
     assert scenario["wait_max_s"] == 0
 
 
-def test_tasks_that_never_start_are_an_error(replay):
+def test_replayed_tasks_that_never_start_are_an_error(replay):
     result = replay(TWO_ROLES, "--limit", "a=cpus:0.5", code=1)
     assert result["scenarios"][1]["roles"]["a"]["never_started"] == 8
 

@@ -54,7 +54,7 @@ def test_invalid_address_is_rejected_with_a_reason(text: str, reason: str) -> No
 
 
 @given(st.text())
-def test_any_string_round_trips_or_raises_invalid_value(text: str) -> None:
+def test_address_parser_round_trips_any_string_or_raises_invalid_value(text: str) -> None:
     try:
         address = parse_address(text)
     except InvalidValue:

@@ -57,7 +57,7 @@ def test_symlink_at_the_lock_path_is_not_followed(tmp_path):
 
 
 @pytest.mark.parametrize("durable", [False, True])
-def test_content_is_fsynced_only_if_durable(tmp_path, monkeypatch, durable):
+def test_atomic_write_fsyncs_the_content_only_if_durable(tmp_path, monkeypatch, durable):
     synced = []
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append(os.fstat(fd).st_size))
     write_atomically(tmp_path / "key", b"\0\xff", durable=durable)
@@ -65,12 +65,12 @@ def test_content_is_fsynced_only_if_durable(tmp_path, monkeypatch, durable):
     assert (tmp_path / "key").read_bytes() == b"\0\xff"
 
 
-def test_mode_replaces_that_of_the_old_file(tmp_path):
+def test_atomic_write_replaces_the_mode_of_the_old_file(tmp_path):
     (tmp_path / "key").touch(0o644)
     write_atomically(tmp_path / "key", "secret", mode=0o600)
     assert (tmp_path / "key").stat().st_mode & 0o777 == 0o600
 
 
-def test_missing_directory_is_an_error_without_parents(tmp_path):
+def test_atomic_write_to_a_missing_directory_fails_without_the_parents_option(tmp_path):
     with pytest.raises(FileNotFoundError):
         write_atomically(tmp_path / "missing/key", "secret", parents=False)

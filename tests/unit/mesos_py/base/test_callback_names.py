@@ -36,7 +36,7 @@ def helper(self, job):
         (Executor, "launchTask", "launch_task"),
     ],
 )
-def test_near_miss_is_reported_with_the_right_name(warnings, interface, name, meant):
+def test_misspelled_callback_warning_suggests_the_right_name(warnings, interface, name, meant):
     receiver = type("Mine", (interface,), {name: callback})()
     callback_names.warn_of_misspelled_callbacks(receiver, interface)
     assert warnings == [{"method": f"Mine.{name}", "did_you_mean": meant}]
@@ -51,12 +51,12 @@ def test_near_miss_is_reported_with_the_right_name(warnings, interface, name, me
         {"resourceOffers": callback, "resource_offers": callback},
     ],
 )
-def test_helpers_and_adapters_are_not_reported(warnings, methods):
+def test_helper_and_adapter_methods_are_not_reported_as_misspelled_callbacks(warnings, methods):
     callback_names.warn_of_misspelled_callbacks(type("Mine", (Scheduler,), methods)(), Scheduler)
     assert warnings == []
 
 
-def test_driver_checks_methods_from_a_mixin(warnings):
+def test_driver_warns_of_a_misspelled_callback_in_a_mixin(warnings):
     mixin = type("Mixin", (), {"statusUpdate": callback})
     SchedulerDriver(type("Mine", (mixin, Scheduler), {})(), FrameworkInfo(name="n"), "127.0.0.1:1")
     assert [each["did_you_mean"] for each in warnings] == ["status_update"]

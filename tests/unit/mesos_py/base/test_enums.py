@@ -15,5 +15,5 @@ from mesos_py.v1 import scheduler_pb2, types_pb2
         (types_pb2.TaskStatus.Reason, -5, "-5"),
     ],
 )
-def test_name_of_returns_the_name_or_the_number_if_unknown(names, number, name):
+def test_enum_name_of_returns_the_name_or_the_number_if_unknown(names, number, name):
     assert name_of(names, number) == name

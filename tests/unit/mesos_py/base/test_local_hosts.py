@@ -9,7 +9,7 @@ from mesos_py.base.local_hosts import MAX_AGENTS, agent_names, local_hostname
 from mesos_py.constraints import HOSTNAME, Host, Term
 
 
-def test_each_agent_has_its_own_loopback_address():
+def test_each_local_agent_has_its_own_loopback_address():
     for number in range(1, MAX_AGENTS + 1):
         hostname = local_hostname(number)
         assert ipaddress.ip_address(hostname).is_loopback

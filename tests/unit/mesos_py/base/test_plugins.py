@@ -33,7 +33,7 @@ def install(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     return make
 
 
-def test_a_builtin_is_found_by_name() -> None:
+def test_builtin_plugin_is_found_by_name() -> None:
     assert plugins.resolve(GROUP, BUILTINS, "path") is Path
     assert plugins.resolve(GROUP, BUILTINS, "nested") == Path.cwd
 
@@ -43,12 +43,12 @@ def test_unselected_plugins_are_not_imported() -> None:
     assert "no_such_module_here" not in sys.modules
 
 
-def test_an_entry_point_is_found_by_name(install) -> None:
+def test_entry_point_plugin_is_found_by_name(install) -> None:
     install("their-things", {"theirs": "collections:OrderedDict"})
     assert plugins.resolve(GROUP, BUILTINS, "theirs").__name__ == "OrderedDict"
 
 
-def test_names_lists_builtins_and_entry_points(install) -> None:
+def test_plugin_names_include_builtins_and_entry_points(install) -> None:
     install("their-things", {"theirs": "collections:OrderedDict", "path": "x:y"})
     assert plugins.names(GROUP, BUILTINS) == sorted([*BUILTINS, "theirs"])
 
@@ -69,7 +69,7 @@ def test_unknown_name_error_reports_when_no_plugins_are_available() -> None:
         plugins.resolve(GROUP, {}, "typo")
 
 
-def test_unknown_name_error_names_the_given_field() -> None:
+def test_unknown_plugin_error_names_the_given_field() -> None:
     with pytest.raises(InvalidValue, match=r"^isolation: 'typo'"):
         plugins.resolve(GROUP, {}, "typo", "isolation")
 
@@ -89,7 +89,7 @@ def test_a_broken_entry_point_names_its_distribution(install, value: str) -> Non
         ("value", "not a class or function"),
     ],
 )
-def test_broken_builtin_error_includes_the_cause(name: str, reason: str) -> None:
+def test_broken_builtin_plugin_error_includes_the_cause(name: str, reason: str) -> None:
     with pytest.raises(InvalidValue, match=reason):
         plugins.resolve(GROUP, BUILTINS, name)
 
@@ -102,7 +102,7 @@ def test_plugin_import_error_is_reported_with_its_cause(install, tmp_path: Path)
     assert isinstance(caught.value.__cause__, RuntimeError)
 
 
-def test_a_name_that_two_distributions_claim_is_refused(install) -> None:
+def test_plugin_name_that_two_distributions_claim_is_refused(install) -> None:
     install("one-thing", {"theirs": "collections:OrderedDict"})
     install("other-thing", {"theirs": "collections:Counter"})
     with pytest.raises(InvalidValue, match="one-thing and other-thing"):

@@ -19,7 +19,7 @@ def test_new_state_goes_under_the_xdg_directory(home, monkeypatch):
     assert old_or_new_state_directory("flow") == home / "xdg/mesos-py/flow"
 
 
-def test_an_existing_old_directory_stays_in_use(home):
+def test_existing_legacy_state_directory_is_preferred_to_the_xdg_one(home):
     (home / ".mesos-py/flow").mkdir(parents=True)
     (home / ".local/state/mesos-py/flow").mkdir(parents=True)
     assert old_or_new_state_directory("flow") == home / ".mesos-py/flow"

@@ -75,7 +75,7 @@ async def waits_s(clock: Clock, others_s: float, steps: int = 800) -> list[float
         (1.0, SLICE_S),
     ],
 )
-async def test_slice_length_is_a_bounded_fraction_of_other_tasks_work(
+async def test_time_slice_length_is_a_bounded_fraction_of_other_tasks_work(
     clock: Clock, others_s: float, slice_s: float
 ) -> None:
     waits = await waits_s(clock, others_s)

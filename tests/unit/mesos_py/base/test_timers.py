@@ -12,7 +12,7 @@ def timers_with(deadlines: dict[tuple[str, str], float]) -> Timers[tuple[str, st
     return timers
 
 
-def test_keys_expire_by_deadline_then_by_key() -> None:
+def test_timers_expire_by_deadline_then_by_key() -> None:
     timers = timers_with({B: 2, A: 2, C: 1})
     assert list(timers.due(0.9)) == []
     assert timers.next_s() == 1
@@ -20,7 +20,7 @@ def test_keys_expire_by_deadline_then_by_key() -> None:
     assert timers.next_s() is None
 
 
-def test_set_replaces_the_deadline() -> None:
+def test_setting_a_timer_again_replaces_its_deadline() -> None:
     timers = timers_with({A: 1, B: 5})
     timers.set(A, 4)
     timers.set(B, 2)
@@ -30,7 +30,7 @@ def test_set_replaces_the_deadline() -> None:
     assert list(timers.due(9)) == [B, A]
 
 
-def test_cancel_is_idempotent() -> None:
+def test_timer_cancel_is_idempotent() -> None:
     timers = timers_with({A: 0, C: 2})
     timers.cancel(A)
     timers.cancel(A)
@@ -41,13 +41,13 @@ def test_cancel_is_idempotent() -> None:
     assert timers.next_s() == 2
 
 
-def test_due_keys_stay_set_until_they_are_yielded() -> None:
+def test_due_timers_stay_set_until_they_are_yielded() -> None:
     timers = timers_with({A: 1, B: 2})
     assert next(timers.due(9)) == A
     assert list(timers.due(9)) == [B]
 
 
-def test_changes_during_iteration_take_effect() -> None:
+def test_timers_set_or_cancelled_while_iterating_due_timers_take_effect() -> None:
     timers = timers_with({A: 1, B: 2})
     due = timers.due(9)
     assert next(due) == A
@@ -56,7 +56,7 @@ def test_changes_during_iteration_take_effect() -> None:
     assert list(due) == [C]
 
 
-def test_any_of_is_false_once_a_rescheduled_key_has_expired() -> None:
+def test_rescheduled_timer_is_not_reported_as_pending_after_it_expires() -> None:
     timers = timers_with({A: 1, C: 5})
     timers.set(A, 2)
     assert timers.any_of(["other", "retry"])
@@ -65,7 +65,7 @@ def test_any_of_is_false_once_a_rescheduled_key_has_expired() -> None:
     assert timers.any_of(["timeout"])
 
 
-def test_replaced_deadlines_do_not_accumulate() -> None:
+def test_replaced_timer_deadlines_do_not_accumulate() -> None:
     timers = timers_with({B: 0})
     for at_s in range(1, 5000):
         timers.set(A, at_s)

@@ -21,14 +21,14 @@ def placed(offers, waiting, need):
     return {offer.id.value: items for offer, items in result}, left
 
 
-def test_items_are_spread_over_offers_round_robin():
+def test_match_offers_spreads_items_over_offers_round_robin():
     offers = [offer("a", "cpus:2"), offer("b", "cpus:2")]
     chosen, left = placed(offers, [1, 2, 3], lambda _: Resources.of(cpus=1))
     assert chosen == {"a": [1, 3], "b": [2]}
     assert left == []
 
 
-def test_items_that_do_not_fit_stay_in_order_and_do_not_block_others():
+def test_items_that_fit_no_offer_stay_in_order_and_do_not_block_others():
     needs = {"big": Resources.of(cpus=4), "small": Resources.of(cpus=1)}
     offers = [offer("a", "cpus:1"), offer("b", "cpus:1")]
     waiting = ["big", "small", "big", "small", "small"]

@@ -101,7 +101,7 @@ def test_empty_command_is_an_error(command):
         ({"kill_grace_s": float("nan")}, "kill_grace_s"),
     ],
 )
-def test_bad_input_names_the_field(fields, field):
+def test_invalid_command_task_argument_error_names_the_field(fields, field):
     good = {"name": "n", "task_id": "t", "offer": "a1", "command": "true", "cpus": 1}
     with pytest.raises(InvalidValue, match=field):
         command_task(**{**good, **fields})

@@ -35,7 +35,7 @@ def reconnect(session):
     subscribe(session)
 
 
-def test_updates_are_acknowledged_and_notifications_merged():
+def test_cell_updates_are_acknowledged_and_notifications_merged():
     session = subscribed_session()
     session.watch_cell(Watch())
     session.take_items()

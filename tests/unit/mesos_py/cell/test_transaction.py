@@ -31,7 +31,7 @@ def test_resource_table_survives_a_serialization_round_trip(rows):
     assert read_table(ResourceTable.FromString(table.SerializeToString())) == rows
 
 
-def test_overlap_and_without_return_intersection_and_difference():
+def test_resource_overlap_and_without_return_intersection_and_difference():
     one = Resources.parse("cpus:2;mem:1;ports:[1-9];s:{a,b}")
     other = Resources.parse("cpus:0.5;mem:5;disk:1;ports:[5-20];s:{b,c}")
     assert without(one, other) == Resources.parse("cpus:1.5;ports:[1-4];s:{a}")
@@ -55,7 +55,7 @@ def test_transaction_deducts_only_its_own_launches_from_free_resources():
     ]
 
 
-def test_only_lower_precedence_is_available_for_preemption():
+def test_only_lower_precedence_resources_are_available_for_preemption():
     a = agent("a", "cpus:1", tasks=(0, 2, 3))
     assert Transaction(view(a), precedence=3).available(a).scalar("cpus") == 1
     assert Transaction(view(a), precedence=3, preempt=True).available(a).scalar("cpus") == 3

@@ -111,7 +111,7 @@ async def test_unreadable_output_does_not_block_the_next_attempt(world):
     assert world.messages == ["it: the rest of its stdout cannot be read: agent is away"]
 
 
-async def test_give_up_on_complete_or_unknown_output_warns_nothing(world):
+async def test_abandoning_complete_or_unknown_task_output_prints_no_warning(world):
     world.follow("a")
     world.logs.grow("a", END)
     await world.copies.finish()
@@ -153,7 +153,7 @@ async def test_prefixed_lines_carry_the_title_and_end_with_a_newline():
     assert world.written == b"it.0 | one\nit.0 | two\n"
 
 
-async def test_nothing_is_written_after_close(world):
+async def test_no_task_output_is_copied_after_close(world):
     world.follow("a")
     await settled()
     await world.copies.close()

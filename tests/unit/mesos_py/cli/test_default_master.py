@@ -10,7 +10,9 @@ from mesos_py.operator import OperatorClient
 from tests.unit.mesos_py.cli.fake_master import agent
 
 
-def test_the_operator_client_uses_the_variable_without_an_identity(master, monkeypatch):
+def test_operator_client_without_an_identity_takes_the_master_from_the_environment(
+    master, monkeypatch
+):
     monkeypatch.delenv("MESOS_PY_IDENTITY", raising=False)
     master.agents.append(agent(0))
     with OperatorClient() as client:
@@ -19,7 +21,7 @@ def test_the_operator_client_uses_the_variable_without_an_identity(master, monke
 
 
 @pytest.mark.parametrize("usual_port_serves", [True, False])
-def test_the_old_port_is_used_only_if_the_usual_one_is_not_served(
+def test_default_master_falls_back_to_the_legacy_port_only_if_the_usual_one_is_closed(
     make_master, monkeypatch, usual_port_serves
 ):
     usual, old = make_master(), make_master()
@@ -40,7 +42,7 @@ def test_the_old_port_is_used_only_if_the_usual_one_is_not_served(
 @pytest.mark.parametrize(
     ("environ", "expected"), [({}, "127.0.0.1:5060"), ({"MESOS_PY_MASTER": "h:1"}, "h:1")]
 )
-def test_the_tracker_needs_no_master_option(cli, tmp_path, monkeypatch, environ, expected):
+def test_mapreduce_tracker_needs_no_master_option(cli, tmp_path, monkeypatch, environ, expected):
     served = []
     monkeypatch.setattr("frameworks.mapreduce.tracker.run.serve", lambda o, **_: served.append(o))
     monkeypatch.setattr("mesos_py.telemetry.logs.setup", lambda *_: None)

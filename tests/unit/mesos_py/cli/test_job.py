@@ -130,7 +130,7 @@ def test_instance_index_and_count_are_set_in_the_environment():
     assert [task.name for task in answers[0].tasks] == ["work.0", "work.1"]
 
 
-def test_user_variables_override_generated_ones():
+def test_user_environment_variables_override_generated_ones():
     mine = Environment.Variable(name="PORT", value="mine")
     command = CommandInfo(value="x", environment=Environment(variables=[mine]))
     answers = job(command=command, ports=1).on_offers([offer(0)])
@@ -241,7 +241,7 @@ def test_a_preempted_task_is_launched_again_and_costs_no_retry():
     assert not deliver(work, status(task_id, TASK_KILLED)).again
 
 
-def test_preempted_task_is_not_relaunched_after_give_up():
+def test_preempted_task_is_not_relaunched_after_the_job_is_aborted():
     work = job()
     (task_id,) = launch(work)
     work.give_up(130)
@@ -322,7 +322,7 @@ def test_lost_task_that_reappears_after_replacement_is_flagged_as_orphaned():
 # --- giving up ----------------------------------------------------------------
 
 
-def test_give_up_returns_live_tasks_and_drops_waiting_ones():
+def test_aborting_a_job_returns_live_tasks_and_drops_waiting_ones():
     work = job(instances=3)
     ids = launch(work, offer(0, "cpus:2;mem:1000"))
     live = work.give_up(130)
@@ -341,7 +341,7 @@ def test_task_killed_by_its_health_check_is_retried():
     assert deliver(work, status(work.instances[0].task_id, TASK_KILLED, healthy=False)).again
 
 
-def test_failed_task_is_not_retried_after_give_up():
+def test_failed_task_is_not_retried_after_the_job_is_aborted():
     work = job(retries=5)
     (task_id,) = launch(work)
     work.give_up(124)
@@ -349,14 +349,14 @@ def test_failed_task_is_not_retried_after_give_up():
     assert work.exit_code == 124
 
 
-def test_first_give_up_call_sets_the_exit_code():
+def test_job_aborted_twice_keeps_the_first_exit_code():
     work = job()
     work.give_up(124)
     work.give_up(130)
     assert (work.done, work.exit_code) == (True, 124)
 
 
-def test_counts_reports_instances_per_stage():
+def test_job_counts_its_instances_per_stage():
     work = job(instances=3)
     first, second = launch(work, offer(0, "cpus:2;mem:1000"))
     work.on_status(status(first, TASK_RUNNING))

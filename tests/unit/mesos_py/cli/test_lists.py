@@ -115,7 +115,7 @@ def test_health_column_appears_only_if_a_task_reports_health(master, cli):
     assert lines == {"ID": "HEALTH", "plain": "-", "ill": "unhealthy", "well": "healthy"}
 
 
-def test_exit_code_zero_is_not_null(master, cli):
+def test_task_list_shows_exit_code_zero_not_null(master, cli):
     ended = fake.status("t", TASK_FINISHED, exit_status={"exit_code": 0})
     master.tasks.append(fake.task("t", state=TASK_FINISHED, statuses=[ended]))
     (row,) = cli("tasks", "--all", "--json").json
@@ -166,7 +166,7 @@ def test_unknown_state_error_lists_the_valid_states(master, cli):
     assert "'DONE': is not a valid task state; choose from DROPPED, ERROR, FAILED" in ended.err
 
 
-def test_tasks_of_an_unknown_framework_exits_with_1(master, cli):
+def test_listing_tasks_of_an_unknown_framework_exits_with_1(master, cli):
     ended = cli("tasks", "--framework", "nope")
     assert ended.code == 1
     assert ended.err.startswith("mesos-py: error: framework 'nope': ")

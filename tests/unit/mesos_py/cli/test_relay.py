@@ -48,7 +48,7 @@ def break_at(*offsets: int):
     return before_chunk
 
 
-async def test_read_requests_the_log_in_follow_mode(master, opened):
+async def test_log_relay_reads_in_follow_mode(master, opened):
     master.files["t", "stdout"] = b"hello"
     assert await read(opened(master)) == b"hello"
     assert master.reads[-1].follow
@@ -61,7 +61,7 @@ async def test_interrupted_log_read_resumes_without_loss_or_duplication(master, 
     assert await read(opened(master)) == b"0123456789"
 
 
-async def test_read_follows_a_not_leader_redirect(make_master, opened):
+async def test_log_read_follows_a_not_leader_redirect(make_master, opened):
     first, second = make_master(), make_master()
     second.files["t", "stdout"] = b"from the leader"
 
@@ -73,7 +73,7 @@ async def test_read_follows_a_not_leader_redirect(make_master, opened):
     assert await read(opened(first)) == b"from the leader"
 
 
-async def test_read_fails_if_the_agent_stays_unavailable_past_the_timeout(
+async def test_log_read_fails_if_the_agent_stays_unavailable_past_the_timeout(
     master, opened, monkeypatch
 ):
     monkeypatch.setattr(relay, "PATIENCE_S", 0.05)
@@ -87,13 +87,13 @@ async def test_read_fails_if_the_agent_stays_unavailable_past_the_timeout(
         await read(opened(master))
 
 
-async def test_missing_file_fails_without_a_retry(master, opened):
+async def test_log_read_of_a_missing_file_fails_without_a_retry(master, opened):
     with pytest.raises(NotFound):
         await read(opened(master))
     assert len(master.reads) == 1
 
 
-async def test_missing_file_is_retried_if_it_is_known_to_exist(master, opened):
+async def test_log_read_of_a_missing_file_is_retried_if_it_is_known_to_exist(master, opened):
     """Simulate a master restart before the agent has re-registered."""
 
     def not_yet(_) -> None:
@@ -104,7 +104,7 @@ async def test_missing_file_is_retried_if_it_is_known_to_exist(master, opened):
     assert await read(opened(master), known=True) == b"there now"
 
 
-async def test_file_that_disappears_during_a_read_is_retried(master, opened):
+async def test_log_file_that_disappears_during_a_read_is_retried(master, opened):
     master.files["t", "stdout"] = b"0123456789"
     master.chunk = 5
 
@@ -116,7 +116,7 @@ async def test_file_that_disappears_during_a_read_is_retried(master, opened):
     assert await read(opened(master)) == b"0123456789"
 
 
-async def test_known_file_that_never_appears_raises_not_found_after_the_timeout(
+async def test_known_log_file_that_never_appears_raises_not_found_after_the_timeout(
     master, opened, monkeypatch
 ):
     # The timeout expires with the third read, however long the reads take.
@@ -129,7 +129,7 @@ async def test_known_file_that_never_appears_raises_not_found_after_the_timeout(
     assert len(master.reads) == 3
 
 
-async def test_cancelled_read_raises_cancelled_error(master, opened):
+async def test_cancelled_log_read_raises_cancelled_error(master, opened):
     master.files["t", "stdout"] = b"0123456789"
     master.chunk = 1
     reader = asyncio.create_task(read(opened(master)))

@@ -24,12 +24,12 @@ def settings(*args: str):
     return settings_of("h:1", Job(spec_of(options)), options)
 
 
-def test_single_argument_runs_in_a_shell():
+def test_single_argument_command_runs_in_a_shell():
     made = spec("echo a | wc -c").command
     assert (made.shell, made.value, list(made.arguments)) == (True, "echo a | wc -c", [])
 
 
-def test_several_arguments_run_without_a_shell():
+def test_multi_argument_command_runs_without_a_shell():
     made = spec("--", "echo", "a  b", "$HOME").command
     assert (made.shell, made.value) == (False, "echo")
     assert list(made.arguments) == ["echo", "a  b", "$HOME"]
@@ -229,7 +229,7 @@ def test_invalid_health_option_error_names_the_option(args, option):
 # --- prefixes -----------------------------------------------------------------
 
 
-def test_each_line_is_prefixed_regardless_of_chunk_boundaries():
+def test_each_output_line_is_prefixed_regardless_of_chunk_boundaries():
     lines = Prefixed(b"a | ")
     assert lines.lines(b"on") == b""
     assert lines.lines(b"e\ntwo\nth") == b"a | one\na | two\n"

@@ -67,7 +67,7 @@ def test_agent_that_rejected_a_claim_is_avoided_while_another_is_left():
     assert reject(shared, shared.decide(cell), Rejection.INVALID) == "why"
 
 
-def test_rejection_after_an_interrupt_ends_the_job():
+def test_claim_rejection_after_an_interrupt_ends_the_job():
     job, shared = placement(1)
     transaction = shared.decide(view(agent("a")))
     job.give_up(130)

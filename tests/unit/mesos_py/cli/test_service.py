@@ -169,7 +169,7 @@ def test_reactivate_refused_by_the_master_prints_its_error(master, agent, cli):
     assert "is not deactivated" in ended.err
 
 
-def test_gone_requires_yes_without_a_terminal(master, agent, cli):
+def test_marking_an_agent_gone_requires_yes_without_a_terminal(master, agent, cli):
     ended = cli("gone", "host0")
     assert ended.code == 2
     assert ended.err == (

@@ -168,7 +168,7 @@ def test_attributes_may_be_on_separate_lines():
     assert [each.name for each in parse_attributes("a/b:x\n10g:y")] == ["a/b", "10g"]
 
 
-def test_a_domain_needs_a_region_and_a_zone():
+def test_fault_domain_needs_a_region_and_a_zone():
     domain = parse_domain('{"fault_domain":{"region":{"name":"r"},"zone":{"name":"z"}}}')
     assert domain.fault_domain.zone.name == "z"
     with pytest.raises(InvalidValue, match="domain"):

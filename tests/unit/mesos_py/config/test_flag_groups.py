@@ -19,7 +19,7 @@ class Flags:
     port: int = flag(1, kind=config.port_number, help="Port", group="Network")
 
 
-def test_help_has_one_section_per_group() -> None:
+def test_help_has_one_section_per_flag_group() -> None:
     @click.command(cls=MesosCommand)
     @config.click_options(Flags)
     def command(**options: object) -> None:
@@ -30,11 +30,11 @@ def test_help_has_one_section_per_group() -> None:
     assert outline == "Options: --config --name --help Network: --ip --port Logging: --quiet"
 
 
-def test_groups_are_listed_in_order_of_first_use() -> None:
+def test_flag_groups_are_listed_in_order_of_first_use() -> None:
     assert config.groups_of(Flags) == ["Network", "Options", "Logging"]
 
 
-def test_reference_table_can_be_limited_to_a_group() -> None:
+def test_flag_reference_table_can_be_limited_to_a_group() -> None:
     assert re.findall(r"--\w+", config.reference_table(Flags, group="Network")) == [
         "--ip",
         "--port",

@@ -66,7 +66,7 @@ def test_flag_names_derive_from_field_names_without_the_unit_suffix() -> None:
     assert names["roles"] == "roles"
 
 
-def test_load_without_sources_returns_the_defaults() -> None:
+def test_loading_flags_without_sources_returns_the_defaults() -> None:
     assert load(Flags, PREFIX) == Flags()
 
 
@@ -156,7 +156,7 @@ def test_bad_value_error_names_flag_value_source_and_allowed_form(sources, where
     assert "allowed: a duration such as" in caught.value.reason
 
 
-def test_failed_check_error_states_the_requirement() -> None:
+def test_failed_flag_check_error_states_the_requirement() -> None:
     with pytest.raises(InvalidValue, match=r"must be at least 1 .*given by --offer-timeout"):
         load(Flags, PREFIX, command_line={"offer-timeout": "10ms"})
 
@@ -316,7 +316,7 @@ def test_reference_table_without_a_prefix_has_no_environment_column() -> None:
     assert "(required)" in table
 
 
-def test_as_texts_round_trips_values_and_masks_secrets() -> None:
+def test_flag_values_round_trip_as_strings_with_secrets_masked() -> None:
     flags = Flags(offer_timeout_s=90, roles=("a", "b"), join_token="hunter2")
     texts = config.as_texts(flags)
     assert texts["offer-timeout"] == "90s"

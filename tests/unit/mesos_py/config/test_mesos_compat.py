@@ -124,7 +124,7 @@ def test_command_accepts_mesos_style_flags_and_rejects_unknown_ones():
         (MesosFlag("x", "zk"), MesosFlag("x", "port")),
     ],
 )
-def test_inconsistent_translation_table_raises_type_error(flags):
+def test_inconsistent_mesos_flag_translation_table_raises_type_error(flags):
     with pytest.raises(TypeError):
         Table(Flags, PREFIX, flags)
 
@@ -160,14 +160,14 @@ def test_mesos_isolators_are_merged_but_literal_duplicates_are_kept(given, made)
 
 
 @pytest.mark.parametrize("table", [MASTER, AGENT])
-def test_markdown_lists_every_flag_and_each_has_a_mapping_or_a_note(table):
+def test_compatibility_table_lists_every_mesos_flag_with_a_mapping_or_a_note(table):
     page = table.markdown()
     for each in table.flags:
         assert each.name in page or each.name.upper() in page
         assert each.ours or each.note
 
 
-def test_as_texts_uses_mesos_style_underscore_names():
+def test_flags_exported_as_strings_use_mesos_style_underscore_names():
     shown = mesos_compat.as_texts(Flags(work_dir="/x", wait_s=2.0))
     assert (shown["work_dir"], shown["wait"]) == ("/x", "2s")
     assert not any("-" in name for name in shown)

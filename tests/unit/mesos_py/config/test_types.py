@@ -184,13 +184,13 @@ def test_common_boolean_spellings_are_parsed(text: str, value: bool) -> None:
     assert kinds.boolean.parse(text) is value
 
 
-def test_list_is_split_on_commas_and_empty_items_are_dropped() -> None:
+def test_list_flag_is_split_on_commas_and_empty_items_are_dropped() -> None:
     assert kinds.text_list.parse("a, b,c") == ("a", "b", "c")
     assert kinds.text_list.parse("") == ()
     assert kinds.text_list.parse("a,,b,") == ("a", "b")
 
 
-def test_choice_matches_case_insensitively() -> None:
+def test_choice_flag_matches_case_insensitively() -> None:
     kind = kinds.choice("drf", "Lottery")
     assert kind.parse("LOTTERY") == "Lottery"
     with pytest.raises(ValueError, match="not one of"):
@@ -220,7 +220,7 @@ def test_path_expands_tilde_and_rejects_blank_or_nul(monkeypatch: pytest.MonkeyP
         (kinds.host_port, "a:1", Address("a", 1)),
     ],
 )
-def test_compatible_toml_values_are_accepted(
+def test_toml_values_compatible_with_the_flag_type_are_accepted(
     kind: Kind[object], native: object, value: object
 ) -> None:
     assert kind.read(native) == value
@@ -243,14 +243,16 @@ def test_compatible_toml_values_are_accepted(
         (kinds.text_list, {"a": "b"}),
     ],
 )
-def test_incompatible_toml_values_are_rejected(kind: Kind[object], native: object) -> None:
+def test_toml_values_incompatible_with_the_flag_type_are_rejected(
+    kind: Kind[object], native: object
+) -> None:
     with pytest.raises(ValueError, match="must"):
         kind.read(native)
 
 
 @pytest.mark.parametrize("kind", ALL, ids=lambda kind: kind.name)
 @given(text=st.text() | st.from_regex(r"[-+0-9.a-zA-Z:,]{0,12}", fullmatch=True))
-def test_any_string_is_rejected_or_round_trips(kind: Kind[object], text: str) -> None:
+def test_flag_types_reject_or_round_trip_any_string(kind: Kind[object], text: str) -> None:
     try:
         value = kind.parse(text)
     except ValueError:

@@ -60,7 +60,7 @@ async def test_hinted_leader_is_tried_first(hinted: Address) -> None:
     assert await detector.leader() == hinted
 
 
-async def test_failed_hint_falls_back_to_the_next_listed_address() -> None:
+async def test_failed_leader_hint_falls_back_to_the_next_listed_address() -> None:
     detector = parse_master("a:1,b:2,c:3")
     detector.hint(ELSEWHERE)
     detector.failed(ELSEWHERE)
@@ -68,7 +68,7 @@ async def test_failed_hint_falls_back_to_the_next_listed_address() -> None:
     assert await detector.leader() == B
 
 
-async def test_failure_of_a_non_current_address_is_ignored() -> None:
+async def test_detector_ignores_the_failure_of_a_non_current_address() -> None:
     detector = parse_master("a:1,b:2")
     detector.failed(A)
     detector.failed(A)
@@ -98,7 +98,7 @@ async def test_watch_coalesces_changes_and_skips_an_unchanged_leader() -> None:
     assert await following == C
 
 
-async def test_each_watcher_sees_each_change() -> None:
+async def test_each_watcher_sees_each_leader_change() -> None:
     detector = StandaloneDetector([A, B])
     watches = [detector.watch() for _ in range(2)]
     assert [await anext(watch) for watch in watches] == [A, A]
@@ -250,7 +250,7 @@ class ManualDetector(Detector):
         await self.elected.wait()
 
 
-async def test_leader_change_ends_the_pause_and_resets_the_backoff() -> None:
+async def test_leader_change_ends_the_reconnect_delay_and_resets_the_backoff() -> None:
     backoff = Backoff(100, 1000, lambda: 0.0)
     backoff.next()
     detector = ManualDetector()
@@ -270,7 +270,7 @@ async def test_backoff_keeps_growing_after_a_pause_without_a_leader_change() -> 
     assert backoff.next() == 0.01
 
 
-async def test_zero_length_pause_does_not_query_the_detector() -> None:
+async def test_zero_reconnect_delay_does_not_query_the_detector() -> None:
     detector = ManualDetector()
     await rest(detector, A, 0, Backoff(1000, 1000, lambda: 0.0))
     assert detector.left == []

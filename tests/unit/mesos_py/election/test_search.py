@@ -10,7 +10,7 @@ from mesos_py.election.zookeeper.url import parse_url
 A, B, C = Address("a", 1), Address("b", 2), Address("c", 3)
 
 
-def test_each_address_is_tried_once_starting_with_the_last_leader() -> None:
+def test_leader_search_tries_each_address_once_starting_with_the_last_leader() -> None:
     search = new_search([A, B, C], B, 0.0)
     assert search.others == 3
     assert [search.next() for _ in range(4)] == [B, A, C, None]
@@ -18,7 +18,7 @@ def test_each_address_is_tried_once_starting_with_the_last_leader() -> None:
     assert search.failures == []
 
 
-def test_redirects_are_followed_up_to_a_limit() -> None:
+def test_leader_search_follows_redirects_up_to_a_limit() -> None:
     search = ListSearch([A], None)
     tried = []
     while (address := search.next()) is not None:
@@ -37,7 +37,7 @@ def test_the_last_leader_is_tried_before_zookeeper_is_asked() -> None:
     assert search.next() is None
 
 
-def test_unreachable_zookeeper_is_reported(monkeypatch) -> None:
+def test_leader_search_reports_an_unreachable_zookeeper(monkeypatch) -> None:
     # On a real clock, the deadline could pass before the first attempt.
     monkeypatch.setattr("mesos_py.election.search.time", Mock(monotonic=lambda: 0.0))
     search = new_search(parse_url("zk://127.0.0.1:1/mesos"), None, 0.05)

@@ -197,7 +197,7 @@ def test_status_sent_during_shutdown_is_delivered_and_the_driver_stops(agent, st
     agent.wait_for_status("t1", TASK_KILLED)
 
 
-def test_stop_waits_for_acknowledgements(agent, started):
+def test_executor_driver_stop_waits_for_acknowledgements(agent, started):
     agent.acknowledging = False
     executor = Recorder()
     driver = started(agent, executor)
@@ -211,7 +211,9 @@ def test_stop_waits_for_acknowledgements(agent, started):
     assert driver.join(TIMEOUT_S)
 
 
-def test_stop_gives_up_on_acknowledgements_after_the_grace(make_agent, started):
+def test_executor_driver_stop_gives_up_on_acknowledgements_after_the_grace_period(
+    make_agent, started
+):
     with make_agent(shutdown_grace_s=0.1) as agent:
         agent.acknowledging = False
         executor = Recorder()

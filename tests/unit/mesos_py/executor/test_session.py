@@ -105,7 +105,7 @@ def test_staging_and_unknown_states_cannot_be_sent(state):
         running_session("t1").send_status(task_status("t1", state))
 
 
-def test_status_of_a_foreign_task_is_an_error():
+def test_executor_cannot_send_a_status_for_a_task_it_does_not_own():
     with pytest.raises(InvalidValue, match="'t2': is not a task of this executor"):
         running_session("t1").send_status(task_status("t2", TASK_RUNNING))
 
@@ -156,7 +156,7 @@ def test_acknowledgement_clears_its_status_and_unknown_ones_are_ignored():
     assert sess.unacknowledged == 0
 
 
-def test_repeated_launch_is_delivered_once():
+def test_repeated_launch_is_delivered_once_to_the_executor():
     sess = make_session()
     subscribe(sess)
     sess.take_items()
@@ -211,7 +211,7 @@ def test_kill_grace_comes_from_the_kill_event_else_from_the_task():
     assert sess.kill_grace_s(Event.Kill(task_id=make_task("t9").task_id)) is None
 
 
-def test_message_returns_whether_it_was_queued_and_rejects_oversized_data():
+def test_sending_a_message_returns_whether_it_was_queued_and_rejects_oversized_data():
     sess = make_session()
     assert sess.message(b"x") is False
     subscribe(sess)
@@ -230,7 +230,7 @@ def test_disconnect_drops_queued_messages_but_keeps_statuses():
     assert taken(sess) == []
 
 
-def test_error_event_is_fatal_to_the_session():
+def test_error_event_is_fatal_to_the_executor_session():
     sess = make_session()
     sess.opening()
     sess.receive([Event(type=Event.ERROR, error=Event.Error(message="unknown executor"))])
@@ -254,7 +254,7 @@ def test_heartbeats_and_unknown_events_are_not_delivered():
     assert sess.take_items() == []
 
 
-def test_batches_are_bounded_in_bytes(monkeypatch):
+def test_executor_call_batches_are_bounded_in_bytes(monkeypatch):
     monkeypatch.setattr("mesos_py.executor.session.BATCH_BYTES", 2600)
     sess = running_session()
     for _ in range(3):
@@ -336,7 +336,7 @@ def test_mesos_checkpoint_0_disables_checkpointing():
 
 
 @pytest.mark.parametrize("name", list(ENVIRON))
-def test_missing_variable_error_names_the_variable(name):
+def test_missing_executor_environment_variable_error_names_the_variable(name):
     environ = {key: value for key, value in ENVIRON.items() if key != name}
     with pytest.raises(InvalidValue, match=name):
         ExecutorEnvironment.read(environ)

@@ -26,7 +26,7 @@ def test_required_zero_fields_are_serialized_in_nested_lists_and_maps() -> None:
     assert b"\x09" + bytes(8) in binary.dumps(info)
 
 
-def test_dumps_preserves_fields_that_are_set() -> None:
+def test_protobuf_dumps_preserves_fields_that_are_set() -> None:
     event = sched.Event(type=sched.Event.UPDATE)
     event.update.status.task_id.value = "t"
     event.update.status.state = pb.TASK_FAILED
@@ -39,7 +39,7 @@ def test_message_without_required_fields_serializes_as_usual() -> None:
     assert binary.dumps(heartbeat) == heartbeat.SerializeToString()
 
 
-def test_loads_parses_a_valid_body() -> None:
+def test_protobuf_loads_parses_a_valid_body() -> None:
     call = sched.Call(type=sched.Call.TEARDOWN, framework_id=pb.FrameworkID(value="f"))
     assert binary.loads(sched.Call, call.SerializeToString()) == call
 
@@ -62,7 +62,7 @@ def test_missing_required_field_error_names_the_field(call: sched.Call, missing:
 
 
 @pytest.mark.parametrize("data", [b"\xff", b"{}", b"\x0a\x05ab", b"\x0a" * 1000])
-def test_malformed_body_is_rejected(data: bytes) -> None:
+def test_malformed_protobuf_body_is_rejected(data: bytes) -> None:
     with pytest.raises(InvalidValue, match="is not a valid Call"):
         binary.loads(sched.Call, data)
 

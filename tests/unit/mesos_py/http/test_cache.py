@@ -63,7 +63,7 @@ async def test_concurrent_requests_share_one_page_build(make):
     assert {id(each) for each in pages} == {id(pages[0])}
 
 
-async def test_cancelled_request_does_not_cancel_the_build_for_others(make):
+async def test_cancelled_request_does_not_cancel_the_page_build_for_others(make):
     cache = PageCache()
     first, second = await asked(cache, make), await asked(cache, make)
     first.cancel()
@@ -72,7 +72,7 @@ async def test_cancelled_request_does_not_cancel_the_build_for_others(make):
     assert (await second).body == b"1"
 
 
-async def test_failed_build_raises_and_is_not_cached(make):
+async def test_failed_page_build_raises_and_is_not_cached(make):
     async def fail() -> bytes:
         raise LookupError("no such page")
 
@@ -127,7 +127,7 @@ async def test_etags_are_equal_only_for_equal_bodies(make):
     assert pages[0].etag == pages[1].etag != pages[2].etag
 
 
-async def test_body_is_compressed_only_once(make):
+async def test_cached_page_body_is_compressed_only_once(make):
     make.go.set()
     page = await PageCache().get("page", make)
     packed = await page.packed()

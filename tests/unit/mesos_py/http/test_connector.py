@@ -8,7 +8,7 @@ from mesos_py.security.authority import Authority
 from mesos_py.security.identity import Identity
 
 
-async def test_close_does_not_leave_a_socket_waiting_for_the_peer(tmp_path):
+async def test_http_connector_close_does_not_leave_a_socket_waiting_for_the_peer(tmp_path):
     keys = Authority.create(tmp_path / "security", ["127.0.0.1"]).directory / "master"
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(keys / "cert.pem", keys / "key.pem")

@@ -273,14 +273,14 @@ async def test_subscribe_status_maps_to_an_error_with_the_peers_message(
 # --- calls --------------------------------------------------------------------------------------
 
 
-async def test_calls_are_sent_in_order(peer: Peer) -> None:
+async def test_http_transport_sends_calls_in_order(peer: Peer) -> None:
     async with talking(peer) as (client, _):
         client.write(*(kill(f"t{n}") for n in range(50)))
         await peer.kinds(51)
     assert [call.kill.task_id.value for call in peer.calls[1:]] == [f"t{n}" for n in range(50)]
 
 
-async def test_large_call_is_delivered_intact(peer: Peer) -> None:
+async def test_http_transport_delivers_a_large_call_intact(peer: Peer) -> None:
     message = Call(type=Call.MESSAGE)
     message.framework_id.value = "f"
     message.message.agent_id.value = "a"
@@ -364,7 +364,7 @@ async def test_exception_in_the_call_source_ends_the_stream_as_internal_error(pe
 # --- ends ---------------------------------------------------------------------------------------
 
 
-async def test_finish_sends_the_remaining_calls_and_closes(peer: Peer) -> None:
+async def test_finishing_a_stream_sends_the_remaining_calls_and_closes_it(peer: Peer) -> None:
     async with talking(peer) as (client, running):
         client.write(kill("one"), kill("two"))
         client.conversation.finish(TIMEOUT_S)
@@ -389,7 +389,7 @@ async def test_finish_times_out_if_the_peer_does_not_end_the_stream(peer: Peer) 
         assert "did not end the stream" in str(await running)
 
 
-async def test_stream_cut_twice_ends_with_the_first_reason(peer: Peer) -> None:
+async def test_stream_aborted_twice_ends_with_the_first_reason(peer: Peer) -> None:
     client = client_of(peer)
     first, second = Refused("first"), Refused("second")
     client.conversation.cut(first)
@@ -398,7 +398,7 @@ async def test_stream_cut_twice_ends_with_the_first_reason(peer: Peer) -> None:
     assert peer.calls == []
 
 
-async def test_cut_ends_a_running_stream_with_the_given_reason(peer: Peer) -> None:
+async def test_aborting_a_running_stream_ends_it_with_the_given_reason(peer: Peer) -> None:
     reason = Refused("enough")
     async with talking(peer) as (client, running):
         client.conversation.cut(reason)

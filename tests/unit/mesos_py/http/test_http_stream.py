@@ -62,7 +62,7 @@ def put(queue: Outbox[bytes], *records: bytes) -> None:
 
 
 @pytest.mark.parametrize("connection", ["keep-alive", "close"])
-async def test_each_record_is_one_chunk(connection: str) -> None:
+async def test_each_streamed_record_is_one_http_chunk(connection: str) -> None:
     queue: Outbox[bytes] = Outbox()
     put(queue, b"one", b"two")
     async with Source(queue).open(Connection=connection) as client:

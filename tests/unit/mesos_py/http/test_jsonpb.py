@@ -24,12 +24,12 @@ def read(kind: Any, content: Any) -> Any:
 # ---- Out -----------------------------------------------------------------------------
 
 
-def test_output_is_compact_single_line_ascii() -> None:
+def test_json_output_is_compact_single_line_ascii() -> None:
     label = pb.Label(key="k", value="Bär\n")
     assert jsonpb.dumps(label) == b'{"key":"k","value":"B\\u00e4r\\n"}'
 
 
-def test_field_names_keep_their_proto_snake_case() -> None:
+def test_json_field_names_keep_their_proto_snake_case() -> None:
     assert "framework_id" in out(sched.Event.Subscribed(framework_id=pb.FrameworkID(value="f")))
 
 
@@ -50,7 +50,7 @@ def test_unknown_enum_value_is_written_as_a_number() -> None:
     assert out(pb.FrameworkInfo.Capability(type=99)) == {"type": 99}  # type: ignore[arg-type]
 
 
-def test_required_field_is_written_even_when_zero() -> None:
+def test_required_field_is_written_to_json_even_when_zero() -> None:
     assert out(pb.Value.Scalar()) == {"value": 0.0}
     resource = pb.Resource(name="cpus", scalar=pb.Value.Scalar(value=1))
     assert out(resource) == {"name": "cpus", "type": "SCALAR", "scalar": {"value": 1.0}}
@@ -66,12 +66,12 @@ def test_unset_field_with_a_default_is_written_with_that_default() -> None:
     assert out(pb.HealthCheck())["consecutive_failures"] == 3
 
 
-def test_explicit_value_is_written_instead_of_the_default() -> None:
+def test_explicit_value_is_written_to_json_instead_of_the_default() -> None:
     assert out(pb.CommandInfo(shell=False)) == {"shell": False}
     assert out(pb.FrameworkInfo(failover_timeout=7.5))["failover_timeout"] == 7.5
 
 
-def test_unset_optional_fields_are_omitted() -> None:
+def test_unset_optional_fields_are_omitted_from_json() -> None:
     assert out(pb.TaskStatus(task_id=pb.TaskID(value="t"), state=pb.TASK_RUNNING)) == {
         "task_id": {"value": "t"},
         "state": "TASK_RUNNING",
@@ -79,11 +79,11 @@ def test_unset_optional_fields_are_omitted() -> None:
     assert out(pb.Labels()) == {}
 
 
-def test_explicitly_set_zero_is_written() -> None:
+def test_explicitly_set_zero_is_written_to_json() -> None:
     assert out(sched.Event.Failure(status=0)) == {"status": 0}
 
 
-def test_map_is_written_as_an_object() -> None:
+def test_protobuf_map_is_written_as_a_json_object() -> None:
     filters = pb.OfferFilters.ResourceQuantities()
     filters.quantities["cpus"].value = 0.5
     assert out(filters) == {"quantities": {"cpus": {"value": 0.5}}}
@@ -127,7 +127,7 @@ def test_complex_call_round_trips_through_json() -> None:
     assert jsonpb.loads(sched.Call, jsonpb.dumps(call)) == call
 
 
-def test_unknown_members_are_ignored() -> None:
+def test_unknown_json_members_are_ignored() -> None:
     assert read(pb.Label, {"key": "k", "Key": 1, "colour": {"deep": []}}) == pb.Label(key="k")
 
 
@@ -281,7 +281,7 @@ def test_lone_surrogate_in_a_string_is_rejected() -> None:
         jsonpb.loads(pb.OfferFilters.ResourceQuantities, b'{"quantities":{"\\ud800":{"value":1}}}')
 
 
-def test_nesting_deeper_than_64_is_rejected() -> None:
+def test_json_nesting_deeper_than_64_is_rejected() -> None:
     text = b'{"value":"c","parent":' * 100 + b'{"value":"c"}' + b"}" * 100
     with pytest.raises(InvalidValue, match="is nested deeper than 64"):
         jsonpb.loads(pb.ContainerID, text)

@@ -28,7 +28,9 @@ def socket_options(made: Any) -> dict[str, int]:
     ("silence_s", "pause_s", "silence_ms"),
     [(300, 75, 300_000), (0.5, 1, 500), (86_400, 21_600, 86_400_000), (200_000, 32_767, 2 * 10**8)],
 )
-def test_bound_sets_keepalive_and_user_timeout_socket_options(silence_s, pause_s, silence_ms):
+def test_keepalive_setup_sets_the_probe_and_user_timeout_socket_options(
+    silence_s, pause_s, silence_ms
+):
     with socket.socket() as made:
         keepalive.bound(made, silence_s)
         expected = {"alive": 1, "idle": pause_s, "again": pause_s, "silence": silence_ms}

@@ -10,7 +10,7 @@ from mesos_py.http.recordio import Reader, framed
 RECORDS = [b'{"type":"HEARTBEAT"}', b"1", b"5\nhello", b"\n", bytes(range(256))]
 
 
-def test_framed_prefixes_the_record_with_its_length() -> None:
+def test_recordio_framing_prefixes_the_record_with_its_length() -> None:
     assert framed(b"hello") == b"5\nhello"
 
 
@@ -46,7 +46,7 @@ def test_arbitrary_records_survive_arbitrary_chunking(
     assert found == records
 
 
-def test_within_is_true_only_during_a_partial_record() -> None:
+def test_recordio_reader_is_mid_record_only_during_a_partial_record() -> None:
     reader = Reader()
     within = [reader.within]
     for piece in (b"5", b"\n", b"hello"):

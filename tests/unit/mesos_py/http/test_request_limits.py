@@ -52,7 +52,9 @@ async def serving(guard=None):
         ("br", b"abc", 400),
     ],
 )
-async def test_bodies_are_decompressed_or_rejected(encoding, body, status):
+async def test_request_body_is_decompressed_or_rejected_by_its_content_encoding(
+    encoding, body, status
+):
     async with serving() as client:
         head, answer = await client.ask("POST", "/echo", {"Content-Encoding": encoding}, body)
     assert (head.status, answer == b"abc") == (status, status == 200)
@@ -142,7 +144,7 @@ async def test_browsers_need_a_trusted_host_name_without_a_login(host, headers, 
     "guard",
     [Guard(None, [Realm.READ], SECRETS), Guard(SecurityFlags(http_allowed_hosts=("*",)))],
 )
-async def test_any_host_name_works_with_a_login_or_a_wildcard(guard):
+async def test_any_host_header_is_accepted_with_a_login_or_a_wildcard_allowed_host(guard):
     async with serving(guard) as client:
         data = request("GET", "/echo", BROWSER | LOGIN)
         await client.send(data.replace(b"Host: test", b"Host: any.example"))

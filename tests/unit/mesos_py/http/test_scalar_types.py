@@ -52,7 +52,7 @@ def test_sample_values_cover_every_protobuf_scalar_type():
 
 
 @pytest.mark.parametrize("name", VALUES)
-def test_values_round_trip_with_and_without_quotes(name):
+def test_json_scalar_values_round_trip_with_and_without_quotes(name):
     kind = message_of(name)
     for value in VALUES[name]:
         for given in (value, quoted(value)):
@@ -62,7 +62,7 @@ def test_values_round_trip_with_and_without_quotes(name):
 
 
 @pytest.mark.parametrize("name", KEYS)
-def test_map_keys_round_trip(name):
+def test_protobuf_map_keys_round_trip_through_json(name):
     content = {"by_key": {quoted(key): "v" for key in KEYS[name]}}
     assert round_trip(message_of("string", name), content) == content
 
@@ -77,7 +77,7 @@ def test_map_keys_round_trip(name):
         ("float", 1e39),
     ],
 )
-def test_an_invalid_value_is_refused_with_its_path(name, value):
+def test_invalid_json_scalar_is_refused_with_its_field_path(name, value):
     cases = {
         "one": {"one": value},
         "many[0]": {"many": [value]},

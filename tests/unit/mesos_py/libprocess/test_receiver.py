@@ -88,7 +88,7 @@ async def test_requests_arriving_byte_by_byte_are_parsed(data, status):
         (CHUNKED, 408, "not received within"),
     ],
 )
-async def test_malformed_messages_end_the_connection(data, status, text):
+async def test_malformed_libprocess_messages_end_the_connection(data, status, text):
     limits = {"body_bytes": 10, "header_bytes": 200, "body_s": 0 if status == 408 else 60}
     async with serving(accept, **limits) as (_, reader, writer):
         writer.write(data)
@@ -105,7 +105,7 @@ async def test_malformed_messages_end_the_connection(data, status, text):
         *("a/b@1.2.3.4:1", "..@1.2.3.4:1", "a b@1.2.3.4:1", "a?b@1.2.3.4:1", "a@1.2.3.4:1\n"),
     ],
 )
-def test_invalid_pid_is_rejected(text):
+def test_invalid_libprocess_pid_is_rejected(text):
     with pytest.raises(InvalidValue, match="must be NAME@IP:PORT"):
         framing.parse_pid("pid", text)
 

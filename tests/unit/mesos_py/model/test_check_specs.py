@@ -67,7 +67,7 @@ def test_explicit_health_check_timings_are_copied_to_the_plan():
     assert health_plan("h", health) == Plan(CommandProbe(COMMAND), 0, 1.5, 0, 7, 9)
 
 
-def test_zero_interval_is_raised_to_the_minimum():
+def test_zero_check_interval_is_raised_to_the_minimum():
     health = HealthCheck(command=COMMAND, interval_seconds=0)
     assert health_plan("h", health).interval_s == MIN_INTERVAL_S
 
@@ -108,7 +108,7 @@ def variable(name: str, value: str = "", **more) -> pb.CommandInfo:
         (HealthCheck(command=COMMAND, grace_period_seconds=1e300), "h.grace_period_seconds"),
     ],
 )
-def test_a_wrong_health_check_is_refused_with_field_and_value(health, words):
+def test_invalid_health_check_error_names_the_field_and_value(health, words):
     with pytest.raises(InvalidValue, match=f"^{words}"):
         health_plan("h", health)
 
@@ -129,7 +129,7 @@ def test_a_wrong_health_check_is_refused_with_field_and_value(health, words):
         ),
     ],
 )
-def test_a_wrong_check_is_refused_with_field_and_value(check, words):
+def test_invalid_task_check_error_names_the_field_and_value(check, words):
     with pytest.raises(InvalidValue, match=f"^{words}"):
         check_plan("c", check)
 

@@ -43,7 +43,7 @@ def test_terminal_states_match_mesos():
     assert {TaskState.Name(s) for s in TaskState.values() if is_terminal(s)} == ended
 
 
-def test_unknown_is_never_stored_and_unreachable_is_never_agent_reported():
+def test_task_unknown_is_never_stored_and_agents_never_report_task_unreachable():
     assert set(TaskState.values()) - STORED == {TASK_UNKNOWN}
     assert {TASK_UNREACHABLE} == STORED - REPORTED
 
@@ -64,7 +64,7 @@ def test_any_terminal_state_may_follow_a_non_terminal_one(old):
 
 
 @pytest.mark.parametrize("state", ON_ITS_WAY)
-def test_unreachable_may_follow_and_precede_any_active_state(state):
+def test_task_unreachable_may_follow_and_precede_any_active_state(state):
     assert may_follow(state, TASK_UNREACHABLE)
     assert may_follow(TASK_UNREACHABLE, state)
 
@@ -75,7 +75,7 @@ def test_transition_to_an_unknown_state_is_never_allowed(old, new):
     assert not may_follow(old, new)
 
 
-def test_short_name_strips_the_prefix_or_shows_the_number():
+def test_task_state_short_name_strips_the_prefix_or_shows_the_number():
     assert short_name(TASK_FINISHED) == "FINISHED"
     assert short_name(NO_STATE) == "77"
 

@@ -197,7 +197,7 @@ def test_duplicate_volume_id_within_a_role_is_rejected():
 
 
 @pytest.mark.parametrize("volume_id", ["v1", "a b", 'say "x"', "é, [v1]", "v", "]}])"])
-def test_volume_lookup_handles_ids_with_special_characters(volume_id):
+def test_volume_lookup_matches_ids_with_special_characters(volume_id):
     others = volume(ALICE, 1, "v11") + volume(by("web", "alice"), 1, volume_id)
     known = volume(ALICE, 64, volume_id) + others
     assert with_volumes_as(known, volume(ALICE, 64, volume_id, "x")).scalars.keys() <= (

@@ -22,7 +22,7 @@ def outcome(operation, left, right):
 
 
 @pytest.mark.parametrize("limit", [3, 4096])
-def test_interned_arithmetic_matches_plain_values(monkeypatch, limit):
+def test_interned_resource_arithmetic_matches_plain_values(monkeypatch, limit):
     monkeypatch.setattr(vector, "_MAX_INTERNED", limit)
     texts = ["cpus:1", "cpus:1;mem:2", "mem:2;cpus:1", "ports:[1-3]", "ports:[2-2]", "k:{a,b}"]
     pairs = [(plain, interned(plain)) for plain in map(Resources.parse, texts)]
@@ -51,7 +51,7 @@ def test_intern_tables_are_bounded():
 
 
 @pytest.mark.parametrize("clone", [copy.copy, lambda value: pickle.loads(pickle.dumps(value))])
-def test_copied_or_unpickled_values_work_in_arithmetic(clone):
+def test_copied_or_unpickled_resources_support_arithmetic(clone):
     one = interned(Resources.of(cpus=1))
     assert clone(one) + one == one + clone(one) == Resources.of(cpus=2)
     assert not clone(one) - one

@@ -25,11 +25,11 @@ def test_normalised_sorts_and_merges_adjacent_or_overlapping_ranges():
     assert rng.normalised([(5, 6), (1, 2), (3, 4), (10, 20), (12, 13)]) == ((1, 6), (10, 20))
 
 
-def test_normalised_keeps_a_gap_of_one_number():
+def test_normalising_ranges_keeps_a_gap_of_one_number():
     assert rng.normalised([(1, 2), (4, 5)]) == ((1, 2), (4, 5))
 
 
-def test_normalised_of_nothing_is_empty():
+def test_normalising_no_ranges_gives_an_empty_result():
     assert rng.normalised([]) == ()
 
 
@@ -43,7 +43,7 @@ def test_normalised_of_nothing_is_empty():
         ([], None),
     ],
 )
-def test_overlap_finds_the_first_pair_that_shares_a_number(pairs, clash):
+def test_range_overlap_finds_the_first_pair_that_shares_a_number(pairs, clash):
     assert rng.overlap(pairs) == clash
 
 
@@ -59,7 +59,7 @@ def test_overlap_finds_the_first_pair_that_shares_a_number(pairs, clash):
         (((5, 9),), ((1, 5), (7, 7), (9, 11)), ((6, 6), (8, 8))),
     ],
 )
-def test_difference_removes_the_numbers_of_the_right_operand(left, right, rest):
+def test_range_difference_removes_the_numbers_of_the_right_operand(left, right, rest):
     assert rng.difference(left, right) == rest
 
 
@@ -71,7 +71,7 @@ def test_difference_removes_the_numbers_of_the_right_operand(left, right, rest):
         (((1, 2), (5, 9)), ((2, 5),), ((2, 2), (5, 5))),
     ],
 )
-def test_intersection_returns_the_common_numbers(left, right, both):
+def test_range_intersection_returns_the_common_numbers(left, right, both):
     assert rng.intersection(left, right) == rng.intersection(right, left) == both
 
 
@@ -86,7 +86,7 @@ def test_contains_needs_every_number_of_the_inner_ranges():
     assert not rng.contains((), ((1, 1),))
 
 
-def test_intersects_is_true_for_one_number_in_common():
+def test_ranges_with_one_number_in_common_intersect():
     assert rng.intersects(((1, 5),), ((5, 9),))
     assert not rng.intersects(((1, 4),), ((5, 9),))
     assert not rng.intersects((), ((5, 9),))
@@ -103,7 +103,7 @@ def test_text_formats_ranges_in_resource_string_syntax():
     assert rng.text(()) == "[]"
 
 
-def test_all_functions_agree_with_sets_of_numbers():
+def test_range_functions_agree_with_python_sets():
     random_source = random.Random(7)
     for _ in range(500):
         one = {random_source.randrange(20) for _ in range(random_source.randrange(12))}
@@ -119,7 +119,7 @@ def test_all_functions_agree_with_sets_of_numbers():
             assert is_canonical(made)
 
 
-def test_operations_handle_twenty_thousand_ranges():
+def test_set_operations_are_correct_on_twenty_thousand_ranges():
     even = tuple((4 * n, 4 * n + 1) for n in range(20_000))
     odd = tuple((4 * n + 3, 4 * n + 3) for n in range(20_000))
     assert rng.difference(even, odd) == even

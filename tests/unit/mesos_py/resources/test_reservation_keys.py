@@ -82,7 +82,7 @@ def test_invalid_reservation_error_names_the_field(messages, why):
     assert caught.value.field.startswith("resources.cpus")
 
 
-def test_too_many_refinements_are_refused():
+def test_too_many_reservation_refinements_are_refused():
     info = pb.Resource.ReservationInfo(role="web", type=pb.Resource.ReservationInfo.DYNAMIC)
     message = reserved_by(reservations=[info] * (reservation_keys.MAX_REFINED + 1))
     with pytest.raises(InvalidResources, match="at most"):
@@ -103,14 +103,14 @@ def test_role_may_use_its_own_and_its_ancestors_reservations(key, role, allowed)
     assert reservation_keys.is_for(key, role) is allowed
 
 
-def test_key_of_formats_plain_static_and_refined_keys():
+def test_resource_keys_are_formatted_for_unreserved_static_and_refined_resources():
     refined = (Reservation("a"), Reservation("a/x", "dynamic", "alice"))
     assert key_of("cpus", ()) == "cpus"
     assert key_of("cpus", refined[:1]) == "cpus(a)"
     assert key_of("cpus", refined) == 'cpus([["a","static"],["a/x","dynamic","alice"]])'
 
 
-def test_plain_merges_overlapping_reserved_and_unreserved_ranges_and_sets():
+def test_stripping_reservations_merges_overlapping_ranges_and_sets():
     both = Resources.parse_reserved("ports:[1-5];ports(a):[4-9];racks:{x};racks(a):{x,y}")
     assert both.plain == Resources.parse("ports:[1-9];racks:{x,y}")
 
@@ -173,7 +173,7 @@ def test_invalid_volume_error_names_the_field(messages, field, why):
     assert caught.value.field == f"resources.{name}.{field}"
 
 
-def test_in_words_describes_reserved_resources_and_volumes():
+def test_reserved_resource_and_volume_keys_have_readable_descriptions():
     refined = (Reservation("ads"), Reservation("ads/x", "dynamic", "alice"))
     names = ["cpus", key_of("cpus", refined[:1]), key_of("disk", refined)]
     names.append(key_of("disk", refined, Volume("v1", "data")))

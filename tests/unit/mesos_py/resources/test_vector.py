@@ -123,7 +123,7 @@ def test_milli_text_formats_thousandths_without_trailing_zeros(milli, text):
 # ---- Arithmetic ----------------------------------------------------------
 
 
-def test_subtraction_has_no_floating_point_error():
+def test_resource_subtraction_has_no_floating_point_error():
     left = Resources.of(cpus=4.1) - Resources.of(cpus=1.1)
     assert left.contains(Resources.of(cpus=3.0))
     assert left == Resources.of(cpus=3)
@@ -218,7 +218,7 @@ def test_total_sums_scalars_ranges_and_sets():
         total([Resources.parse("ports:[1-2]"), Resources.parse("ports:[2-3]")])
 
 
-def test_adding_or_subtracting_empty_returns_the_same_object():
+def test_adding_or_subtracting_empty_resources_returns_the_same_object():
     have = Resources.of(cpus=1)
     assert have + EMPTY is have
     assert EMPTY + have is have
@@ -242,7 +242,7 @@ def test_shortfalls_lists_every_insufficient_resource():
     assert have.shortfalls(have) == []
 
 
-def test_equality_and_hash_ignore_order():
+def test_resource_equality_and_hash_ignore_order():
     one = Resources.parse("cpus:1;mem:2;ports:[1-2,3-4];racks:{b,a}")
     other = Resources.parse("racks:{a,b};ports:[1-4];mem:2;cpus:1")
     assert one == other
@@ -365,13 +365,13 @@ def test_to_json_gives_numbers_for_scalars_and_strings_for_ranges_and_sets():
 # ---- The wire form ----------------------------------------------------------
 
 
-def test_to_proto_round_trips_and_is_cached():
+def test_resources_to_proto_round_trips_and_is_cached():
     resources = Resources.parse("cpus:0.1;mem:64;ports:[1-5, 8-9];racks:{b,a}")
     assert Resources.from_proto("resources", resources.to_proto()) == resources
     assert resources.to_proto() is resources.to_proto()
 
 
-def test_from_proto_results_are_cached_with_a_bounded_size():
+def test_resources_from_proto_results_are_cached_with_a_bounded_size():
     first = of_wire(scalar("cpus", 0.1), scalar("mem", 32))
     assert of_wire(scalar("cpus", 0.1), scalar("mem", 32)) is first
     for number in range(1, 3000):

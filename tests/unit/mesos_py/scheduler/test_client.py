@@ -120,14 +120,14 @@ async def test_stop_inside_the_loop_ends_iteration_and_tears_down(master):
     assert kinds(master) == [Call.SUBSCRIBE, Call.TEARDOWN]
 
 
-async def test_leaving_the_block_after_stop_with_failover_sends_no_teardown(master):
+async def test_leaving_the_client_context_after_stop_with_failover_sends_no_teardown(master):
     async with client_of(master) as client:
         await next_of(aiter(client), Event.SUBSCRIBED)
         client.stop(failover=True)
     assert kinds(master) == [Call.SUBSCRIBE]
 
 
-async def test_exception_in_the_block_leaves_the_framework_registered(master):
+async def test_exception_in_the_client_context_leaves_the_framework_registered(master):
     async def work():
         async with client_of(master) as client:
             await next_of(aiter(client), Event.SUBSCRIBED)

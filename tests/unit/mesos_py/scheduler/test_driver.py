@@ -45,7 +45,7 @@ def test_registered_callback_receives_the_framework_id_and_master_info(master, s
     assert driver.connected
 
 
-def test_each_event_invokes_its_callback(master, started):
+def test_each_scheduler_event_invokes_its_callback(master, started):
     scheduler = Recorder()
     driver = started(scheduler)
     master.offer(make_offer("o1"), make_offer("o2"))
@@ -167,7 +167,7 @@ def test_calls_of_all_kinds_reach_the_master(master, started):
     assert {Call.SUPPRESS, Call.REVIVE} <= set(messages)
 
 
-def test_launch_works_from_a_callback_and_from_another_thread(master, started):
+def test_launch_from_a_callback_or_another_thread_reaches_the_master(master, started):
     scheduler = Recorder(
         resource_offers=lambda driver, offers: driver.launch_tasks(offers[0], make_task("t1"), 0)
     )
@@ -179,7 +179,7 @@ def test_launch_works_from_a_callback_and_from_another_thread(master, started):
     assert len(second.accept.operations[0].launch.task_infos) == 2
 
 
-def test_a_group_is_launched_with_its_executor(master, started):
+def test_task_group_is_launched_with_its_executor(master, started):
     scheduler = Recorder()
     driver = started(scheduler)
     master.offer(make_offer("o1", "a1"))

@@ -58,7 +58,7 @@ def test_stop_with_failover_acknowledges_but_does_not_tear_down(master, started)
     assert [call.type for call in master.calls] == [Call.SUBSCRIBE, Call.ACKNOWLEDGE]
 
 
-def test_abort_sends_nothing(master, started):
+def test_driver_abort_sends_no_call_to_the_master(master, started):
     driver = started(Recorder())
     driver.abort()
     assert driver.join(TIMEOUT_S)
@@ -172,7 +172,7 @@ def test_exception_in_the_error_callback_does_not_mask_the_original_error(master
         driver.join(TIMEOUT_S)
 
 
-def test_calls_after_stop_do_nothing(master, started):
+def test_driver_calls_after_stop_do_nothing(master, started):
     driver = started(Recorder())
     driver.stop()
     driver.kill_task("t1")
@@ -240,6 +240,6 @@ def test_slow_callback_does_not_drop_the_connection(master, started):
 
 
 @pytest.mark.parametrize("text", ["", "nowhere", "h:0", "zk://h", "h:1,h:1"])
-def test_malformed_master_is_an_error_at_once(text):
+def test_driver_rejects_a_malformed_master_address_at_once(text):
     with pytest.raises(InvalidValue, match="master"):
         SchedulerDriver(Recorder(), make_framework(), text)

@@ -91,7 +91,9 @@ def test_driver_repeats_reconciliation_for_unanswered_tasks(master, started, mon
         (Event.Error(message="Framework failed over"), Refused),
     ],
 )
-def test_removal_is_recognized_by_its_reason_or_an_older_masters_text(master, started, error, kind):
+def test_framework_removal_is_recognized_by_its_reason_or_an_older_masters_text(
+    master, started, error, kind
+):
     driver = started(Recorder())
     master.end_with(Event(type=Event.ERROR, error=error))
     with pytest.raises(Refused) as raised:

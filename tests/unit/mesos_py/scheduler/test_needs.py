@@ -192,7 +192,7 @@ def test_guaranteed_share_survives_a_disconnect_until_resubscribe():
 # ---- Given back -----------------------------------------------------------------------------
 
 
-def test_asked_back_parses_revocations_and_ignores_maintenance_offers():
+def test_revocation_is_parsed_from_an_inverse_offer_unless_it_is_for_maintenance():
     asked = asked_back(make_asking_back("t1", "t2", resources=CPU, deadline_s=7.5, reason="why"))
     assert asked is not None
     assert (asked.task_ids, asked.resources, asked.deadline_s) == (("t1", "t2"), CPU, 7.5)
@@ -201,7 +201,7 @@ def test_asked_back_parses_revocations_and_ignores_maintenance_offers():
     assert asked_back(make_inverse_offer()) is None
 
 
-def test_asked_back_includes_the_allocation_role():
+def test_parsed_revocation_includes_the_allocation_role():
     offer = make_asking_back("t1", resources=CPU)
     offer.resources[0].allocation_info.role = "b"
     asked = asked_back(offer)

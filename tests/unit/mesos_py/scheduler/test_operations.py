@@ -181,7 +181,7 @@ def test_explicit_operation_ack_is_sent_only_for_statuses_with_a_uuid(master, st
     assert call.acknowledge_operation_status.operation_id.value == "op"
 
 
-def test_manual_operation_ack_raises_in_implicit_mode_but_reconcile_works(master, started):
+def test_implicit_ack_mode_rejects_a_manual_operation_ack_but_sends_a_reconcile(master, started):
     driver = started(Recorder())
     with pytest.raises(Conflict, match="implicit_acknowledgements=False"):
         driver.acknowledge_operation(status())

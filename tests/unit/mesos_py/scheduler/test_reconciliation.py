@@ -19,7 +19,7 @@ def asked_after(session, seconds):
     return [(t.task_id.value, t.agent_id.value) for call in calls for t in call.reconcile.tasks]
 
 
-def test_unanswered_tasks_are_requested_with_growing_pauses():
+def test_unanswered_reconciliation_is_retried_with_backoff():
     session = subscribed_session()
     session.reconcile_until_answered([("t1", "a"), "t2"])
     for pause_s in (1, 2, 4, 8, 10, 10):
@@ -27,7 +27,7 @@ def test_unanswered_tasks_are_requested_with_growing_pauses():
         assert asked_after(session, 0.5) == [("t1", "a"), ("t2", "")]
 
 
-def test_any_status_update_ends_the_requests_for_its_task():
+def test_any_status_update_ends_reconciliation_of_its_task():
     session = subscribed_session()
     session.reconcile_until_answered(["t1", "t2"])
     session.receive([update(make_status("t1", TASK_RUNNING))])
@@ -36,21 +36,21 @@ def test_any_status_update_ends_the_requests_for_its_task():
     assert not session.reconciling
 
 
-def test_empty_list_requests_nothing():
+def test_reconciling_an_empty_task_list_until_answered_sends_nothing():
     session = subscribed_session()
     session.reconcile_until_answered([])
     assert not session.reconciling
     assert asked_after(session, 60) == []
 
 
-def test_invalid_task_id_is_rejected_before_any_task_is_added():
+def test_reconciliation_rejects_an_invalid_task_id_before_adding_any_task():
     session = subscribed_session()
     with pytest.raises(InvalidValue, match="task_id"):
         session.reconcile_until_answered(["t1", ""])
     assert not session.reconciling
 
 
-def test_frequent_additions_do_not_postpone_the_request():
+def test_adding_tasks_frequently_does_not_postpone_reconciliation():
     session = subscribed_session()
     session.reconcile_until_answered(["t1"])
     assert asked_after(session, 0.5) == []
@@ -58,7 +58,7 @@ def test_frequent_additions_do_not_postpone_the_request():
     assert asked_after(session, 0.5) == [("t1", ""), ("t2", "")]
 
 
-def test_requests_pause_while_disconnected_and_restart_on_subscription():
+def test_reconciliation_requests_pause_while_disconnected_and_restart_on_subscription():
     session = subscribed_session()
     session.reconcile_until_answered(["t1"])
     for _ in range(4):
@@ -71,7 +71,7 @@ def test_requests_pause_while_disconnected_and_restart_on_subscription():
     assert asked_after(session, 0.5) == asked_after(session, 2) == [("t1", "")]
 
 
-def test_standby_drops_its_tasks_and_refuses_new_ones():
+def test_standby_drops_pending_reconciliations_and_refuses_new_ones():
     session = subscribed_session()
     session.reconcile_until_answered(["t1"])
     session.lost("gone")
@@ -82,14 +82,14 @@ def test_standby_drops_its_tasks_and_refuses_new_ones():
     assert [item.refused.value for item in session.take_items()] == ["t2"]
 
 
-def test_launch_with_a_reused_id_ends_the_requests_for_that_id():
+def test_launch_with_a_reused_task_id_ends_reconciliation_of_that_id():
     session = subscribed_session(make_offer("o1"))
     session.reconcile_until_answered(["t1"])
     run(session, "o1", make_task("t1"))
     assert not session.reconciling
 
 
-def test_rejected_claim_is_no_longer_requested():
+def test_rejected_claim_ends_reconciliation_of_its_task():
     session, commit = subscribed_session(), Commit()
     commit.claims.add(task=make_task("t1"))
     result = CommitResult(transaction_id=session.commit(commit), outcome=CommitResult.REJECTED)

@@ -35,18 +35,18 @@ FREE, COUNTED = Retry(1, 0.0), Retry(2, 1.0)
         (status("KILLED", "AGENT_DRAINING"), None, FREE),
     ],
 )
-def test_policy_decides_by_state_and_reason(update, plain, restartable):
+def test_retry_policy_decides_by_task_state_and_reason(update, plain, restartable):
     assert RetryPolicy(2).after(update, 1) == plain
     assert RetryPolicy(2, restartable=True).after(update, 1) == restartable
 
 
-def test_delay_doubles_up_to_its_limit_until_the_retries_are_used_up():
+def test_retry_delay_doubles_up_to_its_limit_until_the_retries_are_used_up():
     policy = RetryPolicy(5, first_delay_s=1, max_delay_s=5)
     decisions = [policy.after(status("FAILED"), failures) for failures in range(6)]
     assert decisions == [Retry(1, 1), Retry(2, 2), Retry(3, 4), Retry(4, 5), Retry(5, 5), None]
 
 
-def test_delay_does_not_overflow_after_many_failures():
+def test_retry_delay_does_not_overflow_after_many_failures():
     assert RetryPolicy(10**6).after(status("FAILED"), 5000) == Retry(5001, 60)
 
 
@@ -59,7 +59,7 @@ def test_delay_does_not_overflow_after_many_failures():
         status("LOST", "RECONCILIATION", message="reconciliation: its agent does not have it"),
     ],
 )
-def test_task_missing_from_its_agent_is_repeated_for_free_only_if_it_never_ran(answer):
+def test_task_missing_from_its_agent_costs_no_retry_only_if_it_never_ran(answer):
     assert RetryPolicy().after(answer, 0, ran=False) == Retry(0, 0.0)
     assert RetryPolicy().after(answer, 0, ran=True) is None
 
@@ -74,7 +74,7 @@ def test_task_missing_from_its_agent_is_repeated_for_free_only_if_it_never_ran(a
         ("max_delay_s", math.nan),
     ],
 )
-def test_invalid_policy_names_the_field(field, value):
+def test_invalid_retry_policy_error_names_the_field(field, value):
     with pytest.raises(InvalidValue, match=f"^{field}"):
         RetryPolicy(**{field: value})
 

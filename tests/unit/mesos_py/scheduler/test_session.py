@@ -89,7 +89,7 @@ def test_missing_heartbeat_interval_and_invalid_share_fall_back_to_defaults():
     assert sess.guaranteed_share == EMPTY
 
 
-def test_error_event_is_fatal_to_the_session():
+def test_error_event_is_fatal_to_the_scheduler_session():
     sess = subscribed_session()
     sess.receive([Event(type=Event.ERROR, error=Event.Error(message="Framework failed over"))])
     assert isinstance(sess.fatal, Refused)
@@ -203,7 +203,7 @@ def test_reused_offer_error_states_whether_it_was_accepted_or_declined(first):
     assert len(taken(sess)) == 1
 
 
-def test_offers_of_two_agents_are_an_error_and_stay_usable():
+def test_combining_offers_of_two_agents_is_an_error_and_leaves_them_usable():
     sess = subscribed_session(make_offer("o1", "a1"), make_offer("o2", "a2"))
     with pytest.raises(InvalidValue, match="must be from one agent"):
         sess.accept(["o1", "o2"], [launch(make_task("t1"))], None)
@@ -211,7 +211,7 @@ def test_offers_of_two_agents_are_an_error_and_stay_usable():
     assert kinds(taken(sess)) == ["ACCEPT"]
 
 
-def test_offers_of_two_roles_are_an_error():
+def test_combining_offers_of_two_roles_is_an_error():
     sess = subscribed_session(make_offer("o1", role="a"), make_offer("o2", role="b"))
     with pytest.raises(InvalidValue, match="must be for one role"):
         sess.accept(["o1", "o2"], [launch(make_task("t1"))], None)
@@ -242,7 +242,7 @@ def test_task_without_an_id_is_an_error():
         run(sess, "o1", task)
 
 
-def test_task_for_another_agent_is_an_error():
+def test_task_for_a_different_agent_than_its_offer_is_an_error():
     sess = subscribed_session(make_offer("o1", "a1"))
     with pytest.raises(InvalidValue, match="the offers are from agent a1"):
         run(sess, "o1", make_task("t1", "a2"))

@@ -255,7 +255,7 @@ def test_disconnect_keeps_all_queued_calls_even_beyond_the_queue_limit(monkeypat
     assert "SHUTDOWN" in kinds(calls)
 
 
-def test_message_while_disconnected_yields_a_refused_event():
+def test_framework_message_while_disconnected_yields_a_refused_event():
     sess = make_session()
     sess.message(Call.Message(data=b"x"))
     [item] = sess.take_items()
@@ -263,13 +263,13 @@ def test_message_while_disconnected_yields_a_refused_event():
     assert "not connected" in item.refused.message
 
 
-def test_message_over_the_limit_is_an_error():
+def test_framework_message_over_the_size_limit_is_an_error():
     sess = subscribed_session(max_call_bytes=2000)
     with pytest.raises(TooLarge):
         sess.message(Call.Message(data=b"x" * 2001))
 
 
-def test_batches_are_bounded_in_bytes_and_in_number():
+def test_scheduler_call_batches_are_bounded_in_bytes_and_in_number():
     sess = subscribed_session()
     for _ in range(3):
         sess.message(Call.Message(data=b"x" * 1000))
@@ -349,7 +349,7 @@ def test_needs_are_sent_only_on_change_and_on_resubscribe():
     assert not call.request.requests
 
 
-def test_filters_go_out_at_once_and_with_each_subscription():
+def test_offer_filters_are_sent_at_once_and_with_each_subscription():
     sess = subscribed_session()
     sess.set_filters(["h1", "h2"], Resources.of(cpus=2), None)
     [call] = taken(sess)
@@ -465,7 +465,7 @@ def test_reconcile_sent_long_before_a_disconnect_is_not_resent():
     assert taken(sess) == []
 
 
-def test_possibly_lost_shutdown_is_reported_and_not_resent():
+def test_possibly_lost_executor_shutdown_is_reported_and_not_resent():
     sess = subscribed_session()
     sess.say(Call.SHUTDOWN, shutdown=Call.Shutdown(executor_id=ExecutorID(value="e1")))
     taken(sess)

@@ -43,7 +43,7 @@ async def test_http_url_selects_the_http_transport(text):
 @pytest.mark.parametrize(
     ("prefix", "kind"), [("", RpcLine), ("http+", HttpLine), ("https+", HttpLine)]
 )
-def test_zookeeper_url_works_with_both_grpc_and_http_transports(scheme, prefix, kind):
+def test_zookeeper_url_can_select_the_grpc_or_http_transport(scheme, prefix, kind):
     identity = Identity(use_tls=True)
     detector, dial = transports.parse(f"{prefix}{scheme}://me:pw@z/mesos", identity)
     assert isinstance(detector, ZooKeeperDetector)

@@ -28,7 +28,7 @@ def acls(permissive=True, **rules):
     return parse_acls(json.dumps({"permissive": permissive, **content}), "acls.json")
 
 
-def test_every_action_has_an_object_key():
+def test_every_acl_action_has_an_object_key():
     assert set(OBJECT_KEY) == set(Action)
 
 
@@ -44,7 +44,7 @@ def test_every_action_has_an_object_key():
         (None, "web", True, "permissive=true"),
     ],
 )
-def test_the_first_matching_rule_decides(principal, user, allowed, rule):
+def test_first_matching_acl_rule_decides(principal, user, allowed, rule):
     authorizer = acls(
         run_tasks=[
             (values("ops"), ANY),
@@ -60,13 +60,13 @@ def test_the_first_matching_rule_decides(principal, user, allowed, rule):
     ("role", "allowed"),
     [("a/b", True), ("a/b/c", True), ("a", False), ("ab", False), (None, False)],
 )
-def test_a_wildcard_covers_only_descendants(role, allowed):
+def test_acl_role_wildcard_covers_only_descendant_roles(role, allowed):
     authorizer = acls(False, view_roles=[(ANY, values("a/%"))], run_tasks=[(ANY, values("a/%"))])
     assert authorizer.decide("p", Action.VIEW_ROLES, role).allowed is allowed
     assert not authorizer.decide("p", Action.RUN_TASKS, role).allowed
 
 
-def test_decisions_match_those_recorded_from_apache_mesos():
+def test_acl_decisions_match_those_recorded_from_apache_mesos():
     """The fixture has random policies and the responses of a Mesos 1.11 master to real calls."""
     lines = (Path(__file__).parents[3] / "fixtures/mesos-1.11-acl-decisions.jsonl").read_text()
     outcomes = Counter()
@@ -156,7 +156,7 @@ def test_acls_for_unimplemented_mesos_actions_are_accepted():
     assert not parse_acls(text, "acls.json").decide("p", Action.VIEW_FLAGS).allowed
 
 
-def test_grants_merge_into_the_last_rule_and_never_override_a_denial():
+def test_acl_grants_merge_into_the_last_rule_and_never_override_a_denial():
     content = {"permissive": False}
     for name in ("a", "b", "a"):
         grants.add_grants(content, name, grants.AGENT)

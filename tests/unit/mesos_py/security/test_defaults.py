@@ -26,7 +26,9 @@ MASTERS = "m1:5060,10.0.0.1:5060"
         (["--token --master zk+tls://z:2281/m", ""], ("zk+tls://z:2281/m", "", "")),
     ],
 )
-def test_issue_writes_the_default_master_role_and_user(security, tmp_path, commands, expected):
+def test_security_issue_writes_the_default_master_role_and_user(
+    security, tmp_path, commands, expected
+):
     for options in commands:
         assert security("issue", "user", "ann", *options.split())[0] == 0
     assert Identity.from_directory(tmp_path / "s/ann").defaults == expected
@@ -42,7 +44,7 @@ def test_issue_writes_the_default_master_role_and_user(security, tmp_path, comma
         ("--host m1 --master zk://z:2181/m", "0.0.0.0", None, "zk://z:2181/m"),
     ],
 )
-def test_init_writes_the_master_addresses_into_the_generated_configs(
+def test_security_init_writes_the_master_addresses_into_the_generated_configs(
     tmp_path, options, ip, port, master
 ):
     assert run(["security", "init", str(tmp_path), *options.split()]) == 0

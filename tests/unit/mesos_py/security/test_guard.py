@@ -164,7 +164,7 @@ async def test_server_accepts_valid_logins_and_rejects_missing_credentials(autho
                 await call(identity)
 
 
-async def test_a_route_without_a_rule_is_denied_by_default(authority):
+async def test_route_without_an_authorization_rule_is_denied_by_default(authority):
     web = Identity.from_directory(authority.issue_token("web"))
     async with serving(Guard(flags_of(authority), set(Realm))) as (get, _):
         assert (await get(anonymous(authority), "/undeclared"))[0] == 401
@@ -291,7 +291,7 @@ async def test_reload_of_an_invalid_policy_keeps_the_previous_one(authority):
 
 
 @pytest.mark.parametrize("issue", [Authority.issue_token, Authority.issue_certificate])
-async def test_revoking_ends_open_requests(authority, issue):
+async def test_revoking_a_principal_ends_its_open_requests(authority, issue):
     user = Identity.from_directory(issue(authority, "user"))
     guard = Guard(flags_of(authority), set(Realm))
     entered = asyncio.Event()

@@ -15,7 +15,7 @@ def authority(tmp_path):
     return Authority.create(tmp_path / "security", ["m1"])
 
 
-def test_an_empty_environment_is_anonymous():
+def test_empty_environment_yields_an_anonymous_identity():
     identity = Identity.from_environment({"SSL_CERT_FILE": "/etc/ssl/x", "MESOS_PY_IDENTITY": ""})
     assert (identity.scheme, identity.headers(), identity.metadata()) == ("http", {}, ())
 
@@ -52,7 +52,7 @@ def test_an_unusable_identity_is_an_error(authority, tmp_path):
         Identity.from_directory(authority.issue_certificate("old", (), datetime.timedelta(0, -60)))
 
 
-def test_libprocess_variables_configure_clients(authority):
+def test_libprocess_ssl_variables_set_the_clients_trusted_ca(authority):
     ca = authority.directory / "admin" / "ca.pem"
     environ = {"LIBPROCESS_SSL_ENABLED": "1", "LIBPROCESS_SSL_CA_FILE": str(ca)}
     assert Identity.from_environment(environ).tls().ca == ca.read_bytes()

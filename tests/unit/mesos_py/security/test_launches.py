@@ -102,7 +102,7 @@ def test_a_task_without_a_user_counts_as_root():
         (option("option-of-the-future", ""), PRIVILEGED),
     ],
 )
-def test_access_to_the_host_needs_its_own_permission(task, extra):
+def test_task_access_to_the_host_needs_its_own_permission(task, extra):
     assert required(task) - {"run_tasks fw"} == ({extra} if extra else set())
 
 

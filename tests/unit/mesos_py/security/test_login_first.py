@@ -15,7 +15,7 @@ def identify(context):
 
 
 @pytest.mark.parametrize("method", ["Unary", "Stream"])
-async def test_a_request_without_a_login_is_never_read(method):
+async def test_unauthenticated_grpc_request_is_rejected_without_being_parsed(method):
     read = []
 
     async def unary(request, _):

@@ -249,7 +249,9 @@ EXPIRED = pki.issue("expired", ROOT, ca=True, days=-1)
         (lambda: None, [EXPIRED, EXPIRED], "CN=expired: the certificate expired"),
     ],
 )
-def test_unusable_chain_is_refused_at_start_and_reload(make_guard, tmp_path, key, issuers, message):
+def test_unusable_certificate_chain_is_refused_at_start_and_reload(
+    make_guard, tmp_path, key, issuers, message
+):
     chain = (pki.issue("master", issuers[0], key=key()), *issuers[1:])
     guard = make_guard([ROOT])
     with pytest.raises(InvalidValue, match=f"tls-cert-file.*{message}"):
@@ -298,7 +300,7 @@ def test_alternative_name_replaces_a_missing_common_name(make_guard, names, prin
         assert login(guard, certificate).principal == principal
 
 
-def test_wildcards_match_as_in_openssl(client):
+def test_certificate_wildcards_match_as_in_openssl(client):
     names = [x509.DNSName("*.cluster"), x509.DNSName("*.example.org")]
     tls = client(pki.issue("master", ROOT, names=names)).tls()
     hosts = ("a.example.org", "a.cluster", "a_b.example.org", "a.b.example.org")

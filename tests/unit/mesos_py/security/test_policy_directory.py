@@ -7,7 +7,9 @@ from mesos_py.security.policy.contents import PolicyText
 from mesos_py.security.policy.directory import HISTORY_FILE, PolicyDirectory
 
 
-def test_directory_recognizes_its_past_policies_but_a_stale_copy_does_not(security, tmp_path):
+def test_policy_directory_recognizes_its_past_policies_but_a_stale_copy_does_not(
+    security, tmp_path
+):
     own = PolicyDirectory(tmp_path / "s")
     old = PolicyDirectory(shutil.copytree(tmp_path / "s", tmp_path / "old", symlinks=True))
     first = own.read()

@@ -33,7 +33,7 @@ def valid(authority):
     return sorted((each.principal, each.hosts) for each in authority.issued() if each.is_valid)
 
 
-def test_each_rotation_stage_interoperates_with_the_previous_stage(security, tmp_path):
+def test_each_ca_rotation_stage_interoperates_with_the_previous_stage(security, tmp_path):
     current = tmp_path / "s"
     for number, stage in enumerate(Stage, 1):
         previous = shutil.copytree(current, tmp_path / stage)
@@ -83,7 +83,7 @@ def test_reissue_keeps_expiry_and_skips_revoked_and_expired_names(security, tmp_
     assert second - first < datetime.timedelta(hours=1)
 
 
-def test_rotation_stage_can_be_repeated_but_not_skipped(security, tmp_path):
+def test_ca_rotation_stage_can_be_repeated_but_not_skipped(security, tmp_path):
     assert security("rotate-ca", "trust")[0] == 0
     bundle = (tmp_path / "s/admin/ca.pem").read_bytes()
     assert security("rotate-ca", "trust")[0] == 0
@@ -92,7 +92,7 @@ def test_rotation_stage_can_be_repeated_but_not_skipped(security, tmp_path):
     assert (tmp_path / "s/admin/ca.pem").read_bytes() == bundle
 
 
-def test_rotation_stage_can_be_rerun_after_a_crash_at_any_write(tmp_path, monkeypatch):
+def test_ca_rotation_stage_can_be_rerun_after_a_crash_at_any_write(tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda _: None)
     replace, start = Path.replace, Authority.create(tmp_path / "start", ["m1"]).directory
     expected = {each for each, _ in valid(Authority(start))}
@@ -119,7 +119,7 @@ def test_rotation_stage_can_be_rerun_after_a_crash_at_any_write(tmp_path, monkey
         start = copy
 
 
-def test_version_1_directory_is_fully_readable_and_can_be_rotated(tmp_path):
+def test_version_1_security_directory_is_fully_readable_and_can_be_rotated(tmp_path):
     directory = shutil.copytree(VERSION_1, tmp_path / "v1", symlinks=True)
     authority = Authority(directory)
     assert [(each.principal, each.kind, each.revoked) for each in authority.issued()] == [
@@ -139,7 +139,7 @@ def test_version_1_directory_is_fully_readable_and_can_be_rotated(tmp_path):
     assert (directory / "web/ca.pem").read_bytes() == (directory / "ca/cert.pem").read_bytes()
 
 
-def test_directory_in_a_newer_format_is_refused(security, tmp_path):
+def test_security_directory_in_a_newer_format_is_refused(security, tmp_path):
     (tmp_path / "s/ca/state.json").write_text('{"format": 3}')
     with pytest.raises(InvalidValue, match="newer than this release"):
         Authority(tmp_path / "s")

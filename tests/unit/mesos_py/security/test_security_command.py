@@ -66,7 +66,7 @@ def test_only_the_hash_of_a_token_is_in_the_policy(security, tmp_path):
     assert "web" not in [row["principal"] for row in listed(security)]
 
 
-def test_issue_fails_if_an_existing_denial_overrides_the_grant(security, tmp_path):
+def test_security_issue_fails_if_an_existing_denial_overrides_the_grant(security, tmp_path):
     rule = {"principals": {"type": "NONE"}, "users": {"values": ["root"]}}
     (tmp_path / "s/policy/acls.json").write_text(json.dumps({"run_tasks": [rule]}))
     code, output = security("issue", "user", "ann", "--run-as", "root")
@@ -95,7 +95,9 @@ def test_issue_fails_if_an_existing_denial_overrides_the_grant(security, tmp_pat
         ("check ann run_tasks", 2, "is required"),
     ],
 )
-def test_invalid_command_fails_and_changes_no_files(security, tmp_path, args, code, message):
+def test_invalid_security_command_fails_and_changes_no_files(
+    security, tmp_path, args, code, message
+):
     def files():
         paths = (tmp_path / "s").rglob("*")
         return {each: each.is_file() and each.read_bytes() for each in paths if each.name != "lock"}

@@ -37,7 +37,7 @@ def parsed(line: str) -> dict[str, str]:
     return {key: json.loads(value) if value[0] == '"' else value for key, value in pairs}
 
 
-def test_text_record_is_one_line_with_message_and_fields() -> None:
+def test_text_log_record_is_one_line_with_message_and_fields() -> None:
     stream = written()
     logs.get("master.api").info("agent registered", agent="S0", cpus=4.0, roles=["a", "b"])
     assert re.fullmatch(
@@ -46,7 +46,7 @@ def test_text_record_is_one_line_with_message_and_fields() -> None:
     )
 
 
-def test_json_format_preserves_field_types() -> None:
+def test_json_log_format_preserves_field_types() -> None:
     stream = written("json")
     logs.get("agent").warning(
         "task lost",
@@ -82,7 +82,7 @@ def test_field_colliding_with_a_standard_json_key_gets_an_underscore() -> None:
     assert (line["level"], line["level_"]) == ("info", 3)
 
 
-def test_bound_fields_come_first_and_later_values_override_them() -> None:
+def test_bound_log_fields_come_first_and_later_values_override_them() -> None:
     stream = written()
     log = logs.get("x").bind(agent="S0", epoch=1).bind(epoch=2)
     log.info("offer sent", offer="O1")
@@ -93,7 +93,7 @@ def test_bound_fields_come_first_and_later_values_override_them() -> None:
 
 
 @given(st.text(max_size=300))
-def test_any_field_value_stays_on_one_line_and_round_trips(value: str) -> None:
+def test_any_log_field_value_stays_on_one_line_and_round_trips(value: str) -> None:
     event = str(logs.Event("something happened", {"before": 1, "value": value, "after": 2}))
     assert len(event.splitlines()) == 1
     assert event.isprintable()
@@ -102,14 +102,14 @@ def test_any_field_value_stays_on_one_line_and_round_trips(value: str) -> None:
 
 
 @given(st.text(max_size=50), st.text(max_size=20))
-def test_any_message_and_name_stay_on_one_line(message: str, name: str) -> None:
+def test_any_log_message_and_name_stay_on_one_line(message: str, name: str) -> None:
     event = str(logs.Event(message, {name: "x"}))
     assert len(f"{event}.".splitlines()) == 1
     event.encode("utf-8")
 
 
 @given(st.text(max_size=300), st.text(max_size=300))
-def test_json_record_is_one_ascii_line_and_round_trips(message: str, value: str) -> None:
+def test_json_log_record_is_one_ascii_line_and_round_trips(message: str, value: str) -> None:
     record = logging.LogRecord("mesos_py.x", 20, "", 1, logs.Event(message, {"v": value}), (), None)
     line = logs.JsonFormatter().format(record)
     assert len(line.splitlines()) == 1
@@ -123,7 +123,7 @@ def test_json_record_is_one_ascii_line_and_round_trips(message: str, value: str)
     ["token", "JOIN_TOKEN", "password", "db_passwd", "secret", "credentials", "api_key", "apiKey"],
 )
 @pytest.mark.parametrize("fmt", ["text", "json"])
-def test_fields_with_secret_names_are_masked(name: str, fmt: str) -> None:
+def test_log_fields_with_secret_names_are_masked(name: str, fmt: str) -> None:
     stream = written(fmt)
     logs.get("x").info("joined", **{name: "hunter2", "environment": {name: "hunter2"}})
     assert "hunter2" not in stream.getvalue()
@@ -149,7 +149,7 @@ def test_fields_with_secret_names_are_masked(name: str, fmt: str) -> None:
         ("\x7f\x1b[31m", r'"\u007f\u001b[31m"'),
     ],
 )
-def test_field_values_are_formatted_and_escaped_by_type(value: object, shown: str) -> None:
+def test_log_field_values_are_formatted_and_escaped_by_type(value: object, shown: str) -> None:
     assert str(logs.Event("m", {"v": value})) == f"m v={shown}"
 
 
@@ -166,7 +166,7 @@ def test_int_too_long_to_print_is_logged_as_a_placeholder() -> None:
     assert str(logs.Event("m", {"v": 10**5000})) == 'm v="<unprintable int>"'
 
 
-def test_long_values_are_truncated() -> None:
+def test_long_log_values_are_truncated() -> None:
     event = logs.Event("m", {"text": "x" * 10**6, "many": range(3), "list": list(range(10**5))})
     assert len(str(event)) < 3 * logs.MAX_VALUE_CHARS
 
@@ -184,7 +184,7 @@ def test_exception_and_traceback_are_logged_on_one_line() -> None:
     assert fields["task"] == "t1"
 
 
-def test_json_record_includes_the_exception() -> None:
+def test_json_log_record_includes_the_exception() -> None:
     stream = written("json")
     try:
         raise ValueError("bad")
@@ -213,7 +213,7 @@ def test_log_level_filters_records_and_can_be_changed() -> None:
     assert [line[-1] for line in stream.getvalue().splitlines()] == ["c", "d", "e"]
 
 
-def test_fields_are_not_rendered_when_the_level_is_off() -> None:
+def test_log_fields_are_not_rendered_when_the_level_is_off() -> None:
     written(level="info")
 
     class Costly:
@@ -223,7 +223,7 @@ def test_fields_are_not_rendered_when_the_level_is_off() -> None:
     logs.get("x").debug("m", value=Costly())
 
 
-def test_repeated_setup_replaces_only_its_own_handler() -> None:
+def test_repeated_logging_setup_replaces_only_its_own_handler() -> None:
     other = logging.NullHandler()
     logging.getLogger().addHandler(other)
     first, second = written(), written()
@@ -257,7 +257,7 @@ def test_without_setup_any_handler_shows_the_fields(caplog: pytest.LogCaptureFix
 
 
 @pytest.mark.parametrize("arguments", [("loud", "text"), ("info", "xml")])
-def test_unknown_levels_and_formats_are_refused(arguments: tuple[str, str]) -> None:
+def test_unknown_log_levels_and_formats_are_refused(arguments: tuple[str, str]) -> None:
     with pytest.raises(InvalidValue, match="must be one of"):
         logs.setup(*arguments)
     with pytest.raises(InvalidValue, match="must be one of"):

@@ -27,7 +27,7 @@ def test_metrics_register_in_the_given_registry_with_the_prefix() -> None:
 
 
 @pytest.mark.parametrize("labels", [(), ("other",)])
-def test_reregistering_a_name_with_another_type_or_labels_raises(labels: tuple[str, ...]) -> None:
+def test_reregistering_a_metric_with_another_type_or_labels_raises(labels: tuple[str, ...]) -> None:
     metrics = Metrics()
     metrics.gauge("agents", "Agents", ("role",))
     with pytest.raises(ValueError, match="agents"):
@@ -41,7 +41,7 @@ def test_counter_name_must_end_in_total() -> None:
         Metrics().counter("offers", "Offers")
 
 
-def test_snapshot_keys_include_the_labels() -> None:
+def test_metrics_snapshot_keys_include_the_labels() -> None:
     metrics = Metrics()
     metrics.gauge("free", "Free", ("resource", "role")).labels("cpus", "*").set(1.5)
     assert metrics.snapshot()['free{resource="cpus",role="*"}'] == 1.5
@@ -55,7 +55,7 @@ def test_snapshot_of_a_histogram_is_its_count_and_sum() -> None:
     assert metrics.snapshot() == {"cycle_seconds_count": 2, "cycle_seconds_sum": 2.5}
 
 
-def test_watched_value_is_read_at_snapshot_time() -> None:
+def test_watched_metric_is_read_at_snapshot_time() -> None:
     metrics = Metrics()
     tasks: list[int] = []
     metrics.watch("tasks", "Tasks", lambda: len(tasks))

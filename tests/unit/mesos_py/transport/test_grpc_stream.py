@@ -81,7 +81,7 @@ def status(code: grpc.StatusCode, details: str) -> grpc.aio.AioRpcError:
     return grpc.aio.AioRpcError(code, grpc.aio.Metadata(), grpc.aio.Metadata(), details)
 
 
-async def test_opening_is_written_first_and_later_batches_in_order():
+async def test_grpc_stream_writes_its_opening_message_first_then_batches_in_order():
     peer = Peer()
     peer.to_write = ["a", "b"]
     peer.conversation.wake()
@@ -134,7 +134,7 @@ async def test_exception_in_the_batch_source_ends_the_stream_as_internal_error()
     assert isinstance(error.__cause__, ZeroDivisionError)
 
 
-async def test_stream_cut_twice_ends_with_the_first_reason():
+async def test_stream_aborted_twice_ends_with_the_first_reason():
     peer = Peer()
     first, second = Refused("first"), Refused("second")
     peer.conversation.cut(first)
@@ -143,7 +143,7 @@ async def test_stream_cut_twice_ends_with_the_first_reason():
     assert peer.call.written == []
 
 
-async def test_cut_ends_a_running_stream_with_the_given_reason():
+async def test_aborting_a_running_stream_ends_it_with_the_given_reason():
     peer = Peer()
     running = asyncio.create_task(peer.ended())
     await asyncio.sleep(0)

@@ -10,7 +10,7 @@ from mesos_py.errors import Unavailable
 from mesos_py.transport.outbox import Outbox
 
 
-async def test_all_queued_items_are_returned_in_one_batch() -> None:
+async def test_outbox_returns_all_queued_items_in_one_batch() -> None:
     outbox: Outbox[int] = Outbox()
     assert all(outbox.put(n) for n in range(1000))
     batches = outbox.batches()
@@ -18,7 +18,7 @@ async def test_all_queued_items_are_returned_in_one_batch() -> None:
     assert (len(outbox), outbox.queued_bytes) == (0, 0)
 
 
-async def test_a_waiting_reader_is_woken_once_for_many_items() -> None:
+async def test_waiting_outbox_reader_is_woken_once_for_many_items() -> None:
     outbox: Outbox[str] = Outbox()
     reader = asyncio.ensure_future(anext(outbox.batches()))
     await asyncio.sleep(0)
@@ -27,7 +27,7 @@ async def test_a_waiting_reader_is_woken_once_for_many_items() -> None:
     assert await reader == ["a", "b"]
 
 
-async def test_batches_respect_the_item_limit() -> None:
+async def test_outbox_batches_respect_the_item_limit() -> None:
     outbox: Outbox[int] = Outbox()
     for n in range(5):
         outbox.put(n)
@@ -35,7 +35,7 @@ async def test_batches_respect_the_item_limit() -> None:
     assert [batch async for batch in outbox.batches(max_items=2)] == [[0, 1], [2, 3], [4]]
 
 
-async def test_batches_respect_the_byte_limit_and_an_oversized_item_goes_alone() -> None:
+async def test_outbox_batches_respect_the_byte_limit_and_an_oversized_item_goes_alone() -> None:
     outbox: Outbox[str] = Outbox()
     for item, size in [("a", 40), ("b", 60), ("c", 1), ("huge", 500), ("d", 1)]:
         outbox.put(item, size)
@@ -49,7 +49,7 @@ async def test_batches_respect_the_byte_limit_and_an_oversized_item_goes_alone()
     st.integers(1, 10),
     st.integers(1, 400),
 )
-def test_batching_neither_loses_nor_reorders_items(
+def test_outbox_batching_neither_loses_nor_reorders_items(
     sizes: list[int], max_items: int, max_bytes: int
 ) -> None:
     async def run() -> None:
@@ -96,7 +96,7 @@ async def test_the_reader_of_an_overflowed_outbox_gets_the_reason_and_no_items()
         await anext(outbox.batches())
 
 
-async def test_waiting_reader_gets_unavailable_on_overflow() -> None:
+async def test_waiting_reader_gets_unavailable_on_outbox_overflow() -> None:
     outbox: Outbox[int] = Outbox(max_items=0)
     reader = asyncio.ensure_future(anext(outbox.batches()))
     await asyncio.sleep(0)
@@ -105,7 +105,7 @@ async def test_waiting_reader_gets_unavailable_on_overflow() -> None:
         await reader
 
 
-async def test_close_drains_queued_items_and_rejects_new_ones() -> None:
+async def test_outbox_close_drains_queued_items_and_rejects_new_ones() -> None:
     outbox: Outbox[int] = Outbox()
     outbox.put(1)
     outbox.close("the end")
@@ -115,14 +115,14 @@ async def test_close_drains_queued_items_and_rejects_new_ones() -> None:
     assert [batch async for batch in outbox.batches()] == [[1]]
 
 
-async def test_close_without_drain_discards_queued_items() -> None:
+async def test_outbox_close_without_drain_discards_queued_items() -> None:
     outbox: Outbox[int] = Outbox()
     outbox.put(1)
     outbox.close("the end", drain=False)
     assert [batch async for batch in outbox.batches()] == []
 
 
-async def test_close_ends_a_waiting_reader() -> None:
+async def test_outbox_close_ends_a_waiting_reader() -> None:
     outbox: Outbox[int] = Outbox()
     reader = asyncio.ensure_future(anext(outbox.batches(), None))
     await asyncio.sleep(0)
@@ -131,7 +131,7 @@ async def test_close_ends_a_waiting_reader() -> None:
     assert await reader is None
 
 
-async def test_second_concurrent_reader_is_rejected() -> None:
+async def test_outbox_rejects_a_second_concurrent_reader() -> None:
     outbox: Outbox[int] = Outbox()
     first = asyncio.ensure_future(anext(outbox.batches()))
     await asyncio.sleep(0)
@@ -144,7 +144,7 @@ async def test_second_concurrent_reader_is_rejected() -> None:
     assert await anext(outbox.batches()) == [1]
 
 
-def test_on_some_callback_fires_for_each_item_and_on_close() -> None:
+def test_outbox_callback_fires_for_each_item_and_on_close() -> None:
     outbox: Outbox[int] = Outbox(max_items=3)
     reported: list[int] = []
     outbox.on_some = lambda: reported.append(len(outbox))
@@ -159,7 +159,7 @@ def test_on_some_callback_fires_for_each_item_and_on_close() -> None:
     assert not outbox.put(4)
 
 
-def test_on_some_callback_fires_on_overflow() -> None:
+def test_outbox_callback_fires_on_overflow() -> None:
     outbox: Outbox[int] = Outbox(max_items=1)
     reported: list[str | None] = []
     outbox.on_some = lambda: reported.append(outbox.overflow)

@@ -151,7 +151,7 @@ async def standing(agent: ServedAgent, executors: Executors) -> object:
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
 @pytest.mark.extended_except("1")
-async def test_fuzzed_requests_never_crash_and_rejected_ones_change_nothing(
+async def test_fuzzed_agent_requests_never_crash_and_rejected_ones_change_nothing(
     agent: ServedAgent, seed: int
 ) -> None:
     rng = random.Random(seed)

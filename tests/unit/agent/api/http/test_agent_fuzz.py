@@ -94,7 +94,7 @@ async def test_fuzzed_operator_calls_never_cause_a_server_error(agent, seed):
 
 @pytest.mark.parametrize("seed", [1, 2])
 @pytest.mark.long
-async def test_fuzzed_query_strings_never_cause_a_server_error(agent, seed):
+async def test_fuzzed_agent_query_strings_never_cause_a_server_error(agent, seed):
     rng = random.Random(seed)
     seen = set()
     for _ in range(ROUNDS * 10):

@@ -123,14 +123,14 @@ async def test_internal_error_returns_503_and_executor_error_returns_400(http, e
     assert (subscribe.status, subscribe.body) == (400, b"an executor may not report it\n")
 
 
-async def test_body_over_the_size_limit_returns_413(http, executor):
+async def test_executor_api_body_over_the_size_limit_returns_413(http, executor):
     agent = Agent()
     http.executors.open(agent.streams)
     assert (await executor.call("HEARTBEAT", more="x" * 4096)).status == 413
     assert (await executor.call("HEARTBEAT", more="x")).status == 202
 
 
-async def test_metrics_count_all_and_rejected_http_requests(http, executor):
+async def test_executor_api_metrics_count_all_and_rejected_http_requests(http, executor):
     metrics = Metrics()
     http.count(metrics)
     http.executors.open(Agent().streams)
@@ -142,7 +142,7 @@ async def test_metrics_count_all_and_rejected_http_requests(http, executor):
     assert (numbers["http_requests_failed"], numbers["http_crowded_out"]) == (0, 0)
 
 
-async def test_unknown_paths_return_404_and_wrong_methods_405(http, executor):
+async def test_unknown_executor_api_paths_return_404_and_wrong_methods_405(http, executor):
     for path, method, status in (
         ("/", "GET", 404),
         ("/executor", "POST", 404),

@@ -65,7 +65,7 @@ def place(tmp_path):
     os.close(made.log_fd)
 
 
-async def test_browse_lists_entries_under_the_requested_path(place):
+async def test_files_browse_lists_entries_under_the_requested_path(place):
     (place.sandbox / "stdout").write_text("hello\n")
     (place.sandbox / "sub").mkdir()
     (place.sandbox / "link").symlink_to("/etc/passwd")
@@ -93,7 +93,7 @@ async def test_browsing_a_fifo_or_socket_returns_an_empty_list(place):
         assert await place.get("browse", path=place.path(name)) == []
 
 
-async def test_read_honors_offset_and_length(place):
+async def test_files_read_honors_offset_and_length(place):
     (place.sandbox / "stdout").write_text("hällo\n")
     read = partial(place.get, "read", path=place.path("stdout"))
     assert await read() == {"data": "", "offset": 7}
@@ -106,7 +106,7 @@ async def test_read_honors_offset_and_length(place):
     assert await read(offset=0, length=1, jsonp="cb") == 'cb({"data":"h","offset":0})'
 
 
-async def test_read_caps_the_response_size_and_replaces_invalid_utf8(place):
+async def test_files_read_caps_the_response_size_and_replaces_invalid_utf8(place):
     (place.sandbox / "big").write_bytes(b"x" * (MAX_READ_BYTES + 1))
     for more in ({}, {"length": 10**9}):
         found = await place.get("read", path=place.path("big"), offset=0, **more)
@@ -136,7 +136,9 @@ async def test_read_caps_the_response_size_and_replaces_invalid_utf8(place):
         ("browse", {"name": "", "jsonp": "a("}),
     ],
 )
-async def test_invalid_path_or_query_parameter_is_a_bad_request(place, name, query):
+async def test_files_api_rejects_an_invalid_path_or_query_parameter_as_a_bad_request(
+    place, name, query
+):
     (place.sandbox / "sub").mkdir()
     (place.sandbox / "link").symlink_to("/etc/passwd")
     os.mkfifo(place.sandbox / "pipe")
@@ -149,7 +151,7 @@ async def test_invalid_path_or_query_parameter_is_a_bad_request(place, name, que
 
 
 @pytest.mark.parametrize("name", ["browse", "read", "download"])
-async def test_missing_or_non_sandbox_path_is_not_found(place, name):
+async def test_files_api_reports_a_missing_or_non_sandbox_path_as_not_found(place, name):
     (place.sandbox / "stdout").touch()
     (place.sandbox / "sub").mkdir()
     os.mkfifo(place.sandbox / "sub/pipe")

@@ -51,7 +51,7 @@ async def answered(scene, name):
     return json.loads(body)
 
 
-async def test_state_endpoints_return_503_during_recovery_and_static_ones_200(recovering):
+async def test_agent_state_endpoints_return_503_during_recovery_and_static_ones_200(recovering):
     assert (await recovering.ask(b"", {}, "GET"))[0] == 503
     for path in (
         *("/state", "/containers", "/monitor/statistics", "/metrics/snapshot"),
@@ -62,7 +62,7 @@ async def test_state_endpoints_return_503_during_recovery_and_static_ones_200(re
         assert (await recovering.ask(b"", {}, "GET", path))[0] == 200, path
 
 
-async def test_request_checks_run_in_order_method_content_type_body_accept(scene):
+async def test_agent_api_checks_method_content_type_body_and_accept_in_that_order(scene):
     async def status(body=b"{", headers=JSON, method="POST", **more):
         got, text = await scene.ask(body, {**headers, **more}, method)
         assert text.endswith(b"\n")
@@ -124,14 +124,14 @@ async def test_invalid_recordio_call_streams_get_the_matching_4xx_status(scene):
 
 
 @pytest.mark.parametrize("name", [*BODIES, *PROVIDERS, *LAUNCHED])
-async def test_call_without_its_payload_field_returns_400_naming_the_field(scene, name):
+async def test_agent_api_call_without_its_payload_field_returns_400_naming_the_field(scene, name):
     status, body = await scene.ask({"type": name})
     assert status == 400
     assert name.lower().encode() in body
 
 
 @pytest.mark.parametrize("name", LAUNCHED)
-async def test_invalid_container_id_returns_400(scene, name):
+async def test_agent_api_returns_400_for_an_invalid_container_id(scene, name):
     async def status(container_id):
         member = {"container_id": container_id}
         if name == "ATTACH_CONTAINER_INPUT":
@@ -170,7 +170,7 @@ def within(name, *above, outermost="c1", **more):
 
 
 @pytest.mark.parametrize("kind", ["CONTAINER", "NESTED_CONTAINER"])
-async def test_nested_container_lifecycle_works_through_both_call_name_variants(scene, kind):
+async def test_nested_container_is_launched_killed_and_awaited_under_both_call_names(scene, kind):
     async def ask(verb, member):
         name = f"{verb}_{kind}"
         return await scene.ask({"type": name, name.lower(): member})
@@ -213,7 +213,7 @@ async def test_nested_container_with_own_resources_or_limits_returns_400(scene):
         assert next(iter(more)).encode() in body
 
 
-async def test_supported_calls_return_200_with_a_response_of_the_same_type(scene):
+async def test_supported_agent_api_calls_return_200_with_a_response_of_the_same_type(scene):
     for name in NAMES:
         if name in (*PROVIDERS, *LAUNCHED):
             continue
@@ -254,7 +254,7 @@ async def test_read_only_calls_return_the_agents_current_state(scene):
     assert (file["path"].rpartition("/")[2], file["size"]) == ("stdout", 5)
 
 
-async def test_empty_lists_are_present_in_json_responses(scene):
+async def test_empty_lists_are_present_in_agent_api_json_responses(scene):
     lists: dict[str, Any] = {
         "get_tasks": {
             key: []

@@ -111,7 +111,7 @@ async def record(connection: Connection) -> Any:
     return json.loads(found)
 
 
-async def test_session_stdout_and_stderr_are_streamed_in_the_response(scene, client):
+async def test_container_session_stdout_and_stderr_are_streamed_in_the_response(scene, client):
     head, _ = await scene.open(client)
     assert (head.status, head.headers["content-type"]) == (200, "application/json")
     _, out, err = scene.process()
@@ -128,7 +128,7 @@ async def test_session_stdout_and_stderr_are_streamed_in_the_response(scene, cli
     assert json.loads(answer)["wait_container"] == {"exit_status": 768}
 
 
-async def test_session_stream_media_types_follow_the_accept_headers(scene, client):
+async def test_container_session_stream_media_types_follow_the_accept_headers(scene, client):
     for accept in ("text/plain", ""):
         assert (await scene.open(client, Accept=accept))[0].status == 406
     records = "application/recordio"
@@ -145,7 +145,7 @@ async def test_session_stream_media_types_follow_the_accept_headers(scene, clien
     )
 
 
-async def test_session_is_killed_when_its_client_disconnects(scene, client):
+async def test_container_session_is_killed_when_its_client_disconnects(scene, client):
     await scene.open(client)
     await client.close()
     await scene.signalled()
@@ -153,7 +153,9 @@ async def test_session_is_killed_when_its_client_disconnects(scene, client):
     scene.over(9)
 
 
-async def test_duplicate_session_returns_202_and_failed_launch_returns_400(scene, client, other):
+async def test_duplicate_container_session_returns_202_and_failed_launch_returns_400(
+    scene, client, other
+):
     await scene.open(client)
     assert (await scene.open(other))[0].status == 202
     scene.host.refusal = "no"
@@ -163,7 +165,9 @@ async def test_duplicate_session_returns_202_and_failed_launch_returns_400(scene
     assert await scene.refused(body(LAUNCH, ("c9", "u"), command=COMMAND)) == 400
 
 
-async def test_session_is_killed_when_its_client_stops_reading(scene, client, monkeypatch):
+async def test_container_session_is_killed_when_its_client_stops_reading(
+    scene, client, monkeypatch
+):
     monkeypatch.setattr(sessions, "MAX_STALL_S", 0.1)
     await scene.open(client)
     _, out, _ = scene.process()
@@ -179,7 +183,7 @@ async def test_session_is_killed_when_its_client_stops_reading(scene, client, mo
     await writing
 
 
-async def test_client_that_stalls_at_the_end_of_the_stream_is_disconnected(
+async def test_client_that_stalls_at_the_end_of_the_session_stream_is_disconnected(
     scene, client, monkeypatch
 ):
     async def never(_: web.StreamResponse, data: bytes = b"") -> None:
@@ -193,7 +197,7 @@ async def test_client_that_stalls_at_the_end_of_the_stream_is_disconnected(
         assert await client.ended()
 
 
-async def test_session_is_closed_and_heartbeats_stop_before_eof_is_written(
+async def test_container_session_is_closed_and_heartbeats_stop_before_eof_is_written(
     scene, client, monkeypatch
 ):
     beaten = asyncio.Event()
@@ -225,7 +229,9 @@ async def test_session_is_closed_and_heartbeats_stop_before_eof_is_written(
     assert closed[0]
 
 
-async def test_attached_client_receives_output_until_the_session_ends(scene, client, other):
+async def test_attached_client_receives_output_until_the_container_session_ends(
+    scene, client, other
+):
     await scene.open(client)
     head, _ = await scene.open(other, "ATTACH_CONTAINER_OUTPUT")
     assert (head.status, head.headers["content-type"]) == (200, "application/json")
@@ -235,7 +241,9 @@ async def test_attached_client_receives_output_until_the_session_ends(scene, cli
     assert await other.chunk() == await client.chunk() == b""
 
 
-async def test_attached_client_that_falls_behind_is_disconnected(scene, client, other, monkeypatch):
+async def test_client_attached_to_a_session_that_falls_behind_is_disconnected(
+    scene, client, other, monkeypatch
+):
     monkeypatch.setattr(sessions, "MAX_BEHIND_BYTES", 100)
     await scene.open(client)
     await scene.open(other, "ATTACH_CONTAINER_OUTPUT")
@@ -245,7 +253,7 @@ async def test_attached_client_that_falls_behind_is_disconnected(scene, client, 
 
 
 @pytest.mark.parametrize("kind", [LAUNCH, "ATTACH_CONTAINER_OUTPUT"])
-async def test_session_output_stream_sends_heartbeats(scene, client, other, kind):
+async def test_container_session_output_stream_sends_heartbeats(scene, client, other, kind):
     await scene.open(client)
     scene.agent.http.operator._heartbeat_s = 0.01
     if kind == LAUNCH:
@@ -258,7 +266,7 @@ async def test_session_output_stream_sends_heartbeats(scene, client, other, kind
         assert await record(other) == {"type": "CONTROL", "control": control}
 
 
-async def test_attaching_to_anything_but_a_session_is_rejected(scene, client):
+async def test_attaching_to_anything_but_a_container_session_is_rejected(scene, client):
     for kind in (LAUNCH, "ATTACH_CONTAINER_OUTPUT"):
         # Calls without a payload are rejected too.
         assert await scene.refused({"type": kind}) == 400
@@ -333,7 +341,7 @@ async def test_attached_input_is_written_to_the_sessions_stdin(scene, client, ot
     assert (await other.head()).status == 200
 
 
-async def test_reading_many_buffered_records_yields_to_the_event_loop():
+async def test_reading_many_buffered_session_input_records_yields_to_the_event_loop():
     turn = asyncio.Event()
     asyncio.get_running_loop().call_soon(turn.set)
 
@@ -348,7 +356,9 @@ async def test_reading_many_buffered_records_yields_to_the_event_loop():
     assert turn.is_set()
 
 
-async def test_input_can_resume_on_a_new_stream_but_concurrent_input_is_409(scene, client, other):
+async def test_session_input_can_resume_on_a_new_stream_but_concurrent_input_is_409(
+    scene, client, other
+):
     await scene.open(client)
     reading, _, _ = scene.process()
     stream = await sending(other)
@@ -389,7 +399,7 @@ async def test_disconnect_while_stdin_is_full_frees_the_input_for_another_client
 
 
 @pytest.mark.parametrize("end", ["peer", "transport", "request"])
-async def test_client_disconnect_is_detected_without_reading_the_socket(monkeypatch, end):
+async def test_session_client_disconnect_is_detected_without_reading_the_socket(monkeypatch, end):
     monkeypatch.setattr(sessions, "_DISCONNECT_POLL_S", 0.0)
     ours, theirs = socket.socketpair()
     closing = False
@@ -413,7 +423,7 @@ async def test_client_disconnect_is_detected_without_reading_the_socket(monkeypa
             await watching
 
 
-async def test_idle_input_stream_gets_200_when_the_session_ends(scene, client, other):
+async def test_idle_input_stream_gets_200_when_the_container_session_ends(scene, client, other):
     await scene.open(client)
     stream = await sending(other)
     await stream.data(b"a")
@@ -430,7 +440,9 @@ WRONG: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("what", WRONG)
-async def test_invalid_input_record_returns_400_naming_the_problem(scene, client, other, what):
+async def test_invalid_session_input_record_returns_400_naming_the_problem(
+    scene, client, other, what
+):
     await scene.open(client)
     stream = await sending(other)
     await stream.io(**WRONG[what])
@@ -439,7 +451,7 @@ async def test_invalid_input_record_returns_400_naming_the_problem(scene, client
     assert what.encode() in await other.body(head)
 
 
-async def test_input_data_of_an_unknown_type_returns_400(scene, client):
+async def test_session_input_data_of_an_unknown_type_returns_400(scene, client):
     await scene.open(client)
     first = Call(type=Call.ATTACH_CONTAINER_INPUT)
     asked = first.attach_container_input
@@ -459,7 +471,7 @@ async def test_input_data_of_an_unknown_type_returns_400(scene, client):
     assert b"process_io.data.type: '99': must be STDIN" in answer
 
 
-async def test_input_stream_must_name_the_container_once_in_a_valid_first_record(
+async def test_session_input_stream_must_name_the_container_once_in_a_valid_first_record(
     scene, client, other
 ):
     await scene.open(client)

@@ -87,7 +87,7 @@ def numbers(world, **ours):
     )
 
 
-def test_snapshot_has_all_mesos_metric_names_with_float_values(world):
+def test_agent_metrics_snapshot_has_all_mesos_metric_names_with_float_values(world):
     found = numbers(world)
     assert sorted(found) == sorted(NAMES)
     assert all(isinstance(value, float) for value in found.values())

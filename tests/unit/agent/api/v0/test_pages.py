@@ -101,7 +101,7 @@ async def test_state_reports_agent_identity_attributes_and_capabilities(world, p
     ]
 
 
-async def test_state_has_master_hostname_only_while_registered():
+async def test_agent_state_has_master_hostname_only_while_registered():
     world = AgentWorld(registered=False)
     pages = Pages(world.core.state, ABOUT, lambda: pytest.fail("not asked"), as_object)
     assert "master_hostname" not in await state(pages)
@@ -114,19 +114,19 @@ async def test_state_has_master_hostname_only_while_registered():
     assert "master_hostname" not in await state(pages)
 
 
-async def test_state_reports_the_external_log_file(world):
+async def test_agent_state_reports_the_external_log_file(world):
     about = replace(ABOUT, log_file="/var/log/agent")
     found = await state(Pages(world.core.state, about, lambda: pytest.fail("asked"), as_object))
     assert found["external_log_file"] == "/var/log/agent"
 
 
-async def test_state_reports_the_drain_config(world, pages):
+async def test_agent_state_reports_the_drain_config(world, pages):
     drain = agent_pb2.Event.Drain(config=pb.DrainConfig(mark_gone=True))
     world.master(agent_pb2.Event(type=agent_pb2.Event.DRAIN, drain=drain))
     assert (await state(pages))["drain_config"] == {"mark_gone": True}
 
 
-async def test_command_task_appears_under_its_own_executor(world, pages):
+async def test_command_task_appears_under_its_own_executor_in_agent_state(world, pages):
     world.run(command("t1", "sleep 9", cpus=2, labels=pb.Labels(labels=[pb.Label(key="x")])))
     world.started("t1", pid=7)
     found = await state(pages)
@@ -240,7 +240,7 @@ async def test_container_without_usage_data_is_omitted_from_statistics(world):
     assert "statistics" not in container
 
 
-async def test_rendering_state_yields_to_the_event_loop_between_executors(world, pages):
+async def test_rendering_agent_state_yields_to_the_event_loop_between_executors(world, pages):
     """Slice across lists, because each command executor has only one task."""
     world.run(*(command(f"t{number}") for number in range(5)))
     turns = 0

@@ -7,7 +7,7 @@ from agent.containers.docker.engine import _credentials
 from agent.containers.docker.settings import DockerSettings
 
 
-def test_inline_credentials_apply_to_every_pull_from_their_registry_only():
+def test_inline_docker_credentials_apply_to_every_pull_from_their_registry_only():
     entry = {"auth": base64.b64encode(b"ann:secret").decode()}
     settings = DockerSettings(config={"auths": {"localhost:5000": entry}})
     for _ in range(2):

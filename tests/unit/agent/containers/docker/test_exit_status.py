@@ -55,6 +55,6 @@ def test_out_of_memory_requires_oom_killed_and_a_nonzero_exit_code(
     assert found.out_of_memory is out_of_memory
 
 
-def test_empty_inspect_response_parses_to_defaults():
+def test_empty_docker_inspect_response_parses_to_defaults():
     found = parse_state({})
     assert (found.status, found.pid, found.alive, found.labels) == ("", 0, False, {})

@@ -3,7 +3,7 @@
 from agent.containers.docker.images import Progress
 
 
-def test_progress_counts_layers_and_bytes():
+def test_image_pull_progress_counts_layers_and_bytes():
     progress = Progress()
     for line in (
         {"status": "Pulling from library/x", "id": "latest"},

@@ -23,7 +23,7 @@ QUOTA = DockerSettings(cpu_quota=True)
         ("cpus:1000", 1_024_000, 32),
     ],
 )
-def test_cpu_shares_and_memory_are_raised_to_the_mesos_minimums(text, shares, mem_mb):
+def test_docker_cpu_shares_and_memory_are_raised_to_the_mesos_minimums(text, shares, mem_mb):
     limits = limits_of(Resources.parse(text), PLAIN)
     assert (limits.cpu_shares, limits.mem_bytes) == (shares, mem_mb * 2**20)
     assert limits.cpu_quota_us == 0
@@ -32,12 +32,12 @@ def test_cpu_shares_and_memory_are_raised_to_the_mesos_minimums(text, shares, me
 @pytest.mark.parametrize(
     ("cpus", "quota_us"), [(1, 100_000), (0.5, 50_000), (0.001, 1_000), (2.5, 250_000)]
 )
-def test_cpu_quota_is_proportional_to_cpus_when_enabled(cpus, quota_us):
+def test_docker_cpu_quota_is_proportional_to_cpus_when_enabled(cpus, quota_us):
     arguments = limits_of(Resources.of(cpus=cpus), QUOTA).arguments()
     assert (arguments["cpu_quota"], arguments["cpu_period"]) == (quota_us, 100_000)
 
 
-def test_swap_limit_equals_the_memory_limit():
+def test_docker_swap_limit_equals_the_memory_limit():
     arguments = limits_of(Resources.of(mem=64), PLAIN).arguments()
     assert arguments["memswap_limit"] == arguments["mem_limit"] == 64 << 20
     assert "cpu_quota" not in arguments

@@ -24,7 +24,7 @@ def time(number: int) -> str:
     st.lists(st.tuples(st.sampled_from([1, 2]), st.binary(max_size=20)), max_size=8),
     st.lists(st.integers(1, 40), max_size=30),
 )
-def test_log_frames_are_parsed_for_any_chunk_boundaries(texts, cuts):
+def test_docker_log_frames_are_parsed_for_any_chunk_boundaries(texts, cuts):
     whole = b"".join(frame(kind, time(0).encode() + b" " + data) for kind, data in texts)
     frames, entries = Frames(), []
     for cut in cuts:
@@ -38,7 +38,7 @@ def test_log_frames_are_parsed_for_any_chunk_boundaries(texts, cuts):
     "data",
     [b"hello world", frame(3, b"t x"), b"\x01\0\0\0\xff\xff\xff\xff", frame(1, b"no-space")],
 )
-def test_invalid_log_frame_raises_value_error(data):
+def test_invalid_docker_log_frame_raises_value_error(data):
     with pytest.raises(ValueError, match=r"invalid Docker log frame|without a timestamp"):
         Frames().feed(data)
 
@@ -86,7 +86,7 @@ def by_stream(entries: list[Entry]) -> list[bytes]:
 
 
 @given(ENTRIES, st.lists(st.integers(0, 12), max_size=4))
-def test_output_is_written_exactly_once_despite_stream_interruptions(drawn, breaks):
+def test_docker_output_is_written_exactly_once_despite_stream_interruptions(drawn, breaks):
     entries = entries_of(drawn)
     positions = Positions()
     written = [b"", b""]
@@ -105,7 +105,9 @@ def test_output_is_written_exactly_once_despite_stream_interruptions(drawn, brea
 
 
 @given(ENTRIES, st.integers(0, 12), st.integers(0, 12))
-def test_restart_resumes_from_a_stale_saved_position_and_file_sizes(drawn, noted_at, killed_at):
+def test_docker_log_copy_resumes_from_a_stale_saved_position_and_file_sizes(
+    drawn, noted_at, killed_at
+):
     entries = entries_of(drawn)
     noted_at, killed_at = sorted((min(noted_at, len(entries)), min(killed_at, len(entries))))
     before = Positions()
@@ -122,7 +124,9 @@ def test_restart_resumes_from_a_stale_saved_position_and_file_sizes(drawn, noted
 
 
 @given(ENTRIES, st.integers(0, 12), st.integers(1, 12))
-def test_log_tail_completes_the_output_if_its_first_entry_was_already_read(drawn, read, tail):
+def test_docker_log_tail_completes_the_output_if_its_first_entry_was_already_read(
+    drawn, read, tail
+):
     entries = entries_of(drawn)
     positions = Positions()
     written = positions.take(entries[:read])
@@ -135,7 +139,7 @@ def test_log_tail_completes_the_output_if_its_first_entry_was_already_read(drawn
 
 
 @given(ENTRIES, st.integers(0, 12), st.integers(0, 12))
-def test_entries_resent_by_dockerd_are_written_once(drawn, at, back):
+def test_log_entries_resent_by_dockerd_are_written_once(drawn, at, back):
     """Cover the duplicates that dockerd sends when it rotates its log files."""
     entries = entries_of(drawn)
     times = [entry.time for entry in entries]
@@ -148,13 +152,13 @@ def test_entries_resent_by_dockerd_are_written_once(drawn, at, back):
     assert positions.take([*entries[:at], *resume, *entries[at:]]) == by_stream(entries)
 
 
-def test_single_resent_line_is_written_once():
+def test_single_resent_docker_log_line_is_written_once():
     entries = [Entry(0, time(number), b"y\n") for number in range(100)]
     assert Positions().take([*entries[:90], *entries[89:]]) == [b"y\n" * 100, b""]
 
 
 @pytest.mark.parametrize("piece", [b"y\n", b"part of a long line"])
-def test_equal_entries_with_one_timestamp_are_kept_if_they_may_be_new(piece):
+def test_equal_docker_log_entries_with_one_timestamp_are_kept_if_they_may_be_new(piece):
     # Either the clock is coarse from the start, or dockerd splits a line.
     first = [Entry(0, time(0), piece)] * 2
     lines = [Entry(0, time(number), b"x\n") for number in range(1, 100)]
@@ -162,7 +166,7 @@ def test_equal_entries_with_one_timestamp_are_kept_if_they_may_be_new(piece):
     assert Positions().take(entries) == by_stream(entries)
 
 
-def test_backward_clock_step_loses_no_output():
+def test_backward_clock_step_loses_no_docker_output():
     positions = Positions()
     entries = [Entry(0, time(n), b"%d" % n) for n in (50, 51, 20, 21, 22, 51, 52)]
     assert positions.take(entries[:5]) == [b"5051202122", b""]
@@ -170,14 +174,14 @@ def test_backward_clock_step_loses_no_output():
 
 
 @pytest.mark.parametrize("note", ["", "{", "null"])
-def test_without_a_saved_position_existing_file_bytes_are_skipped(note):
+def test_docker_log_copy_without_a_saved_position_skips_bytes_already_in_the_file(note):
     entries = [Entry(0, time(1), b"one"), Entry(1, time(1), b"e"), Entry(0, time(2), b"two")]
     after = Positions.resumed(note, [3, 0])
     assert after.since() == "0"
     assert after.take(entries) == [b"two", b"e"]
 
 
-def test_resume_after_sandbox_file_rotation_writes_only_new_entries():
+def test_docker_log_resume_after_sandbox_file_rotation_writes_only_new_entries():
     before = Positions()
     before.take([Entry(0, time(1), b"one"), Entry(0, time(2), b"two")])
     after = Positions.resumed(before.to_text([6, 0]), [0, 0])
@@ -189,7 +193,7 @@ def test_resume_after_sandbox_file_rotation_writes_only_new_entries():
 # ---- Files -----------------------------------------------------------------------------------
 
 
-def test_append_writes_output_and_returns_the_file_sizes(tmp_path):
+def test_docker_log_append_writes_output_and_returns_the_file_sizes(tmp_path):
     (tmp_path / "a" / "b").mkdir(parents=True)
     files = OutputFiles(str(tmp_path), ("a", "b"), str(tmp_path / "note"))
     assert files.append([b"one", b""]) == [3, 0]
@@ -207,7 +211,7 @@ def test_symlink_in_place_of_an_output_file_is_not_followed(tmp_path):
     assert (tmp_path / "secret").read_text() == ""
 
 
-def test_saved_log_position_is_kept_until_forget(tmp_path):
+def test_saved_docker_log_position_is_kept_until_explicitly_deleted(tmp_path):
     files = OutputFiles(str(tmp_path), (), str(tmp_path / "note"))
     assert files.load_position() == ""
     files.save_position("x")
@@ -218,7 +222,7 @@ def test_saved_log_position_is_kept_until_forget(tmp_path):
 
 
 @pytest.mark.parametrize("size", [1, 7, 31, 1000])
-def test_terminal_output_is_parsed_in_chunks_of_any_size(size):
+def test_docker_terminal_output_is_parsed_in_chunks_of_any_size(size):
     first, second = (f"2026-01-01T00:00:0{n}.000000000Z" for n in (1, 2))
     stream = f"{first} lo{first} ng {second} \r\n{second} end".encode()
     frames = TerminalFrames()

@@ -41,7 +41,7 @@ def refusal(key: str, value: str = "x", **options) -> str:
         ("ipc", "private", "ipc_mode", "private"),
     ],
 )
-def test_host_parameters_map_to_host_config_arguments(key, value, argument, expected):
+def test_docker_host_parameters_map_to_host_config_arguments(key, value, argument, expected):
     assert applied((key, value)).host == {argument: expected}
 
 
@@ -56,17 +56,17 @@ def test_host_parameters_map_to_host_config_arguments(key, value, argument, expe
         ("label", "k", "labels", {"k": ""}),
     ],
 )
-def test_container_parameters_map_to_container_config_fields(key, value, argument, expected):
+def test_docker_container_parameters_map_to_container_config_fields(key, value, argument, expected):
     assert applied((key, value)).config[argument] == expected
 
 
-def test_repeated_parameters_accumulate():
+def test_repeated_docker_parameters_accumulate():
     made = applied(("dns", "1.1.1.1"), ("dns", "8.8.8.8"), ("env", "A=1"), ("env", "B=2"))
     assert made.host == {"dns": ["1.1.1.1", "8.8.8.8"]}
     assert made.config["environment"] == {"A": "1", "B": "2"}
 
 
-def test_volume_and_ulimit_parameters_are_parsed():
+def test_docker_volume_and_ulimit_parameters_are_parsed():
     made = applied(
         ("volume", "/a:/b:ro"), ("v", "named:/c"), ("ulimit", "nofile=5:10"), ("ulimit", "core=0")
     )
@@ -88,7 +88,7 @@ def test_volume_and_ulimit_parameters_are_parsed():
         ("uts", "host"),
     ],
 )
-def test_host_access_parameters_require_a_privileged_agent(key, value):
+def test_host_access_docker_parameters_require_a_privileged_agent(key, value):
     assert refusal(key, value) == "needs an agent that allows privileged containers"
     assert applied((key, value), privileged=True).host
 
@@ -100,11 +100,11 @@ def test_host_access_parameters_require_a_privileged_agent(key, value):
         *("privileged", "restart", "rm", "cgroup-parent", "log-driver", "tty", "volumes-from"),
     ],
 )
-def test_agent_controlled_parameters_are_rejected_with_a_reason(key):
+def test_agent_controlled_docker_parameters_are_rejected_with_a_reason(key):
     assert len(refusal(key, privileged=True)) > 10
 
 
-def test_unknown_parameter_is_rejected_by_name():
+def test_unknown_docker_parameter_is_rejected_by_name():
     assert refusal("no-such") == "is not a known parameter"
     assert refusal("") == "is not a known parameter"
 
@@ -127,10 +127,10 @@ def test_unknown_parameter_is_rejected_by_name():
         ("tmpfs", "tmp", "must be an absolute path"),
     ],
 )
-def test_malformed_parameter_values_are_rejected_with_a_reason(key, value, reason):
+def test_malformed_docker_parameter_values_are_rejected_with_a_reason(key, value, reason):
     assert reason in refusal(key, value)
 
 
-def test_two_volumes_with_the_same_target_are_rejected():
+def test_two_docker_volumes_with_the_same_target_are_rejected():
     with pytest.raises(InvalidValue, match="is already mounted"):
         applied(("volume", "/a:/b"), ("volume", "/c:/b"))

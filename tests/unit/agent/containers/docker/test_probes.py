@@ -90,7 +90,7 @@ async def test_probe_command_maps_to_docker_exec_argv_and_environment(command, a
     await scene.notified.wait()
 
 
-async def test_stopped_probe_is_killed_unreported_and_the_next_one_runs():
+async def test_stopped_docker_probe_is_killed_unreported_and_the_next_one_runs():
     scene = Scene()
     scene.probe(1)
     await scene.settle()
@@ -105,7 +105,7 @@ async def test_stopped_probe_is_killed_unreported_and_the_next_one_runs():
     scene.probes.stop_probe("c", "health")
 
 
-async def test_close_kills_running_probes_without_reporting_them():
+async def test_close_kills_running_docker_probes_without_reporting_them():
     scene = Scene()
     scene.probe()
     await scene.settle()

@@ -40,7 +40,7 @@ V1 = {
 }
 
 
-def test_cgroup_v1_stats_map_to_common_usage_names():
+def test_cgroup_v1_docker_stats_map_to_common_usage_names():
     assert usage_of(V1, PLAIN) == {
         "cpu_user_seconds": 3,
         "cpu_system_seconds": 1,
@@ -66,7 +66,7 @@ def test_cgroup_v1_stats_map_to_common_usage_names():
     }
 
 
-def test_cgroup_v2_stats_map_to_common_usage_names():
+def test_cgroup_v2_docker_stats_map_to_common_usage_names():
     stats = {
         "pids_stats": {"current": 1, "limit": 50},
         "blkio_stats": {
@@ -90,7 +90,7 @@ def test_cgroup_v2_stats_map_to_common_usage_names():
     }
 
 
-def test_empty_stats_of_an_exited_container_give_empty_usage():
+def test_empty_docker_stats_of_an_exited_container_give_empty_usage():
     assert usage_of({"memory_stats": {}, "networks": {}, "pids_stats": {}}, PLAIN) == {}
 
 
@@ -107,6 +107,6 @@ _PARTS = ("cpu_stats", "memory_stats", "pids_stats", "blkio_stats", "networks")
 
 
 @given(st.dictionaries(st.sampled_from(_PARTS), _JSON))
-def test_malformed_stats_are_skipped_without_raising(stats):
+def test_malformed_docker_stats_are_skipped_without_raising(stats):
     for value in usage_of(stats, PLAIN).values():
         assert isinstance(value, (int, float))

@@ -34,7 +34,7 @@ def refusal(container: pb.ContainerInfo, **settings) -> str:
 # ---- What is always there -----------------------------------------------------------------
 
 
-def test_request_has_the_container_name_id_labels_and_sandbox_mount():
+def test_docker_create_request_has_the_container_name_id_labels_and_sandbox_mount():
     made = request()
     assert (made.name, made.image) == ("mesos-c1", "tiny:1")
     assert made.config["labels"] == {
@@ -47,7 +47,7 @@ def test_request_has_the_container_name_id_labels_and_sandbox_mount():
     assert made.mounts == [SANDBOX]
 
 
-def test_environment_has_mesos_variables_no_path_and_framework_overrides():
+def test_docker_environment_has_mesos_variables_no_path_and_framework_overrides():
     spec = container_spec()
     spec.environment |= {"MESOS_TASK_ID": "t"}
     spec.command_environment = {"MESOS_TASK_ID": "mine"}
@@ -60,7 +60,7 @@ def test_environment_has_mesos_variables_no_path_and_framework_overrides():
     }
 
 
-def test_a_custom_executor_is_given_the_agents_socket():
+def test_custom_executor_in_docker_gets_the_agents_socket_mounted():
     spec = container_spec()
     spec.environment["MESOS_PY_EXECUTOR_ENDPOINT"] = "unix:/srv/executors.sock"
     spec.environment["MESOS_AGENT_ENDPOINT"] = "10.0.0.1:5051"
@@ -110,7 +110,7 @@ def test_empty_image_name_is_rejected():
 # ---- Limits -----------------------------------------------------------------------------------
 
 
-def test_cpu_shares_and_memory_limits_follow_the_resources():
+def test_docker_cpu_shares_and_memory_limits_follow_the_resources():
     host = request(container_spec(resources=Resources.of(cpus=0.5, mem=100))).host
     limits = {name: host.get(name) for name in ("cpu_shares", "mem_limit", "memswap_limit")}
     assert limits == {"cpu_shares": 512, "mem_limit": 100 << 20, "memswap_limit": 100 << 20}
@@ -137,7 +137,7 @@ def test_task_may_lower_but_not_raise_the_agents_pids_limit():
         ("systemd", "mesos_py-A1\\x2dS0.slice"),
     ],
 )
-def test_the_cgroup_parent_carries_the_full_id_of_the_agent(driver, parent):
+def test_docker_cgroup_parent_carries_the_full_id_of_the_agent(driver, parent):
     spec = container_spec(agent_id="A1-S0")
     dockerd = Dockerd(cgroup_driver=driver)
     assert request(spec, dockerd=dockerd, cgroup_root="mesos_py").host["cgroup_parent"] == parent
@@ -203,7 +203,7 @@ def test_two_persistent_volumes_at_the_same_path_are_rejected():
         request(spec)
 
 
-def test_volumes_become_mounts_with_relative_paths_in_the_sandbox():
+def test_docker_volumes_become_mounts_with_relative_paths_in_the_sandbox():
     container = container_info()
     container.volumes.add(host_path="/data:1", container_path="/d", mode=pb.Volume.RO)
     container.volumes.add(host_path="a/./b", container_path="c", mode=pb.Volume.RW)
@@ -238,7 +238,7 @@ def test_volumes_become_mounts_with_relative_paths_in_the_sandbox():
         ),
     ],
 )
-def test_invalid_volumes_are_rejected_naming_the_field(volume, refused):
+def test_invalid_docker_volumes_are_rejected_naming_the_field(volume, refused):
     container = container_info()
     container.volumes.add(**volume)
     assert refusal(container) == f"container.volumes[0].{refused}"
@@ -258,11 +258,11 @@ def test_relative_host_path_escaping_the_sandbox_is_rejected():
     ("network", "mode"),
     [(Docker.HOST, "host"), (Docker.BRIDGE, "bridge"), (Docker.NONE, "none"), (0, "host")],
 )
-def test_network_mode_follows_the_request_and_defaults_to_host(network, mode):
+def test_docker_network_mode_follows_the_request_and_defaults_to_host(network, mode):
     assert of_container(container_info(network)).host["network_mode"] == mode
 
 
-def test_user_network_requires_exactly_one_name_in_network_infos():
+def test_docker_user_network_requires_exactly_one_name_in_network_infos():
     container = container_info(Docker.USER)
     text = "container.network_infos: must name exactly one Docker network for USER"
     assert refusal(container) == text
@@ -272,7 +272,7 @@ def test_user_network_requires_exactly_one_name_in_network_infos():
     assert refusal(container) == text
 
 
-def test_network_name_is_rejected_unless_the_mode_is_user():
+def test_docker_network_name_is_rejected_unless_the_mode_is_user():
     container = container_info(Docker.BRIDGE)
     container.network_infos.add(name="blue")
     assert refusal(container) == ("container.network_infos.name: requires network USER, not BRIDGE")
@@ -358,7 +358,7 @@ def test_a_docker_volume_keeps_its_driver_and_options():
 
 
 @pytest.mark.parametrize("name", ["", "/etc", "a\0"])
-def test_an_invalid_volume_name_is_rejected(name):
+def test_invalid_docker_volume_name_is_rejected(name):
     assert refusal(with_named_volume(name)).endswith("name: is not a valid volume name")
 
 

@@ -61,7 +61,7 @@ async def test_nested_container_starts_in_its_parent_with_its_own_directory(scen
     assert shown.container_status.executor_pid == 1000
 
 
-async def test_session_uses_the_parents_sandbox_and_is_killed_when_ended(scene):
+async def test_container_session_uses_the_parents_sandbox_and_is_killed_when_ended(scene):
     session = await scene.nested.open_session(scene.id("s"), WANTED)
     assert session is scene.nested.session(scene.id("s"))
     _, request, (_, stdio) = scene.host.request()
@@ -113,7 +113,7 @@ async def test_session_lookup_rejects_non_session_and_unknown_containers(scene):
             scene.nested.session(unknown)
 
 
-async def test_session_is_killed_if_its_client_disconnects_during_start(scene):
+async def test_container_session_is_killed_if_its_client_disconnects_during_start(scene):
     scene.host.silent = True
     opening = asyncio.create_task(scene.nested.open_session(scene.id("s"), WANTED))
     await asked(scene)
@@ -130,14 +130,14 @@ async def test_session_is_killed_if_its_client_disconnects_during_start(scene):
     scene.ended("s", status=9)
 
 
-async def test_session_that_fails_to_start_raises_and_leaks_no_descriptors(scene):
+async def test_container_session_that_fails_to_start_raises_and_leaks_no_descriptors(scene):
     scene.host.refusal = "no"
     for names in (("s",), ("m", "s")):
         with pytest.raises(InvalidValue):
             await scene.nested.open_session(scene.id(*names), WANTED)
 
 
-async def test_session_with_an_invalid_id_leaks_no_descriptors(scene, monkeypatch):
+async def test_container_session_with_an_invalid_id_leaks_no_descriptors(scene, monkeypatch):
     made: list[Session] = []
 
     def kept(terminal: Size | None) -> Session:
@@ -152,7 +152,7 @@ async def test_session_with_an_invalid_id_leaks_no_descriptors(scene, monkeypatc
     assert not any(each._child_fds or not each.closed.done() for each in made)
 
 
-async def test_relaunch_is_a_no_op_while_running_and_works_after_exit(scene):
+async def test_nested_container_relaunch_is_a_no_op_while_running_and_succeeds_after_exit(scene):
     assert await scene.launch("a")
     assert not await scene.launch("a")
     scene.ended("a", status=3 << 8)
@@ -178,7 +178,7 @@ async def test_nested_container_requires_a_started_non_docker_parent(scene):
     assert scene.host.sent == []
 
 
-async def test_launch_inside_a_terminating_parent_is_rejected(scene):
+async def test_nested_launch_inside_a_terminating_parent_is_rejected(scene):
     await scene.launch("m")
     await scene.launch("m", "z")
     scene.ended("m", status=9)
@@ -188,7 +188,7 @@ async def test_launch_inside_a_terminating_parent_is_rejected(scene):
     assert await over(scene, "m") == Exit(9)
 
 
-async def test_launch_inside_a_parent_that_is_still_starting_is_rejected(scene):
+async def test_nested_launch_inside_a_parent_that_is_still_starting_is_rejected(scene):
     scene.host.silent = True
     launching = asyncio.create_task(scene.launch("m"))
     await asked(scene)
@@ -247,20 +247,20 @@ async def test_nested_container_runs_as_the_parents_user_unless_any_is_allowed(m
     assert scene.host.request()[1]["owner"] == (8, 8)
 
 
-async def test_nested_launch_is_refused_when_the_policy_is_off():
+async def test_nested_launch_is_refused_when_nested_containers_are_disabled():
     scene = NestedScene(allowed=NestedPolicy.OFF)
     with pytest.raises(Refused, match=r"nested containers are disabled"):
         await scene.launch("a")
     assert scene.host.sent == []
 
 
-async def test_launch_without_a_parent_id_is_rejected(scene):
+async def test_nested_launch_without_a_parent_id_is_rejected(scene):
     with pytest.raises(InvalidValue, match=r"^container_id.parent: '': is required"):
         await scene.launch()
     assert scene.host.sent == []
 
 
-async def test_failed_launch_reports_the_cause_and_frees_the_id(scene):
+async def test_failed_nested_launch_reports_the_cause_and_frees_the_id(scene):
     scene.host.refusal = "cannot run '/no': No such file"
     with pytest.raises(InvalidValue, match=r"c1.a': cannot be launched: cannot run '/no': No such"):
         await scene.launch("a")
@@ -272,7 +272,7 @@ async def test_failed_launch_reports_the_cause_and_frees_the_id(scene):
     assert await scene.launch("a")
 
 
-async def test_kill_delivers_valid_signals_only_while_the_container_runs(scene):
+async def test_kill_delivers_valid_signals_only_while_the_nested_container_runs(scene):
     await scene.launch("a")
     scene.nested.kill(scene.id("a"), TERM)
     scene.nested.kill(scene.id("a"))
@@ -286,7 +286,7 @@ async def test_kill_delivers_valid_signals_only_while_the_container_runs(scene):
             scene.nested.kill(scene.id(*names))
 
 
-async def test_kill_during_start_is_delivered_after_the_start(scene):
+async def test_kill_during_nested_container_start_is_delivered_after_the_start(scene):
     scene.host.silent = True
     launching = asyncio.create_task(scene.launch("a"))
     await asked(scene)
@@ -298,7 +298,7 @@ async def test_kill_during_start_is_delivered_after_the_start(scene):
     assert scene.host.signals() == [(scene.mark("a"), KILL)]
 
 
-async def test_cancelling_the_launch_request_does_not_abort_the_start(scene):
+async def test_cancelling_the_nested_launch_request_does_not_abort_the_start(scene):
     scene.host.silent = True
     launching = asyncio.create_task(scene.launch("a"))
     await asked(scene)
@@ -342,7 +342,7 @@ async def test_top_level_container_exit_terminates_all_nested_containers(scene):
         await over(scene, "a")
 
 
-async def test_pending_launch_fails_when_the_top_level_container_exits(scene):
+async def test_pending_nested_launch_fails_when_the_top_level_container_exits(scene):
     scene.host.silent = True
     launching = asyncio.create_task(scene.launch("a"))
     await asked(scene)
@@ -367,7 +367,7 @@ async def test_top_level_container_accepts_only_sigterm_and_sigkill(scene):
         await scene.nested.remove(scene.id())
 
 
-async def test_remove_deletes_an_exited_containers_state_and_directory(tmp_path: Path):
+async def test_remove_deletes_an_exited_nested_containers_state_and_directory(tmp_path: Path):
     scene = NestedScene(tmp_path)
     await scene.launch("m")
     await scene.launch("m", "z")
@@ -425,7 +425,9 @@ async def test_container_id_cannot_be_reused_while_removal_is_in_progress(
     assert await scene.launch("a")
 
 
-async def test_running_and_remembered_nested_containers_are_limited(scene, monkeypatch):
+async def test_numbers_of_running_and_retained_exited_nested_containers_are_capped(
+    scene, monkeypatch
+):
     monkeypatch.setattr(manager, "MAX_RUNNING", 2)
     monkeypatch.setattr(manager, "MAX_ENDED", 2)
     for name in ("a", "b"):
@@ -441,7 +443,7 @@ async def test_running_and_remembered_nested_containers_are_limited(scene, monke
     assert await over(scene, "a") == await over(scene, "c") == Exit(0)
 
 
-async def test_launch_is_rejected_if_the_warden_is_too_old(scene):
+async def test_nested_launch_is_rejected_if_the_warden_is_too_old(scene):
     scene.host.nested_processes.supported = False
     with pytest.raises(InvalidValue, match=r"cannot be launched: .* an earlier version without"):
         await scene.launch("a")

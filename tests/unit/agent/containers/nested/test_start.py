@@ -70,7 +70,9 @@ async def forgotten(scene: NestedScene) -> None:
     assert await scene.launch("a")
 
 
-async def test_container_starting_after_the_timeout_is_killed_and_removed(scene, at_once, tmp_path):
+async def test_nested_container_starting_after_the_timeout_is_killed_and_removed(
+    scene, at_once, tmp_path
+):
     with pytest.raises(Unavailable, match=TOO_LONG):
         await scene.launch("a")
     directory = directory_of(scene, tmp_path)
@@ -83,7 +85,7 @@ async def test_container_starting_after_the_timeout_is_killed_and_removed(scene,
     await forgotten(scene)
 
 
-async def test_timed_out_launch_that_later_fails_is_cleaned_up(scene, at_once, tmp_path):
+async def test_timed_out_nested_launch_that_later_fails_is_cleaned_up(scene, at_once, tmp_path):
     with pytest.raises(Unavailable, match=TOO_LONG):
         await scene.launch("a")
     directory = directory_of(scene, tmp_path)
@@ -96,7 +98,9 @@ async def test_timed_out_launch_that_later_fails_is_cleaned_up(scene, at_once, t
     await forgotten(scene)
 
 
-async def test_launch_timing_out_during_user_lookup_never_reaches_the_warden(scene, monkeypatch):
+async def test_nested_launch_timing_out_during_user_lookup_never_reaches_the_warden(
+    scene, monkeypatch
+):
     goes_on = threading.Event()
     find = scene.host.users.find
 
@@ -115,7 +119,7 @@ async def test_launch_timing_out_during_user_lookup_never_reaches_the_warden(sce
     await forgotten(scene)
 
 
-async def test_id_stays_reserved_while_a_timed_out_launch_is_pending(scene, at_once):
+async def test_id_stays_reserved_while_a_timed_out_nested_launch_is_pending(scene, at_once):
     with pytest.raises(Unavailable):
         await scene.launch("a")
     with pytest.raises(Conflict, match=r"c1\.a': a timed-out launch with this id is still being"):
@@ -142,7 +146,9 @@ async def test_session_starting_after_the_timeout_is_killed_and_closed(scene, at
     assert (directory / "containers" / "a" / "stdout").exists()
 
 
-async def test_timed_out_relaunch_keeps_the_earlier_containers_directory(scene, at_once, tmp_path):
+async def test_timed_out_nested_relaunch_keeps_the_earlier_containers_directory(
+    scene, at_once, tmp_path
+):
     scene.nested._start_limit_s = WITHIN_S
     scene.host.silent = False
     assert await scene.launch("a")
@@ -158,7 +164,9 @@ async def test_timed_out_relaunch_keeps_the_earlier_containers_directory(scene, 
     assert (directory / "stdout").read_text() == "hello"
 
 
-async def test_timed_out_launch_keeps_a_preexisting_untracked_directory(scene, at_once, tmp_path):
+async def test_timed_out_nested_launch_keeps_a_preexisting_untracked_directory(
+    scene, at_once, tmp_path
+):
     # The agent has restarted since, or has evicted its oldest records.
     directory = directory_of(scene, tmp_path)
     with pytest.raises(Unavailable, match=TOO_LONG):
@@ -169,7 +177,7 @@ async def test_timed_out_launch_keeps_a_preexisting_untracked_directory(scene, a
     assert (directory / "stdout").read_text() == "hello"
 
 
-async def test_timed_out_container_is_killed_even_after_its_parent_exited(scene, at_once):
+async def test_timed_out_nested_container_is_killed_even_after_its_parent_exited(scene, at_once):
     with pytest.raises(Unavailable):
         await scene.launch("a")
     scene.outermost_ended()

@@ -17,7 +17,7 @@ MESSAGES: list[list[Any]] = [
 
 
 @given(st.lists(st.integers(1, 50)))
-def test_messages_round_trip_for_any_chunk_boundaries(sizes):
+def test_warden_messages_round_trip_for_any_chunk_boundaries(sizes):
     data = pack(MESSAGES) + pack([]) + pack(MESSAGES[:1])
     unpacker = Unpacker()
     out: list = []
@@ -29,6 +29,6 @@ def test_messages_round_trip_for_any_chunk_boundaries(sizes):
 
 
 @pytest.mark.parametrize("data", [struct.pack(">I", MAX_FRAME + 1), b"\0\0\0\2[x"])
-def test_oversized_or_malformed_frame_raises_value_error(data):
+def test_oversized_or_malformed_warden_frame_raises_value_error(data):
     with pytest.raises(ValueError):  # noqa: PT011  # json's own is a subclass
         Unpacker().feed(data)

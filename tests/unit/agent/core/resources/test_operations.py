@@ -167,7 +167,7 @@ def test_reservations_are_checkpointed_once_per_batch_of_operations(world, monke
     assert written == [world.core.state.reserved]
 
 
-def test_duplicate_operation_is_applied_once(world):
+def test_duplicate_reservation_operation_is_applied_once(world):
     apply(world, reserve(TWO))
     apply(world, reserve(TWO))
     assert has(world) == TWO + amount(cpus=6, mem=1024)
@@ -188,7 +188,9 @@ def test_set_of_seen_operation_uuids_is_bounded(world):
         (pb.Offer.Operation(type=pb.Offer.Operation.CREATE_DISK), "is not supported"),
     ],
 )
-def test_impossible_operation_is_dropped_once_and_changes_nothing(world, operation, why):
+def test_impossible_reservation_operation_is_dropped_once_and_changes_nothing(
+    world, operation, why
+):
     (reported,) = apply(world, operation)
     assert reported.latest_status.state == pb.OPERATION_DROPPED
     assert why in reported.latest_status.message
@@ -212,7 +214,7 @@ def test_reservation_over_the_agents_size_limit_is_dropped(world, monkeypatch):
     assert not apply(world, reserve(amount(by("ads", "p2"), mem=1)), 4)
 
 
-def test_operations_are_dropped_while_too_many_are_unacknowledged(world, monkeypatch):
+def test_reservation_operations_are_dropped_while_too_many_are_unacknowledged(world, monkeypatch):
     (first,) = apply(world, reserve(amount(ADS, mem=1), "op1"), 1)
     monkeypatch.setattr(operation_updates, "MAX_WAITING_BYTES", 2 * first.ByteSize())
     apply(world, reserve(amount(ADS, mem=1), "op2"), 2)
@@ -284,7 +286,7 @@ def test_agent_without_reservations_checkpoints_no_reservation_records(world):
     assert not {Kind.RESERVED, Kind.OPERATION} & {kind for kind, _ in world.records}
 
 
-def test_framework_info_sent_with_the_first_operation_serves_later_ones(world):
+def test_agent_reuses_framework_info_from_a_dropped_operation_for_later_operations(world):
     """Keep the framework info even if the first operation is dropped."""
     first, second = reserve(amount(ADS, cpus=9), "a"), reserve(TWO, "b")
     (outcome,) = apply(world, first, 1)

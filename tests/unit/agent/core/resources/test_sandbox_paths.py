@@ -24,7 +24,7 @@ def sandbox_path(type: int = SandboxPath.PARENT, path: str = "data") -> Source:
     return Source(type=Source.SANDBOX_PATH, sandbox_path=found)
 
 
-def test_container_without_volumes_has_no_links():
+def test_container_without_volumes_has_no_sandbox_links():
     assert links_of("container", pb.ContainerInfo()) == []
 
 

@@ -88,7 +88,7 @@ def test_destroy_matches_a_volume_regardless_of_its_container_path(world):
     assert world.core.saved_volumes()[0] == set()
 
 
-def test_create_is_dropped_if_the_directory_cannot_be_made(world, directories):
+def test_volume_create_is_dropped_if_the_directory_cannot_be_made(world, directories):
     before = has(world)
     directories.full = True
     (reported,) = world.apply(create(ads_volume()))
@@ -97,7 +97,7 @@ def test_create_is_dropped_if_the_directory_cannot_be_made(world, directories):
     assert (Kind.VOLUMES, VOLUMES_KEY) not in world.records
 
 
-def test_destroy_is_dropped_if_the_directory_cannot_be_moved(world, directories):
+def test_volume_destroy_is_dropped_if_the_directory_cannot_be_moved(world, directories):
     world.apply(create(ads_volume()))
     directories.full = True
     (reported,) = world.apply(destroy(ads_volume()))

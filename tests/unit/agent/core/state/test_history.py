@@ -88,7 +88,7 @@ def test_status_history_collapses_repeated_states_and_is_bounded():
     assert len(task_info.statuses) == MAX_STATUSES
 
 
-def test_history_strips_data_fields_without_mutating_the_originals():
+def test_task_history_strips_data_fields_without_mutating_the_originals():
     its = executor()
     task_info = task(its, data=b"x" * 1000, executor=pb.ExecutorInfo(data=b"y"))
     given, info = status(pb.TASK_FINISHED, data=b"z"), task_info.info

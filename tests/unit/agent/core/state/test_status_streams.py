@@ -45,7 +45,7 @@ class Streams:
         return [uuid for uuid, _ in self.sent]
 
 
-def test_next_update_is_sent_only_after_the_previous_is_acknowledged():
+def test_next_status_update_is_sent_only_after_the_previous_is_acknowledged():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -54,7 +54,7 @@ def test_next_update_is_sent_only_after_the_previous_is_acknowledged():
     assert s.uuids() == ["1", "2"]
 
 
-def test_every_update_carries_the_newest_state():
+def test_every_status_update_carries_the_tasks_latest_state():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -80,7 +80,7 @@ def test_unacknowledged_update_is_retried_with_capped_exponential_backoff():
     assert set(s.uuids()) == {"1"}
 
 
-def test_retry_backoff_resets_for_each_new_update():
+def test_retry_backoff_resets_for_each_new_status_update():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -116,7 +116,7 @@ def test_updates_are_not_retried_while_disconnected_from_the_master():
     assert s.uuids() == ["1"]
 
 
-def test_mismatched_or_unknown_acknowledgement_changes_nothing():
+def test_mismatched_or_unknown_status_acknowledgement_changes_nothing():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -127,7 +127,7 @@ def test_mismatched_or_unknown_acknowledgement_changes_nothing():
     assert s.ack("1") is Ack.MISMATCH
 
 
-def test_stream_closes_when_the_terminal_update_is_acknowledged():
+def test_status_update_stream_closes_when_the_terminal_update_is_acknowledged():
     s = Streams()
     s.add("1", pb.TASK_FAILED)
     assert s.streams.ended(KEY)
@@ -137,7 +137,7 @@ def test_stream_closes_when_the_terminal_update_is_acknowledged():
     assert s.ack("1") is Ack.UNKNOWN
 
 
-def test_updates_are_held_while_disconnected_and_sent_on_resume():
+def test_status_updates_are_held_while_disconnected_and_sent_on_resume():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.pause()
@@ -149,7 +149,7 @@ def test_updates_are_held_while_disconnected_and_sent_on_resume():
     assert s.streams.next_s() == s.clock.monotonic_s + FIRST_RETRY_S
 
 
-def test_acknowledgement_is_accepted_while_sending_is_paused():
+def test_status_update_acknowledgement_is_accepted_while_sending_is_paused():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.add("2", pb.TASK_RUNNING)
@@ -167,7 +167,7 @@ def test_removing_a_framework_drops_its_update_streams():
     assert list(s.streams) == [("F2", "t")]
 
 
-def test_acknowledged_uuid_is_remembered_while_the_stream_is_open():
+def test_acknowledged_uuid_is_remembered_while_the_status_update_stream_is_open():
     s = Streams()
     s.add("1", pb.TASK_STARTING)
     s.ack("1")
@@ -195,14 +195,14 @@ def test_resubscribed_scheduler_gets_pending_updates_and_a_reset_backoff():
     assert s.uuids() == ["1", "u"]
 
 
-def test_resend_for_a_framework_without_updates_sends_nothing():
+def test_status_update_resend_for_a_framework_without_updates_sends_nothing():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.resend_framework("F9", s.clock.now())
     assert s.uuids() == ["1"]
 
 
-def test_large_resend_is_sent_in_slices_with_each_update_once():
+def test_large_status_update_resend_is_batched_and_sends_each_update_once():
     s = Streams()
     count = 2 * SLICE + 1
     for number in range(count):
@@ -218,7 +218,7 @@ def test_large_resend_is_sent_in_slices_with_each_update_once():
     assert len(set(s.uuids())) == SLICE + 1
 
 
-def test_repeated_resend_requests_do_not_exceed_the_slice_rate():
+def test_repeated_status_update_resend_requests_do_not_exceed_the_batch_rate():
     s = Streams()
     for number in range(3 * SLICE):
         s.add(str(number), pb.TASK_FINISHED, ("F1", str(number)))
@@ -231,7 +231,7 @@ def test_repeated_resend_requests_do_not_exceed_the_slice_rate():
     assert len(set(s.uuids())) == 3 * SLICE
 
 
-def test_resend_requested_while_disconnected_is_sent_once_on_resume():
+def test_status_update_resend_requested_while_disconnected_is_sent_once_on_resume():
     s = Streams()
     s.add("1", pb.TASK_RUNNING)
     s.streams.pause()
@@ -241,7 +241,7 @@ def test_resend_requested_while_disconnected_is_sent_once_on_resume():
     assert s.uuids() == ["1", "1"]
 
 
-def test_update_acknowledged_before_its_resend_slice_is_not_resent():
+def test_status_update_acknowledged_before_its_resend_batch_is_not_resent():
     s = Streams()
     for number in range(SLICE + 2):
         s.add(str(number), pb.TASK_FINISHED, ("F1", str(number)))

@@ -248,7 +248,7 @@ def test_timed_out_probe_is_stopped_and_counts_as_a_failure():
     assert world.drops() == ["outcome of a probe that was given up"]
 
 
-def test_lost_probe_is_not_reported_and_is_retried():
+def test_probe_whose_runner_died_is_retried_without_a_health_update():
     world = AgentWorld()
     checked(world, tcp(failures=1))
     world.advance(2)
@@ -315,7 +315,9 @@ def test_timed_out_general_check_reports_an_empty_result():
         (CheckInfo(type=CheckInfo.TCP, tcp=CheckInfo.Tcp(port=80)), 0, "tcp { succeeded: false }"),
     ],
 )
-def test_all_updates_carry_the_check_type_and_check_updates_the_result(check, value, reported):
+def test_all_updates_have_the_check_type_but_only_check_updates_have_the_result(
+    check, value, reported
+):
     world = AgentWorld()
     checked(world, check=check)
     world.advance(15)

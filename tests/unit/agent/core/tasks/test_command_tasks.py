@@ -169,7 +169,7 @@ def test_a_kill_before_the_process_exists_stops_the_launch():
     assert last.reason == pb.TaskStatus.REASON_TASK_KILLED_DURING_LAUNCH
 
 
-def test_kill_racing_with_the_start_is_handled_as_a_normal_kill():
+def test_kill_racing_with_the_task_start_reports_running_killing_then_killed():
     world = AgentWorld()
     world.framework = framework_info(CAPABILITY.TASK_KILLING_STATE)
     world.run(command("t"))

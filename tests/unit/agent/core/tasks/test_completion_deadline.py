@@ -104,7 +104,7 @@ def test_deadline_kill_is_sent_when_the_executor_resubscribes():
     assert told_kills(world) == [("a", 0.0)]
 
 
-def test_deadline_starts_at_first_delivery_to_the_executor():
+def test_completion_deadline_starts_at_first_delivery_to_the_executor():
     world = AgentWorld()
     world.run(limited("a"))
     world.started("ex")
@@ -118,7 +118,7 @@ def test_deadline_starts_at_first_delivery_to_the_executor():
     assert told_kills(world) == [("a", 0.0)]
 
 
-def test_deadline_and_its_failure_reason_survive_an_agent_restart():
+def test_completion_deadline_and_its_failure_reason_survive_an_agent_restart():
     world = running_for(AgentWorld(), limited("a"))
     world.advance(60)
     world.restart()

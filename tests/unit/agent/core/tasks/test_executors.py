@@ -89,7 +89,7 @@ def test_subscription_of_an_unknown_executor_is_rejected():
     assert "nobody" in refusal
 
 
-def test_executor_update_is_filled_in_acknowledged_and_forwarded():
+def test_executor_update_gets_agent_fields_and_is_acknowledged_and_forwarded():
     world = subscribed("a")
     assert world.report("ex", status("a", pb.TASK_RUNNING, data=b"d", message="m")) is None
     acknowledged = world.executor_events("ex")[-1].acknowledged
@@ -392,7 +392,7 @@ def test_disconnect_of_a_terminating_or_unknown_executor_changes_nothing():
     assert [name for _, name in world.kills()] == ["KILL"]
 
 
-def test_agent_stall_restarts_the_timeout_only_for_awaited_executors():
+def test_agent_stall_restarts_the_registration_timeout_of_unsubscribed_executors_only():
     world = subscribed("a")
     world.run(for_executor("b", executor_info("other")))
     world.started("other")

@@ -28,7 +28,7 @@ def test_nested_container_path_includes_all_ancestor_ids():
 
 
 @pytest.mark.parametrize("name", ["", "a.b", "..", "a/b", "a" * 243, "\u00e4", "a\n", "a\0"])
-def test_invalid_id_at_any_nesting_level_is_rejected_naming_the_field(name):
+def test_invalid_container_id_at_any_nesting_level_is_rejected_naming_the_field(name):
     for place, given in (
         ("value", chain("c1", "a", name)),
         ("parent.value", chain("c1", name, "b")),
@@ -41,14 +41,14 @@ def test_invalid_id_at_any_nesting_level_is_rejected_naming_the_field(name):
         assert caught.value.field == f"id.{place}"
 
 
-def test_nesting_depth_is_limited():
+def test_container_nesting_depth_is_limited():
     most = ["n"] * nested.MAX_DEPTH
     assert len(container_path("id", chain(*most))) == nested.MAX_DEPTH
     with pytest.raises(InvalidValue, match=r"^id: 'n': is nested more than 7 levels deep"):
         container_path("id", chain("n", *most))
 
 
-def test_parse_spec_extracts_command_environment_and_user():
+def test_nested_container_spec_has_the_command_environment_and_user():
     environment = pb.Environment(variables=[Variable(name="A", value="1")])
     given = pb.CommandInfo(value="env", user="bob", environment=environment)
     found = nested.parse_spec(given, pb.ContainerInfo(type=pb.ContainerInfo.MESOS))
@@ -95,13 +95,13 @@ REFUSED = {
 
 
 @pytest.mark.parametrize("field", REFUSED)
-def test_own_isolation_settings_are_rejected_naming_the_field(field):
+def test_nested_container_isolation_settings_are_rejected_naming_the_field(field):
     with pytest.raises(InvalidValue) as caught:
         nested.parse_spec(COMMAND, REFUSED[field])
     assert str(caught.value).startswith(field)
 
 
-def test_resources_limits_and_uris_are_refused_by_name():
+def test_nested_container_resources_limits_and_uris_are_rejected_naming_the_field():
     nothing = pb.ContainerInfo()
     with pytest.raises(InvalidValue, match=r"^resources: 'cpus'"):
         nested.parse_spec(COMMAND, nothing, [pb.Resource(name="cpus")])
@@ -182,7 +182,7 @@ def test_command_user_is_known_even_if_the_framework_record_is_corrupt():
     assert nested.parent_context(world.core.state, executor).user == "bob"
 
 
-def test_only_sessions_inherit_the_parents_environment():
+def test_only_nested_container_sessions_inherit_the_parents_environment():
     names = ("c1", "a")
     found = nested.nested_environment(names, "/s/containers/a", {"A": "1", "PATH": "/opt"})
     assert found == {

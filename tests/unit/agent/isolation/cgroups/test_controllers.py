@@ -173,7 +173,7 @@ def test_memory_limit_follows_resource_updates(tree, version):
 
 
 @pytest.mark.parametrize("grows", [True, False])
-def test_v1_limit_write_order_keeps_memsw_at_or_above_the_memory_limit(tree, grows):
+def test_cgroup_v1_limit_write_order_keeps_memsw_at_or_above_the_memory_limit(tree, grows):
     memory = made(tree, Memory, 1, limit_swap=True)
     memory.prepare(container(resources="mem:64"))
     tree.writes.clear()
@@ -252,7 +252,7 @@ def test_rejected_memory_limit_write_raises_naming_file_and_value(tree):
         memory.prepare(container())
 
 
-def test_missing_soft_limit_support_is_tolerated(tree):
+def test_missing_memory_soft_limit_support_is_tolerated(tree):
     memory = made(tree, Memory, 1)
     tree.refuse["memory.soft_limit_in_bytes"] = errno.EOPNOTSUPP
     memory.prepare(container())
@@ -324,7 +324,7 @@ def test_v1_counts_oom_kills_in_the_tasks_own_child_cgroups(tree):
     assert memory.kills("c1") == 3
 
 
-def test_v2_without_memory_peak_omits_the_peak(tree):
+def test_memory_peak_is_omitted_on_cgroup_v2_without_the_memory_peak_file(tree):
     memory = made(tree, Memory, 2)
     memory.prepare(container())
     Path(memory.group("c1").file("memory.peak")).unlink()

@@ -13,7 +13,7 @@ import pytest
 from agent.isolation.cgroups.files import CgroupError, Group, device_beneath, is_dying
 
 
-def test_write_error_names_file_value_and_reason(tmp_path):
+def test_cgroup_write_error_names_file_value_and_reason(tmp_path):
     group = Group(str(tmp_path))
     with pytest.raises(CgroupError) as caught:
         group.write("cpu.shares", 12)
@@ -25,7 +25,7 @@ def test_write_error_names_file_value_and_reason(tmp_path):
     assert (again.message, again.number) == (caught.value.message, errno.ENOENT)
 
 
-def test_write_never_creates_a_missing_file(tmp_path):
+def test_cgroup_write_never_creates_a_missing_file(tmp_path):
     with pytest.raises(CgroupError):
         Group(str(tmp_path)).write("cpu.shares", 12)
     assert list(tmp_path.iterdir()) == []

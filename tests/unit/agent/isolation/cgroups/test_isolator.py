@@ -58,7 +58,7 @@ def test_prepare_returns_one_cgroup_to_enter_per_hierarchy(tree, version):
     assert all(file.endswith(name) and "/agent-S0/" in file for file in enter)
 
 
-def test_joining_process_enters_the_containers_cgroups(tree, version):
+def test_process_joining_a_container_enters_its_cgroups(tree, version):
     made = isolator(tree, version)
     enter = made.prepare(container()).enter
     assert made.join("c1", 7).enter == enter
@@ -67,7 +67,7 @@ def test_joining_process_enters_the_containers_cgroups(tree, version):
     assert again.join("c1", 7).enter == enter
 
 
-def test_end_and_cleanup_kill_all_processes_and_remove_all_cgroups(tree, version):
+def test_isolator_teardown_and_cleanup_kill_all_processes_and_remove_all_cgroups(tree, version):
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     made.isolate("c1", 7)
@@ -79,7 +79,7 @@ def test_end_and_cleanup_kill_all_processes_and_remove_all_cgroups(tree, version
     assert tree.groups() == []
 
 
-def test_end_and_cleanup_are_idempotent_and_accept_unknown_containers(tree, version):
+def test_cgroup_teardown_and_cleanup_are_idempotent_and_accept_unknown_containers(tree, version):
     made = isolator(tree, version)
     made.prepare(container())
     for container_id in ("c1", "c1", "never"):
@@ -87,7 +87,7 @@ def test_end_and_cleanup_are_idempotent_and_accept_unknown_containers(tree, vers
         made.cleanup(container_id)
 
 
-def test_end_raises_while_a_process_hangs_and_succeeds_later(tree, version):
+def test_cgroup_teardown_raises_while_a_process_hangs_and_succeeds_later(tree, version):
     made = isolator(tree, version)
     tree.enter(7, *made.prepare(container()).enter)
     tree.immortal.add(7)
@@ -103,7 +103,7 @@ def test_container_id_that_is_not_a_valid_cgroup_name_is_rejected(tree, containe
         isolator(tree, 1).prepare(container(container_id))
 
 
-def test_label_that_needs_a_missing_controller_is_rejected(tree):
+def test_label_that_needs_a_missing_cgroup_controller_is_rejected(tree):
     tree.v2_controllers = ("cpu", "memory")
     made = isolator(tree, 2)
     with pytest.raises(InvalidValue, match=r"labels.mesos_py.io_max.*has no io controller"):
@@ -129,7 +129,7 @@ def test_invalid_io_max_flag_is_rejected_at_startup(tree):
 # ---- After a restart ------------------------------------------------------------------------
 
 
-def test_recovery_removes_orphans_and_keeps_known_containers(tree, version):
+def test_recovery_removes_orphaned_cgroups_and_keeps_known_containers(tree, version):
     first = isolator(tree, version)
     for number, name in enumerate(("c1", "c2", "c3"), start=7):
         tree.enter(number, *first.prepare(container(name)).enter)
@@ -153,7 +153,7 @@ def test_recovery_spares_containers_of_an_agent_with_a_similar_id(tree, version,
     assert theirs.layout.containers() == {"c1"}
 
 
-def test_an_orphan_that_hangs_does_not_keep_the_agent_from_starting(tree, version):
+def test_hung_orphaned_container_does_not_block_agent_startup(tree, version):
     first = isolator(tree, version)
     tree.enter(7, *first.prepare(container("c1")).enter)
     tree.enter(8, *first.prepare(container("c2")).enter)
@@ -178,7 +178,7 @@ def test_oom_kill_during_agent_downtime_is_reported_after_recovery(tree, version
 # ---- Out of memory -----------------------------------------------------------------------------
 
 
-def test_end_returns_a_fatal_limitation_after_an_oom_kill(tree, version):
+def test_cgroup_teardown_returns_a_fatal_limitation_after_an_oom_kill(tree, version):
     made = isolator(tree, version)
     made.prepare(container())
     kernel_kills(tree, version, 1)
@@ -226,7 +226,7 @@ def test_oom_report_waits_for_a_slowly_dying_victim(tree, version):
     assert len(limitation) == 1
 
 
-def test_oom_kill_of_the_main_process_is_reported_only_by_end(tree, version):
+def test_oom_kill_of_the_main_process_is_reported_only_at_container_teardown(tree, version):
     limitation: list = []
     made = isolator(tree, version)
     tree.enter(8, *made.prepare(container()).enter)

@@ -26,7 +26,7 @@ def where(tree: FakeTree, layout) -> dict[str, str]:
     }
 
 
-def test_v1_has_a_group_with_the_full_agent_id_in_each_hierarchy(tree):
+def test_v1_layout_has_a_cgroup_with_the_full_agent_id_in_each_hierarchy(tree):
     layout = tree.v1()
     assert where(tree, layout)["memory"] == "memory/mesos_py/agent-S0"
     assert where(tree, layout)["io"] == "blkio/mesos_py/agent-S0"
@@ -58,7 +58,7 @@ def test_hybrid_layout_uses_each_controller_from_its_own_hierarchy(tree):
     }
 
 
-def test_v2_without_required_controllers_is_rejected_with_a_message(tree):
+def test_cgroup_v2_without_required_controllers_is_rejected_with_a_message(tree):
     tree.v2_controllers = ("hugetlb",)
     with pytest.raises(InvalidValue, match=r"needs the cpu controller.*v2 at .*unified lacks it"):
         tree.v2()
@@ -113,7 +113,7 @@ def test_processes_of_a_delegated_cgroup_are_moved_into_a_leaf(tree):
     assert tree.text("unified", "unit.service", LEAF, "cgroup.procs").split() == ["10", "11"]
 
 
-def test_a_threaded_controller_left_by_a_failed_start_does_not_block_the_move(tree):
+def test_leftover_threaded_controller_does_not_block_moving_processes_to_a_leaf_cgroup(tree):
     layout = delegated(tree, 10)
     layout.kill.top.write("cgroup.subtree_control", "+cpu")
     layout.make()
@@ -121,7 +121,7 @@ def test_a_threaded_controller_left_by_a_failed_start_does_not_block_the_move(tr
     assert {"cpu", "memory"} <= set(layout.kill.agent.read("cgroup.subtree_control").split())
 
 
-def test_a_process_that_cannot_be_moved_is_reported(tree):
+def test_process_that_cannot_be_moved_to_another_cgroup_is_reported(tree):
     layout = delegated(tree, 10)
     tree.refuse["cgroup.procs"] = errno.EACCES
     with pytest.raises(CgroupError, match=f"{LEAF}/cgroup.procs"):

@@ -20,7 +20,7 @@ DOCKER_V1 = """\
 """
 
 
-def test_co_mounted_controllers_are_all_detected():
+def test_co_mounted_cgroup_controllers_are_all_detected():
     cpu, memory, systemd, unified = mounts_of(HYBRID)
     assert cpu == Mount(1, "/sys/fs/cgroup/cpu,cpuacct", "/", True, frozenset({"cpu", "cpuacct"}))
     assert memory.controllers == {"memory"}
@@ -33,7 +33,7 @@ def test_own_cgroup_is_parsed_per_controller():
     assert found == {"memory": "/a b/c:d", "cpu": "/", "cpuacct": "/", "": "/x"}
 
 
-def test_writable_mount_is_preferred_and_escaped_spaces_are_decoded():
+def test_writable_cgroup_mount_is_preferred_and_escaped_spaces_are_decoded():
     chosen = choose_mounts(mounts_of(DOCKER_V1), {"memory": "/docker/abc"})
     assert chosen["memory"].point == "/opt/my groups/memory"
 

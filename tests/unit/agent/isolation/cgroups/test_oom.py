@@ -49,7 +49,7 @@ def notice() -> tuple[EventSource, int]:
     return EventSource(fd, select.EPOLLIN, counter=True), fd
 
 
-def test_each_kernel_notification_triggers_one_check(watch, looks):
+def test_each_kernel_oom_notification_triggers_one_check(watch, looks):
     one, fd = notice()
     other, _ = notice()
     watch.add("c1", one)
@@ -61,7 +61,7 @@ def test_each_kernel_notification_triggers_one_check(watch, looks):
     assert looks.seen.empty()
 
 
-def test_check_is_repeated_after_the_delay_it_returns(watch, looks):
+def test_oom_check_is_repeated_after_the_delay_it_returns(watch, looks):
     one, fd = notice()
     watch.add("c1", one)
     looks.answers = [0.001, 0.001, None]
@@ -69,13 +69,13 @@ def test_check_is_repeated_after_the_delay_it_returns(watch, looks):
     assert [looks.next() for _ in range(3)] == [("c1", True), ("c1", False), ("c1", False)]
 
 
-def test_check_soon_triggers_a_check_without_a_notification(watch, looks):
+def test_check_soon_triggers_an_oom_check_without_a_notification(watch, looks):
     watch.add("c1", notice()[0])
     watch.check_soon("c1")
     assert looks.next() == ("c1", True)
 
 
-def test_exception_in_a_check_does_not_stop_later_checks(watch, looks):
+def test_exception_in_an_oom_check_does_not_stop_later_checks(watch, looks):
     one, fd = notice()
     watch.add("c1", one)
     looks.answers = [RuntimeError("odd")]
@@ -85,7 +85,7 @@ def test_exception_in_a_check_does_not_stop_later_checks(watch, looks):
     assert looks.next() == ("c1", True)
 
 
-def test_remove_closes_the_descriptor_and_is_idempotent(watch, looks):
+def test_removing_an_oom_watch_closes_the_descriptor_and_is_idempotent(watch, looks):
     one, fd = notice()
     watch.add("c1", one)
     watch.remove("c1")
@@ -94,7 +94,7 @@ def test_remove_closes_the_descriptor_and_is_idempotent(watch, looks):
         os.fstat(fd)
 
 
-def test_unreadable_event_source_is_dropped_and_closed(watch, looks):
+def test_unreadable_oom_event_source_is_dropped_and_closed(watch, looks):
     # A pipe whose other end is closed stays ready forever. It is not a counter, so reading it
     # fails.
     reading, writing = os.pipe2(os.O_CLOEXEC | os.O_NONBLOCK)
@@ -106,5 +106,5 @@ def test_unreadable_event_source_is_dropped_and_closed(watch, looks):
         os.fstat(reading)
 
 
-def test_closing_an_unstarted_watch_is_a_no_op(looks):
+def test_closing_an_unstarted_oom_watch_is_a_no_op(looks):
     OomWatch(looks).close()

@@ -29,11 +29,11 @@ from agent.isolation.cgroups.stat_parsing import (
         ("9" * 30, None),
     ],
 )
-def test_number_parses_plain_integers_and_maps_unlimited_or_junk_to_none(text, value):
+def test_cgroup_value_parser_reads_plain_integers_and_maps_unlimited_or_junk_to_none(text, value):
     assert number(text) == value
 
 
-def test_malformed_stat_lines_are_skipped():
+def test_malformed_cgroup_stat_lines_are_skipped():
     assert parse_keyed("a 1\nb\n\nc x\n d  2 \n") == {"a": 1, "d": 2}
     assert parse_keyed(None) == {}
     assert io_stat("8:0 rbytes=1 odd wbytes=x\n8:1 rbytes=2\nalone\n") == {"rbytes": 3}

@@ -34,7 +34,7 @@ def ending(tree, timeout_s: float = 1) -> CgroupKiller:
     return CgroupKiller(tree.version, tree.kill, timeout_s)
 
 
-def test_end_kills_all_processes_in_the_cgroup_and_its_children(tree):
+def test_teardown_kills_all_processes_in_the_cgroup_and_its_children(tree):
     group = group_of(tree, 7, 8)
     below = group.child("own")
     below.make()
@@ -77,7 +77,7 @@ def test_unkillable_process_raises_an_error_naming_its_pid(tree):
         ending(tree, timeout_s=0).end(group)
 
 
-def test_freeze_and_thaw_work_and_freezing_a_missing_cgroup_returns_false(tree):
+def test_cgroup_freezes_and_thaws_and_freezing_a_missing_one_returns_false(tree):
     group = group_of(tree, 7)
     held = ending(tree)
     assert held.freeze(group)

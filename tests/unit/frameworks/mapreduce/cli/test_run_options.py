@@ -57,7 +57,7 @@ def test_info_option_lists_job_properties():
         ["-input", "i", "-output", "o", "-mapper", "cat", "--local", "1", "-background"],
     ],
 )
-def test_wrong_options_are_refused_before_anything_runs(words):
+def test_invalid_mapreduce_run_options_are_rejected_before_anything_runs(words):
     found = run("run", *words)
     assert isinstance(found.exception, InvalidValue)
 

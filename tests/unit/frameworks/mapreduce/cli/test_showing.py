@@ -161,7 +161,7 @@ def test_progress_bar_display_runs_without_errors(capsys, monkeypatch):
         (PhaseView(total=4, done=4, attempts_failed=1), "4 of 4 done, 1 attempt failed"),
     ],
 )
-def test_bar_label_summarizes_task_counts_and_time_left(phase, words):
+def test_progress_bar_label_summarizes_task_counts_and_time_left(phase, words):
     assert display.format_bar_label(view(), phase) == words
 
 
@@ -214,7 +214,7 @@ def test_job_row_shows_map_progress_first_error_line_and_age():
     assert rows.job_json(view())["maps"]["total"] == 40
 
 
-def test_output_commit_trouble_is_shown_in_list_status_and_progress(capsys):
+def test_output_commit_error_is_shown_in_list_status_and_progress(capsys):
     """Show the action, cause, start time, number of tries and next retry in each display."""
     trouble = Trouble(
         what="committing the job",

@@ -15,7 +15,7 @@ def refused(*words, with_needed=True):
     return caught.value
 
 
-def test_minimal_options_default_to_one_identity_reducer():
+def test_minimal_streaming_options_default_to_one_identity_reducer():
     found = parse(NEEDED)
     assert found.inputs == ["in"]
     assert (found.output, found.mapper) == ("out", "cat")
@@ -24,7 +24,7 @@ def test_minimal_options_default_to_one_identity_reducer():
     assert found.partitioner == "hash"
 
 
-def test_options_are_accepted_in_any_order_with_one_dash_or_two():
+def test_streaming_options_are_accepted_in_any_order_with_one_dash_or_two():
     words = "-reducer wc --numReduceTasks 3 -output o -D mapreduce.job.name=n -mapper m -input i"
     found = parse(words.split())
     assert (found.reducer, found.reduces, found.mapper) == ("wc", 3, "m")
@@ -42,7 +42,7 @@ def test_inputs_accumulate_and_split_at_commas_outside_braces():
 
 
 @pytest.mark.parametrize("missing", ["-input", "-output", "-mapper"])
-def test_missing_required_option_is_named(missing):
+def test_missing_required_streaming_option_is_named_in_the_error(missing):
     at = NEEDED.index(missing)
     error = refused(*NEEDED[:at], *NEEDED[at + 2 :], with_needed=False)
     assert error.field == missing
@@ -78,7 +78,7 @@ def test_attached_custom_and_empty_properties_are_parsed():
     assert found.conf["empty"] == ""
 
 
-def test_a_property_with_a_bad_value_is_refused():
+def test_job_property_with_an_invalid_value_is_rejected():
     error = refused("-D", "mapreduce.map.memory.mb=lots")
     assert error.field == "mapreduce.map.memory.mb"
     assert error.value == "lots"
@@ -111,7 +111,7 @@ def test_file_and_archive_options_are_parsed_with_their_link_names():
     ]
 
 
-def test_two_files_of_one_name_are_refused_naming_both():
+def test_two_shipped_files_with_the_same_name_are_rejected_naming_both():
     error = refused("-file", "a/m.py", "-files", "b/m.py")
     assert error.field == "-files"
     assert "a/m.py" in error.reason

@@ -82,7 +82,7 @@ def test_watch_returns_the_final_view_when_the_job_ends():
     assert display.calls[-1] == ("end", "succeeded", ("tasks",))
 
 
-def test_tasks_are_fetched_only_after_new_failures_and_at_the_end():
+def test_job_watch_fetches_tasks_only_after_new_failures_and_at_the_end():
     job = Job(view("running"), view("running", 1), view("running", 1), view("succeeded", 1))
     display = RecordingDisplay()
     watch(job, display, Interrupts())
@@ -141,7 +141,7 @@ def test_sighup_kills_the_job_even_if_the_terminal_is_closed():
     assert job.killed == ["interrupted by the user (SIGHUP)"]
 
 
-def test_interrupts_records_signals_and_restores_the_handler():
+def test_interrupt_context_records_signals_and_restores_the_handler():
     before = signal.getsignal(signal.SIGTERM)
     with interrupts() as asked:
         os.kill(os.getpid(), signal.SIGTERM)
@@ -150,7 +150,7 @@ def test_interrupts_records_signals_and_restores_the_handler():
     assert signal.getsignal(signal.SIGTERM) is before
 
 
-def test_ignored_signal_stays_ignored():
+def test_job_watch_leaves_an_ignored_signal_ignored():
     before = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         with interrupts():

@@ -240,7 +240,7 @@ def without_part(shell: Shell, lazy: bool) -> JobView:
     return shell.core.view(job_id())
 
 
-def test_task_without_a_part_succeeds_with_lazy_output():
+def test_task_without_an_output_file_succeeds_with_lazy_output():
     shell = shell_with()
     assert without_part(shell, lazy=True).maps.done == 1
     assert shell.finishes
@@ -249,7 +249,7 @@ def test_task_without_a_part_succeeds_with_lazy_output():
     assert [order.outcome for order in shell.finishes] == ["succeeded"]
 
 
-def test_task_without_a_part_fails_without_lazy_output():
+def test_task_without_an_output_file_fails_without_lazy_output():
     view = without_part(shell_with(), lazy=False)
     assert (view.maps.done, view.maps.attempts_failed) == (0, 1)
 

@@ -44,12 +44,12 @@ def test_empty_input_decompresses_to_empty_output(codec):
 
 
 @by_name
-def test_trailing_zeros_are_ignored_as_padding(codec):
+def test_decompression_ignores_trailing_zeros_as_padding(codec):
     assert unpacked(codec, codec.compress(b"text") + b"\0" * 700, 100) == b"text"
 
 
 @by_name
-def test_trailing_garbage_raises_unreadable_with_its_offset(codec):
+def test_garbage_after_compressed_data_raises_unreadable_with_its_offset(codec):
     packed = codec.compress(b"text")
     with pytest.raises(
         Unreadable, match=f"input u at byte {len(packed)}: is not valid {codec.name} data"
@@ -58,7 +58,7 @@ def test_trailing_garbage_raises_unreadable_with_its_offset(codec):
 
 
 @by_name
-def test_corrupt_data_raises_unreadable(codec):
+def test_corrupt_compressed_data_raises_unreadable(codec):
     packed = bytearray(codec.compress(bytes(range(256)) * 100))
     packed[len(packed) // 2] ^= 0x55
     with pytest.raises(Unreadable, match=r"^input u at byte "):
@@ -79,7 +79,7 @@ def test_zstd_skippable_frames_are_ignored():
     assert unpacked(Zstd(), skipped + Zstd().compress(b"text") + skipped) == b"text"
 
 
-def test_by_name_resolves_short_and_hadoop_names_and_rejects_others():
+def test_codec_lookup_resolves_short_and_hadoop_names_and_rejects_others():
     assert codecs.by_name("f", "gzip").extension == ".gz"
     assert codecs.by_name("f", " GZip ").name == "gzip"
     assert codecs.by_name("f", "org.apache.hadoop.io.compress.BZip2Codec").name == "bzip2"
@@ -90,7 +90,7 @@ def test_by_name_resolves_short_and_hadoop_names_and_rejects_others():
         codecs.by_name("f", "org.apache.hadoop.io.compress.SnappyCodec")
 
 
-def test_by_extension_detects_codecs_and_rejects_unsupported_ones():
+def test_codecs_are_detected_by_extension_and_unsupported_ones_are_rejected():
     found = [codecs.by_extension(f"s3://b/x{end}") for end in (".gz", ".bz2", ".zst", ".txt", "gz")]
     assert [codec and codec.name for codec in found] == ["gzip", "bzip2", "zstd", None, None]
     with pytest.raises(

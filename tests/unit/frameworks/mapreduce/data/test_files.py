@@ -54,7 +54,7 @@ ROOT = {"fs.defaultFS": "/srv/files"}
         ("/a", ROOT, "file:///a"),
     ],
 )
-def test_absolute_normalizes_paths_and_urls(url, conf, wanted):
+def test_paths_and_urls_are_normalized_to_absolute_form(url, conf, wanted):
     assert files.absolute(url, conf) == wanted
 
 
@@ -99,7 +99,7 @@ def test_url_of_builds_a_url_that_resolves_to_the_given_path(url, path, wanted):
 
 
 @pytest.mark.parametrize("root", ["file", "memory"])
-def test_listing_and_entry_report_type_and_size(tmp_path, memory, root):
+def test_file_listing_and_entry_report_type_and_size(tmp_path, memory, root):
     base = f"{tmp_path}/d" if root == "file" else "/d"
     fs, _ = files.resolve(base if root == "file" else "memory:///d", {})
     fs.makedirs(f"{base}/sub")

@@ -46,7 +46,7 @@ def test_compressed_input_has_its_bom_stripped_and_line_ends_normalized(tmp_path
     assert read([Piece(str(tmp_path / name), 0, -1)], chunk=1) == b"a\nb\nc\n"
 
 
-def test_line_splits_keep_the_offsets_of_the_file(tmp_path):
+def test_nline_records_are_keyed_by_their_byte_offset_in_the_file(tmp_path):
     size = (tmp_path / "in").write_bytes(BOM_UTF8 + b"a\r\nb\rc")
     splits = nline_splits.divide([InputFile(str(tmp_path / "in"), size, True)], LINES, 10)
     assert [read(each.pieces, name="nline") for each in splits] == [b"0\ta\n", b"6\tb\n", b"8\tc\n"]

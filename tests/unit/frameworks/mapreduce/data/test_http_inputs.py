@@ -107,12 +107,12 @@ async def test_file_of_unknown_length_is_read_as_one_piece(server):
         (BASE + "/?more=1/", InvalidValue, "has more than 3 entries"),
     ],
 )
-async def test_missing_or_unlistable_url_is_rejected(server, path, error, text):
+async def test_missing_or_unlistable_input_url_is_rejected(server, path, error, text):
     with pytest.raises(error, match=text):
         await asyncio.to_thread(listing.find, [server + path], {})
 
 
-async def test_unreachable_server_raises_unreadable():
+async def test_unreachable_http_input_server_raises_unreadable():
     with pytest.raises(Unreadable, match=r"^input http://127\.0\.0\.1:1/x: "):
         await asyncio.to_thread(
             lambda: list(LineReader([Piece("http://127.0.0.1:1/x", 0, 9)], {}).lines())

@@ -22,7 +22,7 @@ def left(directory):
     return sorted(str(path.relative_to(directory)) for path in directory.rglob("*"))
 
 
-def test_part_appears_only_after_commit(tmp_path):
+def test_part_file_appears_only_after_commit(tmp_path):
     writer = PartWriter(f"file://{tmp_path}/out/_temporary/a/part-00000", None, conf={})
     writer.write(b"one\n")
     writer.write(b"")
@@ -36,14 +36,14 @@ def test_part_appears_only_after_commit(tmp_path):
     assert part.exists()
 
 
-def test_aborted_writer_leaves_no_files(tmp_path):
+def test_aborted_part_file_writer_leaves_no_files(tmp_path):
     with PartWriter(f"{tmp_path}/part-00000", None, conf={}) as writer:
         writer.write(b"x" * 3_000_000)
     assert left(tmp_path) == []
     writer.abort()
 
 
-def test_temporary_file_name_is_hidden(tmp_path):
+def test_temporary_part_file_name_is_hidden(tmp_path):
     with PartWriter(f"{tmp_path}/part-00000", None, conf={}):
         assert all(name.startswith("_") for name in left(tmp_path))
 
@@ -63,14 +63,14 @@ def test_commit_without_writes_creates_an_empty_part(tmp_path):
     assert (tmp_path / "part-00000").read_bytes() == b""
 
 
-def test_second_commit_raises_internal_error(tmp_path):
+def test_second_commit_of_a_part_file_raises_internal_error(tmp_path):
     writer = PartWriter(f"{tmp_path}/part-00000", None, conf={})
     writer.commit()
     with pytest.raises(InternalError):
         writer.commit()
 
 
-def test_two_writers_of_the_same_name_do_not_mix(tmp_path):
+def test_two_writers_of_the_same_part_file_do_not_mix_their_data(tmp_path):
     one, two = (PartWriter(f"{tmp_path}/part", None, conf={}) for _ in range(2))
     one.write(b"one")
     two.write(b"two")
@@ -80,7 +80,7 @@ def test_two_writers_of_the_same_name_do_not_mix(tmp_path):
     assert left(tmp_path) == ["part"]
 
 
-def test_unwritable_path_raises_os_error(tmp_path):
+def test_unwritable_part_file_path_raises_os_error(tmp_path):
     (tmp_path / "file").touch()
     with pytest.raises(OSError, match=r"File exists|Not a directory"):
         PartWriter(f"{tmp_path}/file/part", None, conf={})
@@ -165,7 +165,7 @@ def test_part_name_and_output_codec_follow_the_compression_properties():
         parts.output_codec({**compress, codec: "lzo"})
 
 
-def test_part_permissions_follow_the_umask(tmp_path):
+def test_part_file_permissions_follow_the_umask(tmp_path):
     before = os.umask(0o027)
     try:
         PartWriter(f"{tmp_path}/part", None, conf={}).commit()

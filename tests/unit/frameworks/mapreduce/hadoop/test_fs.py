@@ -132,7 +132,7 @@ def test_cat_of_a_directory_fails(fs):
     assert fs.err == "cat: `/d': Is a directory\n"
 
 
-def test_text_detects_compression_by_magic_bytes(fs):
+def test_fs_text_detects_compression_by_magic_bytes(fs):
     fs.file("a.gz", gzip.compress(b"one\n") + gzip.compress(b"two\n"))
     fs.file("b", bz2.compress(b"three\n"))
     fs.file("c", b"plain\n")
@@ -140,7 +140,7 @@ def test_text_detects_compression_by_magic_bytes(fs):
     assert fs.raw == b"one\ntwo\nthree\nplain\n"
 
 
-def test_text_of_a_truncated_file_fails(fs):
+def test_fs_text_of_a_truncated_file_fails(fs):
     fs.file("a.gz", gzip.compress(b"one\n" * 1000)[:-12])
     assert fs("-text", "/a.gz") == 1
     assert "/a.gz" in fs.err
@@ -261,7 +261,7 @@ def test_rm_refuses_to_remove_the_root(fs, path):
     assert fs.names() == ["f"]
 
 
-def test_a_path_cannot_lead_out_of_the_root(fs):
+def test_fs_path_cannot_escape_the_root(fs):
     (fs.here / "secret").write_bytes(b"s")
     assert fs("-cat", "hdfs:///../here/secret") == 1
     assert fs.raw == b""
@@ -286,7 +286,7 @@ def test_du_prints_sizes_before_paths(fs):
     assert fs.out.split() == ["7", "7", "/d"]
 
 
-def test_count_prints_directory_file_and_byte_columns(fs):
+def test_fs_count_prints_directory_file_and_byte_columns(fs):
     fs.file("d/a", b"123")
     fs.file("d/sub/b", b"4567")
     assert fs("-count", "/d") == 0
@@ -353,7 +353,7 @@ def test_stat_expands_format_specifiers(fs):
 # ---- Wrong usage ---------------------------------------------------------------------------
 
 
-def test_unknown_command_suggests_the_closest_match(fs):
+def test_unknown_fs_command_suggests_the_closest_match(fs):
     assert fs("-lss", "/") == 255
     assert fs.err == "lss: Unknown command; did you mean -ls?\n"
 

@@ -25,13 +25,13 @@ def test_version_output_starts_with_a_hadoop_version():
     assert out.splitlines()[0] == "Hadoop 3.3.6"
 
 
-def test_unknown_command_suggests_the_closest_match():
+def test_unknown_hadoop_command_suggests_the_closest_match():
     code, _, err = run("verson")
     assert code == 255
     assert "did you mean version?" in err
 
 
-def test_no_command_exits_with_255_and_help_with_0():
+def test_hadoop_without_a_command_exits_with_255_and_help_with_0():
     assert run()[0] == 255
     assert run("--help")[0] == 0
 
@@ -57,7 +57,7 @@ def test_a_bad_option_fails_as_hadoop_streaming_does():
     assert err.endswith("Streaming Command Failed!\n")
 
 
-def test_the_main_class_may_be_given_and_help_is_shown():
+def test_hadoop_jar_with_an_explicit_main_class_shows_the_streaming_help():
     code, out, _ = run(
         "jar", "hadoop-streaming-2.7.jar", "org.apache.hadoop.streaming.HadoopStreaming", "-help"
     )
@@ -120,7 +120,7 @@ def test_generated_script_is_valid_shell_and_forwards_arguments(directory):
     assert environment(directory / "bin" / "hadoop")["MESOS_PY_MASTER"] == "zk://a/b"
 
 
-def test_a_missing_extra_is_reported_without_a_traceback():
+def test_missing_pip_extra_is_reported_without_a_traceback():
     code = f"import sys; sys.modules['msgspec'] = None; from {main.__name__} import main; main()"
     done = subprocess.run([sys.executable, "-c", code, "fs", "-ls"], capture_output=True, text=True)
     assert done.stderr == "hadoop: msgspec is not installed: pip install 'mesos-py[mapreduce]'\n"

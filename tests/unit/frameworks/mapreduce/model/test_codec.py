@@ -44,7 +44,7 @@ def test_messages_decode_by_type_and_only_in_their_own_direction():
         from_worker(encode(PurgeJob("job_1_0001")))
 
 
-def test_unknown_fields_are_ignored():
+def test_record_decoding_ignores_unknown_fields():
     assert decode(Piece, b'{"url":"u","start":1,"length":2,"later":[]}', "it") == Piece("u", 1, 2)
 
 

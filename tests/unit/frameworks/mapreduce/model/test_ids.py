@@ -10,7 +10,7 @@ from mesos_py.errors import InvalidValue
 JOB = "job_20261128141500_0001"
 
 
-def test_ids_use_the_hadoop_format():
+def test_mapreduce_ids_use_the_hadoop_format():
     assert ids.job_id("20261128141500", 1) == JOB
     assert ids.task_id(JOB, "map", 7) == "task_20261128141500_0001_m_000007"
     attempt = AttemptName(JOB, "reduce", 7, 2)

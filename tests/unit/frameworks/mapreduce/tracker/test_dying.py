@@ -51,7 +51,7 @@ class Writes:
 )
 @pytest.mark.long
 @pytest.mark.extended_except("1-", "4-", "7-")
-def test_successor_completes_the_job_after_a_crash_at_any_journal_write(
+def test_successor_tracker_completes_the_job_after_a_crash_at_any_journal_write(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, after: bool
 ):
     spec = job(tmp_path, maps=2, reduces=2)

@@ -44,14 +44,14 @@ class Work:
         self.notified.set()
 
 
-def test_mandatory_operation_is_retried_until_it_succeeds(labour):
+def test_mandatory_io_operation_is_retried_until_it_succeeds(labour):
     work = Work(5)
     labour.begin("x", work, work.notified.set)
     assert work.notified.wait(30)
     assert work.tries == 6
 
 
-def test_operation_is_retried_within_its_timeout_and_reports_each_error(labour):
+def test_io_operation_is_retried_within_its_timeout_and_reports_each_error(labour):
     work = Work(5)
     troubles: list[Trouble] = []
     labour.attempt("x", work, work.notified.set, work.fail, timeout_s=3600, trouble=troubles.append)
@@ -64,7 +64,7 @@ def test_operation_is_retried_within_its_timeout_and_reports_each_error(labour):
     assert last.until_s == first.since_s + 3600
 
 
-def test_failing_operation_is_given_up_after_its_timeout(labour):
+def test_failing_io_operation_is_given_up_after_its_timeout(labour):
     work = Work(5)
     labour.attempt("x", work, work.notified.set, work.fail, timeout_s=0)
     assert work.notified.wait(30)
@@ -73,7 +73,7 @@ def test_failing_operation_is_given_up_after_its_timeout(labour):
     assert (work.given_up.what, work.given_up.tries) == ("x", 1)
 
 
-def test_permanent_error_is_not_retried(labour):
+def test_permanent_io_error_is_not_retried(labour):
     work = Work(5, NotFound("file", "/x", "does not exist"))
     labour.attempt("x", work, work.notified.set, work.fail, timeout_s=3600)
     assert work.notified.wait(30)
@@ -81,7 +81,7 @@ def test_permanent_error_is_not_retried(labour):
     assert work.given_up is None
 
 
-def test_close_does_not_wait_for_a_failing_operation():
+def test_io_pool_close_does_not_wait_for_a_failing_operation():
     labour = IoPool()
     begun = threading.Event()
 
@@ -97,7 +97,7 @@ def test_close_does_not_wait_for_a_failing_operation():
     assert late.tries == 0
 
 
-def test_failing_operations_do_not_block_other_work(labour, monkeypatch):
+def test_failing_io_operations_do_not_block_other_work(labour, monkeypatch):
     """Simulate more job outputs on an unavailable file system than the pool has threads."""
     monkeypatch.setattr(module, "PAUSES", (3600.0,))
     for _ in range(2 * THREADS):

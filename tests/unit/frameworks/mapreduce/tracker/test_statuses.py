@@ -23,7 +23,7 @@ def status(state: str, message: str = "", data: bytes = b"", reason: str = "") -
 
 
 @pytest.mark.parametrize("state", ["STAGING", "STARTING", "RUNNING", "KILLING"])
-def test_non_terminal_states_have_no_outcome(state):
+def test_non_terminal_task_states_have_no_attempt_outcome(state):
     assert attempt_outcome(MAP, status(state)) is None
 
 

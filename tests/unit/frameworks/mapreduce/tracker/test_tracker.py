@@ -171,7 +171,7 @@ def test_resubmitting_the_same_job_is_idempotent(cluster, tmp_path):
         assert len(cluster.launched) == 3
 
 
-def test_successor_adopts_running_attempts_without_relaunching(tmp_path):
+def test_successor_tracker_adopts_running_attempts_without_relaunching(tmp_path):
     """Take over when the maps are done and the reduce is running."""
 
     def does(work: Work) -> Result | None:
@@ -209,7 +209,7 @@ def test_superseded_tracker_exits_and_cannot_kill_jobs(tmp_path):
         first.stop(end=False)
 
 
-def test_successor_completes_an_interrupted_job_cleanup(cluster, tmp_path):
+def test_successor_tracker_completes_an_interrupted_job_cleanup(cluster, tmp_path):
     """Stop the first tracker before the agents acknowledge the purge."""
     cluster.answers_forget = False
     spec = job(tmp_path)
@@ -261,7 +261,7 @@ def test_inverse_offer_is_accepted_without_killing_attempts(tmp_path):
         ended(tracker)
 
 
-def test_successor_completes_an_interrupted_part_commit(cluster, tmp_path):
+def test_successor_tracker_completes_an_interrupted_part_commit(cluster, tmp_path):
     """Stop the first tracker after it journals the winning attempt but before it moves the part."""
     spec = job(tmp_path, maps=2, reduces=0)
     stuck = threading.Event()
@@ -406,7 +406,7 @@ def test_state_directory_is_created_or_reused_and_the_epoch_increments(
         assert tracker.info.epoch == 2
 
 
-def test_stop_does_not_hang_after_a_failed_start(cluster, tmp_path):
+def test_tracker_stop_does_not_hang_after_a_failed_start(cluster, tmp_path):
     (tmp_path / "state").write_text("in the way")
     tracker = Tracker(TrackerOptions(master=cluster.address, state=str(tmp_path / "state")))
     with pytest.raises(OSError, match="state"):

@@ -69,7 +69,7 @@ def test_launch_becomes_a_task_with_the_workers_executor_info(workers):
     assert Resources.from_proto("executor", executor.resources) == Resources.of(cpus=0.1, mem=64)
 
 
-def test_predecessors_worker_keeps_its_original_command(workers):
+def test_previous_trackers_worker_keeps_its_original_command(workers):
     executor = launch(workers, "worker-3-12").executor
     assert executor.command.value == "python2"
     assert executor.command.user == "somebody"

@@ -32,7 +32,7 @@ def test_aggregate_functions_return_hadoop_formatted_results(function, values, r
 
 
 @pytest.mark.parametrize("key", [b"k", b"Mean:k", b"LongValueSum:k", b"DoubleValueSum:k"])
-def test_invalid_record_error_names_its_key(key):
+def test_invalid_aggregate_record_error_names_its_key(key):
     with pytest.raises(AttemptFailed) as caught:
         reduce(key, b"x")
     assert key.decode() in caught.value.message

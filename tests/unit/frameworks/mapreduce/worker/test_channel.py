@@ -18,7 +18,7 @@ def ends():
         yield for_worker(one), for_attempt(other)
 
 
-def test_records_are_received_unchanged_in_both_directions(ends):
+def test_worker_channel_records_are_received_unchanged_in_both_directions(ends):
     worker, attempt = ends
     attempt.send(ProgressUpdate(AttemptReport(0.5, "map", "so", {"g": {"n": 1}})))
     attempt.send(GetMapOutputs("a", 3))
@@ -30,7 +30,7 @@ def test_records_are_received_unchanged_in_both_directions(ends):
     assert attempt.receive() == [MapOutputs("a", 0, ())]
 
 
-def test_large_record_is_reassembled_from_several_reads(ends):
+def test_large_channel_record_is_reassembled_from_several_reads(ends):
     worker, attempt = ends
     sent = Ended(failure=Failure(blame="program", message="m", details="é\n" * 300_000))
     sender = threading.Thread(target=attempt.send, args=(sent,))
@@ -41,7 +41,7 @@ def test_large_record_is_reassembled_from_several_reads(ends):
     assert got == [sent]
 
 
-def test_receive_returns_none_after_the_peer_closes(ends):
+def test_channel_receive_returns_none_after_the_peer_closes(ends):
     worker, attempt = ends
     attempt.send(ProgressUpdate(AttemptReport(1.0)))
     attempt.close()
@@ -72,9 +72,9 @@ def test_unknown_record_type_raises_a_decode_error():
         Ended(failure=Failure(blame="data", message="x")),
     ],
 )
-def test_ended_outcome_is_its_map_reduce_or_failure_field(one):
+def test_outcome_of_an_ended_attempt_is_its_map_result_reduce_result_or_failure(one):
     assert one.outcome in (one.map, one.reduce, one.failure)
 
 
-def test_ended_record_without_a_result_is_a_failure():
+def test_attempt_ended_record_without_a_result_is_a_failure():
     assert isinstance(Ended().outcome, Failure)

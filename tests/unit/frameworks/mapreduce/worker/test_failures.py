@@ -33,13 +33,13 @@ IMPORTED = f"""Traceback (most recent call last):
 {SYNTAX}"""
 
 
-def test_summary_puts_the_traceback_first_and_extracts_its_error_line():
+def test_stderr_summary_puts_the_traceback_first_and_extracts_its_error_line():
     details, last = failures.summarize_stderr(f"before\n{PLAIN}after\n")
     assert details == f"{PLAIN}\nafter\n\nbefore"
     assert last == "ValueError: invalid literal for int() with base 10: 'x'"
 
 
-def test_summary_puts_the_last_of_several_tracebacks_first():
+def test_stderr_summary_puts_the_last_of_several_tracebacks_first():
     details, last = failures.summarize_stderr(
         f"{PLAIN}and then\n{CHAINED.replace('KeyError: 1', 'E: 2')}"
     )
@@ -47,7 +47,7 @@ def test_summary_puts_the_last_of_several_tracebacks_first():
     assert details.startswith(CHAINED.replace("KeyError: 1", "E: 2").rstrip("\n"))
 
 
-def test_summary_keeps_chained_exceptions_together():
+def test_stderr_summary_keeps_chained_exceptions_together():
     assert failures.summarize_stderr(CHAINED) == (CHAINED.rstrip("\n"), "KeyError: 1")
 
 

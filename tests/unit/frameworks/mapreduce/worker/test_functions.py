@@ -64,7 +64,7 @@ def test_key_that_is_a_prefix_of_another_is_grouped_separately():
     assert made == [("a", ["1", ""]), ("ab", ["2", ""]), ("b", [""])]
 
 
-def test_unconsumed_values_are_skipped():
+def test_unconsumed_reducer_values_are_skipped():
     records = Records(lines(("a", 1), ("a", 2), ("b", 3)), True)
     assert list(records.reduced(lambda key, values: [(key, next(values))])) == [("a", 1), ("b", 3)]
     records = Records(lines(("a", 1), ("a", 2), ("b", 3)), True)
@@ -82,7 +82,7 @@ def test_stale_values_iterator_does_not_yield_the_next_keys_values():
     assert [list(values) for values in kept] == [[], []]
 
 
-def test_where_reports_the_last_input_line_read():
+def test_record_reader_reports_the_last_input_line_read():
     records = Records(io.BytesIO(b"x\ny\n"), False)
     assert records.where == ""
     made = records.mapped(lambda line: [(line, 1)])
@@ -96,7 +96,7 @@ def test_write_all_rejects_records_that_are_not_pairs(made):
         write_all(iter([("a", 1), made]), io.BytesIO(), text_line)
 
 
-def test_records_are_written_one_per_line():
+def test_function_output_records_are_written_one_per_line():
     out = io.BytesIO()
     write_all(iter([("a", 1), ["b", "x"]]), out, text_line)
     assert out.getvalue() == b"a\t1\nb\tx\n"

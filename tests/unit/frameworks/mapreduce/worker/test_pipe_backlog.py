@@ -25,7 +25,7 @@ def program(ends) -> Iterator[subprocess.Popen[bytes]]:
         process.kill()
 
 
-def test_backlog_counts_unread_bytes_and_calls_back_on_reads(ends, program):
+def test_pipe_backlog_counts_unread_bytes_and_calls_back_on_reads(ends, program):
     reported: list[int] = []
     unread = PipeBacklog(ends[1], lambda: reported.append(1))
     assert unread.bytes_at(program.pid) == 0
@@ -39,7 +39,7 @@ def test_backlog_counts_unread_bytes_and_calls_back_on_reads(ends, program):
     assert len(reported) == 1
 
 
-def test_backlog_is_zero_for_another_pipe_or_an_exited_process(ends, program):
+def test_pipe_backlog_is_zero_for_another_pipe_or_an_exited_process(ends, program):
     os.write(ends[1], b"x" * 250)
     other, write = pipe()
     try:
@@ -54,7 +54,7 @@ def test_backlog_is_zero_for_another_pipe_or_an_exited_process(ends, program):
     assert unread.bytes_at(program.pid) == 0
 
 
-def test_backlog_probe_does_not_keep_the_read_end_open():
+def test_pipe_backlog_probe_does_not_keep_the_read_end_open():
     read, write = pipe()
     with subprocess.Popen(["sleep", "600"], stdin=read) as reader:
         os.close(read)

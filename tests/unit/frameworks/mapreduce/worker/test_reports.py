@@ -26,13 +26,13 @@ def taken(received):
     return received.program()
 
 
-def test_counters_add_up(taken, tally, log):
+def test_reporter_counter_increments_are_summed(taken, tally, log):
     taken.feed(b"reporter:counter:g,n,2\nreporter:counter:g,n,3\nreporter:counter:g,m,-1\n")
     assert tally.all() == {"g": {"n": 5, "m": -1}}
     assert log == []
 
 
-def test_a_counter_s_name_may_have_commas_and_spaces(taken, tally):
+def test_counter_name_may_contain_commas_and_spaces(taken, tally):
     taken.feed("reporter:counter:my group,words, of é,7\n".encode())
     assert tally.all() == {"my group": {"words, of é": 7}}
 
@@ -64,12 +64,12 @@ def test_malformed_reporter_lines_go_to_the_log(taken, tally, log, line):
     assert tally.all() == {}
 
 
-def test_long_status_is_truncated(taken, received):
+def test_long_reporter_status_is_truncated(taken, received):
     taken.feed(b"reporter:status:" + b"x" * 10_000 + b"\n")
     assert received.status == "x" * reports.MAX_STATUS
 
 
-def test_tail_holds_the_last_complete_lines(taken, received):
+def test_stderr_tail_holds_the_last_complete_lines(taken, received):
     for number in range(10_000):
         taken.feed(b"line %d\n" % number)
     assert received.tail.startswith("line ")
@@ -77,7 +77,7 @@ def test_tail_holds_the_last_complete_lines(taken, received):
     assert reports.TAIL - 20 < len(received.tail) <= reports.TAIL
 
 
-def test_tail_of_a_very_long_line_keeps_its_last_bytes(taken, received):
+def test_stderr_tail_of_a_very_long_line_keeps_its_last_bytes(taken, received):
     for _ in range(100):
         taken.feed(b"y" * 10_000)
     taken.end()
@@ -108,7 +108,7 @@ def test_long_counter_and_group_names_are_truncated(tally):
     assert tally.all() == {"g" * reports.MAX_NAME: {"n" * reports.MAX_NAME: 1}}
 
 
-def test_put_task_overwrites_the_counter_value(tally):
+def test_setting_a_task_counter_overwrites_its_value(tally):
     tally.put_task("MAP_INPUT_RECORDS", 5)
     tally.put_task("MAP_INPUT_RECORDS", 3)
     assert tally.all() == {reports.TASKS: {"MAP_INPUT_RECORDS": 3}}

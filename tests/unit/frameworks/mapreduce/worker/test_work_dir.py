@@ -19,7 +19,7 @@ def published(attempt):
     attempt.out.write_bytes(b"x")
 
 
-def test_clear_removes_attempt_files_and_optionally_keeps_the_output(place):
+def test_work_dir_cleanup_removes_attempt_files_and_optionally_keeps_the_output(place):
     attempt = place.attempt(ATTEMPT)
     attempt.make(b"{}")
     assert attempt.work.read_bytes() == b"{}"
@@ -60,7 +60,7 @@ def test_invalid_attempt_and_job_ids_are_rejected_as_paths(place, name):
         place.forget(name)
 
 
-def test_forget_removes_a_jobs_files_except_its_logs(place, tmp_path):
+def test_forgetting_a_job_removes_its_files_except_its_logs(place, tmp_path):
     attempt = place.attempt(ATTEMPT)
     attempt.make(b"")
     published(attempt)
@@ -79,7 +79,7 @@ def test_forget_removes_a_jobs_files_except_its_logs(place, tmp_path):
         assert other.out.exists()
 
 
-def test_clear_removes_symlinks_without_following_them(place, tmp_path):
+def test_work_dir_cleanup_removes_symlinks_without_following_them(place, tmp_path):
     precious = tmp_path / "precious"
     precious.mkdir()
     (precious / "file").write_text("x")

@@ -16,13 +16,13 @@ ENOUGH = Resources.of(cpus=4)
 HALF = Resources.of(cpus=2)
 
 
-def test_job_with_a_sufficient_share_keeps_contending():
+def test_mpi_job_with_a_sufficient_share_keeps_competing_for_offers():
     contest = ContentionBackoff(ASK, beyond_guarantee=False)
     assert [contest.poll(ENOUGH, float(now_s), 0.5) for now_s in range(100)] == [None] * 100
     assert (contest.contending, contest.shortfall(ENOUGH)) == (True, "")
 
 
-def test_job_with_half_the_needed_share_alternates_withdrawing_and_contending():
+def test_mpi_job_with_half_the_needed_share_alternately_backs_off_and_competes():
     contest = ContentionBackoff(ASK, beyond_guarantee=False)
     assert "needs 4 cpus in all" in contest.shortfall(HALF)
     assert "guaranteed nothing" in contest.shortfall(Resources())
@@ -37,13 +37,13 @@ def test_job_with_half_the_needed_share_alternates_withdrawing_and_contending():
     assert {turn for _, turn in turns[1::2]} == {Transition.CONTEND}
 
 
-def test_beyond_guarantee_option_ignores_the_share():
+def test_mpi_job_with_beyond_guarantee_does_not_back_off_for_lack_of_share():
     contest = ContentionBackoff(ASK, beyond_guarantee=True)
     assert contest.poll(Resources(), 1000.0, 0.5) is None
     assert contest.shortfall(Resources()) == ""
 
 
-def test_backoff_doubles_up_to_a_limit():
+def test_offer_contention_backoff_doubles_up_to_a_limit():
     contest = ContentionBackoff(ASK, beyond_guarantee=True)
     pauses, now_s = [], 0.0
     for _ in range(MAX_DOUBLINGS + 2):
@@ -56,7 +56,7 @@ def test_backoff_doubles_up_to_a_limit():
     assert pauses == [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 32.0]
 
 
-def test_complete_set_of_offers_ends_the_backoff():
+def test_resuming_ends_the_offer_contention_backoff():
     contest = ContentionBackoff(ASK, beyond_guarantee=True)
     contest.back_off(0.0, 100.0, 0.5)
     contest.resume()
@@ -64,7 +64,7 @@ def test_complete_set_of_offers_ends_the_backoff():
 
 
 @pytest.mark.parametrize(("reserved", "share"), [(ENOUGH, Resources()), (HALF, HALF)])
-def test_reservations_count_towards_the_share(reserved, share):
+def test_reservations_count_towards_the_mpi_jobs_share(reserved, share):
     contest = ContentionBackoff(ASK, beyond_guarantee=False)
     contest.reserved = reserved
     assert contest.shortfall(share) == ""

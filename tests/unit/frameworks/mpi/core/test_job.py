@@ -121,7 +121,7 @@ def test_killed_proxy_is_reported_as_the_cause_of_rank_failures_elsewhere(proxy,
     assert verdict_at(made, 2.6) == named
 
 
-def test_failure_is_decided_as_soon_as_all_tasks_are_terminal():
+def test_mpi_job_failure_is_decided_as_soon_as_all_tasks_are_terminal():
     made = job()
     made.on_report(Report(0, 3), 2.0)
     made.on_launcher_exit(3, 2.1)
@@ -230,7 +230,7 @@ def test_a_rank_that_lost_its_peer_is_not_the_root_cause():
     assert verdict_at(made, 3.0) == (3, "rank 1 on b exited with code 3")
 
 
-def test_a_clean_launcher_exit_without_reports_waits_for_the_cause():
+def test_job_waits_for_the_cause_when_the_launcher_exits_zero_without_rank_reports():
     made = job()
     made.on_launcher_exit(0, 2.0)
     assert verdict_at(made, 2.0) is None

@@ -105,7 +105,7 @@ def test_get_or_create_during_stop_waits_and_returns_a_new_context():
         assert second.parallelize([1]).count() == 1
 
 
-def test_reentrant_stop_does_not_deadlock():
+def test_reentrant_context_stop_does_not_deadlock():
     """Simulate a signal handler, which can run at any point in the main thread."""
 
     class Interrupted(PlainRunner):

@@ -2,7 +2,7 @@ from frameworks.rdd import SparkContext
 from tests.kit.rdd.plain import PlainRunner
 
 
-def test_only_runaway_partition_growth_is_limited():
+def test_default_partition_count_is_capped_only_when_it_grows_repeatedly():
     with SparkContext(runner=PlainRunner()) as sc:
         paths = edges = sc.parallelize([(1, 2)], 2)
         counts = []

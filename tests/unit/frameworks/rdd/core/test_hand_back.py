@@ -26,7 +26,7 @@ def test_a_leaving_executor_is_dropped_when_its_task_ends():
     world.check(job)
 
 
-def test_first_idle_executor_on_the_same_agent_is_released_instead():
+def test_first_idle_executor_on_the_same_agent_is_released_in_place_of_the_revoked_one():
     world, job = busy_world({"a": "h1", "b": "h1"})
     world.core.executor_leaving("a")
     finish_on(world, "b")

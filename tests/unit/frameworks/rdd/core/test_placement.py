@@ -91,7 +91,7 @@ def test_stage_priority_follows_the_oldest_job_that_still_needs_it():
     world.check(last)
 
 
-def test_pools_share_slots_and_are_fifo_internally():
+def test_scheduler_pools_share_slots_and_are_fifo_internally():
     world = World(SchedulerOptions(fair=True))
     pool = {"spark.scheduler.pool": "p"}
     world.submit(world.source(8), properties=pool)
@@ -131,7 +131,7 @@ def test_pool_weight_min_share_and_mode_determine_the_slot_split(pools, begun):
     world.check_nothing_left()
 
 
-def test_declared_default_pool_gets_a_single_share():
+def test_jobs_in_an_explicitly_configured_default_pool_split_one_fair_share():
     world = World(SchedulerOptions(fair=True, pools={"default": Pool()}))
     for pool in ({}, {"spark.scheduler.pool": "default"}, {"spark.scheduler.pool": "q"}):
         world.submit(world.source(8), properties=pool)

@@ -72,7 +72,7 @@ def test_shuffle_is_complete_once_all_map_outputs_are_registered():
     assert empty.complete(1)
 
 
-def test_stale_or_mismatched_loss_report_is_ignored():
+def test_stale_or_mismatched_map_output_loss_report_is_ignored():
     outputs = made(output(0), output(1))
     seen = outputs.epoch
     assert outputs.lost(1, 0, "a", seen)
@@ -98,7 +98,7 @@ def test_map_outputs_are_removed_by_executor_host_or_agent():
     assert outputs.losses == 3
 
 
-def test_removal_spares_outputs_registered_after_the_given_epoch():
+def test_map_output_removal_spares_outputs_registered_after_the_given_epoch():
     outputs = made(output(0))
     seen = outputs.epoch
     outputs.put(output(1), "x")

@@ -233,7 +233,7 @@ def test_result_being_fetched_is_not_also_fetched_from_a_speculative_attempt():
     world.check_nothing_left()
 
 
-def test_refuse_fails_current_and_later_jobs(world):
+def test_scheduler_that_refuses_work_fails_current_and_later_jobs(world):
     first = world.submit(world.source(1))
     world.core.refuse(Failure("no executors: why"), world.now_s)
     second = world.submit(world.source(1))
@@ -241,7 +241,7 @@ def test_refuse_fails_current_and_later_jobs(world):
     assert text(world, first) == text(world, second) == "no executors: why"
 
 
-def test_driver_side_node_error_fails_only_its_own_job(world):
+def test_driver_side_rdd_node_error_fails_only_its_own_job(world):
     source = world.source(1)
     source.slices = ()
     bad = world.submit(source)
@@ -328,7 +328,7 @@ def test_shuffle_is_recomputed_when_cached_data_turns_out_to_be_gone(world):
     world.check(job)
 
 
-def test_payload_is_omitted_for_cached_partitions_and_resent_after_eviction(world):
+def test_source_data_is_omitted_for_cached_partitions_and_resent_after_eviction(world):
     kept = world.mapped(world.source(2))
     world.persist(kept)
     world.submit(kept)

@@ -31,7 +31,7 @@ def test_stage_lists_nodes_back_to_the_last_shuffle_parents_first():
     assert list(plan.shuffles) == shuffles(plan) == [1]
 
 
-def test_a_lineage_of_ten_thousand_is_walked_without_recursion():
+def test_lineage_of_ten_thousand_rdds_is_walked_without_recursion():
     world = World()
     node = world.source(2)
     for number in range(10_000):
@@ -95,7 +95,7 @@ def test_task_inputs_contain_only_the_partitions_it_computes():
     assert Plan(world.shuffled(one, 2)).inputs(0).packed() == NO_PAYLOADS
 
 
-def test_large_payload_is_omitted_when_only_needed_through_a_cached_rdd():
+def test_large_source_data_is_omitted_when_only_needed_through_a_cached_rdd():
     world = World()
     source = world.source(1)
     large = pickle.dumps([bytes(5000)])
@@ -115,7 +115,7 @@ def test_large_payload_is_omitted_when_only_needed_through_a_cached_rdd():
     assert pickle.loads(small.packed(whole=False)) == {source.id: {0: b"small"}}
 
 
-def test_a_source_that_is_used_twice_is_one_input():
+def test_source_rdd_used_twice_appears_once_in_the_task_inputs():
     world = World()
     source = world.source(2)
     twice = world.union(source, source)

@@ -14,7 +14,7 @@ def patience() -> WaitWarnings:
     return WaitWarnings()
 
 
-def test_short_waits_produce_no_warning(patience):
+def test_short_scheduling_waits_produce_no_warning(patience):
     assert (patience.due(0), patience.wake_s) == ("", None)
     patience.set_wait_reason("executors start", 100)
     assert patience.wake_s == 100 + INITIAL_DELAY_S
@@ -23,7 +23,7 @@ def test_short_waits_produce_no_warning(patience):
     assert (patience.due(1000), patience.wake_s) == ("", None)
 
 
-def test_long_wait_warns_with_the_current_reason_at_growing_intervals(patience):
+def test_long_scheduling_wait_warns_with_the_current_reason_at_growing_intervals(patience):
     patience.set_wait_reason("executors start", 0)
     patience.set_wait_reason("no offer", 3)
     now_s, told_s = INITIAL_DELAY_S, []
@@ -37,7 +37,7 @@ def test_long_wait_warns_with_the_current_reason_at_growing_intervals(patience):
     assert pauses_s[-1] == pauses_s[-2] == MAX_REPEAT_S
 
 
-def test_intermittent_waits_share_one_warning_schedule(patience):
+def test_intermittent_scheduling_waits_share_one_warning_schedule(patience):
     patience.set_wait_reason("x", 0)
     assert patience.due(INITIAL_DELAY_S) == "x"
     patience.set_wait_reason("", 10)

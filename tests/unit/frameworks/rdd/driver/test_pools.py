@@ -18,7 +18,7 @@ FILE = """<?xml version="1.0"?>
 """
 
 
-def test_pools_are_read_from_the_allocation_file(tmp_path):
+def test_scheduler_pools_are_read_from_the_allocation_file(tmp_path):
     path = tmp_path / "pools.xml"
     path.write_text(FILE)
     made = {"production": Pool(weight=2, min_share=3, fair=True), "test": Pool()}

@@ -78,7 +78,7 @@ def test_unhashable_keys_fail_the_map_and_leave_no_files(place, how, key):
 
 
 @pytest.mark.parametrize("how", [{}, {"aggregator": GROUPS}])
-def test_a_map_that_raises_leaves_no_file(place, how):
+def test_failed_shuffle_map_task_leaves_no_file(place, how):
     def elements():
         yield from ((number, "x" * 100) for number in range(1000))
         raise RuntimeError("in the midst")
@@ -130,7 +130,7 @@ def test_map_without_a_known_location_raises_fetch_failed(place, written):
     assert lost(place, needs, outputs[1:]).fields["map_index"] == 0
 
 
-def test_damage_in_another_partition_does_not_affect_the_read(place, written):
+def test_damage_in_another_partition_does_not_affect_the_shuffle_read(place, written):
     needs, outputs = written
     end = struct.unpack_from("<Q", outputs[0].offsets, 8)[0]
     os.truncate(outputs[0].path, end)

@@ -64,7 +64,7 @@ def test_python_paths_are_exposed_only_after_files_are_fully_fetched(driver, add
     }  # fmt: skip
 
 
-def test_failed_file_is_reported_and_retried_without_blocking_others(driver, added):
+def test_failed_user_file_fetch_is_reported_and_retried_without_blocking_others(driver, added):
     added.add(AddFiles({"bad": (ONE,), "good": (TWO,)}))
     driver.content = {TWO: b"2"}
     with pytest.raises(Unavailable, match=r"addFile: bad: the driver is busy$"):

@@ -44,7 +44,7 @@ async def use(channels: Channels, *addresses: str) -> None:
             pass
 
 
-async def test_least_recently_used_channel_is_closed_at_the_limit(network):
+async def test_least_recently_used_block_channel_is_closed_at_the_limit(network):
     channels = Channels(network.open, 2)
     await use(channels, "a", "b", "a", "c")
     assert network.open_ones() == ["a", "c"]
@@ -54,7 +54,7 @@ async def test_least_recently_used_channel_is_closed_at_the_limit(network):
     assert network.open_ones() == []
 
 
-async def test_borrowed_and_pinned_channels_stay_open(network):
+async def test_borrowed_and_pinned_block_channels_stay_open(network):
     channels = Channels(network.open, 0)
     channels.pin("driver")
     async with channels.borrow("a") as first, channels.borrow("a") as again:
@@ -78,7 +78,7 @@ async def test_forgotten_channel_closes_when_its_last_borrower_returns_it(networ
     assert network.open_ones() == []
 
 
-async def test_channel_is_dropped_on_unavailable_but_not_on_not_found(network):
+async def test_block_channel_is_dropped_on_unavailable_but_not_on_not_found(network):
     channels = Channels(network.open)
     held = channels.pin("driver")
     for error in (NotFound("block", "x"), Unavailable("is gone")):

@@ -20,7 +20,7 @@ from frameworks.rdd.protocol import messages
         worker_messages.Reply(None, ValueError("x")),
     ],
 )
-def test_records_round_trip_through_pickle_and_copy(record):
+def test_rdd_protocol_records_round_trip_through_pickle_and_copy(record):
     found = pickle.loads(pickle.dumps(record, protocol=5))
     assert repr(found) == repr(record)
     assert type(found) is type(record)

@@ -67,16 +67,16 @@ def read(request, tmp_path):
 
 
 @pytest.mark.parametrize("header", [b"", pickle.dumps(1)], ids=["implicit", "explicit"])
-def test_format_1_is_readable_with_or_without_a_header(read, header):
+def test_pickle_file_format_1_is_readable_with_or_without_a_header(read, header):
     assert read(header + pickle.dumps([2]) + pickle.dumps([3, 4])) == [2, 3, 4]
 
 
-def test_a_newer_format_is_refused_before_its_data_is_unpickled(read):
+def test_newer_file_format_is_refused_before_its_data_is_unpickled(read):
     with pytest.raises(UnsupportedFormat, match=r"part-00000.*newer than this release"):
         read(pickle.dumps(2) + b"not a pickle")
 
 
-def test_saved_groups_have_no_header_and_keep_their_module_path(tmp_path):
+def test_saved_grouped_values_are_plain_pickles_with_a_stable_module_path(tmp_path):
     path = tmp_path / "part"
     with path.open("wb") as file:
         output_commit.write_pickles(0, file, iter([ResultIterable([1])]))

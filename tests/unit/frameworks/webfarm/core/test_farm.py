@@ -22,7 +22,7 @@ def test_instance_gets_traffic_once_the_balancer_finds_it_healthy():
     assert world.step() == []
 
 
-def test_needs_list_the_instances_and_then_one_more_on_an_unused_agent():
+def test_farm_declares_needs_for_its_instances_plus_one_on_an_unused_agent():
     world = World()
     world.steps(3)
     farm, (instance,) = world.farm, world.farm.instances
@@ -87,7 +87,7 @@ def test_unapplied_balancer_commands_are_reissued():
     assert world.ids() == {"t1"}
 
 
-def test_kill_is_repeated_only_after_a_delay():
+def test_web_instance_kill_is_repeated_only_after_a_delay():
     world = World(wanted=2).steps(3)
     world.farm.wanted = 1
     world.deaf = True
@@ -97,7 +97,7 @@ def test_kill_is_repeated_only_after_a_delay():
     assert [words(world.step(3)) for _ in range(4)] == [["free"]] * 3 + [["free", "kill"]]
 
 
-def test_at_most_one_instance_runs_per_agent():
+def test_at_most_one_web_instance_runs_per_agent():
     world = World(agents=2, wanted=3, most=3).steps(5)
     assert len(world.farm.instances) == 2
     assert world.farm.to_start(world.now_s) == 1
@@ -125,7 +125,7 @@ def test_relaunched_instance_gets_a_different_port():
     assert world.farm.instances[0].port != first
 
 
-def test_port_is_not_reused_while_a_slot_still_points_to_it():
+def test_port_is_not_reused_while_a_balancer_slot_still_points_to_it():
     world = World(agents=1).steps(3)
     at = world.farm.instances[0]
     world.end("t1", fault=False)
@@ -136,7 +136,7 @@ def test_port_is_not_reused_while_a_slot_still_points_to_it():
     assert world.farm.pick_port(at.address, [31009]) == 31009
 
 
-def test_dead_instances_slot_is_freed_immediately():
+def test_dead_instances_balancer_slot_is_freed_immediately():
     world = World(wanted=2).steps(3)
     world.end("t1", fault=False)
     assert "free" in words(world.step())
@@ -144,7 +144,7 @@ def test_dead_instances_slot_is_freed_immediately():
     assert len(world.ids()) == 2
 
 
-def test_slots_of_unknown_or_duplicate_servers_are_freed():
+def test_balancer_slots_of_unknown_or_duplicate_servers_are_freed():
     world = World().steps(3)
     world.set("s7", mode=Mode.OPEN, address="10.9.9.9", port=80)
     # Also a duplicate slot for a known server.
@@ -243,7 +243,7 @@ def test_kill_marks_only_instances_without_sessions_as_idle():
     assert {each.instance.task_id: each.idle for each in kills} == {"t1": True, "t2": False}
 
 
-def test_successor_adopts_running_instances_without_disturbing_them():
+def test_new_farm_scheduler_adopts_running_instances_without_disturbing_them():
     old = World(wanted=3).steps(3)
     new = World(wanted=3)
     new.slots, new.running, new._count = old.slots, old.running, 10

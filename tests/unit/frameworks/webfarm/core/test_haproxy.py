@@ -73,7 +73,7 @@ def test_slot_mode_is_decoded_from_the_admin_state_bits(admin, mode):
 
 
 @pytest.mark.parametrize("text", ["", "Unknown command.\n", "<html>", "pxname,svname\n"])
-def test_malformed_statistics_are_rejected(text):
+def test_malformed_haproxy_statistics_are_rejected(text):
     with pytest.raises(InternalError):
         parse_statistics(text)
 
@@ -89,7 +89,7 @@ def test_malformed_statistics_are_rejected(text):
         STATE.replace(" 127.0.0.2 2 4 1 1 1 15 3 2 6 0 0 0 slot.invalid 19001 - 0 0 - - 0", ""),
     ],
 )
-def test_malformed_server_state_is_rejected(text):
+def test_malformed_haproxy_server_state_is_rejected(text):
     with pytest.raises(InternalError):
         parse_slots(text)
 
@@ -104,12 +104,12 @@ def test_malformed_server_state_is_rejected(text):
         (STAT, ""),
     ],
 )
-def test_incomplete_or_inconsistent_reading_is_rejected(stat, info):
+def test_incomplete_or_inconsistent_haproxy_response_is_rejected(stat, info):
     with pytest.raises(InternalError, match="cannot parse haproxy response"):
         parse_reading(stat, STATE, info)
 
 
-def test_assigned_server_starts_drained_and_marked_down():
+def test_assigned_haproxy_server_starts_drained_and_marked_down():
     assert assign_commands("s2", "10.0.0.7", 31000) == [
         "set server farm/s2 addr 10.0.0.7 port 31000",
         "set server farm/s2 state drain",
@@ -126,7 +126,7 @@ def test_parse_error_separates_errors_from_success_messages():
     assert parse_error("\nNo such server.\n\n") == "No such server."
 
 
-def test_configuration_has_disabled_slots_and_health_checks():
+def test_haproxy_configuration_has_disabled_slots_and_health_checks():
     text = configuration(Front(port=8081, slots=12, check_path="/ok", check_s=0.5))
     assert "    bind :8081\n" in text
     assert "    server-template s 1-12 slot.invalid:1 disabled\n" in text
@@ -143,7 +143,7 @@ def test_bind_line_formats_ipv4_ipv6_and_wildcard_addresses(bind, line):
     assert f"    bind {line}\n" in configuration(Front(bind=bind, port=80))
 
 
-def test_requests_are_logged_only_when_enabled():
+def test_haproxy_logs_requests_only_when_enabled():
     assert "log" not in configuration(Front())
     text = configuration(Front(log_requests=True))
     assert "    log stdout format raw daemon\n" in text.partition("defaults\n")[0]

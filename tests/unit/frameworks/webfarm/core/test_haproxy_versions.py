@@ -12,7 +12,7 @@ FIXTURES = Path(__file__).parents[4] / "fixtures/haproxy"
 
 
 @pytest.mark.parametrize("version", ["2.6", "3.0"])
-def test_recorded_replies_parse_on_each_version(version):
+def test_recorded_replies_parse_on_each_haproxy_version(version):
     replies = {path.stem: path.read_text() for path in (FIXTURES / version).iterdir()}
     check_version(replies["version"])
     assert parse_error(replies["assign"]) == parse_error(replies["assign-again"]) == ""
@@ -23,7 +23,7 @@ def test_recorded_replies_parse_on_each_version(version):
     )
 
 
-def test_only_old_versions_are_refused():
+def test_only_old_haproxy_versions_are_refused():
     for accepted in ("HAProxy version 2.4.0", "HAProxy version 10.0-dev1", "a vendor's banner"):
         check_version(accepted)
     with pytest.raises(Unavailable, match=r"HAProxy 2\.2\.9 is not supported: HAProxy 2\.4 or"):

@@ -75,7 +75,7 @@ def test_tenfold_load_scales_up_on_the_second_sample():
 
 
 @given(load=st.floats(1, 2000), before=st.floats(0, 2000), at=st.floats(0.001, 1))
-def test_target_is_met_one_period_after_a_load_change(load, before, at):
+def test_autoscaling_target_is_met_one_period_after_a_load_change(load, before, at):
     """Change the load after the fraction `at` of a sample has passed.
 
     The three samples of one period suffice; the policy does not wait for a further whole sample of
@@ -140,7 +140,7 @@ def test_initial_server_count_is_clamped_to_the_limits():
     assert Policy(LIMITS, 21).servers == 20
 
 
-def test_decision_includes_its_reason():
+def test_autoscaling_decision_includes_its_reason():
     policy = Policy(LIMITS, 1)
     policy.decide(0, 50)
     policy.decide(5, 250)
@@ -163,7 +163,7 @@ def test_decision_includes_its_reason():
         ("step_down", {"step_down": 0}),
     ],
 )
-def test_invalid_limit_is_rejected_with_its_field_name(field, limits):
+def test_invalid_autoscaling_limit_is_rejected_with_its_field_name(field, limits):
     with pytest.raises(InvalidValue) as caught:
         Limits(**limits)
     assert caught.value.field == field

@@ -13,7 +13,7 @@ def shown(world, report, **more):
     return {**status, "running": True, "at_s": time.time(), **more}
 
 
-def test_rows_show_each_servers_state_sessions_and_rate():
+def test_farm_status_rows_show_each_servers_state_sessions_and_rate():
     world = World(wanted=2).steps(3)
     report = Report(target=40.0)
     report.record_sample(60.0, Decision(2, "60.0 sessions/s need 2"))
@@ -36,7 +36,7 @@ def test_rows_show_each_servers_state_sessions_and_rate():
     assert rows["t2"]["rate"] == 0.0
 
 
-def test_headline_summarizes_load_deployment_waits_and_errors():
+def test_farm_status_headline_summarizes_load_deployment_waits_and_errors():
     world = World(wanted=2).steps(3)
     report = Report(target=40.0)
     report.record_sample(60.0, Decision(2, ""))

@@ -3,7 +3,7 @@
 from frameworks.webfarm.core.rollout import Rollout
 
 
-def test_completed_deployment_makes_its_site_the_good_one():
+def test_completed_deployment_becomes_the_rollback_target():
     rollout = Rollout.first("one")
     states = [rollout.active]
     rollout.begin("two")

@@ -55,7 +55,7 @@ def test_server_listens_on_all_interfaces_unless_the_agent_is_loopback():
 
 
 @pytest.mark.parametrize("site", ["", "/srv/it's here/", "https://host/site.tar.gz"])
-def test_command_is_valid_shell_and_sets_the_apache_options(site):
+def test_web_server_command_is_valid_shell_and_sets_the_apache_options(site):
     command, _ = Apache(finish_s=7).command("10.0.0.7", 31000, site)
     subprocess.run(["sh", "-n"], input=command, text=True, check=True)
     assert "Listen 31000\n" in command

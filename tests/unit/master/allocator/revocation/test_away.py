@@ -5,7 +5,7 @@ from mesos_py.testing.allocator_harness import only_hosts
 from tests.kit.master.revocable import RevocableHarness, need
 
 
-def test_hold_on_an_inactive_agent_does_not_reduce_offers_elsewhere():
+def test_resources_held_on_an_inactive_agent_do_not_reduce_offers_elsewhere():
     h = RevocableHarness(policies={"p": RolePolicy(guarantee={"cpus": 1000})})
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.framework("guaranteed", "p", suppressed=frozenset({"p"}))

@@ -27,7 +27,7 @@ def got(grants, framework_id):
     return sum(one.resources.scalar("cpus") for one in grants if one.framework_id == framework_id)
 
 
-def test_holding_all_disk_does_not_cost_priority_for_needed_slots():
+def test_framework_with_unmet_needs_keeps_offer_priority_despite_holding_all_disk():
     h, (one, two) = beside_a_greedy_one(2, disk=1000)
     h.end(one)
     h.change_framework("greedy", suppressed=frozenset({"g"}))
@@ -39,7 +39,7 @@ def test_holding_all_disk_does_not_cost_priority_for_needed_slots():
     assert winners(h.cycle()) == [("f", "a")]
 
 
-def test_needy_framework_is_served_first_only_up_to_its_guarantee():
+def test_framework_with_unmet_needs_is_served_first_only_up_to_its_guarantee():
     h = RevocableHarness()
     h.framework("poor", "p")
     h.agent("a", "cpus:8;mem:512")

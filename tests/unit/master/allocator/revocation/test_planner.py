@@ -77,7 +77,7 @@ def test_victims_for_one_large_task_are_all_on_one_agent():
     assert len(victims(found)) == 6
 
 
-def test_a_request_larger_than_any_agent_kills_nothing():
+def test_request_larger_than_any_agent_revokes_nothing():
     h = full(agents=2, tasks=10, size="cpus:1", total="cpus:10")
     h.change_framework("f", needs=(need("cpus:11"),))
     assert h.round() == []
@@ -137,7 +137,7 @@ def test_need_pinned_to_an_agent_revokes_only_there():
     assert {one.agent_id for one in h.round()} == {"a2"}
 
 
-def test_nothing_is_revoked_where_the_claimant_declined_as_much():
+def test_nothing_is_revoked_on_an_agent_where_the_claimant_declined_enough_resources():
     h = full(agents=1, tasks=0)
     h.change_framework("f", needs=(need("cpus:1"),))
     (grant,) = h.cycle()
@@ -163,7 +163,7 @@ def test_youngest_tasks_are_revoked_first():
     assert set(victims(h.round())) == {names[10.0], names[20.0]}
 
 
-def test_agent_with_the_least_lost_work_is_chosen():
+def test_agent_with_the_least_lost_work_is_chosen_for_revocation():
     h = full(agents=2, tasks=0, total="cpus:8")
     for agent_id, ran_s in (("a0", 50.0), ("a1", 40.0)):
         for _ in range(8):
@@ -323,7 +323,7 @@ def test_revocation_cap_limits_each_round_to_a_fraction_of_the_cluster():
     assert h.round() == []
 
 
-def test_one_whole_need_is_revoked_for_even_under_a_tiny_cap():
+def test_tiny_revocation_cap_still_allows_enough_victims_for_one_need():
     h = full(revocation_cap=0.01)
     h.change_framework("f", needs=(need("cpus:4"),))
     assert len(victims(h.round())) == 4
@@ -456,7 +456,7 @@ def test_a_constrained_need_finds_its_agent_in_the_first_round_of_a_large_cluste
     assert {one.agent_id for one in h.round()} == {"a1099"}
 
 
-def test_rounds_rotate_through_a_large_cluster_until_they_find_a_victim():
+def test_revocation_rounds_rotate_through_a_large_cluster_until_they_find_a_victim():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     h.framework("modest", "m", suppressed=frozenset({"m"}))
@@ -491,7 +491,7 @@ def test_successive_revocation_rounds_meet_the_needs_of_many_frameworks():
     assert len(served) == 30
 
 
-def test_very_large_need_is_met_in_batches_over_several_rounds():
+def test_very_large_need_is_met_in_batches_over_several_revocation_rounds():
     h = full(agents=500, tasks=1, total="cpus:1;mem:64")
     h.change_framework("f", needs=(need("cpus:1;mem:64", 250),))
     taken = []

@@ -82,7 +82,7 @@ def test_unsatisfiable_need_is_retried_with_exponential_backoff():
     assert wakes == [1, 2, 4, 8, 8, 8]
 
 
-def test_changed_needs_skip_the_retry_backoff():
+def test_changed_needs_skip_the_revocation_retry_backoff():
     h = full(revocation_interval_s=1.0)
     wants(h, 1, "cpus:100")
     for _ in range(6):
@@ -161,7 +161,7 @@ def test_freed_surplus_beyond_the_need_is_offered_to_others():
     assert second.resources.scalar("cpus") == 2
 
 
-def test_expired_hold_wakes_the_allocator_and_is_offered_to_others():
+def test_expired_resource_hold_wakes_the_allocator_and_is_offered_to_others():
     h = full(revocation_hold_s=30.0)
     wants(h, 2)
     found = h.round()
@@ -198,7 +198,7 @@ def test_declining_freed_resources_ends_the_hold_and_pauses_revocation():
     assert h.revocations() != []
 
 
-def test_hold_ends_when_the_claimant_withdraws_its_need():
+def test_resource_hold_ends_when_the_claimant_withdraws_its_need():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -209,7 +209,7 @@ def test_hold_ends_when_the_claimant_withdraws_its_need():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_hold_ends_when_the_claimant_is_removed():
+def test_resource_hold_ends_when_the_claimant_is_removed():
     h = full()
     wants(h, 2)
     found = h.round()
@@ -219,7 +219,7 @@ def test_hold_ends_when_the_claimant_is_removed():
     assert winners(h.cycle()) == [("other", "a")]
 
 
-def test_inactive_claimant_keeps_its_hold_only_briefly():
+def test_inactive_claimant_keeps_its_resource_hold_only_briefly():
     h = full(revocation_patience_s=1.0)
     wants(h, 2)
     h.round()
@@ -465,7 +465,7 @@ def test_former_victim_can_later_reclaim_its_guarantee_from_needed_tasks():
     assert len(victims(h.round())) == 4
 
 
-def test_futile_claim_that_fills_whole_rounds_does_not_starve_others():
+def test_unsatisfiable_need_that_fills_revocation_rounds_does_not_starve_others():
     h = RevocableHarness()
     h.framework("greedy", "g", suppressed=frozenset({"g"}))
     for number in range(500):

@@ -36,14 +36,14 @@ def settle(h):
 @pytest.mark.parametrize(
     ("agents", "tasks"), [([8], [4]), ([4, 4], [2, 2]), ([4, 4], [4, 0]), ([2] * 4, [1] * 4)]
 )
-def test_roles_even_out_beside_an_idle_guarantee(agents, tasks, guarantee):
+def test_revocation_equalizes_roles_despite_an_unused_guarantee(agents, tasks, guarantee):
     h = cluster(agents, tasks)
     h.rule("prod", guarantee=guarantee)
     assert settle(h) == (2, 2, 2)
 
 
 @pytest.mark.parametrize(("agents", "tasks"), [([8], [8]), ([8], [6]), ([2] * 4, [2] * 4)])
-def test_an_idle_guarantee_set_on_a_busy_cluster_costs_no_extra_tasks(agents, tasks):
+def test_unused_guarantee_on_a_busy_cluster_causes_no_extra_revocations(agents, tasks):
     h = cluster(agents, tasks)
     h.rule("prod", guarantee={"cpus": 4000})
     assert settle(h) == (sum(tasks) - 2, 2, 2)
@@ -54,13 +54,13 @@ def test_idle_short_task_capacity_does_not_prevent_revocation():
     assert settle(cluster([8], [6], short_share=0.25)) == (4, 2, 2)
 
 
-def test_roles_even_out_beside_an_idle_dedicated_agent():
+def test_revocation_equalizes_roles_despite_an_idle_dedicated_agent():
     h = cluster([4, 4], [4, 0])
     h.rule("prod", agents=frozenset({"a1"}))
     assert settle(h) == (2, 2, 2)
 
 
-def test_roles_even_out_under_a_shared_limit_and_spare_other_roles():
+def test_revocation_equalizes_roles_under_a_shared_limit_and_spares_other_roles():
     h = cluster([16], [4])
     h.rule("eng", limit={"cpus": 4000})
     h.framework("other", suppressed=frozenset({"*"}))

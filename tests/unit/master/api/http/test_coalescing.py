@@ -47,7 +47,7 @@ async def test_requests_arriving_during_a_computation_share_the_next_one():
     assert work.most_at_once == 1
 
 
-async def test_cancelled_waiter_does_not_affect_other_waiters():
+async def test_cancelling_one_coalesced_request_does_not_affect_the_others():
     batches, work = Coalescer(), Work()
     first = await asked(batches, "state", work.make)
     second = await asked(batches, "state", work.make)
@@ -58,7 +58,7 @@ async def test_cancelled_waiter_does_not_affect_other_waiters():
     assert await third == b"2"
 
 
-async def test_failed_computation_fails_only_its_own_waiters():
+async def test_failed_coalesced_computation_fails_only_its_own_waiters():
     batches, work = Coalescer(), Work()
 
     async def fail():

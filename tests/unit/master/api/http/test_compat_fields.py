@@ -89,6 +89,6 @@ def test_revocation_inverse_offer_is_sent_only_with_extensions() -> None:
     assert dress(inverse(leaves=False), extensions=True) is not None
 
 
-def test_other_events_pass_through_unchanged() -> None:
+def test_events_without_compatibility_fields_pass_through_unchanged() -> None:
     event = sched.Event(type=sched.Event.RESCIND)
     assert dress(event) is event

@@ -7,7 +7,7 @@ from master.api.server import LeaderState
 from mesos_py.http.server import Limits
 
 
-async def test_health_waits_until_the_master_has_started(monkeypatch):
+async def test_health_endpoint_waits_until_the_master_has_started(monkeypatch):
     monkeypatch.setattr(server, "_MAX_HEALTH_WAIT_S", None)
     http = server.MasterHttpServer(LeaderState(), Limits())
     http.starting = asyncio.get_running_loop().create_future()

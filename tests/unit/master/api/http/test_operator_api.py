@@ -63,7 +63,7 @@ async def master():
         ({"Content-Type": PROTOBUF}, b"\xff", 400),
     ],
 )
-async def test_valid_and_malformed_requests_get_the_expected_http_status(
+async def test_valid_and_malformed_operator_requests_get_the_expected_http_status(
     master, headers, body, status
 ):
     for path in ("/api/v1", "/master/api/v1", "/api/v1/"):
@@ -75,7 +75,7 @@ async def test_valid_and_malformed_requests_get_the_expected_http_status(
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
-async def test_non_post_methods_get_405(master, method):
+async def test_non_post_operator_api_requests_get_405(master, method):
     head, _ = await master.ask("/api/v1", method=method)
     assert (head.status, head.headers["allow"]) == (405, "POST")
 
@@ -237,7 +237,7 @@ async def test_explain_extension_call_returns_its_frameworks(master):
         ("UPDATE_QUOTA", {}, 200),
     ],
 )
-async def test_mutating_calls_get_the_expected_http_status(master, kind, members, status):
+async def test_mutating_operator_calls_get_the_expected_http_status(master, kind, members, status):
     given, answer = await master.call(kind, **{kind.lower(): members})
     assert given == status, answer
     assert bool(answer) == (status != 200)
@@ -327,7 +327,7 @@ async def test_legacy_set_quota_and_remove_quota_calls_update_the_policy(master)
     assert (await master.call("SET_QUOTA", set_quota=asked))[0] == 409
 
 
-async def test_offers_do_not_count_against_a_new_limit(master):
+async def test_outstanding_offers_do_not_block_a_lower_quota_limit(master):
     master.world.agent(resources="cpus:4;mem:4096")
     framework = master.world.framework()
     assert framework.offers()

@@ -50,7 +50,7 @@ def test_extension_events_are_sent_only_with_extensions_enabled(kind: Event.Type
         assert len(to.queue) == extensions
 
 
-def test_heartbeat_after_event_option_follows_each_non_heartbeat_event() -> None:
+def test_heartbeat_after_event_option_adds_a_heartbeat_after_each_non_heartbeat_event() -> None:
     to = link(echoed=True)
     to.put(error())
     to.put(Event(type=Event.HEARTBEAT))
@@ -74,7 +74,7 @@ def test_protobuf_encoding_includes_required_fields_that_are_zero() -> None:
     assert entry.endswith(b"\x10\x00")
 
 
-async def test_http_link_is_registered_receives_events_and_is_forgotten() -> None:
+async def test_http_scheduler_link_can_be_registered_sent_events_and_removed() -> None:
     links = Links(10, 1000)
     form = EventFormat(
         Media.JSON, extensions=False, refined_resources=False, heartbeat_after_event=False

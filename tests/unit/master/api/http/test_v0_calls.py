@@ -210,7 +210,7 @@ async def test_unsupported_methods_get_405_with_an_allow_header(master, method, 
     assert (head.status, head.headers["allow"]) == (405, allowed)
 
 
-async def test_non_leader_redirects_to_the_leader(master):
+async def test_non_leader_redirects_v0_calls_to_the_leader(master):
     master.leading.operator = None
     master.elsewhere()
     for path in ("/weights", "/quota", "/teardown", "/maintenance/status", "/machine/up"):

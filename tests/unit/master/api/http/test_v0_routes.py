@@ -19,7 +19,7 @@ async def master():
         yield made
 
 
-async def test_each_endpoint_returns_its_fields_under_all_path_aliases(master):
+async def test_each_v0_endpoint_returns_its_fields_under_all_path_aliases(master):
     world = master.world
     world.agent("host1", "cpus:4;mem:4096;ports:[31000-31009]", rack="r1")
     framework = world.framework("it")

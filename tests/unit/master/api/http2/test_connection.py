@@ -36,7 +36,7 @@ async def peer():
     return found
 
 
-async def test_frames_split_at_any_byte_are_reassembled():
+async def test_http2_frames_split_at_any_byte_are_reassembled():
     peer = Peer()
     payload = beginning() + headers(1) + data(1, message(b"one") + message(b"")[:3])
     payload += data(1, message(b"")[3:] + message(b"three"), frames.END_STREAM)
@@ -323,7 +323,9 @@ async def test_unconsumed_decompressed_data_is_bounded(peer, monkeypatch):
 
 
 @pytest.mark.parametrize(("size", "update"), [(0, b"\x20"), (100, b"\x20"), (4096, b"")])
-async def test_a_smaller_header_table_is_acknowledged_in_the_next_block_only(peer, size, update):
+async def test_smaller_hpack_table_is_acknowledged_only_in_the_next_header_block(
+    peer, size, update
+):
     first, second = peer.open(1), peer.open(3)
     peer.send_bytes(
         frame(frames.SETTINGS, 0, 0, struct.pack(">HI", frames.HEADER_TABLE_SIZE, size))
@@ -351,7 +353,7 @@ async def test_connection_loss_notifies_all_streams(peer):
     assert peer.lost_connections == [peer.connection]
 
 
-async def test_pings_and_settings_are_acknowledged(peer):
+async def test_http2_pings_and_settings_are_acknowledged(peer):
     peer.send_bytes(frame(frames.PING, 0, 0, b"12345678"), frame(frames.SETTINGS, 0, 0, b""))
     assert peer.take_frames() == [
         (frames.PING, frames.ACK, 0, b"12345678"),
@@ -431,7 +433,7 @@ async def test_a_later_goaway_does_not_raise_the_last_stream_id(peer):
     assert [f[3][:4] for f in peer.take_frames() if f[0] == frames.GOAWAY] == [b"\0\0\0\1"] * 2
 
 
-async def test_the_first_frame_must_be_settings():
+async def test_first_http2_frame_must_be_settings():
     peer = Peer()
     peer.send_bytes(frames.PREFACE, headers(1))
     assert peer.take_frames()[-1][3].endswith(b"expected a SETTINGS frame")

@@ -9,7 +9,7 @@ from master.api.http2.frames import Code, ProtocolError
 from master.api.http2.headers import INITIAL_TABLE, decode
 
 
-def test_connections_that_share_the_cache_each_get_their_own_headers():
+def test_connections_that_share_the_hpack_cache_each_get_their_own_headers():
     rng = random.Random(1)
     encoders, tables = [hpack.Encoder() for _ in range(4)], [INITIAL_TABLE] * 4
     for _ in range(400):
@@ -21,7 +21,7 @@ def test_connections_that_share_the_cache_each_get_their_own_headers():
         assert found == sent
 
 
-def test_the_same_index_means_different_values_on_different_connections():
+def test_same_hpack_index_means_different_values_on_different_connections():
     for token in ("alice", "bob"):
         table, _ = decode(INITIAL_TABLE, hpack.Encoder().encode({"authorization": token}))
         assert decode(table, b"\xbe")[1] == {"authorization": token}
@@ -30,7 +30,7 @@ def test_the_same_index_means_different_values_on_different_connections():
     assert caught.value.code is Code.COMPRESSION_ERROR
 
 
-def test_identical_first_blocks_share_one_table():
+def test_identical_first_header_blocks_share_one_hpack_table():
     first, second = (hpack.Encoder().encode({"user-agent": "grpc"}) for _ in range(2))
     assert decode(INITIAL_TABLE, first)[0] is decode(INITIAL_TABLE, second)[0]
 

@@ -92,7 +92,7 @@ RESETS = {
 
 
 @pytest.mark.parametrize("name", RESETS)
-async def test_resets_are_limited_to_a_burst_and_a_rate(peer, name):
+async def test_stream_resets_are_limited_to_a_burst_and_a_rate(peer, name):
     def provoke(count):
         peer.send_bytes(*(RESETS[name](next(peer.numbers)) for _ in range(count)))
 
@@ -114,7 +114,7 @@ async def test_streams_beyond_the_maximum_are_refused_and_count_as_resets(peer, 
 
 
 @pytest.mark.long
-async def test_the_documented_bursts_apply_even_after_a_long_idle_time():
+async def test_ping_and_reset_burst_limits_do_not_grow_while_idle():
     pinging, resetting = connect(), connect()
     pinging.now_s = resetting.now_s = 3600
     pinging.send_bytes(PING * 10_000)
@@ -140,7 +140,7 @@ async def test_a_client_may_cancel_all_of_its_streams_at_once(peer):
     assert (complaint(peer), peer.connection.streams) == (None, {})
 
 
-async def test_each_message_may_be_answered_with_pings_settings_and_window_updates(peer):
+async def test_control_frames_in_response_to_messages_are_not_rate_limited(peer):
     streams = [peer.open(next(peer.numbers)).stream for _ in range(250)]
     for stream in streams * 4:
         stream.send(b"event")
@@ -152,7 +152,9 @@ async def test_each_message_may_be_answered_with_pings_settings_and_window_updat
 
 
 @pytest.mark.parametrize(("step", "reason"), [(512, None), (1, "too many control frames")])
-async def test_a_large_message_may_be_read_in_small_steps_but_not_bytewise(peer, step, reason):
+async def test_small_window_updates_are_allowed_but_bytewise_ones_hit_the_rate_limit(
+    peer, step, reason
+):
     peer.send_bytes(setting(frames.INITIAL_WINDOW, 0))
     peer.open().stream.send(bytes(1_000_000))
     peer.send_bytes((window_update(1, step) + window_update(0, step)) * (2 * BURST))
@@ -176,7 +178,7 @@ async def test_large_header_blocks_that_open_no_stream_use_more_of_the_rate_limi
 
 
 @pytest.mark.parametrize(("count", "reason"), [(16, None), (17, "too many CONTINUATION frames")])
-async def test_empty_continuations_are_limited(peer, count, reason):
+async def test_empty_continuation_frames_are_limited(peer, count, reason):
     peer.send_bytes(headers(1, 0), frame(frames.CONTINUATION, 0, 1, b"") * (count - 1))
     peer.send_bytes(frame(frames.CONTINUATION, frames.END_HEADERS, 1, b""))
     assert (complaint(peer), peer.paths) == (reason, [] if reason else [METHOD])
@@ -205,7 +207,7 @@ async def test_headers_beyond_the_hard_limit_after_decoding_end_the_connection(p
 
 
 @pytest.mark.parametrize(("count", "reason"), [(32, None), (33, "too many SETTINGS entries")])
-async def test_settings_entries_are_limited(peer, count, reason):
+async def test_http2_settings_entries_are_limited(peer, count, reason):
     peer.send_bytes(frame(frames.SETTINGS, 0, 0, bytes(6) * count))
     assert complaint(peer) == reason
 

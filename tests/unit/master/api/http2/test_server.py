@@ -374,7 +374,7 @@ async def test_message_sent_with_its_headers_before_the_leader_term_is_kept(mast
 
 
 @pytest.mark.parametrize("path", [CONNECT, EXECUTE])
-async def test_the_server_enforces_deadlines(master, path):
+async def test_http2_server_enforces_call_deadlines(master, path):
     async with raw_call(master.port, path, grpc_timeout="1n") as read:
         assert (await read(frames.HEADERS))["grpc-status"] == "4"
 

@@ -91,7 +91,7 @@ def directory(tmp_path_factory):
 
 
 @pytest.mark.parametrize("seed", range(10))
-async def test_data_arrives_whole_however_tcp_splits_it(directory, seed):
+async def test_tls_data_arrives_whole_however_tcp_splits_it(directory, seed):
     rng, session = random.Random(seed), Session(directory).handshake()
     messages = [rng.randbytes(rng.choice([1, 90, 16_384, 16_385, 70_000])) for _ in range(12)]
     for message in messages:
@@ -102,7 +102,7 @@ async def test_data_arrives_whole_however_tcp_splits_it(directory, seed):
     assert not session.wire.closed
 
 
-async def test_the_client_reads_the_response_and_a_clean_close(directory):
+async def test_tls_client_reads_the_response_and_a_clean_close(directory):
     session = Session(directory).handshake()
     session.deliver()
     assert session.transport.get_extra_info("ssl_object").getpeercert()
@@ -124,7 +124,7 @@ async def test_close_notify_closes_the_connection_after_the_data(directory, last
     assert (session.received, session.wire.closed) == (last, True)
 
 
-async def test_a_corrupt_record_is_not_delivered(directory):
+async def test_corrupt_tls_record_is_not_delivered(directory):
     session = Session(directory).handshake()
     session.client.write(b"first")
     session.client.write(b"second")
@@ -144,7 +144,7 @@ async def test_a_client_without_a_required_certificate_is_rejected(directory):
     assert (session.transport, session.received, session.wire.closed) == (None, b"", True)
 
 
-async def test_client_that_never_starts_the_handshake_is_disconnected(directory, monkeypatch):
+async def test_client_that_never_starts_the_tls_handshake_is_disconnected(directory, monkeypatch):
     monkeypatch.setattr(tls, "HANDSHAKE_TIMEOUT_S", 0)
     session = Session(directory)
     async with asyncio.timeout(LIMIT_S):
@@ -153,7 +153,7 @@ async def test_client_that_never_starts_the_handshake_is_disconnected(directory,
     assert (session.transport, session.rejections) == (None, [])
 
 
-async def test_a_large_response_arrives_whole(directory):
+async def test_large_tls_response_arrives_whole(directory):
     session, response = Session(directory).handshake(), random.Random(1).randbytes(100_000)
     session.deliver()
     session.transport.write(response)
@@ -161,7 +161,7 @@ async def test_a_large_response_arrives_whole(directory):
     assert not session.handshakes.timeouts
 
 
-async def test_a_handshake_waits_for_a_busy_master_without_timing_out(directory):
+async def test_tls_handshake_waits_for_a_busy_master_without_timing_out(directory):
     session = Session(directory)
     session.handshakes.fair_queue.queue(lambda: None)
     with pytest.raises(ssl.SSLWantReadError):
@@ -179,7 +179,7 @@ async def test_a_handshake_waits_for_a_busy_master_without_timing_out(directory)
     assert not session.wire.closed
 
 
-async def test_shutdown_aborts_unfinished_handshakes(directory):
+async def test_shutdown_aborts_unfinished_tls_handshakes(directory):
     session = Session(directory).handshake()
     session.handshakes.abort_all()
     assert session.wire.closed

@@ -62,7 +62,7 @@ def test_wrong_credentials_are_rejected_and_counted(logins, guard, name, secret)
     assert guard.failed_logins == 1
 
 
-def test_a_challenge_allows_one_response_from_one_address(logins):
+def test_cram_md5_challenge_allows_one_response_from_one_address(logins):
     response = answer(logins)
     with pytest.raises(InvalidValue, match="no unanswered challenge"):
         logins.verify(peer("authenticatee(1)", "10.0.0.3"), response, 0)
@@ -98,7 +98,7 @@ def test_repeated_login_failures_block_an_address_temporarily(logins):
     logins.verify(CLIENT, answer(logins, now_s=TIMEOUT_S), TIMEOUT_S)
 
 
-def test_the_oldest_exchange_is_dropped_at_the_limit(logins, monkeypatch):
+def test_oldest_pending_login_is_dropped_at_the_limit(logins, monkeypatch):
     monkeypatch.setattr(module, "MAX_ENTRIES", 2)
     responses = {name: answer(logins, peer(name)) for name in "abc"}
     logins.verify(peer("b"), responses["b"], 0)

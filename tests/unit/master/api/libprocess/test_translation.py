@@ -81,7 +81,7 @@ def test_invalid_v0_calls_are_rejected(body, error):
         translation.parse_call(body)
 
 
-def test_an_update_with_a_uuid_is_acknowledgeable():
+def test_v0_status_update_with_a_uuid_carries_the_fields_to_acknowledge_it():
     status = pb.TaskStatus(task_id={"value": "t"}, agent_id={"value": "a"}, uuid=b"u" * 16)
     message = translate(Event(type="UPDATE", update={"status": status}))
     assert (message.pid, message.update.uuid) == (MASTER, b"u" * 16)
@@ -90,7 +90,7 @@ def test_an_update_with_a_uuid_is_acknowledgeable():
     assert translate(Event(type="UPDATE", update={"status": status})).type == Event.UPDATE
 
 
-def test_only_an_executor_failure_gets_a_status():
+def test_v0_failure_event_has_an_exit_status_only_for_executors():
     event = Event(type="FAILURE", failure={"agent_id": {"value": "a"}})
     assert not translate(event).failure.HasField("status")
     event.failure.executor_id.value = "e"
@@ -99,7 +99,7 @@ def test_only_an_executor_failure_gets_a_status():
     assert translate(event).failure.status == 0
 
 
-def test_events_that_the_driver_does_not_use_are_dropped():
+def test_events_that_the_v0_driver_does_not_use_are_dropped():
     sent = {name for name, number in Event.Type.items() if translate(Event(type=number))}
     assert sent == {"SUBSCRIBED", "OFFERS", "RESCIND", "UPDATE", "MESSAGE", "FAILURE", "ERROR"}
     refused = Event(type="REFUSED", refused={"call": "UPDATE_FRAMEWORK", "message": "why"})
@@ -120,7 +120,7 @@ def populate(message, their_type: str, rng: random.Random, depth: int = 0) -> No
 
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("kind", [Event, v0.ResourceOffersMessage, v0.StatusUpdateMessage])
-def test_required_fields_are_sent_even_if_zero(kind, seed):
+def test_required_v0_fields_are_sent_even_if_zero(kind, seed):
     message = kind()
     name = EVENT if kind is Event else INTERNAL + kind.DESCRIPTOR.name
     populate(message, name, random.Random(seed))

@@ -99,7 +99,7 @@ async def test_usage_queries_all_agents_and_groups_containers_by_agent(scene):
 
 
 @pytest.mark.long
-async def test_hung_stopped_and_disconnected_agents_are_listed_as_missing(scene):
+async def test_usage_lists_hung_stopped_and_disconnected_agents_as_missing(scene):
     await scene.agent("good", container("c1"))
     _, hanging = await scene.agent("hangs")
     hanging.hangs = True

@@ -13,12 +13,12 @@ from mesos_py.v1.operator_pb2 import Call
 SPECS = {Call.Type.Name(kind): spec for kind, spec in CALLS.items()}
 
 
-def test_every_call_in_the_protocol_has_an_entry():
+def test_every_operator_call_has_a_call_table_entry():
     assert SPECS.keys() == set(Call.Type.keys()) - {"UNKNOWN"}
 
 
 @pytest.mark.parametrize("field", ["requires", "mutates"])
-def test_permission_and_mutation_have_no_default(field):
+def test_call_spec_requires_explicit_permission_and_mutation_fields(field):
     assert inspect.signature(CallSpec).parameters[field].default is inspect.Parameter.empty
 
 
@@ -44,16 +44,16 @@ def test_no_mutating_call_bypasses_the_service_or_shares_a_response():
         assert not (spec.mutates and (spec.served_by_http or spec.large)), name
 
 
-def test_every_call_is_served_by_some_transport():
+def test_every_operator_call_is_served_by_some_transport():
     assert [name for name, spec in SPECS.items() if not (spec.handler or spec.served_by_http)] == []
 
 
-def test_every_audited_call_can_be_described():
+def test_every_audited_operator_call_produces_audit_fields():
     for kind, spec in CALLS.items():
         if spec.mutates or spec.audited:
             assert isinstance(spec.audit_as(Call(type=Call.Type.ValueType(kind))), dict)
 
 
-def test_a_call_without_an_entry_is_not_authorized():
+def test_operator_call_missing_from_the_call_table_is_not_authorized():
     with pytest.raises(InvalidValue, match="is not supported"):
         authorize(UNRESTRICTED, Call(type=Call.UNKNOWN))

@@ -180,7 +180,7 @@ async def test_events_during_the_snapshot_are_delivered_after_it(scene):
     assert scene.received(listener)[0] == ["AGENT_ADDED"]
 
 
-async def test_events_are_flushed_on_the_next_loop_iteration(scene):
+async def test_operator_events_are_flushed_on_the_next_loop_iteration(scene):
     listener = scene.listener()
     scene.world.agent()
     assert listener.take() == []
@@ -188,7 +188,7 @@ async def test_events_are_flushed_on_the_next_loop_iteration(scene):
     assert len(listener.take()) == 1
 
 
-async def test_oldest_subscriber_is_evicted_at_the_limit(scene):
+async def test_oldest_event_subscriber_is_evicted_at_the_limit(scene):
     first = scene.listener()
     for _ in range(MAX_SUBSCRIBERS):
         last = scene.listener()
@@ -199,7 +199,7 @@ async def test_oldest_subscriber_is_evicted_at_the_limit(scene):
     assert scene.received(first)[0] == []
 
 
-async def test_slow_subscriber_is_disconnected(scene):
+async def test_slow_event_subscriber_is_disconnected(scene):
     listener = scene.listener()
     listener.subscriber.queue.max_items = 2
     for _ in range(3):

@@ -20,7 +20,7 @@ def explanation_of(framework) -> op.Response.Explain.Framework:
     return explain.explain_framework(world.cluster, record, world.clock.now())
 
 
-def test_explain_lists_the_roles_share_and_then_the_frameworks(world):
+def test_explain_lists_the_roles_share_and_then_the_frameworks_share(world):
     world.agent(resources="cpus:4;mem:100")
     framework = world.framework("f", role="web")
     framework.start("t", text="cpus:1;mem:10")

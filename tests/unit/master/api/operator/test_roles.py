@@ -110,7 +110,9 @@ async def test_parent_roles_without_a_policy_are_listed(scene):
         ),
     ],
 )
-async def test_rejected_update_names_the_field_and_changes_nothing(scene, code, items, details):
+async def test_rejected_role_update_names_the_field_and_changes_nothing(
+    scene, code, items, details
+):
     scene.world.agent()
     refused = await scene.refused(
         Call.UPDATE_ROLES, **changes(("good", [], policy(limit=1)), *items)

@@ -92,7 +92,7 @@ async def leader(tmp_path):
     made.stop()
 
 
-async def test_an_applied_policy_replaces_the_files_and_gets_a_version(leader):
+async def test_applied_security_policy_overrides_local_files_and_gets_a_version(leader):
     leader.grant("bin")
     first = await leader.apply()
     assert (first.revision.version, first.revision.author, first.changed) == (1, "admin", ["acls"])
@@ -103,7 +103,7 @@ async def test_an_applied_policy_replaces_the_files_and_gets_a_version(leader):
 
 
 @pytest.mark.parametrize("lost", ["nothing", "registry", "cache"])
-async def test_a_revocation_survives_a_restart_with_old_files(leader, lost):
+async def test_certificate_revocation_survives_a_restart_with_old_files(leader, lost):
     leader.authority.revoke("ann")
     await leader.apply()
     if lost == "cache":
@@ -134,7 +134,7 @@ def other_admin(acls):
         ("crl", lambda crl: crl + crl[:80], InvalidValue, "is not a PEM"),
     ],
 )
-async def test_invalid_or_lockout_policy_is_refused_and_not_stored(
+async def test_invalid_or_lockout_security_policy_is_refused_and_not_stored(
     leader, part, change, error, text
 ):
     with pytest.raises(error, match=text):
@@ -142,7 +142,7 @@ async def test_invalid_or_lockout_policy_is_refused_and_not_stored(
     assert (leader.keeper.status.version, leader.world.records) == (0, {})
 
 
-async def test_a_policy_that_revokes_its_author_is_refused(leader):
+async def test_security_policy_that_revokes_its_author_is_refused(leader):
     leader.authority.grant("ann", grants.ADMIN)
     await leader.apply()
     leader.authority.revoke("admin")
@@ -170,7 +170,7 @@ async def test_only_administrators_apply_a_policy_even_under_permissive_acls(lea
 
 
 @pytest.mark.parametrize("problem", ["is older", "is missing"])
-async def test_an_old_copy_cannot_undo_a_revocation(leader, problem):
+async def test_old_crl_cannot_undo_a_certificate_revocation(leader, problem):
     old = leader.texts()["crl"] if problem == "is older" else ""
     leader.authority.revoke("ann")
     await leader.apply()
@@ -188,7 +188,7 @@ async def test_diverged_crl_with_a_higher_number_cannot_undo_a_revocation(leader
         await leader.apply(crl=(other.policy / "crl.pem").read_text())
 
 
-async def test_a_stale_if_version_is_refused(leader):
+async def test_security_policy_with_a_stale_if_version_is_refused(leader):
     await leader.apply()
     leader.grant("bin")
     with pytest.raises(Conflict, match="if_version: 0: version 1 is in force"):
@@ -207,7 +207,7 @@ async def test_a_new_security_directory_replaces_the_policy(leader, tmp_path, wh
     assert leader.world.cluster.security.revision.version == 2
 
 
-async def test_an_edit_on_a_standby_is_not_applied_when_it_is_elected(leader):
+async def test_security_file_edit_on_a_standby_is_not_applied_when_it_is_elected(leader):
     await leader.apply()
     leader.grant("bin")
     leader.copy("acls")
@@ -216,7 +216,7 @@ async def test_an_edit_on_a_standby_is_not_applied_when_it_is_elected(leader):
     assert "acls file is not in effect" in leader.keeper.status.problem
 
 
-async def test_files_are_not_distributed_before_the_first_policy(leader):
+async def test_security_file_edits_stay_local_until_a_policy_is_applied(leader):
     leader.grant("bin")
     leader.copy("acls")
     await leader.settle()
@@ -224,7 +224,9 @@ async def test_files_are_not_distributed_before_the_first_policy(leader):
 
 
 @pytest.mark.parametrize("while_stopped", [False, True])
-async def test_an_edit_of_the_leaders_file_becomes_the_next_version(leader, while_stopped):
+async def test_edit_of_the_leaders_security_file_becomes_the_next_policy_version(
+    leader, while_stopped
+):
     await leader.apply()
     leader.grant("bin")
     leader.copy("acls")
@@ -232,7 +234,7 @@ async def test_an_edit_of_the_leaders_file_becomes_the_next_version(leader, whil
     assert (leader.allows("bin"), leader.keeper.status.version) == (True, 2)
 
 
-async def test_an_edit_of_an_outdated_file_is_reported_and_not_applied(leader):
+async def test_edit_of_an_outdated_security_file_is_reported_and_not_applied(leader):
     leader.grant("bin")
     await leader.apply()
     path = leader.own / "policy" / "acls.json"
@@ -245,7 +247,7 @@ async def test_an_edit_of_an_outdated_file_is_reported_and_not_applied(leader):
     assert (leader.keeper.status.problem, leader.keeper.status.version) == ("", 1)
 
 
-async def test_an_edit_that_locks_out_every_administrator_is_not_applied(leader):
+async def test_security_file_edit_that_locks_out_every_administrator_is_not_applied(leader):
     await leader.apply()
     (leader.own / "policy" / "acls.json").write_text('{"permissive": false}')
     await leader.settle()
@@ -253,14 +255,14 @@ async def test_an_edit_that_locks_out_every_administrator_is_not_applied(leader)
     assert leader.login("admin").may_all(*Action)
 
 
-async def test_reset_replaces_the_policy_by_the_masters_files(leader):
+async def test_reset_replaces_the_security_policy_with_the_masters_files(leader):
     leader.grant("bin")
     await leader.apply()
     await leader.start(reset=True)
     assert (leader.allows("bin"), leader.world.cluster.security.revision.version) == (False, 2)
 
 
-async def test_a_damaged_cache_is_reported_and_a_newer_one_is_refused(leader):
+async def test_corrupt_security_policy_cache_is_reported_and_a_newer_format_is_refused(leader):
     cache = leader.work_dir / CACHE_NAME
     cache.write_text("{")
     assert "cannot be read" in PolicyKeeper(leader.guard, leader.work_dir).status.problem
@@ -269,7 +271,7 @@ async def test_a_damaged_cache_is_reported_and_a_newer_one_is_refused(leader):
         PolicyKeeper(leader.guard, leader.work_dir)
 
 
-def test_a_cache_of_format_1_is_enforced_only_by_a_daemon_with_acls(tmp_path):
+def test_security_policy_cache_of_format_1_is_enforced_only_by_a_daemon_with_acls(tmp_path):
     shutil.copy(FIXTURES / "security-policy-format-1.json", tmp_path / CACHE_NAME)
     secured, unsecured = Guard(SecurityFlags(acls="{}")), Guard()
     assert [PolicyKeeper(each, tmp_path).status.version for each in (secured, unsecured)] == [3, 0]

@@ -109,7 +109,7 @@ NOT_THERE = {
 }
 
 
-def test_every_call_has_a_handler():
+def test_every_operator_call_has_a_handler():
     assert (
         set(Call.Type.values()) - {kind for kind, spec in CALLS.items() if spec.handler}
         == NOT_THERE
@@ -117,7 +117,7 @@ def test_every_call_has_a_handler():
 
 
 @pytest.mark.parametrize("kind", sorted(set(Call.Type.values()) - NOT_THERE))
-async def test_each_call_returns_its_response_type_or_the_expected_error(scene, kind):
+async def test_each_operator_call_returns_its_response_type_or_the_expected_error(scene, kind):
     if kind in ABOUT_SOMEBODY:
         code, _ = await scene.refused(kind)
         assert code in (grpc.StatusCode.NOT_FOUND, grpc.StatusCode.INVALID_ARGUMENT)

@@ -97,7 +97,7 @@ async def test_events_are_filtered_by_each_subscribers_permissions(service):
     assert b"hidden-" not in ann
 
 
-def test_cached_responses_are_shared_only_between_equal_views(service):
+def test_response_cache_key_differs_by_caller_and_changes_with_acls(service):
     world = service.world
     keys = [Visibility(world.caller(name)).key for name in ("admin", "ann", "ann", "bob")]
     assert len(set(keys)) == 3

@@ -30,7 +30,7 @@ def step(seconds, taken, name, takes=0.004, result=True):
     return run
 
 
-async def test_steps_run_immediately_until_the_round_budget_is_spent(turns, seconds):
+async def test_fair_queue_steps_run_immediately_until_the_round_budget_is_spent(turns, seconds):
     assert turns.can_run_now()
     seconds[0] += 0.009
     assert turns.can_run_now()
@@ -38,7 +38,7 @@ async def test_steps_run_immediately_until_the_round_budget_is_spent(turns, seco
     assert not turns.can_run_now()
 
 
-async def test_budget_resets_on_each_loop_iteration(turns, seconds):
+async def test_fair_queue_budget_resets_on_each_loop_iteration(turns, seconds):
     for _ in range(3):
         assert turns.can_run_now()
         seconds[0] += 1.0
@@ -46,7 +46,7 @@ async def test_budget_resets_on_each_loop_iteration(turns, seconds):
         await asyncio.sleep(0)
 
 
-async def test_queued_steps_run_in_order_within_each_rounds_budget(turns, seconds):
+async def test_fair_queue_steps_run_in_order_within_each_rounds_budget(turns, seconds):
     taken: list[Any] = []
     assert turns.can_run_now()
     seconds[0] += 1.0
@@ -63,7 +63,7 @@ async def test_queued_steps_run_in_order_within_each_rounds_budget(turns, second
     assert all(each.result() for each in waiting)
 
 
-async def test_new_steps_cannot_overtake_queued_ones(turns, seconds):
+async def test_new_fair_queue_steps_cannot_overtake_queued_ones(turns, seconds):
     assert turns.can_run_now()
     seconds[0] += 1.0
     waiting = asyncio.ensure_future(turns.take(step(seconds, [], "a")))
@@ -73,12 +73,12 @@ async def test_new_steps_cannot_overtake_queued_ones(turns, seconds):
     assert turns.can_run_now()
 
 
-async def test_take_returns_the_result_of_the_step(turns, seconds):
+async def test_fair_queue_take_returns_the_result_of_the_step(turns, seconds):
     assert turns.can_run_now()
     assert not await turns.take(step(seconds, [], "a", result=False))
 
 
-async def test_cancelled_waiters_step_is_not_run(turns, seconds):
+async def test_fair_queue_skips_the_step_of_a_cancelled_waiter(turns, seconds):
     """Guard against registering a stream after it has ended."""
     taken: list[Any] = []
     assert turns.can_run_now()
@@ -92,7 +92,7 @@ async def test_cancelled_waiters_step_is_not_run(turns, seconds):
     assert turns.can_run_now()
 
 
-async def test_shorten_iterations_reduces_the_budget_temporarily(turns, seconds):
+async def test_shorten_iterations_reduces_the_fair_queue_budget_temporarily(turns, seconds):
     turns = FairQueue(budget_s=0.01, short_s=0.001)
     turns.shorten_iterations()
     assert turns.can_run_now()
@@ -117,7 +117,7 @@ async def test_fire_and_forget_step_runs_in_queue_order(turns, seconds):
     assert not turns.has_backlog
 
 
-async def test_budget_spent_reports_the_end_of_the_current_round(turns, seconds):
+async def test_fair_queue_budget_spent_reports_the_end_of_the_current_round(turns, seconds):
     assert turns.can_run_now()
     assert not turns.budget_spent()
     seconds[0] += 0.01
@@ -126,7 +126,7 @@ async def test_budget_spent_reports_the_end_of_the_current_round(turns, seconds)
     assert not turns.budget_spent()
 
 
-async def test_short_steps_run_first_but_use_only_half_of_the_round(turns, seconds):
+async def test_fair_queue_runs_short_steps_first_for_at_most_half_a_round(turns, seconds):
     taken: list[Any] = []
     assert turns.can_run_now()
     seconds[0] += 1.0
@@ -142,7 +142,7 @@ async def test_short_steps_run_first_but_use_only_half_of_the_round(turns, secon
     assert taken == [0, 1, "long 0", 2, 3, "long 1", 4, "long 2"]
 
 
-async def test_short_steps_use_the_whole_round_when_no_others_are_queued(turns, seconds):
+async def test_short_fair_queue_steps_use_the_whole_round_when_no_others_are_queued(turns, seconds):
     taken: list[Any] = []
     for number in range(4):
         turns.queue(step(seconds, taken, number, takes=0.003), short=True)
@@ -150,7 +150,7 @@ async def test_short_steps_use_the_whole_round_when_no_others_are_queued(turns, 
     assert taken == [0, 1, 2, 3]
 
 
-async def test_queue_is_overloaded_only_while_a_step_has_waited_too_long(turns, seconds):
+async def test_fair_queue_is_overloaded_only_while_a_step_has_waited_too_long(turns, seconds):
     assert not turns.overloaded
     for _ in range(3):
         turns.queue(step(seconds, [], "a", takes=0.02))
@@ -167,7 +167,7 @@ async def test_queue_is_overloaded_only_while_a_step_has_waited_too_long(turns, 
 
 @pytest.mark.parametrize("short", [False, True])
 @pytest.mark.parametrize("burst_s", [0.0, 0.1])
-async def test_any_step_waiting_beyond_the_burst_allowance_means_overload(
+async def test_fair_queue_is_overloaded_if_any_step_waits_beyond_the_burst_allowance(
     monkeypatch, short, burst_s
 ):
     now = [100.0]

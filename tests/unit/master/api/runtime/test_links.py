@@ -182,7 +182,7 @@ async def test_queued_agent_events_count_with_their_full_size(links, event):
     assert 100_000 <= link.queue.queued_bytes <= 101_000
 
 
-async def test_dropped_notification_does_not_create_a_link(links):
+async def test_reporting_a_dropped_message_does_not_create_a_link(links):
     links.dropped("agent-refused", hostname="h")
     assert len(links) == 0
 
@@ -231,7 +231,7 @@ async def test_events_held_for_a_forgotten_link_are_dropped(links):
 
 
 @pytest.mark.parametrize(("ready", "size"), [(True, 1), (False, 1), (True, 50_000)])
-async def test_a_small_release_bypasses_the_queue_if_the_transport_is_ready(links, ready, size):
+async def test_small_event_batch_bypasses_the_queue_if_the_transport_is_ready(links, ready, size):
     sent = []
 
     class Transport:
@@ -249,7 +249,7 @@ async def test_a_small_release_bypasses_the_queue_if_the_transport_is_ready(link
     assert (sent, await queued(link)) == (([event] * 3, []) if direct else ([], [event] * 3))
 
 
-async def test_links_with_their_own_encoding_get_messages_at_once(links):
+async def test_links_with_their_own_encoding_bypass_event_batching(links):
     received = []
 
     class Translated(Link):

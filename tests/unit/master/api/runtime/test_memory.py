@@ -9,12 +9,12 @@ from master.api.runtime.memory import FULL_INTERVALS, HUGE_GROWTH_BYTES, Upkeep,
 MB = 2**20
 
 
-def test_a_master_that_does_not_grow_never_pauses_for_a_full_collection():
+def test_master_that_does_not_grow_never_pauses_for_a_full_garbage_collection():
     upkeep = Upkeep(100 * MB)
     assert {upkeep.generation(120 * MB) for _ in range(3 * FULL_INTERVALS)} == {1}
 
 
-def test_full_collections_of_a_growing_master_are_spaced():
+def test_full_garbage_collections_of_a_growing_master_are_spaced():
     upkeep = Upkeep(MB)
     full = [n for n in range(1, 3 * FULL_INTERVALS) if upkeep.generation(n * MB) == 2]
     assert full == [FULL_INTERVALS, 2 * FULL_INTERVALS]
@@ -40,7 +40,7 @@ def test_only_whole_huge_pages_of_the_heap_are_selected():
     assert list(heap_ranges(maps)) == [(0x01200000, 4 * MB), (0x20000000, 4 * MB)]
 
 
-async def test_upkeep_collects_cycles_and_restores_the_thresholds(monkeypatch):
+async def test_memory_maintenance_collects_cycles_and_restores_gc_thresholds(monkeypatch):
     monkeypatch.setattr(memory, "INTERVAL_S", 0)
     before, collected = gc.get_threshold(), asyncio.Event()
 

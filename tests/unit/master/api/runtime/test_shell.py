@@ -186,13 +186,15 @@ async def batching(shell, streams, max_interval_s=60.0):
 
 
 @pytest.mark.parametrize(("streams", "max_interval_s"), [(999, 60.0), (2000, 0.0)])
-async def test_a_small_cluster_or_a_zero_interval_sends_at_once(shell, streams, max_interval_s):
+async def test_events_are_not_batched_in_a_small_cluster_or_with_a_zero_interval(
+    shell, streams, max_interval_s
+):
     link = await batching(shell, streams, max_interval_s)
     assert len(link.queue) == 1
 
 
 @pytest.mark.parametrize("max_interval_s", [60.0, 0.003])
-async def test_a_large_cluster_ticks_and_sends_once_per_interval(shell, max_interval_s):
+async def test_large_cluster_batches_ticks_and_events_once_per_interval(shell, max_interval_s):
     link = await batching(shell, 2000, max_interval_s)
     assert len(link.queue) == 0
     shell.core.deadlines = [shell.now().monotonic_s]
@@ -202,7 +204,7 @@ async def test_a_large_cluster_ticks_and_sends_once_per_interval(shell, max_inte
     await rounds_until(lambda: len(link.queue) == 1)
 
 
-async def test_a_held_event_wakes_a_core_without_deadlines(shell):
+async def test_batched_event_is_flushed_even_if_the_core_has_no_deadlines(shell):
     link = await batching(shell, 2000)
     await rounds_until(lambda: len(link.queue) == 1)
     assert len(shell.core.ticks) == 2

@@ -45,7 +45,7 @@ async def scene():
     made.shell.stop()
 
 
-async def test_the_frameworks_of_a_principal_share_its_rate(scene):
+async def test_frameworks_of_a_principal_share_its_rate_limit(scene):
     for _ in range(2):
         scene.send(scene.world.login("ann").framework(), 15)
     assert scene.calls == 1
@@ -55,7 +55,7 @@ async def test_the_frameworks_of_a_principal_share_its_rate(scene):
     assert scene.calls == 111
 
 
-async def test_a_full_queue_ends_the_stream_with_an_error(scene):
+async def test_full_throttle_queue_ends_the_stream_with_an_error(scene):
     framework = scene.world.login("bob").framework()
     scene.send(framework, 9)
     (error,) = [each.error.message for each in framework.take()]
@@ -63,7 +63,7 @@ async def test_a_full_queue_ends_the_stream_with_an_error(scene):
     assert framework.link in scene.world.outbox.closed
 
 
-async def test_a_disconnect_waits_for_the_queued_teardown(scene):
+async def test_disconnect_waits_for_the_throttled_teardown(scene):
     framework = scene.world.login("ann").framework(failover_timeout=60)
     scene.send(framework, 3)
     scene.send(framework, kind=Call.TEARDOWN)
@@ -73,7 +73,7 @@ async def test_a_disconnect_waits_for_the_queued_teardown(scene):
     assert framework.link not in scene.world.cluster.callers
 
 
-async def test_lifting_a_limit_keeps_the_order_of_calls(scene):
+async def test_lifting_a_rate_limit_keeps_the_order_of_calls(scene):
     framework = scene.world.login("ann").framework()
     scene.send(framework, 2, Call.SUPPRESS)
     with pytest.raises(Unavailable, match="rate limit"):
@@ -104,6 +104,6 @@ def test_rate_limits_are_parsed_from_the_mesos_json_format():
         ({"QPS": 5}, "did you mean 'qps'"),
     ],
 )
-def test_invalid_limits_name_the_value(row, message):
+def test_invalid_rate_limit_error_names_the_value(row, message):
     with pytest.raises(InvalidValue, match=message):
         parse_rate_limits(json.dumps({"limits": [{"principal": "a", **row}]}), "")

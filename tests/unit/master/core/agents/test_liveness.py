@@ -118,7 +118,7 @@ def test_newer_agent_protocol_is_refused_naming_both_versions(world):
     assert refused.message == ("the agent (version 7.0) speaks protocol 9, this master at most 1")
 
 
-def test_a_known_id_under_another_host_name_is_refused(world):
+def test_known_agent_id_with_a_different_hostname_is_refused(world):
     agent = world.agent("web1")
     other = FakeAgent(world, "web2", "cpus:4", {})
     other.info.id.CopyFrom(agent.info.id)
@@ -126,7 +126,7 @@ def test_a_known_id_under_another_host_name_is_refused(world):
     assert row(agent).connected
 
 
-def test_refusal_message_is_truncated(world):
+def test_agent_refusal_message_is_truncated(world):
     agent = FakeAgent(world, "web1", "cpus:4", {})
     agent.info.resources[0].name = "x" * 100_000
     assert len(attempt(world, agent).message) <= 500

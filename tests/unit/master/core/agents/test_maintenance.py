@@ -74,7 +74,7 @@ def scene():
 # ---- The schedule ----------------------------------------------------------------------------
 
 
-def test_schedule_has_no_effect_until_it_is_persisted(scene):
+def test_maintenance_schedule_has_no_effect_until_it_is_persisted(scene):
     scene.offers()
     done = scene.operator.schedule(window("web1"))
     assert (done, scene.framework.kinds(), scene.record()) == ([], [], None)
@@ -119,7 +119,7 @@ def test_agent_registering_on_a_scheduled_machine_gets_its_unavailability(scene)
     assert scene.offers()["web3"].HasField("unavailability")
 
 
-def test_start_of_the_window_does_not_shut_down_the_agent(scene):
+def test_start_of_the_maintenance_window_does_not_shut_down_the_agent(scene):
     scene.offers()
     scene.schedule(window("web1", start_s=scene.world.clock.wall_s + 5, duration_s=5))
     scene.offers()
@@ -142,13 +142,13 @@ def test_maintenance_calls_see_earlier_changes_that_are_not_yet_persisted(scene)
     assert len(done) == 1
 
 
-def test_invalid_schedule_is_rejected_without_a_registry_write(scene):
+def test_invalid_maintenance_schedule_is_rejected_without_a_registry_write(scene):
     with pytest.raises(InvalidValue):
         scene.operator.schedule(window())
     assert scene.world.outbox.writes == []
 
 
-def test_an_agent_in_the_schedule_cannot_be_drained(scene):
+def test_agent_in_the_maintenance_schedule_cannot_be_drained(scene):
     scene.schedule(window("web1"))
     with pytest.raises(Conflict, match="its machine is in the maintenance schedule"):
         scene.operator.drain(scene.agent)
@@ -156,7 +156,7 @@ def test_an_agent_in_the_schedule_cannot_be_drained(scene):
     scene.world.stored()
 
 
-def test_schedule_survives_master_failover(scene):
+def test_maintenance_schedule_survives_master_failover(scene):
     scene.schedule(window("web1"))
     successor = scene.world.successor()
     scene.world = scene.agent.world = scene.framework.world = successor
@@ -296,7 +296,7 @@ def test_agents_can_register_once_machine_up_is_persisted(scene):
 # ---- Status ----------------------------------------------------------------------------------
 
 
-def test_status_lists_draining_and_down_machines(scene):
+def test_maintenance_status_lists_draining_and_down_machines(scene):
     scene.schedule(window("web1"), window("web9"))
     scene.operator.start(machine("web9"))
     scene.world.stored()

@@ -152,7 +152,7 @@ def test_expected_agent_marked_unreachable_can_still_reregister():
     scene.world.check()
 
 
-def test_expected_agent_reregistering_while_being_marked_stays_reachable():
+def test_expected_agent_reregistering_while_being_marked_unreachable_stays_reachable():
     scene = LeaderScene(1)
     scene.world.advance(75)
     framework = scene.world.framework()
@@ -164,7 +164,7 @@ def test_expected_agent_reregistering_while_being_marked_stays_reachable():
     scene.world.check()
 
 
-def test_expected_agent_that_flaps_while_being_marked_gets_a_new_timeout():
+def test_expected_agent_that_flaps_while_being_marked_unreachable_gets_a_new_timeout():
     scene = LeaderScene(1)
     scene.world.advance(75)
     scene.agents[0].register()

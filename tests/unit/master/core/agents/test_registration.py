@@ -188,7 +188,7 @@ def test_second_register_during_admission_is_ignored(world):
     assert reasons(world) == ["agent-registered-twice"]
 
 
-def test_other_calls_during_admission_are_rejected(world):
+def test_non_register_calls_during_agent_admission_are_rejected(world):
     agent = fresh(world)
     agent.register()
     agent.pong()
@@ -199,7 +199,7 @@ def test_other_calls_during_admission_are_rejected(world):
     assert world.cluster.agents == {}
 
 
-def test_newer_stream_replaces_one_that_awaits_admission(world):
+def test_newer_agent_stream_replaces_one_that_awaits_admission(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register(instance="i", attempt=1)
     first = agent.link
@@ -214,7 +214,7 @@ def test_newer_stream_replaces_one_that_awaits_admission(world):
     assert world.cluster.agents["old-S1"].connected
 
 
-def test_late_older_stream_does_not_replace_a_newer_one(world):
+def test_late_older_agent_stream_does_not_replace_a_newer_one(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register(instance="i", attempt=2)
     second = agent.link
@@ -225,7 +225,7 @@ def test_late_older_stream_does_not_replace_a_newer_one(world):
     assert world.cluster.agent_of_link == {second: "old-S1"}
 
 
-def test_later_stream_also_waits_for_the_pending_registry_write(world):
+def test_later_agent_stream_also_waits_for_the_pending_registry_write(world):
     agent = fresh(world, agent_id="old-S1")
     agent.register()
     agent.disconnect()

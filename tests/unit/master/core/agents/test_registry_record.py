@@ -16,7 +16,7 @@ def altered(**fields):
     return alter
 
 
-def test_change_keeps_other_fields_and_is_readable_before_it_is_persisted():
+def test_agent_record_change_keeps_other_fields_and_is_readable_before_it_is_persisted():
     world = World(Options(durable=True))
     done: list[Any] = []
     now = world.clock.now()
@@ -35,7 +35,7 @@ def test_change_keeps_other_fields_and_is_readable_before_it_is_persisted():
     assert reg.Agent.FromString(world.records["agent/a1"]) == found
 
 
-def test_record_of_returns_a_copy():
+def test_agent_record_lookup_returns_a_copy():
     world = World(Options(durable=True))
     now = world.clock.now()
     registry_record.change(
@@ -49,7 +49,7 @@ def test_record_of_returns_a_copy():
     assert again.deactivated
 
 
-def test_removed_record_is_invisible_before_the_removal_is_persisted():
+def test_removed_agent_record_is_invisible_before_the_removal_is_persisted():
     world = World(Options(durable=True))
     done: list[Any] = []
     now = world.clock.now()

@@ -217,7 +217,7 @@ def test_task_without_framework_info_gets_its_framework_shut_down(scene):
     assert scene.used == ONE
 
 
-def test_lingering_task_missing_from_reregistration_is_freed(scene):
+def test_removed_frameworks_task_missing_from_reregistration_is_freed(scene):
     scene.framework.call(type=sched.Call.TEARDOWN)
     assert scene.used == ONE
     assert scene.reregister(frameworks=[]) == []
@@ -225,7 +225,7 @@ def test_lingering_task_missing_from_reregistration_is_freed(scene):
     assert scene.world.cluster.lingering == {}
 
 
-def test_lingering_task_keeps_its_role_on_reregistration(scene):
+def test_removed_frameworks_task_keeps_its_role_on_reregistration(scene):
     scene.framework.call(type=sched.Call.TEARDOWN)
     named = scene.task(pb.TASK_RUNNING, allocation_role="web")
     scene.reregister(named, frameworks=[])

@@ -109,7 +109,7 @@ def test_agent_disconnecting_again_during_readmission_stays_unreachable():
     scene.world.check()
 
 
-def test_agent_reregistering_while_being_marked_causes_no_task_updates():
+def test_agent_reregistering_while_being_marked_unreachable_causes_no_task_updates():
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -123,7 +123,7 @@ def test_agent_reregistering_while_being_marked_causes_no_task_updates():
     scene.world.check()
 
 
-def test_agent_that_flaps_while_being_marked_gets_a_new_timeout():
+def test_agent_that_flaps_while_being_marked_unreachable_gets_a_new_timeout():
     scene = Scene()
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -139,7 +139,7 @@ def test_agent_that_flaps_while_being_marked_gets_a_new_timeout():
     scene.world.check()
 
 
-def test_unresponsive_agent_that_pongs_while_being_marked_is_kept():
+def test_unresponsive_agent_that_pongs_while_being_marked_unreachable_is_kept():
     scene = Scene()
     silence(scene)
     assert scene.world.outbox.writes
@@ -154,7 +154,7 @@ def test_unresponsive_agent_that_pongs_while_being_marked_is_kept():
     scene.world.check()
 
 
-def test_unresponsive_agent_is_not_offered_and_is_disconnected_once_marked():
+def test_unresponsive_agent_is_not_offered_and_is_disconnected_once_marked_unreachable():
     scene = Scene()
     offers = scene.framework.offers()
     assert offers
@@ -300,7 +300,7 @@ def test_queued_agent_that_disconnects_stays_in_the_removal_queue():
     assert lost(world) == 2
 
 
-def test_queued_agent_that_unregisters_is_removed():
+def test_agent_queued_for_removal_that_unregisters_is_removed():
     world, (first, second, *_) = limited()
     first.disconnect()
     world.advance(90)
@@ -311,7 +311,7 @@ def test_queued_agent_that_unregisters_is_removed():
 
 
 @pytest.mark.parametrize("stall_s", [30.0, 3000.0])
-def test_master_stall_gives_queued_agents_time_to_reregister(stall_s):
+def test_master_stall_gives_agents_queued_for_removal_time_to_reregister(stall_s):
     world, known = limited()
     for agent in known:
         agent.disconnect()

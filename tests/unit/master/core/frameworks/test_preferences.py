@@ -86,7 +86,7 @@ def update(framework, suppressed=(), allowed=None, **changes):
     framework.call(type=Call.UPDATE_FRAMEWORK, update_framework=wanted)
 
 
-def test_an_update_replaces_suppressed_roles_and_constraints(world):
+def test_framework_update_replaces_suppressed_roles_and_constraints(world):
     world.agent("web1")
     framework = world.framework()
     update(framework, suppressed=["*"], allowed=hosts("web1"), webui_url="http://x")
@@ -120,7 +120,7 @@ def test_initial_and_updated_framework_priority_reach_the_allocator():
         ({"suppressed": ["web"]}, "suppressed_roles"),
     ],
 )
-def test_update_with_one_invalid_field_changes_nothing(world, changes, field):
+def test_framework_update_with_one_invalid_field_changes_nothing(world, changes, field):
     framework = world.framework()
     before = record(framework).info
     update(framework, **{"webui_url": "http://x", **changes})

@@ -61,7 +61,7 @@ def test_only_its_owner_can_reuse_the_id_of_a_removed_framework(world):
     assert subscribe(leader, "ann", "nobody", first.info.id).error == ""
 
 
-def test_a_reused_id_does_not_inherit_the_tasks_of_a_returning_agent(world, monkeypatch):
+def test_reused_framework_id_does_not_inherit_tasks_from_a_reregistering_agent(world, monkeypatch):
     monkeypatch.setattr(owners, "MAX_ENDED", 0)
     agent = world.login("node").agent()
     first = subscribe(world, "ann", "nobody")
@@ -78,7 +78,7 @@ def test_a_reused_id_does_not_inherit_the_tasks_of_a_returning_agent(world, monk
     leader.check()
 
 
-def test_offers_and_commit_results_wait_until_the_owner_is_durable(world):
+def test_offers_and_commit_results_wait_until_the_framework_owner_is_durable(world):
     agent = world.agent()
     framework = subscribe(world, "ann", "nobody")
     world.clock.advance(1)

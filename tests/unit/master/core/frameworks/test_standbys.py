@@ -75,7 +75,7 @@ def world():
 # ---- Who waits -------------------------------------------------------------------
 
 
-def test_first_standby_of_an_unknown_framework_is_promoted_after_the_hold(world: World):
+def test_first_standby_of_an_unknown_framework_is_promoted_after_the_promotion_delay(world: World):
     one = Instance(world, "one")
     assert one.come() == ["STANDBY 0"]
     world.check()
@@ -85,14 +85,14 @@ def test_first_standby_of_an_unknown_framework_is_promoted_after_the_hold(world:
     assert one.received() == ["SUBSCRIBED"]
 
 
-def test_first_standby_is_active_immediately_with_a_zero_hold():
+def test_first_standby_is_active_immediately_with_a_zero_promotion_delay():
     world = World(Options(standby_hold_s=0.0))
     one = Instance(world, "one")
     assert one.come() == ["SUBSCRIBED"]
     world.check()
 
 
-def test_previously_active_instance_skips_the_hold(world: World):
+def test_previously_active_scheduler_skips_the_standby_promotion_delay(world: World):
     one, two = Instance(world, "one"), Instance(world, "two")
     assert one.come() == ["STANDBY 0"]
     assert two.come(was_active=True) == ["SUBSCRIBED"]
@@ -102,12 +102,12 @@ def test_previously_active_instance_skips_the_hold(world: World):
     assert one.received() == ["SUBSCRIBED"]
 
 
-def test_previously_active_instance_waits_if_another_is_active(world: World):
+def test_previously_active_scheduler_waits_if_another_is_active(world: World):
     instances(world, "one")
     assert Instance(world, "two").come(was_active=True) == ["STANDBY 0"]
 
 
-def test_non_standby_subscriber_ends_the_hold_and_becomes_active(world: World):
+def test_non_standby_subscriber_ends_the_promotion_delay_and_becomes_active(world: World):
     one, plain = Instance(world, "one"), Instance(world, "plain")
     assert one.come() == ["STANDBY 0"]
     assert plain.come(standby=False) == ["SUBSCRIBED"]
@@ -140,7 +140,7 @@ def test_standby_takes_over_a_disconnected_framework_immediately(world: World):
     assert "fw" in world.cluster.frameworks
 
 
-def test_master_stall_does_not_expire_the_hold(world: World):
+def test_master_stall_does_not_expire_the_standby_promotion_delay(world: World):
     one = Instance(world, "one")
     one.come()
     world.clock.advance(60)
@@ -284,7 +284,7 @@ def test_failover_timeout_runs_when_all_standbys_are_refused(world: World):
     assert "fw" in world.cluster.completed_frameworks
 
 
-def test_expired_failover_timeout_promotes_a_standby_on_hold(world: World):
+def test_expired_failover_timeout_promotes_a_standby_during_the_promotion_delay(world: World):
     (one,) = instances(world, "one", failover_timeout=60.0)
     one.disconnect()
     world.cluster.frameworks["fw"].recovered = True
@@ -295,7 +295,7 @@ def test_expired_failover_timeout_promotes_a_standby_on_hold(world: World):
     assert two.received() == ["SUBSCRIBED"]
 
 
-def test_active_role_rotates_through_all_instances_in_order(world: World):
+def test_repeated_failovers_promote_scheduler_instances_in_queue_order(world: World):
     waiting = instances(world, "one", "two", "three")
     for _ in range(9):
         active = waiting.pop(0)
@@ -413,7 +413,7 @@ def test_standby_whose_new_stream_is_refused_leaves_the_queue(world: World):
     assert three.received() == ["STANDBY 0"]
 
 
-def test_stream_with_an_older_attempt_number_is_closed(world: World):
+def test_scheduler_stream_with_an_older_attempt_number_is_closed(world: World):
     _, two = instances(world, "one", "two")
     two.come(attempt=9)
     late = Instance(world, "two")
@@ -422,7 +422,7 @@ def test_stream_with_an_older_attempt_number_is_closed(world: World):
     assert two.closed is None
 
 
-def test_unnamed_instances_are_treated_as_distinct(world: World):
+def test_unnamed_scheduler_instances_are_treated_as_distinct(world: World):
     instances(world, "one")
     nameless = [Instance(world, "") for _ in range(2)]
     assert [each.come() for each in nameless] == [["STANDBY 0"], ["STANDBY 1"]]

@@ -120,7 +120,7 @@ def test_task_state_never_moves_backwards(scene, new, old):
     assert "update-backwards" in scene.drops()
 
 
-def test_repeated_state_keeps_only_the_newest_status(scene):
+def test_repeated_task_state_keeps_only_the_newest_status(scene):
     scene.report(pb.TASK_RUNNING, healthy=True)
     scene.report(pb.TASK_RUNNING, healthy=False)
     (status,) = scene.task.statuses

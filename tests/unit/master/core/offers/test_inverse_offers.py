@@ -211,7 +211,7 @@ def test_response_to_an_unknown_or_foreign_inverse_offer_is_ignored(scene):
 # ---- Ends ------------------------------------------------------------------------------------
 
 
-def test_changed_window_rescinds_and_reissues_the_inverse_offer(scene):
+def test_changed_maintenance_window_rescinds_and_reissues_the_inverse_offer(scene):
     scene.schedule("web1", start_s=10)
     [offer] = scene.asked()
     scene.schedule("web1", start_s=20)
@@ -221,7 +221,7 @@ def test_changed_window_rescinds_and_reissues_the_inverse_offer(scene):
     assert again.unavailability.start.nanoseconds == 20 * 10**9
 
 
-def test_changed_window_resets_the_earlier_response(scene):
+def test_changed_maintenance_window_resets_the_inverse_offer_response(scene):
     scene.schedule("web1", start_s=10)
     scene.answer(*scene.asked(), refuse_s=1000)
     scene.schedule("web1", start_s=20)

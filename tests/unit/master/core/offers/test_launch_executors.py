@@ -154,5 +154,5 @@ def test_resources_stay_exact_after_many_fractional_tasks_finish():
     scene.world.check()
 
 
-def test_task_holder_is_built_from_its_framework_role_and_id():
+def test_task_ledger_key_is_built_from_its_framework_role_and_id():
     assert Task("f", "t", "a", "n", "*", EMPTY).holder == Holder("f", "*", "task", "t")

@@ -73,7 +73,7 @@ def of_all(failed):
     return message
 
 
-def test_group_is_sent_in_one_event_and_its_executor_is_charged_once(scene):
+def test_task_group_is_sent_in_one_event_and_its_executor_is_charged_once(scene):
     assert scene.accept(scene.group(scene.task("a"), scene.task("b"))) == {}
     (event,) = scene.agent.take(agent_pb2.Event.RUN_TASKS)
     assert event.run_tasks.group
@@ -87,7 +87,7 @@ def test_group_is_sent_in_one_event_and_its_executor_is_charged_once(scene):
     assert [each.value for each in offer.executor_ids] == ["e1"]
 
 
-def test_second_group_reuses_the_running_executor(scene):
+def test_second_task_group_reuses_the_running_executor(scene):
     scene.accept(scene.group(scene.task("a")))
     (scene.offer,) = scene.framework.offers()
     assert scene.accept(scene.group(scene.task("b"))) == {}
@@ -144,7 +144,7 @@ def test_duplicate_task_id_in_a_group_or_call_fails_the_group(scene):
     assert scene.runs() == [(True, ["b"], ["e1"])]
 
 
-def test_a_group_without_tasks_is_refused(scene):
+def test_empty_task_group_is_refused(scene):
     scene.framework.accept([scene.offer], [scene.group()])
     (refusal,) = scene.framework.refusals()
     assert "at least one task" in refusal.message
@@ -241,7 +241,7 @@ def changed(scene, what):
         ("cgroups of one", "must be the same for all tasks"),
     ],
 )
-def test_one_invalid_task_or_executor_fails_all_tasks_with_the_same_error(scene, what, words):
+def test_one_invalid_task_or_executor_fails_the_whole_group_with_the_same_error(scene, what, words):
     failed = scene.accept(changed(scene, what))
     assert list(failed) == ["a", "b"]
     assert words in of_all(failed)
@@ -259,7 +259,7 @@ def test_group_is_rejected_if_per_task_executor_copies_exceed_the_size_limit(sce
     assert scene.runs() == []
 
 
-def test_size_limit_applies_to_all_groups_of_a_call_combined(scene):
+def test_size_limit_applies_to_all_task_groups_of_a_call_combined(scene):
     executor = scene.custom_executor()
     executor.data = b"x" * 1_000_000
     groups = [

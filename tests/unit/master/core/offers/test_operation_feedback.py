@@ -109,7 +109,9 @@ def test_operation_status_is_forwarded_until_acknowledged(world, agent, framewor
     assert not agent.take(agent_pb2.Event.ACKNOWLEDGE_OPERATION)
 
 
-def test_status_retry_after_acknowledgement_is_not_forwarded(world, agent, framework, order):
+def test_operation_status_retry_after_acknowledgement_is_not_forwarded(
+    world, agent, framework, order
+):
     operation = finished(agent, order)
     acknowledge(framework, agent, order)
     agent.take()

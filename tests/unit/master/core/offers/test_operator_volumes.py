@@ -71,7 +71,7 @@ def test_destroy_rescinds_the_offer_that_contains_the_volume(world, agent):
     assert offer.id.value not in world.cluster.offers
 
 
-def test_create_does_not_rescind_unrelated_offers(world, agent):
+def test_create_volume_does_not_rescind_unrelated_offers(world, agent):
     framework = world.framework(role="web")
     (offer,) = framework.offers()
     operate(world, agent, create(MADE))
@@ -142,7 +142,7 @@ def test_create_is_refused_on_an_agent_without_volume_support(world, agent):
         operate(world, agent, create(MADE))
 
 
-def test_create_on_an_unknown_or_disconnected_agent_is_rejected(world, agent):
+def test_create_volume_on_an_unknown_or_disconnected_agent_is_rejected(world, agent):
     with pytest.raises(NotFound):
         world.core.operate("nobody", create(MADE), world.clock.now())
     agent.disconnect()

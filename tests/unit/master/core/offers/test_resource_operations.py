@@ -272,7 +272,7 @@ def test_capacity_for_short_tasks_stays_constant_as_reservations_grow():
     world.check()
 
 
-def test_accept_filter_covers_leftovers_except_the_converted_quantities(world, agent, framework):
+def test_accept_filter_covers_leftovers_except_newly_unreserved_quantities(world, agent, framework):
     """Exempt only the converted quantity from the filter, not every resource with its name."""
     (offer,) = framework.offers()
     framework.accept([offer], [reserve(TWO)], refuse_s=0)

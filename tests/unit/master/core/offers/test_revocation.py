@@ -167,7 +167,7 @@ def test_selected_tasks_are_killed_as_preempted_at_the_deadline(scene):
     assert scene.counters["tasks_preempted"] == 2
 
 
-def test_only_as_many_tasks_as_needed_are_killed(scene):
+def test_revocation_kills_only_as_many_tasks_as_needed(scene):
     scene.revoke()
     scene.end("t4")
     scene.world.advance(5)
@@ -211,7 +211,7 @@ def test_revocation_caps_the_grace_period_of_the_tasks_kill_policy():
     assert scene.kills() == []
 
 
-def test_zero_grace_kills_at_once_without_an_inverse_offer():
+def test_revocation_with_zero_grace_kills_at_once_without_an_inverse_offer():
     scene = at_once()
     scene.revoke("cpus:1", "t2")
     assert scene.asked() == []

@@ -25,7 +25,7 @@ def at_once():
 # ---- Over -------------------------------------------------------------------------------
 
 
-def test_revocation_of_unknown_tasks_ends_unfreed_without_kills(scene):
+def test_revocation_of_unknown_tasks_frees_and_kills_nothing(scene):
     gone = scene.world.framework("gone")
     scene.world.revoke(gone, scene.agent, "cpus:1", "x")
     scene.world.advance(5)
@@ -50,7 +50,7 @@ def test_revocation_for_a_removed_framework_is_dropped_at_once(scene):
 
 
 @pytest.mark.parametrize("when", ["asked", "killed"])
-def test_revocation_ends_unfreed_when_the_agent_is_lost(scene, when):
+def test_revocation_ends_unsuccessfully_when_the_agent_is_lost(scene, when):
     scene.revoke("cpus:1", "t1")
     if when == "killed":
         scene.world.advance(5)

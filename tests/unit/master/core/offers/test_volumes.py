@@ -177,7 +177,7 @@ def test_volume_can_be_created_on_statically_reserved_disk(world):
     assert world.cluster.agents[agent.id].total.contains(made)
 
 
-def test_finished_create_is_reported_to_the_framework(world, agent, framework):
+def test_finished_create_volume_operation_is_reported_to_the_framework(world, agent, framework):
     framework.accept([offered(framework)], [reserve(DISK), create(mine(), "op")], refuse_s=0)
     (_, order) = ordered(agent)
     assert order.info.id.value == "op"

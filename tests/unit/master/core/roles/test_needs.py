@@ -50,7 +50,7 @@ def rows(world):
 # ---- What is stated -------------------------------------------------------------------
 
 
-def test_stated_needs_replace_the_older_ones(world):
+def test_newly_declared_needs_replace_the_previous_ones(world):
     framework = world.framework(failover_timeout=60.0)
     state(framework, need("cpus:1"), need("cpus:2"))
     assert len(record(framework).requests) == 2
@@ -77,7 +77,7 @@ def test_needs_are_passed_to_the_allocator_and_confirmed_to_the_framework(world)
     assert [(item.role, item.count) for item in answer.accepted] == [("b", 3), ("a", 1)]
 
 
-def test_waiting_request_appears_in_explain_but_gets_no_response(world):
+def test_need_marked_waiting_appears_in_explain_but_gets_no_response(world):
     framework = world.framework()
     rows(world)
     state(framework, need("cpus:100", waiting=True, name="big"))
@@ -297,7 +297,7 @@ def test_new_scheduler_instance_starts_without_needs(world, away):
 
 
 @pytest.mark.parametrize("end", ["disconnect", "subscribe"])
-def test_waiting_requests_are_cleared_on_disconnect_or_resubscribe(end):
+def test_needs_marked_waiting_are_cleared_on_disconnect_or_resubscribe(end):
     world = World()
     framework = world.framework(failover_timeout=60.0)
     state(framework, need(waiting=True))

@@ -119,7 +119,7 @@ def test_update_of_several_roles_is_one_registry_write(scene):
     assert reg.Role.FromString(written["role/a"]).policy == pb.RolePolicy(priority=1)
 
 
-def test_empty_update_completes_at_once(scene):
+def test_empty_role_policy_update_completes_at_once(scene):
     scene.say(stored=False)
     assert scene.done == [0]
 
@@ -184,12 +184,12 @@ def test_weight_from_flags_applies_unless_an_operator_sets_one(scene):
         ),
     ],
 )
-def test_one_invalid_change_rejects_the_whole_update(scene, wrong, text):
+def test_one_invalid_change_rejects_the_whole_role_policy_update(scene, wrong, text):
     assert text in scene.refused(change("good", priority=1), wrong)
     assert scene.done == []
 
 
-def test_update_naming_a_role_twice_is_rejected(scene):
+def test_policy_update_naming_a_role_twice_is_rejected(scene):
     text = scene.refused(change("web", priority=1), change("web", priority=2))
     assert text == "role: 'web': is in the call twice"
 
@@ -279,7 +279,7 @@ def test_unknown_host_in_a_policy_is_accepted_and_reported(scene):
 # ---- Stored, and then in effect --------------------------------------------------------
 
 
-def test_pending_updates_stack_and_take_effect_only_once_stored(scene):
+def test_pending_role_policy_updates_stack_and_take_effect_only_once_stored(scene):
     scene.say(change("web", "priority", priority=1), stored=False)
     scene.say(change("web", "limits", limit={"cpus": 1}), stored=False)
     assert (scene.c.policies, scene.done) == ({}, [])

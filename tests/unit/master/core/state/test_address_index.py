@@ -8,7 +8,7 @@ def info(port=1, ip="127.0.0.1", hostname="web1"):
     return pb.AgentInfo(ip=ip, port=port, hostname=hostname)
 
 
-def test_agents_are_found_at_their_address_and_nowhere_else():
+def test_address_index_finds_agents_only_at_their_own_address():
     places = AddressIndex()
     places.put("a", info())
     places.put("b", info())
@@ -19,7 +19,7 @@ def test_agents_are_found_at_their_address_and_nowhere_else():
         assert places.at(other) == []
 
 
-def test_moved_or_forgotten_agent_leaves_no_stale_entries():
+def test_moved_or_forgotten_agent_leaves_no_stale_address_index_entries():
     places = AddressIndex()
     places.put("a", info())
     places.put("a", info(port=2))

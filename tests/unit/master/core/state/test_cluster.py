@@ -22,7 +22,7 @@ def test_events_are_not_sent_to_a_disconnected_agent_or_framework():
     assert not c.to_framework(c.frameworks[framework.id], sched.Event())
 
 
-def test_repeated_refusals_are_tallied_and_the_tally_count_is_bounded():
+def test_repeated_refusals_are_counted_in_a_bounded_table():
     world = World()
     record = world.cluster.frameworks[world.framework().id]
     for number in range(cluster.MAX_TALLIES + 1):
@@ -94,7 +94,7 @@ def test_refusal_fields_are_truncated_to_500_characters():
     assert (refusal.field, refusal.value) == ("agent", "S1")
 
 
-def test_releasing_an_unknown_holder_does_not_trigger_allocation():
+def test_releasing_an_unknown_task_does_not_trigger_allocation():
     world = World()
     agent = world.agent()
     world.settle()

@@ -81,14 +81,14 @@ def test_role_usage_is_the_sum_over_its_frameworks(ledger):
     assert ledger.held_by_role("web") == {"cpus": 500}
 
 
-def test_offering_more_than_is_free_raises(ledger):
+def test_ledger_rejects_an_offer_larger_than_the_free_resources(ledger):
     ledger.offer("a", "o1", "f", "*", Resources.of(cpus=3))
     with pytest.raises(InsufficientResources, match="cpus: 2 requested, 1 available"):
         ledger.offer("a", "o2", "g", "*", Resources.of(cpus=2))
     assert ledger.free("a").scalar("cpus") == 1
 
 
-def test_duplicate_offer_id_raises(ledger):
+def test_ledger_rejects_a_duplicate_offer_id(ledger):
     ledger.offer("a", "o1", "f", "*", PART)
     with pytest.raises(InternalError):
         ledger.offer("a", "o1", "f", "*", Resources.of(cpus=1))
@@ -111,7 +111,7 @@ def test_withdrawing_an_offer_twice_raises_not_found(ledger):
         lambda ledger: ledger.remove_agent("b"),
     ],
 )
-def test_operations_on_an_unknown_agent_raise_not_found(ledger, step):
+def test_ledger_operations_on_an_unknown_agent_raise_not_found(ledger, step):
     with pytest.raises(NotFound, match="agent 'b'"):
         step(ledger)
 
@@ -119,7 +119,7 @@ def test_operations_on_an_unknown_agent_raise_not_found(ledger, step):
 # ---- Claims ----------------------------------------------------------
 
 
-def test_claim_allocates_from_offers_and_frees_the_rest(ledger):
+def test_ledger_claim_allocates_from_offers_and_frees_the_rest(ledger):
     ledger.offer("a", "o1", "f", "*", Resources.of(cpus=1))
     ledger.offer("a", "o2", "f", "*", Resources.of(cpus=2, mem=500))
     rest = ledger.claim("a", [(task(), Resources.of(cpus=2.5, mem=100))], ["o1", "o2"])
@@ -132,21 +132,21 @@ def test_claim_allocates_from_offers_and_frees_the_rest(ledger):
     assert ledger.held("f", "*") == {"cpus": 2500, "mem": 100_000}
 
 
-def test_claim_on_offers_cannot_use_other_free_resources(ledger):
+def test_ledger_claim_on_offers_cannot_use_other_free_resources(ledger):
     ledger.offer("a", "o1", "f", "*", Resources.of(cpus=1))
     with pytest.raises(InsufficientResources):
         ledger.claim("a", [(task(), Resources.of(cpus=2))], ["o1"])
     assert ledger.offered("a") == Resources.of(cpus=1)
 
 
-def test_claim_without_offers_allocates_from_free_resources(ledger):
+def test_ledger_claim_without_offers_allocates_from_free_resources(ledger):
     rest = ledger.claim("a", [(task(), PART)], expected_version=0)
     assert rest == ledger.free("a") == WHOLE - PART
     with pytest.raises(InsufficientResources):
         ledger.claim("a", [(task("t2"), WHOLE)])
 
 
-def test_claim_increments_the_version_and_a_stale_version_conflicts(ledger):
+def test_ledger_claim_increments_the_version_and_a_stale_version_conflicts(ledger):
     ledger.claim("a", [(task("t1"), Resources.of(cpus=1))], expected_version=0)
     with pytest.raises(Conflict, match="at version 1, the claim expects 0"):
         ledger.claim("a", [(task("t2"), Resources.of(cpus=1))], expected_version=0)
@@ -154,7 +154,7 @@ def test_claim_increments_the_version_and_a_stale_version_conflicts(ledger):
     assert ledger.version("a") == 2
 
 
-def test_empty_claim_frees_the_offered_resources(ledger):
+def test_empty_ledger_claim_frees_the_offered_resources(ledger):
     ledger.offer("a", "o1", "f", "*", PART)
     assert ledger.claim("a", [], ["o1"]) == PART
     assert ledger.free("a") == WHOLE
@@ -175,7 +175,7 @@ def test_empty_claim_frees_the_offered_resources(ledger):
     ],
     ids=["offer gone", "holder has something", "holder twice", "too much", "one port twice"],
 )
-def test_a_claim_that_fails_changes_nothing(ledger, claims, offers, error):
+def test_failed_ledger_claim_changes_nothing(ledger, claims, offers, error):
     ledger.claim("a", [(task("t0"), Resources.of(cpus=1))])
     ledger.offer("a", "o1", "f", "*", Resources.parse("cpus:2;mem:100;ports:[31000-31001]"))
     before = (ledger.free("a"), ledger.offered("a"), ledger.allocations("a"), ledger.version("a"))
@@ -185,7 +185,7 @@ def test_a_claim_that_fails_changes_nothing(ledger, claims, offers, error):
     assert after == before
 
 
-def test_release_frees_the_resources_and_is_idempotent(ledger):
+def test_ledger_release_frees_the_resources_and_is_idempotent(ledger):
     ledger.claim("a", [(task(), PART)])
     assert ledger.release("a", task()) == PART
     assert ledger.release("a", task()) == EMPTY
@@ -266,7 +266,7 @@ def broken_role(ledger):
 
 
 @pytest.mark.parametrize("damage", [broken_row, broken_cluster, broken_held, broken_role])
-def test_check_detects_inconsistent_totals(damage):
+def test_ledger_check_detects_inconsistent_totals(damage):
     ledger = Ledger()
     ledger.put_agent("a", WHOLE, {task(): PART})
     ledger.check()
@@ -312,7 +312,7 @@ def test_random_operations_keep_the_ledger_consistent():
     ledger.check()
 
 
-def test_amounts_are_exact_after_ten_thousand_random_fractional_tasks():
+def test_ledger_quantities_are_exact_after_ten_thousand_random_fractional_tasks():
     rng = random.Random(11)
     ledger = Ledger()
     whole = Resources.parse("cpus:16;mem:8192")

@@ -39,15 +39,15 @@ def down(*entries, rest=()):
         (machine("", "10.0.0.2"), False),
     ],
 )
-def test_schedule_entry_matches_only_if_its_hostname_and_ip_match(entry, fits):
+def test_maintenance_schedule_entry_matches_only_if_its_hostname_and_ip_match(entry, fits):
     assert (scheduled(window(entry)).of(agent()) is not None) == fits
 
 
-def test_agent_hostname_matches_case_insensitively():
+def test_maintenance_schedule_matches_hostnames_case_insensitively():
     assert scheduled(window("web1")).of(agent("WEB1")) is not None
 
 
-def test_ip_addresses_are_normalized_before_matching():
+def test_machine_ip_addresses_are_normalized_before_matching():
     found = scheduled(window(machine("", "2001:DB8:0:0::1")))
     assert found.of(agent(ip="2001:db8::1")) is not None
 
@@ -58,17 +58,17 @@ def test_agent_without_a_valid_ip_matches_by_hostname_only(ip):
     assert scheduled(window(machine("web1", "10.0.0.1"))).of(agent(ip=ip)) is None
 
 
-def test_empty_schedule_matches_no_agent():
+def test_empty_maintenance_schedule_matches_no_agent():
     assert Machines().of(agent()) is None
     assert not Machines()
 
 
-def test_earliest_of_several_matching_windows_applies():
+def test_earliest_of_several_matching_maintenance_windows_applies():
     found = scheduled(window("web1", start_s=50), window(machine("", "10.0.0.1"), start_s=40))
     assert found.unavailability_of(agent()).start.nanoseconds == 40 * 10**9
 
 
-def test_agent_is_down_if_any_matching_entry_is_down():
+def test_agent_is_down_if_any_matching_maintenance_entry_is_down():
     found = scheduled(window("web1", start_s=50), window(machine("", "10.0.0.1"), start_s=40))
     found = Machines(machines.with_machines_down(found, [machine("web1")]))
     assert found.is_down(agent())
@@ -102,13 +102,13 @@ NEGATIVE = window("a", duration_s=-1)
         ([NEGATIVE], "unavailability.duration", "negative"),
     ],
 )
-def test_invalid_schedule_is_rejected(windows, field, reason):
+def test_invalid_maintenance_schedule_is_rejected(windows, field, reason):
     with pytest.raises(InvalidValue, match=reason) as caught:
         scheduled(*windows)
     assert caught.value.field == f"schedule.windows.{field}"
 
 
-def test_hostname_with_and_without_an_ip_are_distinct_entries():
+def test_hostname_with_and_without_an_ip_are_distinct_maintenance_entries():
     assert len(list(scheduled(window("a", machine("a", "10.0.0.1"))))) == 2
 
 
@@ -144,7 +144,7 @@ def test_machine_brought_up_is_removed_from_the_schedule():
     assert [list(each.machine_ids) for each in found.record.schedule.windows] == [[machine("b")]]
 
 
-def test_window_is_removed_when_its_last_machine_comes_up():
+def test_maintenance_window_is_removed_when_its_last_machine_comes_up():
     now = Machines(machines.with_machines_down(scheduled(window("a"), window("b")), [machine("a")]))
     found = Machines(machines.with_machines_up(now, [machine("a")]))
     assert len(found.record.schedule.windows) == 1

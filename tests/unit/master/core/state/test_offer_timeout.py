@@ -20,7 +20,7 @@ def rescinded(framework):
 # ---- The rule -----------------------------------------------------------------------
 
 
-def test_timeout_doubles_on_expiry_up_to_the_maximum():
+def test_offer_timeout_doubles_on_expiry_up_to_the_maximum():
     patience = OfferTimeout(2.0, 30.0)
     given = []
     for _ in range(6):
@@ -29,7 +29,7 @@ def test_timeout_doubles_on_expiry_up_to_the_maximum():
     assert given == [2, 4, 8, 16, 30, 30]
 
 
-def test_simultaneous_expiries_double_the_timeout_only_once():
+def test_simultaneous_expiries_double_the_offer_timeout_only_once():
     patience = OfferTimeout(2.0, 30.0)
     for _ in range(100):
         patience.expired(2.0, 1.0, 50.0)
@@ -37,7 +37,7 @@ def test_simultaneous_expiries_double_the_timeout_only_once():
     assert patience.silent_until_s == pytest.approx(50 + 4 * 24)
 
 
-def test_fast_responses_halve_the_timeout_once_per_batch_down_to_the_initial():
+def test_fast_responses_halve_the_offer_timeout_once_per_batch_down_to_the_initial():
     patience = OfferTimeout(2.0, 30.0)
     for given in (2.0, 4.0, 8.0):
         patience.expired(given, 1.0, 0.0)
@@ -67,7 +67,7 @@ def test_framework_that_always_takes_three_seconds_loses_only_one_offer():
     ("first", "most", "begins", "later"),
     [(2.0, 0.5, 0.5, 0.5), (0.0, 30.0, 30.0, 30.0), (2.0, 0.0, 0.0, 0.0), (2.0, 3.0, 2.0, 3.0)],
 )
-def test_timeout_never_exceeds_the_maximum(first, most, begins, later):
+def test_offer_timeout_never_exceeds_the_maximum(first, most, begins, later):
     patience = OfferTimeout(first, most)
     assert patience.timeout_s == begins
     patience.expired(begins, 1.0, 0.0)
@@ -210,7 +210,7 @@ def test_explain_reports_unanswered_offers_as_the_skip_reason():
     assert "left offers unanswered" in skip.message
 
 
-def test_decline_filter_survives_the_backoff():
+def test_decline_filter_survives_the_offer_backoff():
     world = contended_world()
     first = world.agent("a")
     second = world.agent("b")
@@ -331,7 +331,7 @@ def test_a_lone_framework_may_accept_its_first_offer_late(delay_s):
 @pytest.mark.parametrize(
     "reason", ["suppressed", "disconnected", "filter", "declined", "limit", "dedicated"]
 )
-def test_a_framework_that_does_not_want_the_resources_causes_no_rescind(reason):
+def test_unanswered_offer_is_not_rescinded_if_no_other_framework_wants_it(reason):
     world = World()
     agent = world.agent("a")
     other = world.framework("other", role="other", failover_timeout=100.0)

@@ -43,19 +43,19 @@ def test_multi_role_property_follows_the_capability(capabilities):
     assert framework.multi_role == bool(capabilities)
 
 
-def test_find_returns_active_and_unreachable_tasks():
+def test_task_lookup_returns_active_and_unreachable_tasks():
     framework = Framework("f", pb.FrameworkInfo(), ("*",), NOW)
     framework.tasks["here"] = framework.unreachable_tasks["away"] = task()
     assert framework.find("here") is framework.find("away") is not None
     assert framework.find("nowhere") is None
 
 
-def test_plain_task_has_no_extras():
+def test_plain_task_stores_no_extra_display_fields():
     info = pb.TaskInfo(name="t", command=pb.CommandInfo(value="true"), data=b"x")
     assert extras_of(info, "") is None
 
 
-def test_extras_contain_only_the_display_fields_of_a_task():
+def test_task_extras_contain_only_display_fields():
     info = pb.TaskInfo(name="t", resources=[pb.Resource(name="cpus")])
     info.labels.labels.add(key="k")
     info.discovery.name = "web"
@@ -77,7 +77,7 @@ def test_extras_contain_only_the_display_fields_of_a_task():
 
 
 @pytest.mark.parametrize(("user", "limits"), [("nobody", {}), ("", {"cpus": 1.0})])
-def test_user_or_limits_alone_produce_extras(user, limits):
+def test_task_with_only_a_user_or_limits_stores_them_as_display_fields(user, limits):
     info = pb.Task(name="t")
     for name, limit in limits.items():
         info.limits[name].value = limit

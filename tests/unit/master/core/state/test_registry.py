@@ -21,7 +21,7 @@ def weight(value: float) -> reg.Weight:
     return reg.Weight(weight=value)
 
 
-def test_write_callback_runs_once_and_only_after_the_write_is_stored():
+def test_registry_write_callback_runs_once_and_only_after_the_write_is_stored():
     outbox, registry, done = durable()
     registry.write({"weight/a": weight(2)}, lambda now: done.append("a"), NOW)
     assert (done, registry.has_pending) == ([], True)
@@ -33,7 +33,7 @@ def test_write_callback_runs_once_and_only_after_the_write_is_stored():
     assert done == ["a"]
 
 
-def test_pending_writes_are_visible_to_reads():
+def test_pending_registry_writes_are_visible_to_reads():
     _, registry, _ = durable()
     registry.write({"weight/a": weight(2)}, lambda now: None, NOW)
     found = registry.read("weight/a", reg.Weight())
@@ -44,7 +44,7 @@ def test_pending_writes_are_visible_to_reads():
     assert registry.read("weight/a", reg.Weight()) is None
 
 
-def test_callbacks_run_in_write_order_and_one_confirmation_covers_many():
+def test_registry_callbacks_run_in_write_order_and_one_confirmation_covers_many():
     outbox, registry, done = durable()
     registry.write({"weight/a": weight(1)}, lambda now: done.append("a"), NOW)
     registry.write({"weight/b": weight(1)}, lambda now: done.append("b"), NOW)
@@ -57,7 +57,7 @@ def test_callbacks_run_in_write_order_and_one_confirmation_covers_many():
     assert done == ["a", "b", "again"]
 
 
-def test_no_op_write_completes_at_once_without_storage():
+def test_no_op_registry_write_completes_at_once_without_storage():
     outbox, registry, done = durable()
     registry.load({"weight/a": weight(1).SerializeToString()})
     registry.write({"weight/a": weight(1), "weight/b": None}, lambda now: done.append("a"), NOW)
@@ -81,7 +81,7 @@ def test_simulated_storage_stores_and_confirms_registry_writes():
     assert world.records == {"weight/a": weight(1).SerializeToString()}
 
 
-def test_oversized_record_is_rejected_and_changes_nothing():
+def test_oversized_registry_record_is_rejected_and_changes_nothing():
     outbox, registry, done = durable()
     much = reg.Agent()
     much.info.hostname = "h" * (MAX_RECORD_BYTES + 1)
@@ -91,7 +91,7 @@ def test_oversized_record_is_rejected_and_changes_nothing():
     assert registry.read("weight/a", reg.Weight()) is None
 
 
-def test_write_over_the_total_size_limit_is_rejected():
+def test_registry_write_over_the_total_size_limit_is_rejected():
     outbox, registry, done = durable()
     each = len("weight/000000") + len(weight(1).SerializeToString())
     many = {f"weight/{n:06}": weight(1) for n in range(MAX_WRITE_BYTES // each + 1)}

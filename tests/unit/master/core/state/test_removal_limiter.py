@@ -10,7 +10,7 @@ def filled(count, per_s, *names):
     return limiter
 
 
-def test_without_a_limit_all_agents_are_removed_at_once_in_order():
+def test_without_a_rate_limit_all_agents_are_removed_at_once_in_order():
     limiter = filled(0, 0.0, "a", "b", "c")
     assert [limiter.take(5.0) for _ in range(4)] == [
         ("a", "why a"),
@@ -20,7 +20,7 @@ def test_without_a_limit_all_agents_are_removed_at_once_in_order():
     ]
 
 
-def test_first_removal_is_immediate_and_later_ones_are_evenly_spaced():
+def test_first_agent_removal_is_immediate_and_later_ones_are_evenly_spaced():
     limiter = filled(2, 60.0, "a", "b", "c")
     assert limiter.take(100.0) == ("a", "why a")
     assert limiter.take(129.9) is None
@@ -30,7 +30,7 @@ def test_first_removal_is_immediate_and_later_ones_are_evenly_spaced():
     assert limiter.next_s() is None
 
 
-def test_tokens_do_not_accumulate_while_idle():
+def test_removal_limiter_tokens_do_not_accumulate_while_idle():
     limiter = filled(1, 10.0, "a")
     limiter.take(0.0)
     limiter.add("b", "")
@@ -39,7 +39,7 @@ def test_tokens_do_not_accumulate_while_idle():
     assert limiter.take(1001.0) is None
 
 
-def test_discarded_agent_leaves_the_queue_and_costs_no_token():
+def test_discarded_agent_leaves_the_removal_queue_and_costs_no_token():
     limiter = filled(1, 10.0, "a", "b", "c")
     limiter.take(0.0)
     limiter.discard("b")
@@ -49,7 +49,7 @@ def test_discarded_agent_leaves_the_queue_and_costs_no_token():
     assert limiter.take(10.0) == ("c", "why c")
 
 
-def test_adding_a_queued_agent_again_keeps_its_position_and_reason():
+def test_queueing_an_agent_for_removal_again_keeps_its_position_and_reason():
     limiter = filled(1, 10.0, "x", "a", "b")
     limiter.take(0.0)
     limiter.add("a", "again")

@@ -93,7 +93,7 @@ def test_a_kill_with_the_wrong_agent_is_refused(scene):
     assert kills(scene.agent) == []
 
 
-def test_a_kill_with_a_grace_below_zero_is_refused(scene):
+def test_kill_with_a_negative_grace_period_is_refused(scene):
     scene.framework.kill("t1", grace_s=-1)
     (refusal,) = scene.framework.refusals()
     assert refusal.field == "kill_policy.grace_period"

@@ -13,14 +13,14 @@ from tests.kit.master.core import World
 
 
 @pytest.mark.parametrize("aware", [False, True])
-def test_partition_aware_states_become_task_lost_for_other_frameworks(aware):
+def test_partition_aware_states_become_task_lost_without_the_capability(aware):
     framework = Framework("f", pb.FrameworkInfo(), ("*",), Now(0.0, 0.0), partition_aware=aware)
     for state in (pb.TASK_DROPPED, pb.TASK_UNREACHABLE, pb.TASK_GONE, pb.TASK_UNKNOWN):
         expected = state if aware else pb.TASK_LOST
         assert master_updates.for_framework(framework, state) == expected
 
 
-def test_update_is_sent_only_while_the_framework_is_connected():
+def test_master_generated_update_is_sent_only_while_the_framework_is_connected():
     world = World()
     framework = world.framework(failover_timeout=60.0)
     record = world.cluster.frameworks[framework.id]

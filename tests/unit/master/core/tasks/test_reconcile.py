@@ -45,7 +45,7 @@ def reported_state(state, aware):
 # ---- Known tasks -----------------------------------------------------------------------
 
 
-def test_task_without_updates_is_reported_as_staging():
+def test_task_without_updates_reconciles_as_staging():
     scene = Scene()
     scene.framework.start("t1")
     assert scene.states(("t1", "")) == [("t1", pb.TASK_STAGING)]
@@ -67,7 +67,7 @@ def test_terminal_task_is_known_until_its_update_is_acknowledged():
     assert scene.states(("t1", "")) == [("t1", pb.TASK_LOST)]
 
 
-def test_response_includes_health_check_container_and_executor_fields():
+def test_reconcile_response_includes_health_check_container_and_executor_fields():
     scene = Scene()
     (offer,) = scene.framework.offers()
     task = scene.world.custom_task("t1", own="")
@@ -94,7 +94,7 @@ def test_response_includes_health_check_container_and_executor_fields():
     assert not status.HasField("labels")
 
 
-def test_response_omits_optional_fields_that_the_task_lacks():
+def test_reconcile_response_omits_optional_fields_that_the_task_lacks():
     scene = Scene()
     scene.framework.start("t1")
     scene.agent.report("t1", pb.TASK_RUNNING, scene.framework)
@@ -106,24 +106,24 @@ def test_response_omits_optional_fields_that_the_task_lacks():
 # ---- Unknown tasks ------------------------------------------------------------------------
 
 
-def test_unknown_task_on_a_registered_agent_is_reported_gone(aware):
+def test_unknown_task_on_a_registered_agent_reconciles_as_gone(aware):
     scene = Scene(aware)
     assert scene.states(("x", scene.agent.id)) == [("x", reported_state(pb.TASK_GONE, aware))]
 
 
-def test_only_a_task_missing_from_a_registered_agent_has_not_on_agent(aware):
+def test_reconcile_sets_not_on_agent_only_for_a_task_missing_from_a_registered_agent(aware):
     scene = Scene(aware)
     answers = scene.ask(("x", scene.agent.id), ("y", "unknown-agent"))
     assert [status.not_on_agent for status in answers] == [True, False]
 
 
-def test_unknown_task_on_a_disconnected_agent_is_reported_gone(aware):
+def test_unknown_task_on_a_disconnected_agent_reconciles_as_gone(aware):
     scene = Scene(aware)
     scene.agent.disconnect()
     assert scene.states(("x", scene.agent.id)) == [("x", reported_state(pb.TASK_GONE, aware))]
 
 
-def test_unknown_task_on_an_unreachable_agent_is_unreachable_with_a_time(aware):
+def test_unknown_task_on_an_unreachable_agent_reconciles_as_unreachable_with_a_time(aware):
     scene = Scene(aware)
     scene.agent.disconnect()
     scene.world.advance(75)
@@ -134,12 +134,12 @@ def test_unknown_task_on_an_unreachable_agent_is_unreachable_with_a_time(aware):
     assert status.unreachable_time.nanoseconds == pytest.approx(since * 1e9, abs=1e6)
 
 
-def test_unknown_task_on_an_unknown_agent_is_reported_unknown(aware):
+def test_unknown_task_on_an_unknown_agent_reconciles_as_unknown(aware):
     scene = Scene(aware)
     assert scene.states(("x", "nowhere")) == [("x", reported_state(pb.TASK_UNKNOWN, aware))]
 
 
-def test_unreachable_task_is_reported_unknown_unless_its_agent_is_named(aware):
+def test_unreachable_task_reconciles_as_unknown_unless_its_agent_is_named(aware):
     scene = Scene(aware)
     scene.framework.start("t1")
     scene.agent.disconnect()
@@ -150,7 +150,7 @@ def test_unreachable_task_is_reported_unknown_unless_its_agent_is_named(aware):
     ]
 
 
-def test_task_of_another_framework_is_reported_lost(aware):
+def test_task_of_another_framework_reconciles_as_lost(aware):
     scene = Scene(aware)
     other = scene.world.framework("other")
     offers = [*scene.framework.offers(), *other.offers()]
@@ -190,7 +190,7 @@ def test_implicit_reconcile_without_tasks_returns_nothing():
     assert Scene().states() == []
 
 
-def test_responses_follow_request_order_including_duplicates():
+def test_reconcile_responses_follow_request_order_including_duplicates():
     scene = Scene()
     scene.framework.start("t1")
     answers = scene.states(("a", ""), ("t1", ""), ("a", ""), ("", ""))
@@ -244,7 +244,7 @@ def test_undelivered_terminal_update_is_forwarded_when_the_agent_reregisters():
     scene.world.check()
 
 
-def test_unknown_task_gets_no_response_while_agents_may_still_reregister() -> None:
+def test_unknown_task_gets_no_reconcile_response_while_agents_may_still_reregister() -> None:
     world = World()
     framework = world.framework("old", id=pb.FrameworkID(value="from-before"))
     assert framework.reconcile(("t", "")) == []
@@ -253,7 +253,7 @@ def test_unknown_task_gets_no_response_while_agents_may_still_reregister() -> No
     assert [status.state for status in framework.reconcile(("t", ""))] == [pb.TASK_LOST]
 
 
-def test_newly_registered_framework_gets_a_response_at_once() -> None:
+def test_newly_registered_framework_gets_a_reconcile_response_at_once() -> None:
     world = World()
     framework = world.framework("new")
     assert [status.state for status in framework.reconcile(("t", ""))] == [pb.TASK_LOST]

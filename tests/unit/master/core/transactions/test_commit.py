@@ -127,7 +127,7 @@ def test_repeated_commit_returns_the_first_result(world):
     assert f.send(message).launched == 1
 
 
-def test_new_leader_rejects_the_old_epoch_and_waits_for_agents():
+def test_new_leader_rejects_commits_with_the_old_epoch_or_before_agents_reregister():
     world = World(Options(durable=True))
     a, f = world.agent(), SharedFramework(world)
     message = f.message(f.claim("1", a))
@@ -142,7 +142,7 @@ def test_new_leader_rejects_the_old_epoch_and_waits_for_agents():
     assert f.commit(f.claim("1", a)).launched == 1
 
 
-def test_role_limit_spans_agents_and_commits(world):
+def test_role_limit_is_enforced_across_agents_and_commits(world):
     a, b = world.agent(), world.agent()
     policy(world, "eng", limit={"cpus": 3000})
     f = SharedFramework(world, role="eng/ci")
@@ -183,7 +183,7 @@ def test_commit_respects_the_short_task_share_but_not_the_max_offer_size():
     assert reasons(f.commit(f.claim("1", a, "cpus:3"), f.claim("2", a))) == {"2": "GUARANTEE"}
 
 
-def test_new_executor_is_charged_once(world):
+def test_commit_charges_a_new_executor_once(world):
     a, f = world.agent(), SharedFramework(world)
     tasks = [world.custom_task(name, own="cpus:1.5") for name in "123"]
     for task in tasks:
@@ -249,7 +249,7 @@ def test_commit_is_refused_if_the_allocator_has_no_claim_gate():
     assert f.events[0].refused.call == Call.WATCH_CELL
 
 
-def test_explain_and_counters_show_conflicts(world):
+def test_explain_and_counters_show_commit_conflicts(world):
     a, f = world.agent("busy"), SharedFramework(world)
     f.commit(f.claim("1", a, "cpus:4"))
     f.commit(f.claim("2", a))

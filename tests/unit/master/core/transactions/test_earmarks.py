@@ -51,7 +51,9 @@ def need(framework, cpus, count):
         ("", "COMMITTED"),
     ],
 )
-def test_claim_waits_for_a_recent_offer(world, answer, outcome):
+def test_claim_on_recently_offered_resources_waits_for_a_response_or_rescind(
+    world, answer, outcome
+):
     a, other, f = world.agent(), world.framework(), SharedFramework(world)
     (offer,) = other.offers()
     assert f.commit(f.claim("1", a, "cpus:2")).outcome == CommitResult.PENDING
@@ -65,7 +67,7 @@ def test_claim_waits_for_a_recent_offer(world, answer, outcome):
 
 
 @pytest.mark.parametrize(("age_s", "precedence"), [(1, 0), (0, 1)])
-def test_old_or_outranked_offer_is_rescinded_at_once(world, age_s, precedence):
+def test_claim_rescinds_an_old_or_lower_precedence_offer_at_once(world, age_s, precedence):
     a, other, f = world.agent(), world.framework(), SharedFramework(world)
     (offer,) = other.offers()
     world.advance(age_s)
@@ -115,7 +117,7 @@ def test_preemption_spares_small_tasks_if_one_large_task_suffices(world):
     assert killed(a) == ["large"]
 
 
-def test_victim_is_spared_if_another_task_ends_first(world):
+def test_preemption_victim_is_spared_if_another_task_ends_first(world):
     a, other, f = world.agent(), SharedFramework(world), SharedFramework(world)
     other.commit(other.claim("o", a), precedence=9)
     fill(world, a, [0] * 3)

@@ -28,7 +28,7 @@ def test_network_report_changes_only_the_usage_field():
     assert world.cluster.counters["allocation_cycles"] == cycles
 
 
-def test_usage_is_in_snapshots_and_survives_claims():
+def test_network_usage_is_in_cell_snapshots_and_survives_claims():
     world = World()
     a = world.agent()
     report(a, sent_mbps=7)
@@ -38,7 +38,7 @@ def test_usage_is_in_snapshots_and_survives_claims():
     assert f.view().agents[a.id].network == (0, 7, 0)
 
 
-def test_repeated_report_sends_no_update():
+def test_unchanged_network_usage_report_sends_no_cell_update():
     world = World()
     a, f = world.agent(), SharedFramework(world)
     report(a, sent_mbps=7)
@@ -49,7 +49,7 @@ def test_repeated_report_sends_no_update():
 
 @pytest.mark.parametrize("field", NetworkUsage._fields)
 @pytest.mark.parametrize("value", [-1, math.inf, math.nan])
-def test_invalid_report_is_ignored(field, value):
+def test_invalid_network_usage_report_is_ignored(field, value):
     world = World()
     a, f = world.agent(), SharedFramework(world)
     report(a, sent_mbps=7)
@@ -58,7 +58,7 @@ def test_invalid_report_is_ignored(field, value):
     assert world.cluster.counters["dropped/network-usage-invalid"] == 1
 
 
-def test_withdrawal_and_reregistration_clear_the_usage():
+def test_empty_report_or_reregistration_clears_an_agents_network_usage():
     world = World()
     a, f = world.agent(), SharedFramework(world)
     report(a)

@@ -13,7 +13,7 @@ from tests.kit.master.operators import Operator, window
 from tests.kit.master.transactions import INTERVAL_S, SharedFramework
 
 
-def test_snapshot_is_paged_and_ready_only_when_complete(monkeypatch):
+def test_cell_snapshot_is_paged_and_ready_only_when_complete(monkeypatch):
     monkeypatch.setattr(watch, "MAX_ROWS", 2)
     world = World()
     agents = [world.agent(rack=str(n)) for n in range(5)]
@@ -50,11 +50,11 @@ def test_gpu_agents_are_offered_to_all_frameworks_if_the_gpu_filter_is_off():
         assert bool(world.framework().offers()) != is_filtered
 
 
-def test_empty_cluster_yields_an_empty_snapshot():
+def test_empty_cluster_yields_an_empty_cell_snapshot():
     assert SharedFramework(World()).view().agents == {}
 
 
-def test_slow_watcher_gets_one_merged_update():
+def test_slow_cell_watcher_gets_one_merged_update():
     world = World()
     a, f, slow = world.agent(), SharedFramework(world), SharedFramework(world)
     world.advance(INTERVAL_S)
@@ -72,7 +72,7 @@ def test_slow_watcher_gets_one_merged_update():
     assert [agent.free for agent in slow.view()] == [Resources.of(cpus=1, mem=4096)]
 
 
-def test_offers_do_not_change_the_view():
+def test_offers_do_not_change_the_cell_view():
     world = World()
     a, f = world.agent(), SharedFramework(world)
     before = f.view()
@@ -82,7 +82,7 @@ def test_offers_do_not_change_the_view():
     assert SharedFramework(world).view().agents[a.id].free == before.agents[a.id].total
 
 
-def test_view_reflects_agent_and_role_policy_changes():
+def test_cell_view_reflects_agent_and_role_policy_changes():
     world = World()
     f = SharedFramework(world)
     f.view()

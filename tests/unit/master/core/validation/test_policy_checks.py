@@ -39,7 +39,7 @@ def found(policies, total=0, hosts=None):
         {"a": kept("h1"), "b": kept("h2")},
     ],
 )
-def test_consistent_policies_have_no_violations(policies):
+def test_consistent_role_policies_have_no_violations(policies):
     assert found(policies, total=10) == []
 
 
@@ -116,6 +116,6 @@ def test_dedicated_agent_conflict_is_detected_across_id_and_hostname():
     assert found(policies, hosts={"h1": ["S6"], "h2": ["S7"]}) == []
 
 
-def test_shared_host_with_several_agents_yields_one_violation():
+def test_multi_agent_host_dedicated_to_two_roles_yields_one_violation():
     policies = {"a": kept("h1"), "b": kept("h1")}
     assert len(list(find_violations(policies, {}, {"h1": ["S1", "S2", "S3"]}))) == 1

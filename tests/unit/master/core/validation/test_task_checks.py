@@ -100,12 +100,12 @@ def test_malformed_task_id_is_rejected(framework, task_id):
     assert refused(framework, task).startswith("task_id: ")
 
 
-def test_id_of_an_active_task_is_rejected(framework):
+def test_task_reusing_the_id_of_an_active_task_is_rejected(framework):
     framework.tasks["t1"] = known_task("t1")
     assert "has not ended yet" in refused(framework, command_task())
 
 
-def test_id_of_an_unreachable_task_is_rejected(framework):
+def test_task_reusing_the_id_of_an_unreachable_task_is_rejected(framework):
     framework.unreachable_tasks["t1"] = known_task("t1")
     assert "unreachable agent" in refused(framework, command_task())
 

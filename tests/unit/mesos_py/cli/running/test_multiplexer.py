@@ -80,7 +80,7 @@ async def test_many_logs_are_read_in_two_batched_calls(world):
 
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.long
-async def test_lost_responses_neither_drop_nor_repeat_bytes(world, monkeypatch, seed):
+async def test_lost_responses_neither_drop_nor_repeat_task_output(world, monkeypatch, seed):
     monkeypatch.setattr(output, "MAX_RESPONSE_BYTES", 100)
     rng = random.Random(seed)
     world.errors = iter(rng.choices([None, Unavailable("restart"), NotLeader(None)], k=100))
@@ -106,13 +106,13 @@ async def test_bytes_discarded_by_rotation_are_reported_as_a_gap(world):
     ]
 
 
-async def test_lossy_rotation_is_reported_as_a_gap(world):
+async def test_lossy_log_rotation_is_reported_as_a_gap(world):
     world.cuts.lossy = True
     world.write("t", b"x")
     assert "rotation truncated" in (await world.parts("t"))[-1].reason
 
 
-async def test_truncation_by_the_task_is_reported_as_a_gap(world):
+async def test_log_truncation_by_the_task_is_reported_as_a_gap(world):
     world.live.add("t")
     world.write("t", b"first")
     parts = world.follow("t")
@@ -141,7 +141,7 @@ async def test_read_errors_are_retried_for_live_tasks_and_raised_for_ended_ones(
     assert world.warnings == ["cannot read output, retrying: no route"]
 
 
-async def test_falls_back_to_read_log_if_read_output_is_unsupported(world):
+async def test_output_reader_falls_back_to_read_log_if_read_output_is_unsupported(world):
     world.errors = iter([UnsupportedProtocol("unknown call")])
     assert await world.parts("t") == [b"by ReadLog"]
 
@@ -155,7 +155,7 @@ async def test_falls_back_to_read_log_if_read_output_is_unsupported(world):
         ({"cursors": [{}], "wait_seconds": float("nan")}, "wait_seconds"),
     ],
 )
-async def test_invalid_requests_name_the_field(world, fields, field):
+async def test_invalid_read_output_request_error_names_the_field(world, fields, field):
     request = OutputRequest(**fields)
     request.framework_id.value = "F"
     with pytest.raises(InvalidValue, match=f"^{field}: "):

@@ -78,7 +78,7 @@ def test_master_address_round_trips_through_the_node_content() -> None:
     assert json.loads(encode(info("fe80::1")))["pid"] == "master@[fe80::1]:5050"
 
 
-def test_node_advertises_separate_http_and_grpc_ports() -> None:
+def test_master_znode_advertises_separate_http_and_grpc_ports() -> None:
     info_message = info()
     info_message.grpc_port = 5060
     content = json.loads(encode(info_message))
@@ -90,7 +90,7 @@ def test_node_advertises_separate_http_and_grpc_ports() -> None:
     assert found.http == Address("one", 5050)
 
 
-def test_node_without_a_valid_grpc_port_uses_its_one_port_for_both() -> None:
+def test_master_znode_without_a_valid_grpc_port_uses_its_one_port_for_both() -> None:
     content = {"address": {"hostname": "", "ip": "10.0.0.1", "port": 5050}}
     for grpc_port in ({}, {"grpc_port": "x"}, {"grpc_port": True}):
         found = decode(json.dumps({**content, **grpc_port}).encode())
@@ -112,7 +112,7 @@ def test_wildcard_address_cannot_be_advertised(ip) -> None:
         encode(info(ip))
 
 
-def test_node_without_an_address_ip_is_decoded_by_hostname() -> None:
+def test_master_znode_without_an_address_ip_is_decoded_by_hostname() -> None:
     content = {"address": {"hostname": "one", "port": 5050}, "more": [1], "ip": 16777343}
     assert decode(json.dumps(content).encode()) == Address("one", 5050)
 
@@ -143,7 +143,7 @@ def test_malformed_master_info_is_rejected(data) -> None:
 
 
 @given(st.binary(max_size=60))
-def test_decode_accepts_any_bytes_or_raises_invalid_value(data: bytes) -> None:
+def test_master_znode_decode_accepts_any_bytes_or_raises_invalid_value(data: bytes) -> None:
     try:
         decode(data)
     except InvalidValue:

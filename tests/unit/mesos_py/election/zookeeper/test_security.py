@@ -19,7 +19,7 @@ def test_a_tls_url_round_trips_without_its_password():
     assert has_password(text.lower())
 
 
-def test_a_plaintext_path_may_contain_a_question_mark():
+def test_plaintext_zookeeper_url_path_may_contain_a_question_mark():
     assert parse_url("zk://h/what?").path == "/what?"
 
 
@@ -33,13 +33,13 @@ def test_a_plaintext_path_may_contain_a_question_mark():
         ("zk+tls://h?identity=/x", "must end with a path"),
     ],
 )
-def test_invalid_options_are_rejected(text, reason):
+def test_invalid_zookeeper_url_options_are_rejected(text, reason):
     with pytest.raises(InvalidValue) as caught:
         parse_url(text)
     assert reason in caught.value.reason
 
 
-def test_identity_precedence_is_url_then_caller_then_environment(tmp_path, monkeypatch):
+def test_zookeeper_identity_precedence_is_url_then_caller_then_environment(tmp_path, monkeypatch):
     authority = Authority.create(tmp_path / "security", ["m"])
     in_url, given, ambient = (authority.issue_certificate(name) for name in "abc")
     monkeypatch.setenv("MESOS_PY_IDENTITY", str(ambient))

@@ -22,7 +22,9 @@ from mesos_py.errors import InvalidValue
         ("zk://me:p@s:s/w@h/m", "h:2181", "/m", "me:p@s:s/w"),
     ],
 )
-def test_url_is_parsed_into_servers_path_and_credentials(text, servers, path, credentials) -> None:
+def test_zookeeper_url_is_parsed_into_servers_path_and_credentials(
+    text, servers, path, credentials
+) -> None:
     url = parse_url(text)
     assert (url.servers, url.path, url.credentials) == (servers, path, credentials)
 
@@ -59,14 +61,14 @@ def test_invalid_url_is_rejected_without_revealing_the_password(text, reason) ->
     assert caught.value.__cause__ is None
 
 
-def test_str_and_repr_hide_the_credentials() -> None:
+def test_zookeeper_url_str_and_repr_hide_the_credentials() -> None:
     url = parse_url("zk://me:hunter2@h1,h2/mesos")
     assert str(url) == "zk://***@h1:2181,h2:2181/mesos"
     assert "hunter2" not in repr(url)
     assert str(parse_url("zk://h/mesos")) == "zk://h:2181/mesos"
 
 
-def test_url_round_trips_through_str_and_pickle() -> None:
+def test_zookeeper_url_round_trips_through_str_and_pickle() -> None:
     url = parse_url("zk://h1,h2:3/a/b")
     assert parse_url(str(url)) == url
     assert pickle.loads(pickle.dumps(url)) == url
@@ -85,7 +87,7 @@ def test_any_string_parses_to_a_valid_url_or_raises_invalid_value(text: str) -> 
 
 
 @given(st.text(alphabet="@/:,xy\n", min_size=1))
-def test_password_with_special_characters_is_hidden(password: str) -> None:
+def test_zookeeper_url_password_with_special_characters_is_hidden(password: str) -> None:
     hidden = hide_credentials(f"zk://me:secret{password}@h/m")
     assert "secret" not in hidden
     assert hidden.endswith("@h/m")

@@ -95,7 +95,7 @@ def test_no_agent_is_held_for_a_task_that_fits_no_agent():
     assert max(idle) == 48
 
 
-def test_hold_is_released_after_its_time_limit():
+def test_agent_hold_is_released_after_its_time_limit():
     made = Beside(agents=1, hold_after_s=30.0, hold_s=20.0)
     shell = made.shell
     oldest = shell.running()[0]

@@ -15,7 +15,7 @@ def sizes(shell):
     return [(need.resources, need.count) for need in shell.core.needs()]
 
 
-def test_needs_include_all_tasks_with_the_running_ones_first():
+def test_declared_needs_include_all_tasks_with_the_running_ones_first():
     shell = Shell()
     shell.submit(spec(), splits(4))
     shell.submit(spec(2), splits(4))
@@ -25,7 +25,7 @@ def test_needs_include_all_tasks_with_the_running_ones_first():
     assert sizes(shell) == [WORKER, (TASK, 2), (WAITING, 6)]
 
 
-def test_min_slots_limits_the_declared_tasks():
+def test_min_slots_caps_the_number_of_tasks_declared_as_demand():
     shell = Shell(options(min_slots=5))
     shell.submit(spec(), splits(8))
     shell.agent("a0", cpus=2.1)
@@ -33,7 +33,7 @@ def test_min_slots_limits_the_declared_tasks():
     assert sizes(shell) == [WORKER, (TASK, 2), (WAITING, 3)]
 
 
-def test_waiting_tasks_are_declared_in_scheduling_order():
+def test_waiting_tasks_are_declared_as_demand_in_scheduling_order():
     shell = Shell(options(order="priority"))
     shell.submit(spec(), splits(1))
     urgent = spec(2, mapreduce__job__priority="HIGH", mapreduce__map__memory__mb="512")
@@ -41,7 +41,7 @@ def test_waiting_tasks_are_declared_in_scheduling_order():
     assert sizes(shell) == [(WAITING + Resources.of(mem=256), 2), (WAITING, 1)]
 
 
-def test_the_slot_limit_of_a_job_limits_its_needs():
+def test_jobs_slot_limit_caps_its_declared_demand():
     shell = Shell()
     shell.submit(spec(mesos__slots="3"), splits(8))
     shell.agent("a0", cpus=1.1)
@@ -49,7 +49,7 @@ def test_the_slot_limit_of_a_job_limits_its_needs():
     assert sizes(shell) == [WORKER, (TASK, 1), (WAITING, 2)]
 
 
-def test_reduces_are_needed_once_the_maps_are_done():
+def test_reduces_are_declared_as_demand_once_the_maps_are_done():
     shell = Shell()
     shell.submit(spec(reduces=3), splits(1))
     shell.agent("a0", cpus=1.1)
@@ -59,14 +59,14 @@ def test_reduces_are_needed_once_the_maps_are_done():
     assert sizes(shell) == [WORKER, (WAITING, 3)]
 
 
-def test_a_killed_job_needs_nothing():
+def test_killed_job_declares_no_demand():
     shell = Shell()
     shell.submit(spec(), splits(3))
     shell.core.kill(job_id(), "no longer wanted", shell.now_s)
     assert sizes(shell) == []
 
 
-def test_max_workers_ties_further_tasks_to_the_hosts_of_workers():
+def test_demand_beyond_max_workers_is_restricted_to_hosts_that_have_a_worker():
     shell = Shell(options(max_workers=2))
     shell.submit(spec(), splits(5))
     assert sizes(shell) == [(WAITING, 2)]
@@ -87,7 +87,7 @@ def test_a_retry_avoids_the_agent_on_which_it_failed_for_a_while():
     assert not shell.core.needs()[-1].avoid
 
 
-def test_need_drops_its_input_hosts_after_the_locality_wait_without_offers():
+def test_declared_need_drops_its_input_hosts_after_the_locality_wait_without_offers():
     shell = Shell()
     shell.submit(spec(), splits(2, [("h1",), ("h2",)]))
     shell.tick(STALLED_S)

@@ -25,7 +25,7 @@ def remaining(policy, requested=2, maps=100, reduces=0, map_s=1.0):
 @pytest.mark.parametrize(
     ("taken", "expected"), [(0, [50, 8, 30]), (30, [20, 8, 2]), (50, [2, 2, 2])]
 )
-def test_each_policy_plans_expected_slots_on_a_fifty_cpu_cluster(taken, expected):
+def test_each_opportunistic_policy_plans_expected_slots_on_a_fifty_cpu_cluster(taken, expected):
     assert [plan_slots([remaining(policy)], cpus(50, taken))[0] for policy in POLICIES] == expected
 
 
@@ -35,7 +35,7 @@ def test_idle_slots_go_to_the_jobs_that_save_the_most_time():
     assert plan_slots(jobs, cpus(20)) == [15, 5]
 
 
-def test_policy_speedups_are_ordered_and_bounded():
+def test_opportunistic_policy_speedups_are_ordered_and_bounded():
     rng = random.Random(1)
     for _ in range(300):
         shape = rng.randint(1, 9), rng.randint(0, 60), rng.randint(1, 9)
@@ -72,7 +72,7 @@ def test_slot_count_follows_free_capacity_without_killing_attempts():
     assert not shell.core.wants_capacity()
 
 
-def test_capacity_excludes_own_tasks_and_unusable_agents():
+def test_opportunistic_capacity_excludes_own_tasks_and_unusable_agents():
     cell = view(agent("a", "cpus:1;mem:400", tasks=(0, 0)), agent("b", roles=()))
     assert capacity_of(cell, "other") == Capacity(
         {"cpus": 4000, "mem": 400_000}, {"cpus": 1000, "mem": 0}

@@ -171,7 +171,7 @@ def test_straggler_that_finishes_before_the_offer_is_not_speculated():
     assert (maps.done, maps.running, maps.waiting) == (4, 0, 0)
 
 
-def test_no_part_is_committed_twice():
+def test_no_output_part_is_committed_twice():
     shell = straggling(reduces=0)
     shell.commit()
     shell.offer_all()

@@ -24,7 +24,7 @@ def finishing() -> Shell:
     return shell
 
 
-def test_view_shows_the_oldest_output_error_until_it_clears():
+def test_job_view_shows_the_oldest_output_error_until_it_clears():
     shell = finishing()
     shell.core.set_trouble(job_id(), "other", trouble(1001.0, "other"))
     shell.core.set_trouble(job_id(), WHAT, trouble())

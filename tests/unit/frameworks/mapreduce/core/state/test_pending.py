@@ -8,7 +8,7 @@ def waiting(*hosts: tuple[str, ...]) -> PendingTasks:
     return made
 
 
-def test_find_returns_the_most_local_task_within_the_allowed_level():
+def test_pending_task_lookup_returns_the_most_local_task_within_the_allowed_level():
     made = waiting(("a",), ("b",), ("c", "a"))
     assert made.find(["a"], set(), "host") == (0, "host")
     made.take(0)

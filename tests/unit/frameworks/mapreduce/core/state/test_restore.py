@@ -200,7 +200,7 @@ def test_submit_time_is_kept_when_restored_with_an_earlier_clock():
         ([Committed("nonsense", 0.0)], "is not a valid attempt id"),
     ],
 )
-def test_restore_rejects_inconsistent_journal_records(records, why):
+def test_scheduler_restore_rejects_inconsistent_journal_records(records, why):
     with pytest.raises(InvalidValue, match=why):
         SchedulerCore(options()).restore(records, 0.0)
 

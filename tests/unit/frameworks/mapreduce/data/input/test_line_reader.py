@@ -70,7 +70,7 @@ def test_only_newline_terminates_a_line(tmp_path, text, wanted):
     assert lines(piece(written(tmp_path, text))) == wanted
 
 
-def test_line_belongs_to_the_piece_in_which_it_starts(tmp_path):
+def test_line_belongs_to_the_byte_range_in_which_it_starts(tmp_path):
     path = written(tmp_path, b"aaaa\nbbbb\ncccc\n")
     found = [lines(piece(path, start, 5)) for start in (0, 5, 10)]
     assert found == [[b"aaaa"], [b"bbbb"], [b"cccc"]]
@@ -78,7 +78,7 @@ def test_line_belongs_to_the_piece_in_which_it_starts(tmp_path):
     assert found == [[b"aaaa", b"bbbb"], [], [b"cccc"]]
 
 
-def test_piece_inside_a_long_line_yields_no_lines(tmp_path):
+def test_byte_range_inside_a_long_line_yields_no_lines(tmp_path):
     path = written(tmp_path, b"a\n" + b"x" * 100_000 + b"\nb\n")
     assert lines(piece(path, 3, 50_000)) == []
     assert lines(piece(path, 50_003, 49_999)) == []
@@ -86,7 +86,7 @@ def test_piece_inside_a_long_line_yields_no_lines(tmp_path):
     assert lines(piece(path, 2, 1)) == [b"x" * 100_000]
 
 
-def test_pieces_of_several_files_are_joined_with_final_newlines(tmp_path):
+def test_byte_ranges_of_several_files_are_joined_with_final_newlines(tmp_path):
     pieces = [
         piece(written(tmp_path, text, name))
         for name, text in [("a", b"1\n2"), ("b", b""), ("c", b"3\n"), ("d", b"4")]
@@ -193,7 +193,7 @@ def test_lines_are_read_from_an_fsspec_store(memory):
 
 
 @pytest.mark.parametrize("url", ["file:///{}/gone", "memory:///gone"])
-def test_missing_file_raises_unreadable(tmp_path, url):
+def test_missing_input_file_raises_unreadable(tmp_path, url):
     with pytest.raises(Unreadable, match=r"gone: does not exist"):
         lines(Piece(url.format(tmp_path), 0, 5))
 
@@ -219,7 +219,7 @@ def test_file_grown_since_planning_yields_only_lines_starting_in_the_piece(tmp_p
     assert lines(known) == [b"one", b"two"]
 
 
-def test_closing_the_iterator_early_closes_the_file(tmp_path):
+def test_closing_the_line_iterator_early_closes_the_file(tmp_path):
     # The leak check verifies that the descriptor is closed.
     found = LineReader([piece(written(tmp_path, b"a\nb\n"))], {}).lines()
     assert next(found) == b"a"

@@ -75,7 +75,7 @@ def test_subdirectories_are_an_error_unless_listing_is_recursive(tree):
     assert names(tree, "$", recursive=True) == wanted
 
 
-def test_hidden_directories_are_skipped(tree):
+def test_input_listing_skips_hidden_directories(tree):
     (tree / "sub/deep/_temporary").mkdir()
     assert names(tree, "$/sub/deep") == ["sub/deep/e.txt"]
 
@@ -124,33 +124,33 @@ def test_existing_name_with_glob_characters_is_taken_literally(tmp_path, name):
     assert names(tmp_path, f"$/{name}") == [name]
 
 
-def test_backslash_escapes_the_next_character(tmp_path):
+def test_backslash_in_an_input_path_escapes_the_next_character(tmp_path):
     for name in ("a,b1", "a,b2", "*1", "x1"):
         (tmp_path / name).write_text("it")
     assert names(tmp_path, r"$/a\,b*") == ["a,b1", "a,b2"]
     assert names(tmp_path, r"$/\*[1]") == ["*1"]
 
 
-def test_directory_entries_are_sorted_bytewise(tmp_path):
+def test_input_directory_entries_are_sorted_bytewise(tmp_path):
     for name in ("é", "z", "Z", "a", "10", "9"):
         (tmp_path / name).touch()
     assert names(tmp_path, "$") == ["10", "9", "Z", "a", "z", "é"]
 
 
-def test_symlinks_are_followed(tree):
+def test_input_listing_follows_symlinks(tree):
     (tree / "sub/deep/link").symlink_to(tree / "a.txt")
     assert names(tree, "$/sub/deep") == ["sub/deep/e.txt", "sub/deep/link"]
     found = listing.find([f"{tree}/sub/deep/link"], {})
     assert found[0].size == 5
 
 
-def test_dangling_symlink_is_rejected(tree):
+def test_input_listing_rejects_a_dangling_symlink(tree):
     (tree / "sub/deep/link").symlink_to("gone")
     with pytest.raises(InvalidValue, match=r"link': is neither a file nor a directory"):
         names(tree, "$/sub/deep")
 
 
-def test_symlink_loop_is_rejected(tmp_path):
+def test_input_listing_rejects_a_symlink_loop(tmp_path):
     (tmp_path / "again").symlink_to(".")
     with pytest.raises(InvalidValue, match=r"^input: "):
         names(tmp_path, "$", recursive=True)
@@ -162,7 +162,7 @@ def test_fifo_is_rejected_as_input(tmp_path):
         names(tmp_path, "$/pipe")
 
 
-def test_non_utf8_file_name_is_rejected(tmp_path):
+def test_non_utf8_input_file_name_is_rejected(tmp_path):
     (tmp_path / os.fsdecode(b"\xff")).touch()
     with pytest.raises(InvalidValue, match="not valid UTF-8"):
         names(tmp_path, "$")
@@ -192,7 +192,7 @@ def test_comma_separated_inputs_may_span_file_systems(tree, memory):
     assert [file.url for file in found] == ["memory:///in/a", f"file://{tree}/b.txt"]
 
 
-def test_relative_paths_resolve_against_the_working_directory(tree, monkeypatch):
+def test_relative_input_paths_resolve_against_the_working_directory(tree, monkeypatch):
     monkeypatch.chdir(tree / "sub")
     assert names(tree, "d.txt", "../a.txt", "deep/*") == ["sub/d.txt", "a.txt", "sub/deep/e.txt"]
 

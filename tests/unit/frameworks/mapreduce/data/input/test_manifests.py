@@ -86,14 +86,14 @@ def test_manifest_prefix_selects_the_manifest_locator(manifest):
         ({"files": {}, "version": 2}, "has unsupported version 2; expected 1"),
     ],
 )
-def test_malformed_manifest_is_rejected(manifest, given, text):
+def test_malformed_location_manifest_is_rejected(manifest, given, text):
     path = manifest(given)
     with pytest.raises(InvalidValue, match=rf"^mesos\.locations: '{path}': .*{re.escape(text)}"):
         made(path)
 
 
 @pytest.mark.parametrize("name", ["gone.json", "ceph"])
-def test_missing_manifest_file_is_rejected(tmp_path, monkeypatch, name):
+def test_missing_location_manifest_file_is_rejected(tmp_path, monkeypatch, name):
     monkeypatch.chdir(tmp_path)
     with pytest.raises(
         InvalidValue, match=rf"^mesos\.locations: '{name}': cannot be read: does not"

@@ -32,26 +32,26 @@ def test_splits_have_the_configured_line_count_and_cover_all_lines(tmp_path, lin
     assert got == [texts[at : at + lines] for at in range(0, len(texts), lines)]
 
 
-def test_default_is_one_line_per_split(tmp_path):
+def test_nline_input_defaults_to_one_line_per_split(tmp_path):
     path = tmp_path / "in.txt"
     path.write_bytes(b"a\nb\n")
     assert [split.size for split in divided(path)] == [2, 2]
 
 
-def test_empty_file_yields_no_splits(tmp_path):
+def test_empty_file_yields_no_nline_splits(tmp_path):
     path = tmp_path / "in.txt"
     path.write_bytes(b"")
     assert divided(path) == []
 
 
-def test_compressed_file_is_rejected(tmp_path):
+def test_nline_input_rejects_a_compressed_file(tmp_path):
     path = tmp_path / "in.gz"
     path.write_bytes(gzip.compress(b"a\nb\n"))
     with pytest.raises(InvalidValue, match=r"input: .*in.gz.*NLineInputFormat cannot split it"):
         divided(path)
 
 
-def test_exceeding_the_split_limit_is_rejected(tmp_path):
+def test_nline_input_exceeding_the_split_limit_is_rejected(tmp_path):
     path = tmp_path / "in.txt"
     path.write_bytes(b"\n" * 11)
     with pytest.raises(InvalidValue, match=r"linespermap: '1': would create more than 10 splits"):

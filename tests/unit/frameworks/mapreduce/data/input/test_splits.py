@@ -35,7 +35,7 @@ def test_default_split_size_is_64_mb():
     assert len(divided([file((64 << 20) + 1)])) == 2
 
 
-def test_minsize_takes_precedence_over_maxsize():
+def test_split_minsize_takes_precedence_over_maxsize():
     assert cuts(divided([file(1000)], max=100, min=600)) == [[(0, 1000)]]
     assert cuts(divided([file(1000)], max=100, min=500)) == [[(0, 500)], [(500, 500)]]
 
@@ -172,7 +172,7 @@ def test_plan_splits_text_files_and_keeps_compressed_files_whole(tmp_path):
     ]
 
 
-def test_plan_is_empty_for_an_empty_directory_and_fails_for_a_missing_one(tmp_path):
+def test_split_plan_is_empty_for_an_empty_directory_and_fails_for_a_missing_one(tmp_path):
     assert splits.plan(job(str(tmp_path))) == []
     with pytest.raises(NotFound, match=r"input .*/gone'"):
         splits.plan(job(f"{tmp_path}/gone"))

@@ -141,7 +141,7 @@ def test_many_small_segments_exceeding_memory_are_spilled_and_merged(job):
     assert job.shuffle.spilled_records > 0
 
 
-def test_connections_are_reused_across_fetches(job, server):
+def test_shuffle_connections_are_reused_across_fetches(job, server):
     for number in range(50):
         job.map(number, lines=5)
     assert job.run(50) == job.expected
@@ -152,7 +152,7 @@ def test_shuffle_without_maps_returns_no_lines(job):
     assert job.run(0) == b""
 
 
-def test_empty_segments_are_not_fetched(job, server):
+def test_empty_shuffle_segments_are_not_fetched(job, server):
     job.map(0, lines=0)
     job.map(1, lines=0)
     assert job.run(2) == b""
@@ -259,7 +259,7 @@ def test_mismatching_local_file_falls_back_to_http_fetch(job, server, memory):
     assert not job.lost
 
 
-def test_partial_out_of_order_and_duplicate_location_batches_are_tolerated(job):
+def test_shuffle_accepts_partial_out_of_order_and_duplicate_map_location_batches(job):
     for number in range(9):
         job.map(number)
     answer = job.ask
@@ -361,7 +361,7 @@ def test_concurrent_close_waits_for_the_first_close_to_finish(job, server, tmp_p
     assert not list(tmp_path.iterdir())
 
 
-def test_closing_the_iterator_early_removes_spills(job, tmp_path):
+def test_closing_the_shuffle_iterator_early_removes_spills(job, tmp_path):
     for number in range(3):
         job.map(number)
     shuffle = job.made(tmp_path, SMALL, 3, lost=job.report)

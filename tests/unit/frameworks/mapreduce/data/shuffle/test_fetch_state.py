@@ -51,7 +51,7 @@ def test_each_map_output_is_scheduled_once_despite_duplicate_locations(outputs):
     assert outputs.complete
 
 
-def test_location_batch_after_a_gap_is_ignored(outputs):
+def test_map_output_location_batch_after_a_gap_is_ignored(outputs):
     assert not outputs.add_locations(maps(1, output(1)), 0.0)
     assert outputs.since == 0
 
@@ -62,7 +62,7 @@ def test_location_of_an_unknown_map_is_rejected(outputs):
     assert outputs.since == 0
 
 
-def test_an_empty_segment_needs_no_fetch(outputs):
+def test_empty_shuffle_segment_needs_no_fetch(outputs):
     outputs.add_locations(maps(0, *(output(number, length=0) for number in range(3))), 0.0)
     assert outputs.complete
     assert outputs.take(0.0) is None
@@ -92,7 +92,7 @@ def test_newer_attempt_is_ignored_once_the_earlier_one_is_fetched(outputs):
     assert outputs.done_count == 1
 
 
-def test_empty_replacement_counts_only_after_the_running_fetch_ends(outputs):
+def test_empty_replacement_map_output_completes_only_after_the_running_fetch_ends(outputs):
     outputs.add_locations(maps(0, output(0), output(1, length=0), output(2, length=0)), 0.0)
     taken = outputs.take(0.0)
     outputs.add_locations(maps(3, output(0, attempt=1, length=0)), 0.0)
@@ -101,7 +101,7 @@ def test_empty_replacement_counts_only_after_the_running_fetch_ends(outputs):
     assert outputs.complete
 
 
-def test_missing_output_is_reported_immediately_and_retried_later(outputs):
+def test_missing_map_output_is_reported_immediately_and_retried_later(outputs):
     outputs.add_locations(maps(0, *map(output, range(3))), 0.0)
     assert len(all_from(outputs)) == 3
     assert outputs.failed(output(0), FetchFault.GONE, 0.0) == ("m0_0",)
@@ -113,7 +113,7 @@ def test_missing_output_is_reported_immediately_and_retried_later(outputs):
     assert not outputs.needs_locations
 
 
-def test_corrupt_output_is_reported_only_at_the_retry_limit(outputs):
+def test_corrupt_map_output_is_reported_only_at_the_retry_limit(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     now_s = 0.0
     for number in range(TRIES):
@@ -123,7 +123,7 @@ def test_corrupt_output_is_reported_only_at_the_retry_limit(outputs):
         now_s += MAX_RETRY_S
 
 
-def test_retry_backoff_grows_with_jitter_up_to_a_limit(outputs):
+def test_shuffle_fetch_retry_backoff_grows_with_jitter_up_to_a_limit(outputs):
     outputs.add_locations(maps(0, output(0)), 0.0)
     now_s, pauses = 0.0, []
     for _ in range(12):
@@ -153,7 +153,7 @@ def test_repeatedly_failing_host_has_all_its_outputs_reported_lost(outputs):
     assert outputs.failed(outputs.take(now_s), FetchFault.HOST, now_s) == ("m0_0", "m1_0")
 
 
-def test_output_is_retried_normally_after_its_host_recovers(outputs):
+def test_map_output_fetch_is_retried_normally_after_its_host_recovers(outputs):
     outputs.add_locations(maps(0, output(0), output(1)), 0.0)
     assert len(all_from(outputs)) == 2
     outputs.failed(output(0), FetchFault.HOST, 0.0)
@@ -161,7 +161,7 @@ def test_output_is_retried_normally_after_its_host_recovers(outputs):
     assert outputs.take(1.5).attempt == "m0_0"
 
 
-def test_fetches_are_balanced_across_hosts():
+def test_shuffle_fetches_are_balanced_across_hosts():
     outputs = FetchScheduler(20, random.Random(1))
     outputs.add_locations(
         maps(0, *(output(n, host="b" if n >= 18 else "a") for n in range(20))), 0.0
@@ -170,7 +170,7 @@ def test_fetches_are_balanced_across_hosts():
     assert sorted(taken.agent_id for taken in first if taken) == ["a", "a", "b", "b"]
 
 
-def test_fetch_order_is_randomized_by_seed():
+def test_shuffle_fetch_order_is_randomized_by_seed():
     orders = set()
     for seed in range(5):
         outputs = FetchScheduler(20, random.Random(seed))
@@ -179,7 +179,7 @@ def test_fetch_order_is_randomized_by_seed():
     assert len(orders) == 5
 
 
-def test_rewind_accepts_all_locations_again_in_another_order(outputs):
+def test_rewound_shuffle_accepts_all_map_locations_again_in_another_order(outputs):
     outputs.add_locations(maps(0, output(0), output(1), output(1, attempt=1)), 0.0)
     outputs.rewind()
     assert outputs.since == 0

@@ -22,7 +22,7 @@ from frameworks.mapreduce.data.shuffle import hashing
         (bytes(range(256)), 0x48CC0128013ADDD4),
     ],
 )
-def test_hash_matches_documented_values(key, value):
+def test_shuffle_key_hash_matches_documented_values(key, value):
     assert hashing.of_bytes(key) == value
 
 

@@ -91,7 +91,7 @@ def places(tmp_path: Path):
 @pytest.mark.parametrize("memory", [1, 30_000, MEMORY])
 @pytest.mark.parametrize("reduces", [1, 7])
 @pytest.mark.parametrize("codec", ["", "gzip", "bzip2", "zstd"])
-def test_each_partition_has_its_lines_sorted(places, memory, reduces, codec):
+def test_each_map_output_partition_has_its_lines_sorted(places, memory, reduces, codec):
     path, spills = places
     job = spec(reduces)
     if codec:
@@ -128,7 +128,7 @@ def test_duplicate_line_counting_preserves_the_output(places, monkeypatch, memor
 
 
 @pytest.mark.extended
-def test_output_with_ten_thousand_partitions_is_correct(places):
+def test_map_output_with_ten_thousand_partitions_is_correct(places):
     path, spills = places
     job = spec(10_000)
     lines = [b"%d\t\n" % number for number in range(20_000)]
@@ -155,7 +155,7 @@ def test_mixed_large_and_small_partitions_are_merged_in_one_pass(places, monkeyp
     assert out.spilled_records == 2 * len(lines)
 
 
-def test_output_is_correct_when_spills_exceed_the_merge_factor(places, monkeypatch):
+def test_map_output_is_correct_when_spills_exceed_the_merge_factor(places, monkeypatch):
     monkeypatch.setattr(Spills, "MERGE_FACTOR", 3)
     path, spills = places
     job = spec(2)
@@ -242,7 +242,7 @@ def test_map_without_lines_writes_an_empty_file(places):
     assert [part.length for part in segments] == [0, 0]
 
 
-def test_a_file_of_an_earlier_run_is_replaced(places):
+def test_map_output_replaces_the_file_of_an_earlier_run(places):
     path, spills = places
     path.write_bytes(b"old")
     job = spec()

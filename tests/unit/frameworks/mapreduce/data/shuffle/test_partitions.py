@@ -38,7 +38,7 @@ def test_lines_are_partitioned_by_key_in_input_order():
         assert part == b"".join(due)
 
 
-def test_keys_are_spread_evenly():
+def test_keys_are_spread_evenly_over_partitions():
     partitioner = Partitioner(Keys(), 16)
     parts = partitioner.divide(b"".join(b"key-%d\n" % number for number in range(16_000)))
     counts = [part.count(b"\n") for part in parts]

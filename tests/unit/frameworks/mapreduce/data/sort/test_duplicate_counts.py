@@ -24,7 +24,7 @@ def test_each_distinct_line_is_stored_once_with_its_count():
     assert times.tolist() == [3, 5, 4, 3, 3]
 
 
-def test_only_new_lines_increase_memory_cost():
+def test_only_new_lines_increase_the_duplicate_counters_memory_cost():
     found = LineCounts()
     found.add(block(LINES))
     cost = found.cost
@@ -34,7 +34,7 @@ def test_only_new_lines_increase_memory_cost():
     assert found.cost > cost
 
 
-def test_counting_is_skipped_when_duplicates_are_rare():
+def test_line_counting_is_skipped_when_duplicates_are_rare():
     numbers = [b"%d" % number for number in range(100)]
     assert LineCounts.of([block(numbers), block(numbers * 2)]) is None
     assert LineCounts.of([block(numbers), block(numbers * 3)]) is not None
@@ -60,7 +60,7 @@ def test_expand_counts_repeats_each_line_by_its_count(monkeypatch, size):
         )
 
 
-def test_empty_input_drains_and_expands_to_no_lines():
+def test_duplicate_counter_yields_no_lines_for_empty_input():
     found = LineCounts.of([b""])
     assert found is not None
     lines, times = found.drain()

@@ -30,7 +30,7 @@ def lines(count: int) -> list[bytes]:
 
 
 @pytest.mark.parametrize("memory", [1, 3000, 10**9])
-def test_output_is_sorted_at_any_memory_limit(tmp_path: Path, memory):
+def test_external_sort_output_is_sorted_at_any_memory_limit(tmp_path: Path, memory):
     given = lines(500)
     blocks = [b"".join(given[at : at + 50]) for at in range(0, 500, 50)]
     found = result(Sorter(Keys(), memory, tmp_path), blocks)
@@ -44,12 +44,12 @@ def test_spilled_records_and_bytes_are_counted(tmp_path: Path):
     assert (sorter.spilled_records, sorter.spilled_bytes) == (3, 8)
 
 
-def test_empty_input_gives_empty_output(tmp_path: Path):
+def test_external_sort_of_empty_input_gives_empty_output(tmp_path: Path):
     assert result(Sorter(Keys(), 1, tmp_path), []) == b""
     assert result(Sorter(Keys(), 1, tmp_path), [b""]) == b""
 
 
-def test_closing_the_result_early_removes_spills(tmp_path: Path):
+def test_closing_the_sort_result_early_removes_spills(tmp_path: Path):
     sorter = Sorter(Keys(), 1, tmp_path)
     for block in lines(200):
         sorter.add(block)
@@ -60,7 +60,7 @@ def test_closing_the_result_early_removes_spills(tmp_path: Path):
     assert not list(tmp_path.iterdir())
 
 
-def test_missing_run_file_raises_an_error_naming_it(tmp_path: Path):
+def test_missing_sorted_run_file_raises_an_error_naming_it(tmp_path: Path):
     sorter = Sorter(Keys(), 1, tmp_path)
     sorter.add_run(tmp_path / "gone")
     with pytest.raises(OSError, match="gone"):
@@ -68,6 +68,6 @@ def test_missing_run_file_raises_an_error_naming_it(tmp_path: Path):
     sorter.close()
 
 
-def test_a_block_must_end_with_a_newline(tmp_path: Path):
+def test_sorter_rejects_a_block_without_a_final_newline(tmp_path: Path):
     with pytest.raises(InvalidValue, match="no newline"):
         Sorter(Keys(), 1, tmp_path).add(b"a")

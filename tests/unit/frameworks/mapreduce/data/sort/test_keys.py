@@ -20,7 +20,7 @@ from mesos_py.errors import InvalidValue
         (2, b"::", b"a::b:::c", b"a::b"),
     ],
 )
-def test_the_key_is_the_first_fields(fields, separator, line, key):
+def test_line_key_is_the_configured_number_of_leading_fields(fields, separator, line, key):
     assert Keys(separator, fields).key(line) == key
 
 
@@ -70,6 +70,6 @@ def test_sortable_form_escapes_bytes_0_and_1_in_keys():
     assert Keys().plain(form) == b"\x00\x01\t\x00\x01\n"
 
 
-def test_a_block_must_end_with_a_newline():
+def test_sortable_encoding_rejects_a_block_without_a_final_newline():
     with pytest.raises(InvalidValue, match="no newline"):
         Keys().sortable(b"a\nb")

@@ -26,7 +26,7 @@ class World:
         self.cleaning.begin(JOB, {spot: f"host-{spot[0]}" for spot in spots}, 0.0)
 
 
-def test_purge_is_resent_until_the_worker_acknowledges():
+def test_job_purge_is_resent_until_the_worker_acknowledges():
     world = World(HERE)
     world.begin(HERE)
     # The scheduler core sends the first purge.

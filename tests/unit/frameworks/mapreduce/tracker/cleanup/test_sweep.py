@@ -46,7 +46,7 @@ def swept(executors, here=f"{TASK}/runs/own"):
     return subprocess.run(words, cwd=executors / here, capture_output=True, text=True, check=False)
 
 
-def test_sweep_removes_only_the_jobs_files_from_all_worker_sandboxes(executors):
+def test_cleanup_sweep_removes_only_the_jobs_files_from_all_worker_sandboxes(executors):
     mine = [sandbox(executors), sandbox(executors, run="2")]
     (executors / WORKER / "runs" / "latest").symlink_to("2")
     other = sandbox(executors, "worker-1-11")
@@ -61,7 +61,7 @@ def test_sweep_removes_only_the_jobs_files_from_all_worker_sandboxes(executors):
     assert swept(executors).returncode == 0
 
 
-def test_sweep_succeeds_when_the_worker_has_no_sandbox(executors):
+def test_cleanup_sweep_succeeds_when_the_worker_has_no_sandbox(executors):
     assert swept(executors).returncode == 0
 
 

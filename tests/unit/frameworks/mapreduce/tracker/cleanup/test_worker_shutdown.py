@@ -32,7 +32,7 @@ def test_shutdown_is_resent_until_the_worker_exits(departures):
     assert departures.next_s() is None
 
 
-def test_unsent_shutdown_is_due_immediately(departures):
+def test_unsent_worker_shutdown_is_due_immediately(departures):
     departures.request(HERE, 0.0, sent=False)
     assert departures.due(0.0) == [HERE]
 
@@ -45,14 +45,14 @@ def test_shutdown_of_a_reappearing_worker_is_rate_limited(departures):
     assert departures.due(RETRY_S) == [HERE]
 
 
-def test_all_shutdowns_are_resent_after_reconnecting(departures):
+def test_all_worker_shutdowns_are_resent_after_reconnecting(departures):
     departures.request(HERE, 0.0, sent=True)
     departures.unreachable([THERE], 0.0)
     departures.connected(1.0)
     assert departures.due(1.0) == [HERE, THERE]
 
 
-def test_shutdown_retries_stop_at_the_give_up_timeout(departures):
+def test_worker_shutdown_retries_stop_at_the_give_up_timeout(departures):
     departures.request(HERE, 0.0, sent=True)
     assert departures.due(GIVE_UP_S) == []
     assert departures.next_s() is None

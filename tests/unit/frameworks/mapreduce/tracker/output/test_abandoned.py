@@ -34,7 +34,7 @@ def place(tmp_path: Path) -> StateDirectory:
 
 
 @pytest.mark.parametrize("ours", [True, False])
-def test_job_in_our_own_state_is_abandoned_only_if_unknown_to_us(tmp_path, ours):
+def test_job_in_the_trackers_own_state_directory_is_abandoned_only_if_unknown(tmp_path, ours):
     state = f"file://{tmp_path}"
     assert is_abandoned(Owner(JOB, state), state, lambda job_id: ours, "x") == (not ours)
 

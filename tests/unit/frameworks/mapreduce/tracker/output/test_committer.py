@@ -56,7 +56,7 @@ def test_successful_job_leaves_committed_parts_and_a_success_marker(output, ther
 
 
 @pytest.mark.parametrize("made", [Path.mkdir, Path.touch], ids=["directory", "file"])
-def test_an_output_that_exists_is_refused_and_left_alone(
+def test_existing_output_directory_is_rejected_and_left_unchanged(
     output, there, made: Callable[[Path], None]
 ):
     there.parent.mkdir()
@@ -75,7 +75,7 @@ def test_second_job_with_the_same_output_is_refused_naming_the_owner(output, the
     assert content(there) == {"_temporary/_job": f"{JOB}\n"}
 
 
-def test_prepare_resumes_from_any_partial_state(output, there):
+def test_output_directory_setup_resumes_from_any_partial_state(output, there):
     output.prepare()
     output.prepare(again=True)
     output.undo()
@@ -125,7 +125,7 @@ def test_job_can_reclaim_its_output_from_an_abandoned_successor(output, there):
     assert not there.exists()
 
 
-def test_fail_removes_owner_files_left_by_an_interrupted_cleanup(output, there):
+def test_job_failure_removes_owner_files_left_by_an_interrupted_cleanup(output, there):
     after = OutputCommitter(spec(str(there), OTHER))
     output.prepare()
     after.prepare(is_abandoned=lambda _: True)
@@ -151,7 +151,7 @@ def test_existing_empty_output_directory_is_refused_with_a_hint(output, there):
         output.prepare()
 
 
-def test_repeated_prepare_never_adopts_foreign_files(output, there):
+def test_repeated_output_directory_setup_never_adopts_foreign_files(output, there):
     there.mkdir(parents=True)
     (there / "part-00000").write_text("old")
     with pytest.raises(AlreadyExists):
@@ -159,7 +159,7 @@ def test_repeated_prepare_never_adopts_foreign_files(output, there):
     assert content(there) == {"part-00000": "old"}
 
 
-def test_commit_is_idempotent(output, there):
+def test_output_commit_is_idempotent(output, there):
     output.prepare()
     part = write(there, "a0", "one\n")
     for _ in range(2):
@@ -180,7 +180,7 @@ def test_commit_replaces_a_partially_copied_part(output, there):
 @pytest.mark.parametrize(
     "end", [OutputCommitter.succeed, OutputCommitter.fail], ids=["succeed", "fail"]
 )
-def test_interrupted_succeed_or_fail_completes_on_retry(
+def test_interrupted_output_commit_or_abort_completes_on_retry(
     output, there, end: Callable[[OutputCommitter], None], monkeypatch: pytest.MonkeyPatch
 ):
     """Crash before each mutating call in turn, and retry after each crash."""
@@ -234,7 +234,7 @@ def test_a_job_that_failed_before_any_part_can_be_run_again(output, there):
     OutputCommitter(spec(str(there), OTHER)).prepare()
 
 
-def test_tidy_removes_files_written_by_a_late_attempt(output, there):
+def test_output_cleanup_removes_files_written_by_a_late_attempt(output, there):
     output.prepare()
     output.commit(write(there, "a0", "one\n"))
     output.succeed()

@@ -51,7 +51,7 @@ class Failing(StateDirectory):
             raise OSError(110, "Connection timed out")
 
 
-def test_successor_reads_all_entries_in_order(place):
+def test_successor_tracker_reads_all_journal_entries_in_order(place):
     first, found = begun(place, "one")
     assert found == []
     first.append([entry("a", 1), entry("b", 2)])
@@ -63,7 +63,7 @@ def test_successor_reads_all_entries_in_order(place):
     assert begun(place, "three")[1] == [*found, entry("c", 4)]
 
 
-def test_a_tracker_that_was_replaced_cannot_write_any_more(place):
+def test_replaced_tracker_cannot_write_to_the_journal(place):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     assert not first.is_superseded()
@@ -79,7 +79,7 @@ def test_a_tracker_that_was_replaced_cannot_write_any_more(place):
     assert begun(place, "three")[1] == [entry("a", 1)]
 
 
-def test_append_after_the_seal_is_rejected_and_not_recovered(place):
+def test_journal_append_by_a_fenced_tracker_is_rejected_and_not_recovered(place):
     first, _ = begun(place, "one")
     second, found = Journal.take_over(place, "two")
     with pytest.raises(Superseded):
@@ -88,7 +88,7 @@ def test_append_after_the_seal_is_rejected_and_not_recovered(place):
     assert begun(place, "three")[1] == []
 
 
-def test_later_of_two_concurrent_takeovers_wins(place):
+def test_later_of_two_concurrent_journal_takeovers_wins(place):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     second, found_by_second = Journal.take_over(place, "two")
@@ -101,7 +101,7 @@ def test_later_of_two_concurrent_takeovers_wins(place):
     assert begun(place, "four")[1] == [entry("a", 1), entry("a", 2)]
 
 
-def test_crash_before_the_takeover_snapshot_loses_no_entries(place):
+def test_crash_before_the_takeover_snapshot_loses_no_journal_entries(place):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     for dead in ("two", "three"):
@@ -121,7 +121,7 @@ def test_empty_epoch_directory_from_a_crash_does_not_block_takeover(place, tmp_p
     third.append([entry("a", 2)])
 
 
-def test_torn_trailing_files_are_ignored(place, tmp_path):
+def test_torn_trailing_journal_files_are_ignored(place, tmp_path):
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])
     first.append([entry("a", 2)])
@@ -133,7 +133,7 @@ def test_torn_trailing_files_are_ignored(place, tmp_path):
     assert begun(place, "two")[1] == [entry("a", 1)]
 
 
-def test_failed_write_is_retried_up_to_a_limit(tmp_path):
+def test_failed_journal_write_is_retried_up_to_a_limit(tmp_path):
     place = Failing(str(tmp_path))
     journal, _ = begun(place, "one")
     place.before = len(module.PAUSES)
@@ -143,7 +143,7 @@ def test_failed_write_is_retried_up_to_a_limit(tmp_path):
         journal.append([entry("a", 2)])
 
 
-def test_write_that_succeeds_but_reports_an_error_is_not_duplicated(tmp_path):
+def test_journal_write_that_succeeds_but_reports_an_error_is_not_duplicated(tmp_path):
     place = Failing(str(tmp_path))
     journal, _ = begun(place, "one")
     place.after = 1
@@ -152,7 +152,7 @@ def test_write_that_succeeds_but_reports_an_error_is_not_duplicated(tmp_path):
     assert begun(place, "two")[1] == [entry("a", 1), entry("a", 2)]
 
 
-def test_compaction_keeps_the_selected_entries_in_one_file(place, tmp_path, monkeypatch):
+def test_journal_compaction_keeps_the_selected_entries_in_one_file(place, tmp_path, monkeypatch):
     monkeypatch.setattr(module, "FILES", 5)
     journal, _ = begun(place, "one")
     for number in range(5):
@@ -166,7 +166,7 @@ def test_compaction_keeps_the_selected_entries_in_one_file(place, tmp_path, monk
     assert begun(place, "two")[1] == [entry("a", 1), entry("a", 3), entry("a", 9)]
 
 
-def test_crash_during_compaction_loses_no_entries(place, tmp_path):
+def test_crash_during_journal_compaction_loses_no_entries(place, tmp_path):
     journal, _ = begun(place, "one")
     journal.append([entry("a", 1)])
     before = {one.name: one.read_bytes() for one in (tmp_path / "state/journal/000001").iterdir()}
@@ -178,7 +178,7 @@ def test_crash_during_compaction_loses_no_entries(place, tmp_path):
     assert begun(place, "two")[1] == [entry("a", 1), entry("a", 2)]
 
 
-def test_previous_epochs_keep_only_their_seal(place, tmp_path):
+def test_journal_takeover_leaves_only_one_file_of_the_previous_epoch(place, tmp_path):
     first, _ = begun(place, "one")
     for number in range(10):
         first.append([entry("a", number)])
@@ -186,7 +186,7 @@ def test_previous_epochs_keep_only_their_seal(place, tmp_path):
     assert len(list((tmp_path / "state/journal/000001").iterdir())) == 1
 
 
-def test_takeover_and_fencing_work_on_an_fsspec_store():
+def test_journal_takeover_and_fencing_work_on_an_fsspec_store():
     place = StateDirectory("memory://journal-test")
     first, _ = begun(place, "one")
     first.append([entry("a", 1)])

@@ -145,7 +145,7 @@ def test_journal_records_round_trip():
         decode_entries([Entry(JOB, b'{"type":"Unheard"}')])
 
 
-def test_live_records_keep_only_surviving_workers_of_cleaned_jobs():
+def test_live_journal_records_keep_only_surviving_workers_of_cleaned_jobs():
     lines: list[JournalRecord] = [
         Submitted(spec(), (), 1.0),
         launched(JOB, "w1"),

@@ -82,10 +82,10 @@ def test_unpickled_arrays_are_independent_copies():
         [()] * 5,
     ],
 )
-def test_mixed_or_unsupported_values_are_not_packed(values):
+def test_array_packing_skips_mixed_or_unsupported_values(values):
     assert array_packing.pack(values) is values
 
 
-def test_large_arrays_are_not_packed():
+def test_array_packing_skips_large_arrays():
     values = [numpy.zeros(array_packing.MAX_BYTES // 8) for _ in range(5)]
     assert array_packing.pack(values) is values

@@ -39,7 +39,7 @@ def test_batches_round_trip_through_a_frame_file(file):
     assert file.sink.elements == 4
 
 
-def test_arrays_are_copy_on_write_views_of_the_file(file):
+def test_arrays_read_from_a_frame_file_are_copy_on_write_views(file):
     file.sink.add([numpy.arange(10_000)])
     first, second = (next(iter(frames.read(file.mapped())))[0] for _ in range(2))
     assert not first.flags.owndata
@@ -52,7 +52,7 @@ def test_arrays_are_copy_on_write_views_of_the_file(file):
     assert second[0] == next(frames.read(file.mapped()))[0][0] == 42
 
 
-def test_array_views_stay_valid_after_the_file_is_closed():
+def test_array_views_stay_valid_after_the_frame_file_is_closed():
     file = File()
     file.sink.add([numpy.arange(10_000)])
     ((array,),) = frames.read(file.mapped())
@@ -80,14 +80,14 @@ def test_lambdas_are_serialized_with_the_cloudpickle_fallback(file):
     assert (array.sum(), function(1)) == (9000, 2)
 
 
-def test_read_returns_only_the_batches_before_the_given_end(file):
+def test_frame_file_read_returns_only_the_batches_before_the_given_end(file):
     file.sink.add([1])
     end = file.sink.size
     file.sink.add([2])
     assert list(frames.read(file.mapped(), end)) == [[1]]
 
 
-def test_failed_write_does_not_advance_the_sink(file):
+def test_failed_frame_write_leaves_size_and_element_count_unchanged(file):
     def full(_data, _position):
         raise OSError("full")
 
@@ -98,7 +98,7 @@ def test_failed_write_does_not_advance_the_sink(file):
 
 
 @pytest.mark.parametrize("cut", [1, 8, 20, 70_000])
-def test_truncated_file_raises_eof_error(file, cut):
+def test_truncated_frame_file_raises_eof_error(file, cut):
     file.sink.add([numpy.arange(10_000)])
     os.ftruncate(file.fd, file.sink.size - cut)
     with pytest.raises(EOFError):

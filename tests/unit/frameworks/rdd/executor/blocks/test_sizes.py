@@ -27,7 +27,7 @@ def test_size_of_an_object_includes_its_attributes():
     assert 10_000 < size_of({1: Held()}) < 12_000
 
 
-def test_size_of_a_self_referencing_list_terminates():
+def test_size_estimation_of_a_self_referencing_list_terminates():
     entries: list = []
     entries.append(entries)
     assert size_of(entries) > 0
@@ -65,7 +65,7 @@ def test_dict_size_estimate_is_accurate_to_within_a_third(key):
     assert true * 2 / 3 < meter.size_bytes < true * 4 / 3
 
 
-def test_dict_meter_detects_the_limit_promptly_with_large_values():
+def test_dict_size_meter_detects_the_limit_promptly_with_large_values():
     meter, entries = DictMeter(10_000_000), {}
     for number in range(1000):
         entries[number] = bytes(1_000_000)
@@ -74,7 +74,7 @@ def test_dict_meter_detects_the_limit_promptly_with_large_values():
     assert 10 <= len(entries) <= 13
 
 
-def test_list_meter_detects_the_limit_promptly_with_large_values():
+def test_list_size_meter_detects_the_limit_promptly_with_large_values():
     meter = ListMeter(10_000_000)
     count = 0
     while not meter.exceeds_limit(bytes(1_000_000), meter.step):

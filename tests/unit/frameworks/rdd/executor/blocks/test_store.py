@@ -45,7 +45,7 @@ def test_pinned_result_blocks_are_not_evicted(store):
     assert store.victims(("rdd", 1, 0), 50) is None
 
 
-def test_reservations_count_as_used_memory(store):
+def test_block_store_reservations_count_as_used_memory(store):
     store.reserve(1, ("rdd", 1, 0), 60)
     assert store.used_bytes == 60
     assert store.victims(("rdd", 2, 0), 50) is None
@@ -53,7 +53,7 @@ def test_reservations_count_as_used_memory(store):
     assert store.victims(("rdd", 2, 0), 50) == []
 
 
-def test_release_frees_only_that_workers_reservations(store):
+def test_release_frees_only_that_workers_memory_reservations(store):
     store.reserve(1, ("rdd", 1, 0), 60)
     store.reserve(2, ("rdd", 1, 1), 10)
     store.release(1)

@@ -54,7 +54,7 @@ def test_grouping_many_keys_gives_the_same_result_with_or_without_spills(tmp_pat
     assert (spills.count > 0) == (limit < 1 << 30)
 
 
-def test_keys_keep_first_seen_order_when_nothing_spills(tmp_path, spills):
+def test_aggregated_keys_keep_first_seen_order_when_nothing_spills(tmp_path, spills):
     pairs = [("b", 1), ("a", 2), ("b", 3)]
     assert list(combined(pairs, SUMS, 1 << 20, tmp_path, spills)) == ["b", "a"]
 
@@ -74,7 +74,7 @@ def test_one_huge_key_among_others_is_grouped_fully_despite_spills(tmp_path, spi
     assert spills.count > 0
 
 
-def test_one_huge_key_alone_is_not_spilled(tmp_path, spills):
+def test_aggregation_does_not_spill_a_single_huge_key(tmp_path, spills):
     pairs = [("huge", number) for number in range(20_000)]
     assert combined(pairs, GROUPS, 1000, tmp_path, spills) == {"huge": list(range(20_000))}
     assert spills.count == 0
@@ -97,13 +97,13 @@ def test_all_nans_form_one_key_and_equal_numbers_form_one_key(tmp_path, spills, 
 
 
 @pytest.mark.parametrize("key", [[1], {}, {1}])
-def test_unhashable_keys_are_rejected(tmp_path, spills, key):
+def test_aggregation_rejects_unhashable_keys(tmp_path, spills, key):
     with pytest.raises(Unstable, match="cannot be hashed"):
         combined([(key, 1)], SUMS, 1000, tmp_path, spills)
 
 
 @pytest.mark.parametrize("element", [1, (1,), (1, 2, 3)])
-def test_elements_that_are_not_pairs_are_rejected(tmp_path, spills, element):
+def test_aggregation_rejects_elements_that_are_not_pairs(tmp_path, spills, element):
     with pytest.raises((TypeError, ValueError), match="unpack"):
         combined([element], SUMS, 1000, tmp_path, spills)
 

@@ -11,7 +11,7 @@ def unpacked(data: bytes, length: int | None = None) -> list:
     return list(chunks.decode(io.BytesIO(data).read, len(data) if length is None else length))
 
 
-def test_concatenated_chunks_decode_in_order():
+def test_concatenated_shuffle_chunks_decode_in_order():
     first, second = chunks.encode([1, 2]), chunks.encode([("a", None)])
     assert unpacked(first + second) == [([1, 2], len(first)), ([("a", None)], len(second))]
 
@@ -44,5 +44,5 @@ def test_chunk_extending_past_its_partition_raises_corrupt_chunk():
     ("record_bytes", "chunk_bytes", "lengths"),
     [(1 << 30, 1 << 20, [1, 1, 1]), (256 << 10, 1 << 20, [2, 1]), (0, 100, [3]), (1, 2, [2, 1])],
 )
-def test_records_are_batched_by_their_size(record_bytes, chunk_bytes, lengths):
+def test_shuffle_records_are_batched_by_their_size(record_bytes, chunk_bytes, lengths):
     assert [len(part) for part in chunks.batch_records("abc", record_bytes, chunk_bytes)] == lengths

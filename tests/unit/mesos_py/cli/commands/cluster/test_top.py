@@ -51,7 +51,7 @@ def used(master):
     return master
 
 
-def test_piped_output_is_one_table_with_cpu_rate_and_memory(used, cli):
+def test_top_piped_output_is_one_table_with_cpu_rate_and_memory(used, cli):
     ended = cli("top", "--interval", "100ms")
     assert ended.code == 0
     header, row = ended.table
@@ -59,25 +59,25 @@ def test_piped_output_is_one_table_with_cpu_rate_and_memory(used, cli):
     assert row == ["task-of-c1", "one", "host0", "0.50", "1", "3.0M", "64M", "4"]
 
 
-def test_json_output_has_raw_metrics_and_null_for_missing_ones(used, cli):
+def test_top_json_output_has_raw_metrics_and_null_for_missing_ones(used, cli):
     (row,) = cli("top", "--json", "--interval", "100ms").json
     assert (row["cpu"], row["memory"], row["io_read"], row["disk"]) == (0.5, 3 * 2**20, None, None)
     assert row["framework"] == "one"
 
 
-def test_grouping_by_agent_adds_a_container_count_column(used, cli):
+def test_top_grouping_by_agent_adds_a_container_count_column(used, cli):
     header, row = cli("top", "--by", "agent", "--interval", "100ms").table
     assert (header[:2], row[:2]) == (["AGENT", "COUNT"], ["host0", "1"])
 
 
-def test_framework_and_agent_filters_are_sent_to_the_master(used, cli):
+def test_top_framework_and_agent_filters_are_sent_to_the_master(used, cli):
     assert cli("top", "--framework", "one", "--agent", "host0", "--interval", "100ms").code == 0
     asked = [call.get_usage for call in used.calls if call.HasField("get_usage")]
     assert {each.framework_id.value for each in asked} == {f"{fake.CLUSTER}-0000"}
     assert {each.agent_id.value for each in asked} == {f"{fake.CLUSTER}-S0"}
 
 
-def test_missing_agents_and_omitted_containers_are_reported_on_stderr(used, cli):
+def test_top_reports_missing_agents_and_omitted_containers_on_stderr(used, cli):
     used.missing.append(Usage.Missing(reason="agent host1 (S1) did not answer within 2 s"))
     ended = cli("top", "--interval", "100ms")
     assert ended.code == 0
@@ -87,14 +87,14 @@ def test_missing_agents_and_omitted_containers_are_reported_on_stderr(used, cli)
     ]
 
 
-def test_no_containers_prints_a_notice_or_an_empty_json_array(master, cli):
+def test_top_without_containers_prints_a_notice_or_an_empty_json_array(master, cli):
     master._get_usage = lambda call: Response(get_usage=Usage())
     ended = cli("top", "--interval", "100ms")
     assert (ended.code, ended.out, ended.err) == (0, "", "no containers\n")
     assert cli("top", "--json", "--interval", "100ms").json == []
 
 
-def test_live_view_survives_a_master_outage_and_exits_on_ctrl_c(used):
+def test_top_live_view_survives_a_master_outage_and_exits_on_ctrl_c(used):
     console = Console(file=io.StringIO(), force_terminal=True, width=100, height=20)
     pauses = iter(range(3))
     with OperatorClient(f"127.0.0.1:{used.port}") as client:
@@ -122,7 +122,7 @@ def fake_failure():
     return Unavailable("the leader is away")
 
 
-def test_small_screen_shows_the_first_rows_and_a_truncation_note(used):
+def test_top_on_a_small_screen_shows_the_first_rows_and_a_truncation_note(used):
     console = Console(file=io.StringIO(), force_terminal=True, width=100, height=5)
     with OperatorClient(f"127.0.0.1:{used.port}") as client:
         looks = Looks(client, None, None, "container", "cpu")

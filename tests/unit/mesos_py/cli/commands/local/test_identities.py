@@ -31,7 +31,7 @@ def test_a_restart_issues_only_missing_expiring_and_revoked_certificates(tmp_pat
     assert authority.authorizer().decide("agent-3", Action.REGISTER_AGENTS, None).allowed
 
 
-def test_an_edited_policy_is_kept(tmp_path):
+def test_local_cluster_restart_keeps_edited_acls(tmp_path):
     prepare(tmp_path, 1)
     acls = tmp_path / "policy" / "acls.json"
     acls.write_text('{"permissive": true}')
@@ -39,13 +39,13 @@ def test_an_edited_policy_is_kept(tmp_path):
     assert acls.read_text() == '{"permissive": true}'
 
 
-def test_an_unrelated_directory_is_rejected(tmp_path):
+def test_local_cluster_rejects_a_security_directory_it_did_not_create(tmp_path):
     (tmp_path / "notes").touch()
     with pytest.raises(InvalidValue, match="was not created by"):
         prepare(tmp_path, 1)
 
 
-def test_identities_follow_the_port_of_the_running_master(tmp_path):
+def test_local_cluster_identities_follow_the_port_of_the_running_master(tmp_path):
     prepare(tmp_path, 1)
     authority = Authority(tmp_path)
     for name, master in (("ann", "127.0.0.1:7000"), ("bob", "127.0.0.1:7001")):
@@ -54,7 +54,7 @@ def test_identities_follow_the_port_of_the_running_master(tmp_path):
         assert {authority.defaults_of(each).master for each in ("admin", "ann", name)} == {master}
 
 
-def test_a_master_chosen_by_the_operator_is_kept(tmp_path):
+def test_local_cluster_keeps_a_default_master_set_by_the_operator(tmp_path):
     prepare(tmp_path, 1)
     authority = Authority(tmp_path)
     authority.set_master("tunnel.example:9000")

@@ -24,7 +24,7 @@ def test_agent_ports_do_not_overlap_and_avoid_the_ephemeral_range(agents):
     assert all(20_000 <= begin <= end < 32_768 for begin, end in together)
 
 
-def test_resources_are_split_evenly_with_at_least_two_cpus_each():
+def test_local_agents_split_resources_evenly_with_at_least_two_cpus_each():
     for agents, cpus in ((1, 8), (2, 4), (3, 2), (50, 2)):
         part = divided(MACHINE, agents)[0]
         assert part.scalar("cpus") == cpus
@@ -86,7 +86,7 @@ def test_invalid_resource_string_is_rejected(text):
         shares(MACHINE, 2, text)
 
 
-def test_json_gives_the_same_shares_as_text():
+def test_json_and_text_resources_are_split_identically_among_local_agents():
     given = """[{"name":"cpus","role":"web","type":"SCALAR","scalar":{"value":1}},
         {"name":"disk","type":"SCALAR","scalar":{"value":0}}]"""
     expected = shares(MACHINE, 2, "cpus(web):1;disk:0")
@@ -125,7 +125,7 @@ def test_zero_or_empty_reserved_resources_are_passed_through():
     assert part == "mem:9000;disk:30000;cpus:1;ports(web):[];cpus(web) : 0;bag:{ }"
 
 
-def test_zero_agents_yield_no_shares():
+def test_resource_split_for_zero_agents_is_empty():
     assert divided(MACHINE, 0) == []
 
 

@@ -33,7 +33,7 @@ def entries(schedule: Schedule) -> list[list[str]]:
 # ---- schedule --------------------------------------------------------------------------------
 
 
-def test_a_machine_is_added_to_the_schedule(planned, cli):
+def test_machine_is_added_to_the_maintenance_schedule(planned, cli):
     ended = cli(
         "maintenance",
         "schedule",
@@ -60,7 +60,9 @@ def test_rescheduling_a_machine_moves_it_to_the_new_window(planned, cli):
     assert not planned.schedule.windows[1].unavailability.HasField("duration")
 
 
-def test_schedule_without_arguments_prints_json_that_can_be_reloaded(planned, cli, tmp_path):
+def test_maintenance_schedule_without_arguments_prints_json_that_can_be_reloaded(
+    planned, cli, tmp_path
+):
     before = Schedule.FromString(planned.schedule.SerializeToString())
     printed = cli("maintenance", "schedule").out
     first = json.loads(printed)["windows"][0]
@@ -73,7 +75,7 @@ def test_schedule_without_arguments_prints_json_that_can_be_reloaded(planned, cl
     assert planned.schedule == before
 
 
-def test_schedule_file_in_mesos_format_is_accepted(master, cli, tmp_path):
+def test_maintenance_schedule_file_in_mesos_format_is_accepted(master, cli, tmp_path):
     file = tmp_path / "schedule.json"
     file.write_text(
         '{"windows": [{"machine_ids": [{"hostname": "m1", "ip": "10.0.0.1"}],'
@@ -115,7 +117,7 @@ def test_invalid_schedule_options_exit_with_a_usage_error(planned, cli, args, er
     ("text", "moment"),
     [(None, 1000), ("now", 1000), ("+90s", 1090), ("+1h30m", 6400), ("1970-01-01T00:00Z", 0)],
 )
-def test_start_time_accepts_now_offsets_and_iso_timestamps(text, moment):
+def test_maintenance_start_time_accepts_now_offsets_and_iso_timestamps(text, moment):
     assert windows.when(text, 1000.0) == moment
 
 
@@ -128,14 +130,16 @@ def test_start_time_without_a_zone_parses_and_a_bad_offset_is_rejected():
 # ---- cancel, start, stop ---------------------------------------------------------------------
 
 
-def test_cancel_removes_machines_from_the_schedule(planned, cli):
+def test_maintenance_cancel_removes_machines_from_the_schedule(planned, cli):
     ended = cli("maintenance", "cancel", "web1", "10.0.0.2")
     assert (ended.code, ended.out) == (0, "cancelled web1, 10.0.0.2\n")
     assert entries(planned.schedule) == [["db1,10.0.0.1"]]
 
 
 @pytest.mark.parametrize(("word", "expected"), [("start", "down"), ("stop", "up")])
-def test_start_and_stop_send_the_machine_ids_from_the_schedule(planned, cli, word, expected):
+def test_maintenance_start_and_stop_send_the_machine_ids_from_the_schedule(
+    planned, cli, word, expected
+):
     ended = cli("maintenance", word, "WEB1", "10.0.0.1")
     assert (ended.code, ended.out) == (0, f"{expected}: WEB1, 10.0.0.1\n")
     order = planned.calls[-1]
@@ -152,7 +156,7 @@ def test_start_and_stop_send_the_machine_ids_from_the_schedule(planned, cli, wor
         ("web1,10.0.0.1", "is not in the maintenance schedule"),
     ],
 )
-def test_ambiguous_or_unscheduled_machine_is_rejected(planned, cli, text, error):
+def test_maintenance_rejects_an_ambiguous_or_unscheduled_machine(planned, cli, text, error):
     ended = cli("maintenance", "start", text)
     assert ended.code == 1
     assert error in ended.err
@@ -162,7 +166,7 @@ def test_ambiguous_or_unscheduled_machine_is_rejected(planned, cli, text, error)
 # ---- status ----------------------------------------------------------------------------------
 
 
-def test_status_shows_windows_and_inverse_offer_responses(planned, cli):
+def test_maintenance_status_shows_windows_and_inverse_offer_responses(planned, cli):
     planned.schedule.windows[0].unavailability.duration.nanoseconds = 7200 * 10**9
     answers = [
         InverseOfferStatus(
@@ -198,19 +202,19 @@ def test_status_shows_windows_and_inverse_offer_responses(planned, cli):
     assert "2h" in shown[1]
 
 
-def test_status_reports_an_empty_schedule_on_stderr(master, cli):
+def test_maintenance_status_reports_an_empty_schedule_on_stderr(master, cli):
     ended = cli("maintenance", "status")
     assert (ended.code, ended.out, ended.err) == (0, "", "nothing is scheduled\n")
 
 
 @pytest.mark.parametrize("start", ["2300-01-01", "1600-01-01", "0001-01-01", "+9223372036s"])
-def test_a_start_outside_64_bit_nanoseconds_is_invalid(planned, cli, start):
+def test_maintenance_start_outside_64_bit_nanoseconds_is_invalid(planned, cli, start):
     ended = cli("maintenance", "schedule", "--machine", "m", "--start", start)
     assert ended.code == 2
     assert start in ended.err
 
 
-def test_a_schedule_file_is_decoded_and_validated():
+def test_maintenance_schedule_file_is_decoded_and_validated():
     schedule = Schedule(windows=[windows.window_of([machine("m")], 0, 0)])
     assert windows.from_json(windows.to_json(schedule).encode("utf-8-sig")) == schedule
     with pytest.raises(InvalidValue, match="nested"):

@@ -93,7 +93,7 @@ def test_empty_role_list_prints_a_notice_on_stderr(master, cli):
         (("--timeout", "1s"), "--timeout"),
     ],
 )
-def test_options_before_a_subcommand_are_rejected(cli, args, option):
+def test_roles_command_rejects_options_before_a_subcommand(cli, args, option):
     ended = cli("roles", *args, "show", "dev")
     assert ended.code == 2
     assert f"{option} must come after 'show'" in ended.err
@@ -130,7 +130,7 @@ def test_show_of_an_unknown_role_exits_with_1(master, cli):
 # --- set ----------------------------------------------------------------------
 
 
-def test_set_sends_only_the_given_fields(master, cli):
+def test_roles_set_sends_only_the_given_fields(master, cli):
     ended = cli("roles", "set", "web", "--weight", "2", "--limit", "cpus:0;mem:2048")
     assert (ended.code, ended.err) == (0, "")
     assert ended.out == "web: weight 2, limit cpus:0;mem:2048\n"
@@ -140,7 +140,7 @@ def test_set_sends_only_the_given_fields(master, cli):
     assert not sent_update(master).force
 
 
-def test_set_accepts_all_policy_options_at_once(master, cli):
+def test_roles_set_accepts_all_policy_options_at_once(master, cli):
     options = {
         "weight": "0.5",
         "priority": "-7",
@@ -181,13 +181,13 @@ def test_set_accepts_all_policy_options_at_once(master, cli):
         ("--no-agents", "agents"),
     ],
 )
-def test_each_no_option_clears_its_policy_field(master, cli, option, field):
+def test_each_negated_roles_set_option_clears_its_policy_field(master, cli, option, field):
     assert cli("roles", "set", "web", option).code == 0
     (change,) = sent_update(master).changes
     assert (list(change.fields), change.policy) == ([field], types_pb2.RolePolicy())
 
 
-def test_set_notes_unknown_agents_on_stderr(master, cli):
+def test_roles_set_notes_unknown_agents_on_stderr(master, cli):
     master.agents.append(fake.agent(0))
     agent_id = f"{fake.CLUSTER}-S0"
     ended = cli("roles", "set", "web", "--agents", f"host0,typo,{agent_id}")
@@ -214,14 +214,14 @@ def test_set_notes_unknown_agents_on_stderr(master, cli):
         (("--weight", "heavy"), "--weight"),
     ],
 )
-def test_invalid_set_options_are_rejected_without_calling_the_master(master, cli, args, message):
+def test_roles_set_rejects_invalid_options_without_calling_the_master(master, cli, args, message):
     ended = cli("roles", "set", "web", *args)
     assert ended.code == 2
     assert message in ended.err
     assert master.calls == []
 
 
-def test_set_refused_by_the_master_prints_its_error(master, cli):
+def test_roles_set_refused_by_the_master_prints_its_error(master, cli):
     master.failure = InsufficientResources(
         "changes[web].policy.guarantees.cpus: 9: all guarantees come to 9 cpus, the cluster has 4"
     )
@@ -233,7 +233,7 @@ def test_set_refused_by_the_master_prints_its_error(master, cli):
 # --- unset --------------------------------------------------------------------
 
 
-def test_unset_clears_the_whole_policy(master, cli):
+def test_roles_unset_clears_the_whole_policy(master, cli):
     master.roles.append(dev())
     ended = cli("roles", "unset", "dev")
     assert (ended.code, ended.out) == (0, "dev: no policy\n")

@@ -68,7 +68,7 @@ async def test_interactive_exec_forwards_the_end_of_stdin(agent, cli, no_termina
     assert agent.typed[-1].data.data == b""
 
 
-async def test_agent_refusal_is_printed_and_exits_with_1(agent, cli):
+async def test_exec_prints_an_agent_refusal_and_exits_with_1(agent, cli):
     agent.refusals[Call.LAUNCH_NESTED_CONTAINER_SESSION] = (403, "off")
     ended = await asyncio.to_thread(cli, "exec", "--user", "root", "web", "id")
     assert ended.code == 1
@@ -76,7 +76,7 @@ async def test_agent_refusal_is_printed_and_exits_with_1(agent, cli):
     assert agent.calls[0].launch_nested_container_session.command.user == "root"
 
 
-async def test_unknown_exit_status_exits_with_1(agent, cli):
+async def test_exec_with_an_unknown_exit_status_exits_with_1(agent, cli):
     agent.end()
     agent.status = None
     ended = await asyncio.to_thread(cli, "exec", "web", "id")
@@ -84,7 +84,7 @@ async def test_unknown_exit_status_exits_with_1(agent, cli):
     assert "command in task 'web-1' is unknown" in ended.err
 
 
-def test_single_argument_runs_in_a_shell_and_term_is_set():
+def test_exec_runs_a_single_argument_in_a_shell_and_sets_the_term_variable():
     made = subject.command_of(["date; id"], user=None, term="xterm")
     assert (made.shell, made.value, made.HasField("user")) == (True, "date; id", False)
     assert [(v.name, v.value) for v in made.environment.variables] == [("TERM", "xterm")]
@@ -94,7 +94,7 @@ def variables_of(command):
     return [(each.name, each.value) for each in command.environment.variables]
 
 
-def test_env_options_set_or_inherit_variables_and_come_after_term(monkeypatch):
+def test_exec_env_options_set_or_inherit_variables_and_come_after_term(monkeypatch):
     monkeypatch.setenv("MINE", "from here")
     made = subject.command_of(["id"], term="xterm", env=["A=1=2", "B=", "MINE", "TERM=vt100"])
     assert variables_of(made) == [
@@ -143,7 +143,7 @@ async def test_env_and_workdir_options_are_sent_to_the_agent(agent, cli):
         (["-w", ""], "--workdir: '': must not be empty"),
     ],
 )
-def test_invalid_options_are_reported_before_the_task_lookup(master, cli, options, text):
+def test_exec_reports_invalid_options_before_the_task_lookup(master, cli, options, text):
     ended = cli("exec", *options, "no-such-task", "id")
     assert ended.code == 2
     assert text in ended.err
@@ -224,6 +224,8 @@ def test_exec_reports_an_unknown_or_ambiguous_task(master, cli):
         (["-it", "web", "sh"], "--tty: True: cannot be used with -i: stdin is not a terminal"),
     ],
 )
-def test_wrong_usage_prints_an_error_and_exits_with_2(master, no_terminal, cli, args, text):
+def test_exec_with_wrong_usage_prints_an_error_and_exits_with_2(
+    master, no_terminal, cli, args, text
+):
     ended = cli("exec", *args)
     assert (ended.code, ended.err) == (2, f"mesos-py: error: {text}\n")

@@ -54,7 +54,7 @@ def size(rows: int, columns: int) -> TTYInfo:
     return TTYInfo(window_size=TTYInfo.WindowSize(rows=rows, columns=columns))
 
 
-async def test_session_returns_the_commands_output_and_exit_status(agent):
+async def test_exec_session_returns_the_commands_output_and_exit_status(agent):
     agent.write(Data.STDOUT, b"\x00out")
     agent.write(Data.STDERR, b"err")
     agent.end()
@@ -68,7 +68,7 @@ async def test_session_returns_the_commands_output_and_exit_status(agent):
     assert wait.wait_nested_container.container_id == ID
 
 
-async def test_session_without_input_sends_eof_at_once(agent):
+async def test_exec_session_without_input_sends_eof_at_once(agent):
     running = asyncio.create_task(run(agent))
     await agent.until(1)
     agent.end()
@@ -76,7 +76,7 @@ async def test_session_without_input_sends_eof_at_once(agent):
     assert [(each.type, each.data.data) for each in agent.typed] == [(ProcessIO.DATA, b"")]
 
 
-async def test_input_is_streamed_as_it_arrives_until_eof(agent, pipe):
+async def test_exec_input_is_streamed_as_it_arrives_until_eof(agent, pipe):
     reading, writing = pipe
     running = asyncio.create_task(run(agent, Input(reading.fileno())))
     writing.write(b"one\n")
@@ -92,7 +92,7 @@ async def test_input_is_streamed_as_it_arrives_until_eof(agent, pipe):
     assert agent.typed[-1].data.data == b""
 
 
-async def test_regular_file_input_is_sent_completely(agent, tmp_path):
+async def test_exec_sends_regular_file_input_completely(agent, tmp_path):
     content = os.urandom(300_000)
     (tmp_path / "given").write_bytes(content)
     with (tmp_path / "given").open("rb") as file:
@@ -126,12 +126,12 @@ async def test_terminal_session_sends_resizes_and_eof_as_ctrl_d(agent, pipe):
     assert again.control.tty_info == size(9, 10)
 
 
-async def test_session_ends_with_the_command_even_if_input_is_still_open(agent, pipe):
+async def test_exec_session_ends_with_the_command_even_if_input_is_still_open(agent, pipe):
     agent.end()
     assert (await run(agent, Input(pipe[0].fileno())))[0] == 0
 
 
-async def test_idle_input_stream_sends_heartbeats(agent, pipe, monkeypatch):
+async def test_idle_exec_input_stream_sends_heartbeats(agent, pipe, monkeypatch):
     monkeypatch.setattr("mesos_py.cli.commands.tasks.exec_session.HEARTBEAT_S", 0.001)
     running = asyncio.create_task(run(agent, Input(pipe[0].fileno())))
     await agent.until(2)
@@ -143,7 +143,7 @@ async def test_idle_input_stream_sends_heartbeats(agent, pipe, monkeypatch):
 # ---- What goes wrong ---------------------------------------------------------------------
 
 
-async def test_refused_launch_raises_with_the_agents_message(agent):
+async def test_refused_exec_launch_raises_with_the_agents_message(agent):
     agent.refusals[LAUNCH] = (403, "not\nhere")
     with pytest.raises(
         Refused, match=rf"agent {agent.address} rejected the request: not here \(403\)"
@@ -151,13 +151,13 @@ async def test_refused_launch_raises_with_the_agents_message(agent):
         await run(agent)
 
 
-async def test_refused_input_attachment_raises(agent):
+async def test_exec_session_raises_if_attaching_input_is_refused(agent):
     agent.refusals[ATTACH] = (409, "somebody else writes")
     with pytest.raises(Refused, match="somebody else writes"):
         await run(agent)
 
 
-async def test_session_succeeds_if_the_command_exits_before_input_attaches(agent):
+async def test_exec_session_succeeds_if_the_command_exits_before_input_attaches(agent):
     agent.refusals[ATTACH] = (404, "has ended already")
     agent.end()
     assert (await run(agent))[0] == 0
@@ -169,7 +169,7 @@ async def test_exit_status_is_none_if_the_agent_has_forgotten_it(agent):
     assert (await run(agent))[0] is None
 
 
-async def test_unreachable_agent_raises_unavailable():
+async def test_exec_session_with_an_unreachable_agent_raises_unavailable():
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))
         address = Address("127.0.0.1", bound.getsockname()[1])
@@ -178,27 +178,27 @@ async def test_unreachable_agent_raises_unavailable():
                 await at.run(ASKED, Input(None), RecordingOutput().write)
 
 
-async def test_dropped_connection_raises_unavailable(agent):
+async def test_dropped_exec_connection_raises_unavailable(agent):
     agent.write(Data.STDOUT, b"x")
     agent.says.put_nowait(b"")
     with pytest.raises(Unavailable, match="dropped the connection"):
         await run(agent)
 
 
-async def test_agent_timeout_raises_unavailable(agent):
+async def test_agent_timeout_during_exec_raises_unavailable(agent):
     agent.silent.add(LAUNCH)
     async with talking(agent.address, 0.01) as at:
         with pytest.raises(Unavailable, match=r"within 0\.01 s"):
             await at.run(ASKED, Input(None), RecordingOutput().write)
 
 
-async def test_response_that_is_not_recordio_raises_unavailable(agent):
+async def test_exec_response_that_is_not_recordio_raises_unavailable(agent):
     agent.says.put_nowait(b"<html>")
     with pytest.raises(Unavailable, match="invalid response"):
         await run(agent)
 
 
-async def test_broken_output_pipe_ends_the_session(agent):
+async def test_broken_output_pipe_ends_the_exec_session(agent):
     def gone(is_stderr: bool, data: bytes) -> None:
         raise BrokenPipeError
 
